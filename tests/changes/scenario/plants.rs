@@ -12,7 +12,7 @@ pub(crate) const PLANTS: [(&str, Scenario); 5] = [
     ("invariant 6", |run| run.deletion_in_a_trial()),
     ("invariant 7: a queue", |run| run.plan_of_another_file()),
     ("invariant 8: events stay wrong", |run| {
-        run.redo_without_effect()
+        run.redo_without_effect();
     }),
 ];
 

@@ -20,9 +20,13 @@ impl Run<'_> {
         }
         self.make_plan(&file);
 
-        let [verdict] = rows(&self.plan["verdicts"]) else {
-            panic!("invariant 10: connected topics did not get one verdict");
-        };
+        let verdicts = rows(&self.plan["verdicts"]);
+        assert_eq!(
+            verdicts.len(),
+            1,
+            "invariant 10: connected topics get one verdict"
+        );
+        let verdict = &verdicts[0];
         let members = Vec::from_iter(rows(&verdict["resources"]).iter().filter_map(Value::as_str));
         assert_eq!(
             BTreeSet::from_iter(members.iter().copied().map(str::to_owned)),

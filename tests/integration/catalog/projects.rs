@@ -9,10 +9,12 @@ mod included;
 mod overwriting;
 mod prediction;
 mod redo_advice;
+mod redos;
 mod rights;
 mod rollouts;
 mod safety;
 mod tests;
+mod verdicts;
 
 use std::fs;
 
@@ -113,6 +115,26 @@ fn publish_orders(client: &Client, all: impl Iterator<Item = Value>) {
     let batch = Value::from_iter(all.map(event));
     let path = "/v1/topics/orders/messages";
     client.post_batch(path, &batch).expect(200);
+}
+
+/// Publishes so many events of one type to `orders`, each with a card number.
+fn publish_kind(client: &Client, kind: &str, count: u64) {
+    for first in (0..count).step_by(1_000) {
+        let batch = Value::from_iter((first..count.min(first + 1_000)).map(|number| {
+            let id = fastrand::u128(..).to_string();
+            let data = json!({"total": number, "card": "4111"});
+            json!({"specversion": "1.0", "id": id, "source": "/", "type": kind, "data": data})
+        }));
+        client
+            .post_batch("/v1/topics/orders/messages", &batch)
+            .expect(200);
+    }
+}
+
+/// A project with the topics `orders` and `next`, the queues `a` to `c`, and these subscriptions.
+fn routed(subscriptions: &[&str]) -> String {
+    let head = "project: p\ntopics: {orders: {}, next: {}}\nqueues: {a: {}, b: {}, c: {}}";
+    format!("{head}\nsubscriptions: {{{}}}\n", subscriptions.join(", "))
 }
 
 /// Orders whose totals are these numbers.

@@ -42,6 +42,8 @@ struct Explanation {
 struct RoutedBy {
     number: u64,
     side: String,
+    #[serde(default)]
+    redone: bool,
 }
 
 #[derive(Deserialize)]
@@ -120,8 +122,14 @@ fn print_explanation(
     let (id, at) = (&explanation.event.id, &explanation.accepted_at);
     let sentence = format!("event {id}, number {sequence} of {topic}, accepted at {at}");
     out.done(&sentence, &Value::Null)?;
-    if let Some(RoutedBy { number, side }) = &explanation.change {
-        let sentence = format!("routed by the {side} side of change {number}");
+    if let Some(RoutedBy {
+        number,
+        side,
+        redone,
+    }) = &explanation.change
+    {
+        let verb = if *redone { "redone with" } else { "routed by" };
+        let sentence = format!("{verb} the {side} side of change {number}");
         out.done(&sentence, &Value::Null)?;
     }
     for line in explanation.unknown.lines() {

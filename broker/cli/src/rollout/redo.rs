@@ -178,10 +178,10 @@ async fn note_filters(client: &mut Client, on: &Subscription) {
     };
     if items.iter().any(|it| it.filter != items[0].filter) {
         failure::note(
-            "the filter has changed before, and a redo skips the events that were filtered out. To \
-             deliver those, create a temporary subscription with the same stages and destinations, \
-             `--run from-events --start SEQUENCE`, and a filter for only those events. It also \
-             delivers new events until you delete it.",
+            "the filter has changed before, and this redo skips the events that were filtered out. \
+             If `millrace changes` lists that change, `millrace redo` delivers them. Otherwise \
+             create a temporary subscription with `--run from-events --start SEQUENCE`, and a \
+             filter for only those events.",
         );
     }
 }

@@ -192,8 +192,8 @@ pub const CODES: &[Code] = &[
         .fix("`millrace changes NUMBER` shows its outcome."),
     code(409, "change_open", "A change on the same topics is on trial, or subscriptions still process its events.")
         .fix("`millrace changes NUMBER` shows what it waits for. `millrace promote` or `millrace rollback` ends a trial."),
-    code(409, "change_superseded", "A path through the change was changed later, so a rollback would give a routing that nobody wrote.")
-        .fix("Undo the later change first, or apply the routing that you want with `millrace apply --now`."),
+    code(409, "change_superseded", "A path through the change was changed later, so a rollback or redo would give a routing that nobody wrote.")
+        .fix("`millrace changes` lists the later changes. Act on the latest, or apply the routing that you want."),
     code(409, "cluster_conflict", "The current cluster membership does not allow the change.")
         .fix("`detail` gives the reason; `millrace cluster status` shows the members."),
     code(409, "consent_needed", "The plugin version needs more permissions than the current one, and `accept` does not list them all.")

@@ -30,6 +30,7 @@ impl Machine<dyn Tables> {
             Command::ReceiveAfter(it) => return self.receive(&it.receive, Some(it.after)),
             Command::Rewind(rewind) => return self.rewind(&rewind),
             Command::Settle(settle) => return self.settle(&settle),
+            Command::Withhold(withhold) => return Ok(self.withhold(withhold)),
             Command::Purge(purge) => return self.purge(purge),
             Command::Redrive(redrive) => return self.redrive(&redrive),
             Command::RedriveStep(step) => return self.redrive_step(step),

@@ -23,6 +23,7 @@ impl Queue {
         budget: usize,
     ) -> Result<(usize, Vec<DeadEntry>), Fault> {
         self.reopen(at);
+        self.row.timers.withheld_until.take_if(|until| *until <= at);
         let mut dead = Vec::new();
         let mut work = 0;
         while let Some((lease_end, sequence)) = self.leases.first_end()

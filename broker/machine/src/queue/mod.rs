@@ -343,6 +343,7 @@ impl Queue {
             retention_end,
             self.acked_until(),
             self.row.timers.trim_at,
+            self.row.timers.withheld_until,
             self.row.timers.review.map(|it| it.due),
             self.row.timers.closed.map(|(_, until)| until),
         ];

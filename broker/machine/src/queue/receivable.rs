@@ -1,6 +1,6 @@
 //! Computes how much can be received from a queue, given its leases and their limits.
 
-use millrace_model::{Feature, limit};
+use millrace_model::{Feature, Timestamp, limit};
 
 use super::Queue;
 
@@ -65,8 +65,16 @@ impl Queue {
 
     /// Returns the leases left under `max_leased`. A lowered limit can be exceeded, which gives 0.
     fn configured_leases_left(&self) -> u64 {
+        if self.row.timers.withheld_until.is_some() {
+            return 0;
+        }
         let max = self.rules.leased_max.map_or(u64::MAX, u64::from);
         max.saturating_sub(self.leased())
+    }
+
+    /// Stops new leases until a time, or allows them again.
+    pub(crate) fn withhold(&mut self, until: Option<Timestamp>) {
+        self.row.timers.withheld_until = until;
     }
 
     /// Counts the leases, including those in transit.

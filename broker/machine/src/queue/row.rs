@@ -3,7 +3,7 @@
 use millrace_model::Timestamp;
 use millrace_model::log::command::CloseIf;
 use millrace_model::messaging::totals::QueueTotals;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::acked::AckedRange;
 use super::lanes::{Review, Turns};
@@ -46,15 +46,33 @@ pub(crate) struct QueueRow {
 
 /// Temporary states that a tick ends. They share one field, since only a row's last field may be
 /// omitted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(crate) struct Timers {
     /// Set while ticks drop the excess of a `drop_oldest` queue: when the next step is due.
     pub(crate) trim_at: Option<Timestamp>,
     /// Set while the queue is being deleted on a condition: when it opens again.
     pub(crate) closed: Option<(CloseIf, Timestamp)>,
-    /// Set while ticks apply a changed `max_leased_per_key`. Not written when unset.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// Set while ticks apply a changed `max_leased_per_key`.
     pub(crate) review: Option<Review>,
+    /// Until then nothing can be received, because a redo replaces messages.
+    pub(crate) withheld_until: Option<Timestamp>,
+}
+
+/// Omits unset fields at the end, so that a row stays as earlier formats wrote it.
+impl Serialize for Timers {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self {
+            trim_at,
+            closed,
+            review,
+            withheld_until,
+        } = self;
+        match (review, withheld_until) {
+            (None, None) => (trim_at, closed).serialize(serializer),
+            (_, None) => (trim_at, closed, review).serialize(serializer),
+            _ => (trim_at, closed, review, withheld_until).serialize(serializer),
+        }
+    }
 }
 
 impl Timers {

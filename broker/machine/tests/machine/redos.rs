@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::document::JsonDocument;
-use millrace_model::log::command::{Located, Redo, RedoDetails, StartRedo, StopRedo};
+use millrace_model::log::command::{Located, Redo, RedoDetails, StartRedo, StopRedo, Withhold};
 use millrace_model::log::delivered::Message;
 use millrace_model::log::query::{Peeked, States};
 use millrace_model::messaging::decision::Status;
@@ -48,6 +48,10 @@ pub(crate) fn command(
             },
             from: line.number("from").unwrap(),
             to: line.number("to").unwrap(),
+        })),
+        "withhold" => Some(Command::Withhold(Withhold {
+            queue: QueueId(line.id(0)),
+            ms: line.number("delay").unwrap(),
         })),
         "stop-redo" => Some(Command::StopRedo(StopRedo {
             subscription: subscription(),

@@ -64,9 +64,11 @@ impl UnknownReason {
                 "events that met an empty plugin state; outputs of timers are compared by number"
             }
             Self::Stateful => "events that pass a stateful plugin",
-            Self::Lagging => "events that an asynchronous subscription has yet to process",
+            Self::Lagging => "events that a subscription has yet to process (repeat it later)",
             Self::IncompleteRecord => "events whose deliveries are not all on record",
-            Self::ParkedElsewhere => "events parked in another data group, which need a redrive",
+            Self::ParkedElsewhere => {
+                "events that were parked in another data group (redrive any that still are)"
+            }
             Self::OtherRouting => "events that subscriptions outside of the change now route anew",
             Self::SearchIncomplete => "events whose wrong message was not found within the limits",
             Self::QueueDeleted => "events with a wrong message in a deleted queue",

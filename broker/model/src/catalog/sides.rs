@@ -227,10 +227,10 @@ impl Catalog {
         queues
     }
 
-    /// Says why undoing a promoted change would give a routing that nobody wrote, if it would.
+    /// Describes a later change in force on one of the paths of a change, if there is one.
     /// Needs the whole catalog.
     #[must_use]
-    pub fn obstacle_to_undo(&self, change: &RoutingChange) -> Option<String> {
+    pub fn later_change(&self, change: &RoutingChange) -> Option<String> {
         let names = BTreeSet::from_iter(change.members.values().map(|member| &member.name));
         let downstream = self.downstream(names.iter().copied());
 
@@ -248,6 +248,16 @@ impl Catalog {
                     "change {number} has changed one of its paths since"
                 ));
             }
+        }
+        None
+    }
+
+    /// Says why undoing a promoted change would give a routing that nobody wrote, if it would.
+    /// Needs the whole catalog.
+    #[must_use]
+    pub fn obstacle_to_undo(&self, change: &RoutingChange) -> Option<String> {
+        if let Some(later) = self.later_change(change) {
+            return Some(later);
         }
 
         for member in change.members.values() {

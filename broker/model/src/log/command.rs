@@ -37,7 +37,7 @@ pub use catalog::CatalogCommand;
 pub use change::{ChangeAction, MemberWrite, OpenChange, UpdateChange};
 pub use close::{Close, CloseIf};
 pub use conclude::{Conclude, Concluded};
-pub use correct::{CorrectEvents, EventCorrection};
+pub use correct::{CorrectEvents, EventCorrection, Withhold};
 pub use cursor::{Advance, Migrate, Replay, SetState, StageState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
@@ -145,6 +145,8 @@ pub enum Command {
     StageState(StageState),
     /// Needs [`crate::Feature::Changes`].
     CorrectEvents(CorrectEvents),
+    /// Needs [`crate::Feature::Changes`].
+    Withhold(Withhold),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

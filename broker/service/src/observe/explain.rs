@@ -1,6 +1,7 @@
 //! Explains a retained event: what each subscription decided, and where the event is now.
 
 mod change;
+mod place;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,12 +14,12 @@ use millrace_model::log::query::KeptEvent;
 use millrace_model::messaging::decision::{Status, Verdict};
 use millrace_model::observe::plugin_log::{LogPosition, LogQuery};
 use millrace_model::{
-    Decision, Decisions, Event, Name, Query, QueueId, Refusal, Revision, SubscriptionId, Timestamp,
-    TopicId, config::digest, limit,
+    Decision, Decisions, Event, Name, Query, QueueId, Revision, SubscriptionId, Timestamp, TopicId,
+    config::digest, limit,
 };
 
 use self::change::EventSides;
-use self::version::{onward, queue};
+use self::version::onward;
 use crate::auth::access::Resource;
 use crate::base::lookup;
 use crate::limits::memory::Listed;
@@ -63,13 +64,7 @@ impl Observe<'_> {
         let catalog = self.context.log().catalog();
         let route = lookup::topic(&catalog, name)?;
         let topic = route.topic.id;
-        let query = Query::Decisions { topic, sequence };
-        let decisions = self.context.read(route.topic.group, query);
-        let decisions: Option<Vec<Decisions>> = decisions.await??;
-        let decisions = decisions.ok_or_else(|| {
-            let detail = format!("topic {name} has just deleted the event");
-            ServiceError::problem("", "event_not_kept", detail)
-        })?;
+        let decisions = self.recorded_decisions(route, sequence).await?;
         let published = event.items.first().map(|(_, stored)| stored.clone());
         let to_come = self.jobs().subscriptions_before(route, sequence).await?;
         let mut explainer = Explainer {
@@ -98,6 +93,7 @@ impl Observe<'_> {
             UnknownReason::IncompleteRecord,
             u64::from(decisions.iter().any(Decisions::may_be_cut)),
         );
+        let is_redone = decisions.iter().any(|part| part.corrected_at().is_some());
         explainer.explain(decisions).await?;
         explainer.add_log_lines(&event.items).await;
         let mut subscriptions = explainer.explained;
@@ -124,8 +120,26 @@ impl Observe<'_> {
                 charge: self.context.charge(bytes).await?,
             },
             subscriptions,
+            is_redone,
             unknown,
             change: change.map(|(change, side)| (change.number, side)),
+        })
+    }
+
+    async fn recorded_decisions(
+        self,
+        route: &TopicRoute,
+        sequence: u64,
+    ) -> Result<Vec<Decisions>, ServiceError> {
+        let topic = &route.topic;
+        let query = Query::Decisions {
+            topic: topic.id,
+            sequence,
+        };
+        let decisions: Option<Vec<Decisions>> = self.context.read(topic.group, query).await??;
+        decisions.ok_or_else(|| {
+            let detail = format!("topic {} has just deleted the event", topic.name);
+            ServiceError::problem("", "event_not_kept", detail)
         })
     }
 
@@ -460,66 +474,6 @@ impl Explainer<'_> {
     /// The name of the stop, where that is not the topic of the publish.
     fn elsewhere(&self, stop: &VisitedTopic) -> Option<Name> {
         stop.name.clone().filter(|_| stop.id != self.route.topic.id)
-    }
-
-    /// Where an entry of a queue is now.
-    async fn entry(
-        &self,
-        subscription: Option<&Subscription>,
-        id: QueueId,
-        sequence: u64,
-    ) -> Result<DeliveryStatus, ServiceError> {
-        let queue = subscription.and_then(|one| queue(self.catalog, one, id));
-        let is_there = |name: &&Name| self.catalog.queues.get(*name).is_some_and(|it| it.id == id);
-        if queue.as_ref().is_some_and(|name| name.account().is_some()) {
-            // What becomes of the event there is the business of the other account.
-            return Ok(DeliveryStatus {
-                queue,
-                ..DeliveryStatus::default()
-            });
-        }
-        let messaging = self.observe.messaging();
-        let state = match queue.as_ref().filter(is_there) {
-            _ if sequence == 0 => DeliveryState::Carried,
-            None => DeliveryState::Gone,
-            Some(name) => match messaging.entry(name.as_str(), sequence).await {
-                Ok(Some(entry)) => entry.state.into(),
-                // The queue may have been deleted just now.
-                Ok(None) | Err(ServiceError::Refused(Refusal::QueueNotFound(_))) => {
-                    DeliveryState::Gone
-                }
-                Err(error) => return Err(error),
-            },
-        };
-        Ok(DeliveryStatus {
-            queue,
-            sequence: (sequence > 0).then_some(sequence),
-            state: Some(state),
-            ..DeliveryStatus::default()
-        })
-    }
-
-    /// The present place of an event that a subscription parked.
-    async fn parked_place(
-        &self,
-        list: SubscriptionId,
-        sequence: u64,
-    ) -> Result<DeliveryStatus, ServiceError> {
-        let state = if sequence == 0 {
-            DeliveryState::Carried
-        } else {
-            let (messaging, group) = (self.observe.messaging(), self.route.topic.group);
-            let found = messaging.parked_page(group, list, Some(sequence - 1), 1);
-            match found.await?.first() {
-                Some(event) if event.sequence == sequence => DeliveryState::Parked,
-                _ => DeliveryState::Gone,
-            }
-        };
-        Ok(DeliveryStatus {
-            sequence: (sequence > 0).then_some(sequence),
-            state: Some(state),
-            ..DeliveryStatus::default()
-        })
     }
 }
 

@@ -18,6 +18,8 @@ pub struct Explanation {
     pub subscriptions: Vec<SubscriptionDecision>,
     /// The number of the change that routed it, and the side that it took.
     pub change: Option<(u64, Side)>,
+    /// Whether the redo of a change has replaced its record.
+    pub is_redone: bool,
     /// What the decisions leave out.
     pub unknown: Unknowns,
 }

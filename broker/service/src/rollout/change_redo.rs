@@ -6,6 +6,7 @@
 mod commit;
 mod difference;
 mod page;
+mod parts;
 mod record;
 mod scope;
 
@@ -14,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use millrace_model::base::unknown::UnknownReason;
-use millrace_model::catalog::{Topic, TopicRoute};
+use millrace_model::catalog::{RoutingChange, Topic, TopicRoute};
 use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::change::{ChangeRedo, ChangeRedoStep, ChangeState};
 use millrace_model::{Refusal, TopicId};
@@ -59,7 +60,11 @@ impl Rollout<'_> {
                 .into_iter()
                 .collect(),
         )?;
-        let position = request.after.as_deref().map(parse_position).transpose()?;
+        let position = request
+            .after
+            .as_deref()
+            .map(|text| parse_position(text, &change))
+            .transpose()?;
 
         let account = change.account;
         let scope = Scope::new(self.context.full_catalog(), change, request);
@@ -68,13 +73,15 @@ impl Rollout<'_> {
         let slot = self.state.rehearsals.take(account)?;
         if !scope.request.dry_run {
             self.messaging().check_storage()?;
-            let first_member = scope
-                .change
-                .short_names()
-                .find(|name| name.subscription.is_some());
-            if let Some(member) = first_member {
+            // One entry stands for all steps that this node takes in a row.
+            let is_continued = scope
+                .request
+                .after
+                .as_ref()
+                .is_some_and(|after| self.state.searches.has(&search_key(&scope, after)));
+            if let Some(name) = scope.affected.values().next().filter(|_| !is_continued) {
                 self.auth()
-                    .audit(principal, Action::Redrive, member.resource())
+                    .audit(principal, Action::Redrive, name.short().resource())
                     .await?;
             }
         }
@@ -144,7 +151,6 @@ impl Rollout<'_> {
 
         let until = Instant::now() + SCAN_TIME;
         let (resumed_topic, resumed_at) = position.unwrap_or((TopicId(0), 0));
-        let search_key = |position: &str| format!("{} {position}", scope.change.latest.revision.0);
 
         for route in scope
             .entries()
@@ -162,7 +168,7 @@ impl Rollout<'_> {
                 let dropped = span.read.start.saturating_sub(resumed_at);
                 step.unknown.add(UnknownReason::NotRetained, dropped);
                 span.read.start = span.read.start.max(resumed_at);
-                search = self.state.searches.resume(&search_key(after));
+                search = self.state.searches.resume(&search_key(scope, after));
             }
 
             let mut redo = TopicRedo::new(self, scope, route, span.first, search)?;
@@ -170,16 +176,19 @@ impl Rollout<'_> {
                 match redo.advance(&mut span.read, &mut step).await {
                     Ok(()) if Instant::now() < until || span.read.is_empty() => continue,
                     Ok(()) | Err(ServiceError::Refused(Refusal::StalePlan(_))) => {}
-                    Err(ServiceError::Refused(refusal)) => {
-                        step.obstacle = Some(refusal.to_string())
-                    }
+                    Err(ServiceError::Refused(refusal)) => step.obstacle = Some(describe(&refusal)),
                     // The counts so far must not be lost. The next request meets the error again.
                     Err(_) if step.processed > 0 => {}
                     Err(error) => return Err(error),
                 }
 
-                let next = format!("{}-{}", route.topic.id.0, span.read.start);
-                self.state.searches.pause(search_key(&next), redo.search);
+                let next = format!(
+                    "{}-{}-{}",
+                    scope.change.latest.revision.0, route.topic.id.0, span.read.start
+                );
+                self.state
+                    .searches
+                    .pause(search_key(scope, &next), redo.search);
                 step.next = Some(next);
                 return Ok(step);
             }
@@ -223,6 +232,10 @@ impl Rollout<'_> {
             }
         }
 
+        if step.total == 0 && scope.request.from.is_some() {
+            let detail = "no event from there up to the end of the change is retained";
+            return Err(ServiceError::problem("/from", "event_not_kept", detail));
+        }
         if sources > 1
             && scope
                 .request
@@ -283,15 +296,38 @@ impl Rollout<'_> {
     }
 }
 
-fn parse_position(text: &str) -> Result<(TopicId, u64), ServiceError> {
-    let position = text
-        .split_once('-')
-        .and_then(|(topic, sequence)| Some((TopicId(topic.parse().ok()?), sequence.parse().ok()?)));
-    position.ok_or_else(|| {
+fn search_key(scope: &Scope, position: &str) -> String {
+    format!("{position} {}", scope.request.dry_run)
+}
+
+/// Reads the topic and sequence of a position, which also names the state of its change.
+fn parse_position(text: &str, change: &RoutingChange) -> Result<(TopicId, u64), ServiceError> {
+    let invalid = || {
         ServiceError::problem(
             "/after",
             "invalid_value",
             "must be `next` of the previous step",
         )
-    })
+    };
+    let numbers: Result<Vec<u64>, _> = text.splitn(3, '-').map(str::parse).collect();
+    let Ok(&[revision, topic, sequence]) = numbers.as_deref() else {
+        return Err(invalid());
+    };
+
+    if revision != change.latest.revision.0 {
+        let detail = format!(
+            "change {} was rolled back during this redo: start the redo again",
+            change.number
+        );
+        return Err(ServiceError::problem("", "change_ended", detail));
+    }
+    Ok((TopicId(topic.try_into().map_err(|_| invalid())?), sequence))
+}
+
+/// The usual advice for a full queue includes a purge, which would delete the corrections.
+fn describe(refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::QueueFull(name) => format!("queue {name:?} is full: consume, or raise its limits"),
+        other => other.to_string(),
+    }
 }

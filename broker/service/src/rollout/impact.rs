@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use millrace_model::auth::access::AccessRequest;
 use millrace_model::base::unknown::UnknownReason;
+use millrace_model::catalog::Topic;
 use millrace_model::rollout::change::MemberName;
 use millrace_model::rollout::impact::{ChangeImpact, ImpactCount, PathImpact, QueueImpact};
 use millrace_model::{Name, QueueId, SubscriptionId, Timestamp};
@@ -25,6 +26,7 @@ use super::backtest::impact::HOUR_MS;
 use super::rehearsal::READ_BYTES;
 use super::rehearsal::sides::Sides;
 use crate::auth::access::{Action, Resource};
+use crate::messaging::retained::SequenceRange;
 use crate::messaging::scan::SCAN_TIME;
 use crate::{Messaging, Principal, Rollout, ServiceError};
 
@@ -58,7 +60,10 @@ impl Rollout<'_> {
         last: Option<u64>,
         obstacle: Option<UnknownReason>,
     ) -> Result<Tally, ServiceError> {
-        let _slot = self.state.rehearsals.take(sides.account)?;
+        let _slot = obstacle
+            .is_none()
+            .then(|| self.state.rehearsals.take(sides.account))
+            .transpose()?;
         let context = self.context.isolated(READ_BYTES).unscoped();
         let unscoped = self.with(&context);
         let deadline = Instant::now() + TIME_MAX;
@@ -81,17 +86,11 @@ impl Rollout<'_> {
             let range = unscoped.messaging().retained_range(topic).await?;
             let retained = range.last + 1 - range.first;
             let is_allowed = may_run && self.may_peek(principal, &topic.name);
-            if retained == 0 {
-                tally
-                    .impact
-                    .unknown
-                    .add(UnknownReason::NotRetained, range.last);
-            } else if let Some(reason) =
-                obstacle.or((!is_allowed).then_some(UnknownReason::Forbidden))
-            {
+            unscoped.count_dropped(topic, range, &mut tally).await?;
+            if let Some(reason) = obstacle.or((!is_allowed).then_some(UnknownReason::Forbidden)) {
                 tally.impact.unknown.add(reason, retained);
                 tally.recent_unchecked += unscoped.events_last_hour(topic).await?;
-            } else {
+            } else if retained > 0 {
                 sources.push((topic, range));
             }
         }
@@ -121,6 +120,30 @@ impl Rollout<'_> {
 
         tally.finish();
         Ok(tally)
+    }
+
+    /// Counts the events that a topic has dropped, unless it retains more than the last hour.
+    async fn count_dropped(
+        self,
+        topic: &Topic,
+        range: SequenceRange,
+        tally: &mut Tally,
+    ) -> Result<(), ServiceError> {
+        let dropped = range.first - 1;
+        let retained = range.last - dropped;
+        if dropped == 0 || self.events_last_hour(topic).await? < retained {
+            return Ok(());
+        }
+
+        tally
+            .impact
+            .unknown
+            .add(UnknownReason::NotRetained, dropped);
+        // For an older topic, only the series say whether they were recent.
+        if topic.settings.created_at >= tally.hour_ago {
+            tally.recent_unchecked += dropped;
+        }
+        Ok(())
     }
 
     pub(super) fn may_peek(self, principal: Principal, topic: &Name) -> bool {
@@ -189,7 +212,7 @@ impl Rollout<'_> {
             });
         }
         for ((id, to), [lost, gained]) in tally.paths.clone() {
-            let subscription = names.resource(id).map(|name| name.path());
+            let subscription = names.resource(id).map(MemberName::path);
             impact
                 .paths
                 .extend(subscription.map(|subscription| PathImpact {

@@ -49,9 +49,18 @@ impl Rollout<'_> {
         }
 
         let obstacle = sides.lacks_resource().then_some(UnknownReason::Deleted);
-        let tally = self
+        let needs_comparison = request.members.iter().any(|member| !member.switch);
+        let tally = match self
             .compare_sides(principal, &sides, request.last, obstacle)
-            .await?;
+            .await
+        {
+            Err(_) if !needs_comparison => {
+                self.compare_sides(principal, &sides, None, Some(UnknownReason::LimitReached))
+                    .await?
+            }
+            tally => tally?,
+        };
+
         let series = members
             .iter()
             .take(SERIES_MAX)

@@ -80,6 +80,11 @@ impl PausedSearches {
             .unwrap_or_default()
     }
 
+    pub(super) fn has(&self, position: &str) -> bool {
+        let searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        searches.iter().any(|(paused_at, _)| paused_at == position)
+    }
+
     pub(super) fn pause(&self, position: String, search: Search) {
         let mut searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         searches.insert(0, (position, search));
@@ -267,6 +272,30 @@ impl Rollout<'_> {
                         .await?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Looks again at the messages that were found in a queue, since a consumer may have come.
+    pub(super) async fn confirm_waiting(
+        self,
+        queue: &Queue,
+        messages: &mut [WrongMessage],
+    ) -> Result<(), ServiceError> {
+        let places = messages.iter().filter_map(|wrong| wrong.waits_at);
+        let sequences = places
+            .filter(|(id, _)| *id == queue.id)
+            .map(|(_, sequence)| sequence);
+        let states = self.entry_states(queue, sequences.collect()).await?;
+
+        for wrong in messages {
+            let taken = wrong.waits_at.take_if(|(id, sequence)| {
+                *id == queue.id
+                    && states
+                        .get(sequence)
+                        .is_none_or(|state| *state == EntryState::Leased)
+            });
+            wrong.is_leased |= taken.is_some();
         }
         Ok(())
     }

@@ -32,7 +32,7 @@ fn assert_split(client: &Client) {
     assert!(old > 0 && new > 0 && old + new == 200, "{old} and {new}");
 }
 
-fn await_rollback(client: &Client) -> String {
+pub(super) fn await_rollback(client: &Client) -> String {
     let change = || client.read("/v1/changes/2");
     eventually("the guard", Duration::from_secs(60), || {
         change()["state"] != "running"

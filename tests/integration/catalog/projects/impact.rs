@@ -57,11 +57,9 @@ fn the_counts_are_those_of_a_backtest_and_of_the_same_events_after_the_apply() {
     );
     let redo = applied
         .lines()
-        .find_map(|it| it.trim().strip_prefix("millrace plugin redo"));
+        .find_map(|it| it.trim().strip_prefix("millrace redo"));
     // The hint names the broker itself.
-    cli(&format!("plugin redo{}", redo.expect(&applied)))
-        .run()
-        .ok();
+    cli(&format!("redo{}", redo.expect(&applied))).run().ok();
     assert_eq!(counter(&client, "large", "ready"), 2 * 49);
     project.assert_in_sync();
 }
@@ -170,8 +168,8 @@ fn pending_timers_are_counted_when_their_version_changes() {
 }
 
 #[test]
-fn an_apply_waits_for_its_backtest_while_the_node_is_busy() {
-    let (broker, project) = Checkout::applied(&shop("1000"));
+fn at_format_5_an_apply_waits_for_its_backtest_while_the_node_is_busy() {
+    let (broker, project) = Checkout::applied_at_format_5(&shop("1000"));
     let client = broker.client();
     for _ in 0..3 {
         publish_orders(&client, totals(0..1_000));

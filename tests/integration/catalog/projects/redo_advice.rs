@@ -1,4 +1,4 @@
-//! `apply` prints a redo only where it is right, and from the right event on.
+//! At format 5, `apply` prints a redo only where it is right, and from the right event on.
 
 use millrace_tests::cli;
 
@@ -28,7 +28,7 @@ fn apply(project: &Checkout, file: &str) -> Option<String> {
 #[test]
 fn no_redo_is_printed_for_a_filter_a_topic_or_more_than_one_change() {
     let plain = file("", TO_A, "");
-    let (broker, project) = Checkout::applied(&plain);
+    let (broker, project) = Checkout::applied_at_format_5(&plain);
 
     for changed in [
         file("", "filter: {match: {type: [order]}}, to: {queue: b}", ""),
@@ -45,7 +45,7 @@ fn no_redo_is_printed_for_a_filter_a_topic_or_more_than_one_change() {
 
 #[test]
 fn the_redo_starts_after_the_last_change_of_the_version_its_siblings_or_the_admission() {
-    let (broker, project) = Checkout::applied(&file("", TO_A, ""));
+    let (broker, project) = Checkout::applied_at_format_5(&file("", TO_A, ""));
     let client = broker.client();
 
     for (round, (admission, stage, siblings)) in [

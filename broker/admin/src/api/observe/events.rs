@@ -74,6 +74,10 @@ pub(crate) struct RoutedBy {
     number: u64,
     /// The side that the event took.
     side: Side,
+    /// Set if a redo has given the event that side later.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    redone: bool,
 }
 
 /// The parameters of one event.
@@ -110,6 +114,7 @@ pub(crate) async fn show(call: Call) -> Reply {
             event: messaging.topic_event(principal, topic, sequence).await?,
             subscriptions: Vec::new(),
             change: None,
+            is_redone: false,
             unknown: Unknowns::default(),
         }
     };
@@ -117,7 +122,11 @@ pub(crate) async fn show(call: Call) -> Reply {
     let item = item.ok_or_else(|| Failure::internal("an event was found and is not there"))?;
     let view = EventView {
         subscriptions: found.subscriptions.iter().map(DecisionView::from).collect(),
-        change: found.change.map(|(number, side)| RoutedBy { number, side }),
+        change: found.change.map(|(number, side)| RoutedBy {
+            number,
+            side,
+            redone: found.is_redone,
+        }),
         unknown: found.unknown,
         ..show_one(item)?
     };

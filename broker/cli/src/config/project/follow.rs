@@ -197,10 +197,6 @@ impl<'i> TrackedRollout<'i> {
 
     /// Finds the number under which the broker has recorded a deployment, if it can be redone.
     async fn recorded_change(&self, client: &mut Client) -> Option<u64> {
-        if !self.item.offers_redo {
-            return None;
-        }
-
         let listed = changes::list(client, Some(&self.item.record.project))
             .await
             .ok()?;
@@ -211,9 +207,8 @@ impl<'i> TrackedRollout<'i> {
         own.has_routed().then_some(own.number)
     }
 
-    /// Suggests the redo of a change that has ended, if the plan has found it useful.
+    /// Suggests the redo of a change that has ended.
     fn redo_advice(&self, client: &Client, number: Option<u64>) -> String {
-        let number = number.filter(|_| self.members.iter().all(|member| member.offers_redo));
         let advice = number
             .map(|number| changes::redo_advice(client, self.item.key.account.as_ref(), number));
         advice.map_or_else(String::new, |advice| format!("\n  {advice}"))
@@ -247,6 +242,7 @@ impl<'i> TrackedRollout<'i> {
 
     /// Describes a promotion, and suggests a redo if the plan has found a safe one.
     fn promoted_status(&self, client: &Client, number: Option<u64>) -> String {
+        let number = number.filter(|_| self.members.iter().all(|member| member.offers_redo));
         let Some(from) = &self.item.redo_from else {
             return "the new version handles all events".to_owned()
                 + &self.redo_advice(client, number);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::log::command::{CorrectEvents, EventCorrection};
+use millrace_model::log::command::{CorrectEvents, EventCorrection, Withhold};
 use millrace_model::log::outcome::CorrectionResult;
 use millrace_model::{Decisions, Fault, Outcome, PayloadRef, Refusal, Tables};
 
@@ -13,6 +13,15 @@ use crate::messaging::payloads::take_payloads;
 use crate::messaging::plan::{Plan, SplitPlan};
 
 impl Machine<dyn Tables> {
+    pub(crate) fn withhold(&mut self, command: Withhold) -> Outcome {
+        let until = (command.ms > 0).then(|| self.state.time.plus_ms(command.ms));
+        let Some(queue) = self.queues.touch(command.queue) else {
+            return self.refuse_queue(command.queue);
+        };
+        queue.withhold(until);
+        Outcome::Closed(until)
+    }
+
     pub(crate) fn correct_events(
         &mut self,
         command: &CorrectEvents,
@@ -83,7 +92,10 @@ impl Machine<dyn Tables> {
             revision: command.revision,
             elsewhere: &command.elsewhere,
         };
-        let added = needing_capacity(event.deliveries.clone(), retracted.iter().copied());
+        let added = needing_capacity(
+            event.deliveries.clone(),
+            retracted.iter().chain(&event.replaced).copied(),
+        );
         let growth = Plan {
             deliveries: &added,
             ..plan

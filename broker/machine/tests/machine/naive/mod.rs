@@ -96,6 +96,7 @@ impl Naive {
             | Command::SetState(_)
             | Command::StageState(_)
             | Command::CorrectEvents(_)
+            | Command::Withhold(_)
             | Command::Migrate(_)
             | Command::StartRedo(_)
             | Command::StopRedo(_)

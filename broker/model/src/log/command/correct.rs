@@ -1,4 +1,4 @@
-//! The command with which the redo of a change corrects events.
+//! The commands with which the redo of a change corrects events.
 
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +42,17 @@ pub struct EventCorrection {
     pub entries: Vec<usize>,
     /// The wrong messages in this group. All must still be waiting.
     pub retracted: Vec<(QueueId, u64)>,
+    /// Wrong messages in other groups, whose capacity the deliveries may use.
+    pub replaced: Vec<(QueueId, u64)>,
     /// Its places in parked lists of this group.
     pub unparked: Vec<(SubscriptionId, u64)>,
+}
+
+/// Keeps consumers from a queue for a moment, while a redo in another group replaces its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Withhold {
+    /// The queue or partition.
+    pub queue: QueueId,
+    /// After this long, it ends by itself. 0 ends it now.
+    pub ms: u64,
 }

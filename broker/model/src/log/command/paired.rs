@@ -5,7 +5,7 @@ use super::{
     Advance, Close, Command, Conclude, CorrectEvents, Deliver, Delivered, Discard, Import, Migrate,
     Publish, Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected,
     RedriveStep, Replay, Rewind, Send, SetState, Settle, StageState, StartRedo, StartRedrive,
-    StopRedo, StopRedrive, TakeOver,
+    StopRedo, StopRedrive, TakeOver, Withhold,
 };
 use crate::Timestamp;
 use crate::base::refusal::Refusal;
@@ -55,6 +55,7 @@ paired! {
     Settle => Settled(Settled),
     Purge => Purged(u64),
     Close => Closed(Option<Timestamp>),
+    Withhold => Closed(Option<Timestamp>),
     Redrive => Redriven(u64),
     RedriveSelected => Redriven(u64),
     RedriveStep => RedriveProgress(RedriveProgress),

@@ -65,7 +65,12 @@ impl Hazards {
 
     /// The queues that lose all events of a topic, with their number.
     pub fn starved_queues(&self) -> impl Iterator<Item = ((TopicId, QueueId), u64)> {
-        totals(&self.losses, OUTAGE_EVENTS_MIN)
+        // Several small topics together can be evidence enough.
+        let mut sums = BTreeMap::<QueueId, u64>::new();
+        for ((_, queue), events) in totals(&self.losses, 1) {
+            *sums.entry(queue).or_default() += events;
+        }
+        totals(&self.losses, 1).filter(move |((_, queue), _)| sums[queue] >= OUTAGE_EVENTS_MIN)
     }
 
     /// The subscriptions that newly fail on all events of a type, with their number.

@@ -33,21 +33,22 @@ pub struct ChangeRedoStep {
     pub processed: u64,
     /// Those that were compared with the routing in force.
     pub events: u64,
-    /// Those that were corrected.
+    /// Those that were corrected, at least in some queue.
     pub changed: u64,
     /// The messages by queue.
     pub queues: Vec<RedoneQueue>,
     /// The entries that have left parked lists.
     pub unparked: u64,
-    /// Events left unchanged, because a wrong message was received, has expired or was deleted.
+    /// Events left wrong in some queue, because a message was received, has expired or was deleted.
     pub consumed: u64,
     /// Events that were corrected although a consumer has, or may have, had a wrong message.
     pub repeated: u64,
-    /// Events left unchanged, because the routing in force parks them or fails on them.
+    /// Events left unchanged, because the routing in force parks or refuses them, or fails on them.
     pub failed: u64,
     /// Retained events from before the replaced routing, which only `from` includes.
     pub earlier: u64,
-    /// Events left unchanged, because their right outcome or their messages are not known.
+    /// Events left, at least in some queue, because their right outcome or their messages are not
+    /// known.
     pub unknown: Unknowns,
     /// Why the next event must wait, as for a full queue. Repeat the request after a pause.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,6 +64,8 @@ pub struct RedoneQueue {
     pub sent: u64,
     /// Wrong messages that were deleted.
     pub retracted: u64,
+    /// Wrong messages that no longer wait.
+    pub consumed: u64,
 }
 
 impl ChangeRedoStep {

@@ -30,6 +30,8 @@ const MISSED_EVENTS_MIN: u64 = 10;
 struct Shares {
     events: u64,
     queues: BTreeMap<QueueId, u64>,
+    /// How many events there were up to each queue's last.
+    latest: BTreeMap<QueueId, u64>,
 }
 
 impl Observe<'_> {
@@ -86,8 +88,15 @@ impl Observe<'_> {
     ) -> Result<Vec<(QueueId, ResourceFinding)>, ServiceError> {
         let topic = &route.topic;
         let messaging = self.messaging();
+        // A later write may be the fix, so only the events since then count.
+        let stored = change
+            .short_names()
+            .filter_map(|name| scope.catalog.member(&name));
+        let last_write = stored
+            .map(|member| member.version)
+            .fold(change.latest.revision, Ord::max);
         let promoted = messaging
-            .retained_page(topic, EventsWanted::Following(change.latest.revision), 1)
+            .retained_page(topic, EventsWanted::Following(last_write), 1)
             .await?;
         let opened = messaging
             .retained_page(topic, EventsWanted::Following(change.opened.revision), 1)
@@ -112,9 +121,12 @@ impl Observe<'_> {
 
         let mut findings = Vec::new();
         for (id, count) in &before.queues {
+            let is_long = |silence: u64| count * silence >= MISSED_EVENTS_MIN * before.latest[id];
+            let had_stopped = is_long(before.events - before.latest[id]);
             let has_stopped = *count >= OUTAGE_EVENTS_MIN
+                && !had_stopped
                 && !after.queues.contains_key(id)
-                && count * after.events >= MISSED_EVENTS_MIN * before.events;
+                && is_long(after.events);
             let Some(queue) = scope
                 .catalog
                 .queue(*id)
@@ -135,22 +147,37 @@ impl Observe<'_> {
                  {} before, and none of the last {}.",
                 before.events, topic.name, after.events
             );
-            let commands = ["rollback", "redo"].map(|words| self.command(words, &[&number]));
-            let fix = Advice::new("If that was not intended, run {} and then {}.", commands);
             let evidence = Evidence {
                 messages: Some(after.events),
                 cause: Some(number),
                 names: vec![topic.name.to_string()],
                 ..Evidence::default()
             };
-            let found = finding(Cause::DeliveriesStopped, Severity::Warn, text, evidence).with(fix);
+            let found = finding(Cause::DeliveriesStopped, Severity::Warn, text, evidence)
+                .with(self.repair_advice(change));
             findings.push((*id, found.about(Object::Queue, queue.name.as_str())));
         }
         Ok(findings)
     }
 
-    /// Returns the queues behind members that are still as the change left them. Records say nothing
-    /// about those behind a timer, a pause, or a cursor that is before `sequence`.
+    fn repair_advice(self, change: &RoutingChange) -> Advice {
+        let number = change.number.to_string();
+        if self
+            .context
+            .full_catalog()
+            .obstacle_to_undo(change)
+            .is_some()
+        {
+            let text = "If that was not intended, fix what {} lists, and redo that fix.";
+            return Advice::new(text, [self.command("changes", &[&number])]);
+        }
+
+        let commands = ["rollback", "redo"].map(|words| self.command(words, &[&number]));
+        Advice::new("If that was not intended, run {} and then {}.", commands)
+    }
+
+    /// Returns the queues that members still lead to. Records say nothing about those behind a
+    /// timer, a pause, or a cursor that is before `sequence`.
     async fn watched_queues(
         self,
         change: &RoutingChange,
@@ -163,13 +190,13 @@ impl Observe<'_> {
             let rules = catalog
                 .member(&member.name)
                 .and_then(|stored| stored.rules());
-            match rules.filter(|rules| Some(rules) == member.new.as_ref()) {
+            match rules {
                 None => {}
                 Some(_) if member.name.subscription.is_none() => {
-                    queues.extend(catalog.queues_behind(&member.name.topic, None))
+                    queues.extend(catalog.queues_behind(&member.name.topic, None));
                 }
                 Some(rules) => {
-                    queues.extend(rules.destinations().flat_map(|to| behind(&catalog, to)))
+                    queues.extend(rules.destinations().flat_map(|to| behind(&catalog, to)));
                 }
             }
         }
@@ -216,6 +243,7 @@ impl Observe<'_> {
             shares.events += 1;
             for queue in BTreeSet::from_iter(entries.map(|(queue, _)| *queue)) {
                 *shares.queues.entry(queue).or_default() += 1;
+                shares.latest.insert(queue, shares.events);
             }
         }
         Ok(shares)

@@ -1,13 +1,10 @@
 //! Finds the wrong messages of a page in their queues, and commits the corrections.
-//!
-//! A message in another group is first marked in its event's record, together with the sending of
-//! the right ones. Only then is it deleted. So an interruption loses nothing, and the next redo
-//! finishes the deletion.
+
+mod remote;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use futures::future::try_join_all;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Topic;
 use millrace_model::log::command::{CorrectEvents, EventCorrection};
@@ -16,15 +13,22 @@ use millrace_model::log::outcome::CorrectionResult;
 use millrace_model::log::query::EventRecord;
 use millrace_model::messaging::decision::Status;
 use millrace_model::rollout::change::{ChangeRedoStep, RedoneQueue};
-use millrace_model::{Event, Plan, Proposal, Query, QueueId, limit};
+use millrace_model::{Event, Plan, Proposal, Query, QueueId, QueueKind, Refusal};
 
-use super::difference::{Difference, Missing, Skip};
+use self::remote::Remote;
+use super::parts::{Difference, Missing, Skip};
 use super::record::{self, Entry};
 use super::scope::Scope;
 use crate::messaging::cross_group;
 use crate::messaging::publish::late_delivery_error;
 use crate::rollout::wrong_messages::{Search, WrongMessage, WrongMessages};
 use crate::{Rollout, ServiceError};
+
+/// The most events of one page. Other commands of the group wait while its corrections are applied.
+const PAGE_EVENTS: u32 = 256;
+
+/// How often an event is tried while consumers take its wrong messages.
+const ATTEMPTS_MAX: usize = 3;
 
 pub(super) struct Examined {
     pub(super) record: EventRecord,
@@ -41,6 +45,8 @@ struct Prepared {
     remote: Vec<(QueueId, u64)>,
     /// Whether a wrong message could not be retracted.
     is_repeated: bool,
+    /// Why a part of the event stays as it is, if one does.
+    left: Option<Skip>,
 }
 
 #[derive(Clone, Copy)]
@@ -58,36 +64,96 @@ impl Writer<'_> {
         search: &mut Search,
         step: &mut ChangeRedoStep,
     ) -> Result<Option<(u64, ServiceError)>, ServiceError> {
-        let mut wrong = self.find_wrong(&examined, search).await?.into_iter();
-        let mut marked = BTreeMap::new();
-        let mut outcomes = Vec::new();
-        for Examined {
-            record,
-            event,
-            result,
-        } in examined
-        {
-            let sequence = record.event.sequence;
+        let mut remote = Remote::default();
+        let result = self.correct_all(&examined, search, &mut remote, step).await;
+        self.release(&remote).await;
+        result
+    }
+
+    async fn correct_all(
+        self,
+        examined: &[Examined],
+        search: &mut Search,
+        remote: &mut Remote,
+        step: &mut ChangeRedoStep,
+    ) -> Result<Option<(u64, ServiceError)>, ServiceError> {
+        for Examined { record, .. } in examined {
             if record::read(&record.decisions)
                 .is_some_and(|entries| self.marks(&entries).next().is_some())
             {
-                marked.insert(sequence, Vec::new());
+                remote.marked.insert(record.event.sequence, Vec::new());
             }
+        }
 
-            let prepare = |difference: Difference| {
-                let own = Vec::from_iter(wrong.by_ref().take(difference.wrong.len()));
-                self.prepare(record, &event, difference, &own)
+        // A consumer that wins the race for one message must not keep the other queues wrong.
+        let mut pending = Vec::from_iter(examined);
+        let mut blocked = None;
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(first) = pending.first().map(|one| one.record.event.sequence) else {
+                break;
             };
+            match self.attempt(&mut pending, search, remote, step).await {
+                Ok(obstacle) => blocked = obstacle.or(blocked),
+                Err(error) => {
+                    blocked = Some((first, error));
+                    pending.clear();
+                }
+            }
+        }
+        step.consumed += pending.len() as u64;
+        step.events += pending.len() as u64;
+
+        while !self.scope.request.dry_run
+            && let Some(&first) = remote.marked.keys().next()
+        {
+            if let Err(error) = self.retract_marked(first, remote, step).await {
+                let resume_at = blocked.map_or(first, |(sequence, _)| sequence.min(first));
+                return Ok(Some((resume_at, error)));
+            }
+        }
+        Ok(blocked)
+    }
+
+    /// Commits the corrections of `pending`, and keeps those there that have lost to a consumer.
+    async fn attempt(
+        self,
+        pending: &mut Vec<&Examined>,
+        search: &mut Search,
+        remote: &mut Remote,
+        step: &mut ChangeRedoStep,
+    ) -> Result<Option<(u64, ServiceError)>, ServiceError> {
+        let mut wrong = self.find_wrong(pending, search).await?;
+        self.withhold(&mut wrong, remote).await?;
+        if wrong.iter().any(|message| message.waits_at.is_none()) {
+            self.check_unchanged(pending).await?;
+        }
+        let found = BTreeMap::from_iter(
+            wrong
+                .chunk_by(|one, next| one.event == next.event)
+                .map(|own| (own[0].event, own)),
+        );
+
+        let mut outcomes = Vec::new();
+        for examined in std::mem::take(pending) {
+            let own = found
+                .get(&examined.record.event.sequence)
+                .copied()
+                .unwrap_or_default();
+            let prepare = |difference| self.prepare(examined, difference, own);
             outcomes.push((
-                sequence,
-                result.and_then(|difference| difference.map(prepare).transpose()),
+                examined,
+                own,
+                examined
+                    .result
+                    .clone()
+                    .and_then(|difference| difference.map(prepare).transpose()),
             ));
         }
 
         let prepared = Vec::from_iter(
             outcomes
                 .iter()
-                .filter_map(|(_, outcome)| outcome.as_ref().ok()?.as_ref()),
+                .filter_map(|(.., outcome)| outcome.as_ref().ok()?.as_ref()),
         );
         let commands = prepared.iter().map(|one| one.command.clone()).collect();
         let payloads = prepared
@@ -96,46 +162,108 @@ impl Writer<'_> {
             .collect();
         let mut results = self.commit(commands, payloads).await?.into_iter();
 
-        let mut blocked = None;
-        for (sequence, outcome) in outcomes {
-            match outcome {
-                Ok(None) => {}
+        for (examined, own, outcome) in outcomes {
+            let sequence = examined.record.event.sequence;
+            let left = match outcome {
+                Ok(None) => None,
+                Err(why) => Some(why),
                 Ok(Some(prepared)) => match results.next() {
                     Some(CorrectionResult::Done) => {
                         self.count(&prepared, step);
-                        marked.extend(
+                        remote.marked.extend(
                             (!prepared.remote.is_empty()).then_some((sequence, prepared.remote)),
                         );
+                        prepared.left
                     }
-                    Some(CorrectionResult::Consumed) => step.consumed += 1,
+                    Some(CorrectionResult::Consumed) if self.is_ordered(&prepared) => {
+                        Some(Skip::Consumed)
+                    }
+                    Some(CorrectionResult::Consumed) => {
+                        pending.push(examined);
+                        continue;
+                    }
                     Some(CorrectionResult::Blocked(refusal)) => {
-                        blocked = Some((sequence, refusal.into()));
-                        break;
+                        return Ok(Some((sequence, refusal.into())));
                     }
                     None => return Err(ServiceError::bug("a correction has no result")),
                 },
-                Err(Skip::Fails) => step.failed += 1,
-                Err(Skip::Consumed) => step.consumed += 1,
-                Err(Skip::Unknown(reason)) => step.unknown.add(reason, 1),
+            };
+            self.count_left(left, own, step);
+        }
+        Ok(None)
+    }
+
+    /// Fails if another redo has been at these events, whose messages would look consumed.
+    async fn check_unchanged(self, examined: &[&Examined]) -> Result<(), ServiceError> {
+        let seen = BTreeMap::from_iter(
+            examined
+                .iter()
+                .map(|one| (one.record.event.sequence, &one.record)),
+        );
+        let records = self.records(examined[0].record.event.sequence).await?;
+
+        if records.iter().any(|now| {
+            seen.get(&now.event.sequence)
+                .is_some_and(|then| then.decisions != now.decisions)
+        }) {
+            return Err(Refusal::StalePlan(self.scope.catalog.revision).into());
+        }
+        Ok(())
+    }
+
+    /// Reads the records of a page.
+    pub(super) async fn records(self, from: u64) -> Result<Vec<EventRecord>, ServiceError> {
+        let query = Query::Records {
+            topic: self.topic.id,
+            from,
+            limit: PAGE_EVENTS,
+        };
+        Ok(self.rollout.context.read(self.topic.group, query).await??)
+    }
+
+    /// Returns whether a second attempt would put a message behind those of later events.
+    fn is_ordered(self, prepared: &Prepared) -> bool {
+        let mut queues = prepared
+            .command
+            .deliveries
+            .iter()
+            .filter_map(|delivery| self.scope.catalog.queue(delivery.queue));
+        queues.any(|queue| queue.settings.config.kind == QueueKind::Fifo)
+    }
+
+    /// Returns why a wrong message cannot be retracted, if it cannot.
+    fn obstacle(self, wrong: &WrongMessage) -> Option<Skip> {
+        match wrong.waits_at {
+            Some(_) => None,
+            None if wrong.is_unknown() => Some(Skip::Unknown(UnknownReason::SearchIncomplete)),
+            None if self.scope.catalog.queue(wrong.message.queue).is_none() => {
+                Some(Skip::Unknown(UnknownReason::QueueDeleted))
             }
-            step.events += 1;
+            None => Some(Skip::Consumed),
+        }
+    }
+
+    fn count_left(self, left: Option<Skip>, found: &[WrongMessage], step: &mut ChangeRedoStep) {
+        step.events += 1;
+        match left {
+            None => {}
+            Some(Skip::Fails) => step.failed += 1,
+            Some(Skip::Consumed) => step.consumed += 1,
+            Some(Skip::Unknown(reason)) => step.unknown.add(reason, 1),
         }
 
-        while !self.scope.request.dry_run
-            && let Some(&first) = marked.keys().next()
+        for wrong in found
+            .iter()
+            .filter(|wrong| matches!(self.obstacle(wrong), Some(Skip::Consumed)))
         {
-            if let Err(error) = self.retract_marked(first, &mut marked, step).await {
-                let resume_at = blocked.map_or(first, |(sequence, _)| sequence.min(first));
-                return Ok(Some((resume_at, error)));
-            }
+            self.row(step, wrong.message.queue).consumed += 1;
         }
-        Ok(blocked)
     }
 
     /// Searches for all wrong messages, and returns them in order.
     async fn find_wrong(
         self,
-        examined: &[Examined],
+        examined: &[&Examined],
         search: &mut Search,
     ) -> Result<Vec<WrongMessage>, ServiceError> {
         let mut wrong = WrongMessages::default();
@@ -161,12 +289,25 @@ impl Writer<'_> {
 
     fn prepare(
         self,
-        stored: EventRecord,
-        event: &Event,
+        examined: &Examined,
         mut difference: Difference,
         found: &[WrongMessage],
     ) -> Result<Prepared, Skip> {
         let catalog = &self.scope.catalog;
+        let stored = &examined.record;
+        for wrong in found
+            .iter()
+            .filter(|_| !self.scope.request.include_consumed)
+        {
+            if let Some(why) = self.obstacle(wrong) {
+                difference.leave(&BTreeSet::from([wrong.message.queue]), why)?;
+            }
+        }
+        let corrected = difference.growth();
+        let found = found
+            .iter()
+            .filter(|wrong| corrected.contains_key(&wrong.message.queue));
+
         let mut command = EventCorrection::default();
         let mut remote = Vec::new();
         let mut is_repeated = false;
@@ -176,7 +317,7 @@ impl Writer<'_> {
         {
             match found.waits_at {
                 Some(place) if catalog.placement.queue(place.0) == self.topic.group => {
-                    command.retracted.push(place)
+                    command.retracted.push(place);
                 }
                 Some((queue, sequence)) => {
                     remote.push((queue, sequence));
@@ -189,29 +330,54 @@ impl Writer<'_> {
                         },
                     );
                 }
-                None if self.scope.request.include_consumed => {
+                None => {
                     is_repeated = !difference.missing.is_empty();
                     difference.keep(author, message.with_status(Status::Superseded));
                 }
-                None if found.is_unknown() => {
-                    return Err(Skip::Unknown(UnknownReason::SearchIncomplete));
-                }
-                None if catalog.queue(message.queue).is_none() => {
-                    return Err(Skip::Unknown(UnknownReason::QueueDeleted));
-                }
-                None => return Err(Skip::Consumed),
             }
         }
 
+        let (plan, entries) = self.plan_missing(&mut difference, &examined.event);
+        if late_delivery_error(catalog, &plan, None).is_some() {
+            return Err(Skip::Fails);
+        }
+
+        let command = EventCorrection {
+            sequence: stored.event.sequence,
+            record: record::write(difference.entries, &stored.decisions, catalog.revision),
+            expected: stored.decisions.clone(),
+            payloads: plan.bodies.len() as u32,
+            entries,
+            deliveries: plan.deliveries,
+            replaced: remote
+                .iter()
+                .copied()
+                .filter(|(queue, _)| self.may_overfill(*queue))
+                .collect(),
+            unparked: difference.unparked,
+            ..command
+        };
+        Ok(Prepared {
+            command,
+            payloads: plan.bodies,
+            remote,
+            is_repeated,
+            left: difference.left,
+        })
+    }
+
+    /// Returns the missing deliveries with their bodies, and the index of each in the new record.
+    fn plan_missing(self, difference: &mut Difference, event: &Event) -> (Plan, Vec<usize>) {
         let mut plan = Plan::default();
-        for mut missing in difference.missing {
+        let mut indexes = Vec::new();
+        for mut missing in std::mem::take(&mut difference.missing) {
             let (entry, index) = missing.place;
             self.avoid_repeated_id(&mut difference.entries[entry], &mut missing, event);
             let earlier: usize = difference.entries[..entry]
                 .iter()
                 .map(|entry| entry.messages.len())
                 .sum();
-            command.entries.push(earlier + index);
+            indexes.push(earlier + index);
 
             // Several queues often get the same form.
             missing.delivery.payload = missing.body.map_or(0, |body| {
@@ -224,25 +390,7 @@ impl Writer<'_> {
             });
             plan.deliveries.push(missing.delivery);
         }
-        if late_delivery_error(catalog, &plan, None).is_some() {
-            return Err(Skip::Fails);
-        }
-
-        let command = EventCorrection {
-            sequence: stored.event.sequence,
-            record: record::write(difference.entries, &stored.decisions, catalog.revision),
-            expected: stored.decisions,
-            payloads: plan.bodies.len() as u32,
-            deliveries: plan.deliveries,
-            unparked: difference.unparked,
-            ..command
-        };
-        Ok(Prepared {
-            command,
-            payloads: plan.bodies,
-            remote,
-            is_repeated,
-        })
+        (plan, indexes)
     }
 
     /// The id of an output depends on its position. So a missing one can have the id of another
@@ -330,88 +478,5 @@ impl Writer<'_> {
             .whole_queue(queue)
             .expect("it was planned or found");
         step.queue(queue.name.short(self.scope.change.account).as_str())
-    }
-
-    /// Returns the places of the messages that are being retracted.
-    fn marks(self, entries: &[Entry]) -> impl Iterator<Item = (QueueId, u64)> {
-        let covered = entries
-            .iter()
-            .filter(move |entry| self.scope.affected.contains_key(&entry.author()));
-        let marked = covered
-            .flat_map(|entry| &entry.messages)
-            .filter(|message| message.detail.status == Status::Retracting);
-        marked.map(|message| (message.queue, message.sequence))
-    }
-
-    /// Deletes the marked messages of some events from `first` on, and removes these from `marked`.
-    /// That has for each event the marks which this step has made.
-    async fn retract_marked(
-        self,
-        first: u64,
-        marked: &mut BTreeMap<u64, Vec<(QueueId, u64)>>,
-        step: &mut ChangeRedoStep,
-    ) -> Result<(), ServiceError> {
-        let query = Query::Records {
-            topic: self.topic.id,
-            from: first,
-            limit: limit::PAGE_ITEMS_MAX,
-        };
-        let records: Vec<EventRecord> =
-            self.rollout.context.read(self.topic.group, query).await??;
-
-        let mut events = Vec::new();
-        for stored in records {
-            if let Some(fresh) = marked.remove(&stored.event.sequence)
-                && let Some(entries) = record::read(&stored.decisions)
-            {
-                events.push((stored, entries, fresh));
-            }
-        }
-        // The topic may have dropped the event meanwhile.
-        let orphans = marked.remove(&first).unwrap_or_default();
-
-        let places = events
-            .iter()
-            .flat_map(|(_, entries, _)| self.marks(entries))
-            .chain(orphans);
-        let deletions = places.map(async |(id, sequence)| {
-            let count = match self.scope.catalog.queue(id) {
-                Some(queue) => {
-                    self.rollout
-                        .retract_message(queue.name.as_str(), sequence)
-                        .await?
-                }
-                None => 0,
-            };
-            Ok::<_, ServiceError>(((id, sequence), count > 0))
-        });
-        let deleted = BTreeMap::from_iter(try_join_all(deletions).await?);
-        for ((queue, _), _) in deleted.iter().filter(|(_, is_deleted)| **is_deleted) {
-            self.row(step, *queue).retracted += 1;
-        }
-
-        let mut corrections = Vec::new();
-        for (stored, mut entries, mut consumed) in events {
-            // An older mark may be that of a message which was deleted before.
-            consumed.retain(|place| deleted.get(place) == Some(&false));
-            step.repeated += u64::from(!consumed.is_empty());
-            for entry in &mut entries {
-                entry.messages.retain_mut(|message| {
-                    let place = (message.queue, message.sequence);
-                    if consumed.contains(&place) {
-                        message.detail.status = Status::Superseded;
-                    }
-                    message.detail.status != Status::Retracting || !deleted.contains_key(&place)
-                });
-            }
-
-            corrections.push(EventCorrection {
-                sequence: stored.event.sequence,
-                record: record::write(entries, &stored.decisions, self.scope.catalog.revision),
-                expected: stored.decisions,
-                ..EventCorrection::default()
-            });
-        }
-        self.commit(corrections, Vec::new()).await.map(drop)
     }
 }

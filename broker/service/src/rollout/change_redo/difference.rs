@@ -1,47 +1,20 @@
 //! Compares the record of an event with its plan under the routing in force, by queue.
 //!
-//! Only the subscriptions that the redo *covers* are corrected. The others must not have taken over,
-//! or given up, what the correction takes away or adds.
+//! Only the subscriptions that the redo *covers* are corrected. The others must not have taken
+//! over, or given up, what the correction takes away or adds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
-use millrace_model::log::command::Delivery;
 use millrace_model::log::delivered::Message;
 use millrace_model::log::query::EventRecord;
-use millrace_model::messaging::decision::{Status, Verdict};
+use millrace_model::messaging::decision::Verdict;
 use millrace_model::messaging::output::{Original, UNTOUCHED};
 use millrace_model::{Event, GroupId, Plan, QueueId, SubscriptionId, TopicId, limit};
 
+use super::parts::{Difference, Missing, Skip};
 use super::record::Entry;
 use super::scope::Scope;
-
-/// Why an event stays as it is, although it may be wrong.
-#[derive(Clone, Copy)]
-pub(super) enum Skip {
-    Fails,
-    Consumed,
-    Unknown(UnknownReason),
-}
-
-/// A message that the record lacks.
-pub(super) struct Missing {
-    /// Its indexes in [`Difference::entries`], and in that entry's messages.
-    pub(super) place: (usize, usize),
-    pub(super) delivery: Delivery,
-    /// `None` for the retained event.
-    pub(super) body: Option<Bytes>,
-}
-
-#[derive(Default)]
-pub(super) struct Difference {
-    /// The new record, without the wrong messages.
-    pub(super) entries: Vec<Entry>,
-    pub(super) missing: Vec<Missing>,
-    pub(super) wrong: Vec<(SubscriptionId, Message)>,
-    pub(super) unparked: Vec<(SubscriptionId, u64)>,
-}
 
 /// One event, and the redo that compares it.
 #[derive(Clone, Copy)]
@@ -51,11 +24,13 @@ pub(super) struct Comparer<'c> {
     pub(super) event: &'c Event,
     /// The group of its topic.
     pub(super) home: GroupId,
+    /// The stateful subscriptions that take it on both sides. They are not planned.
+    pub(super) stateful: &'c [SubscriptionId],
 }
 
 impl Comparer<'_> {
     fn covers(self, id: SubscriptionId) -> bool {
-        self.scope.covers(id, self.record.event.accepted_at)
+        self.scope.affected.contains_key(&id) && !self.stateful.contains(&id)
     }
 
     /// Returns `None` if the event is right.
@@ -94,10 +69,12 @@ impl Comparer<'_> {
             return Err(Skip::Fails);
         }
         self.check_accounts(&difference, &covered)?;
-        if !takes_away && difference.missing.is_empty() {
-            return Ok(None);
+        self.leave_stateful(&mut difference)?;
+        if difference.is_empty() {
+            return difference.left.map_or(Ok(None), Err);
         }
 
+        self.leave_history(&mut difference, recorded, &planned_by_others)?;
         self.check_others(&difference, &others, &planned_by_others)?;
         self.check_parks(&difference)?;
         difference.entries.extend(others);
@@ -153,6 +130,88 @@ impl Comparer<'_> {
             }
         }
         Ok((difference, others))
+    }
+
+    /// Leaves the queues behind stateful subscriptions. If those have changed, they may also have
+    /// taken over what another queue loses.
+    fn leave_stateful(self, difference: &mut Difference) -> Result<(), Skip> {
+        let sides = &self.scope.sides;
+        let why = Skip::Unknown(UnknownReason::Stateful);
+
+        for &id in self.stateful {
+            let mut queues = BTreeSet::from_iter(sides.queues_of(id));
+            for catalog in &sides.catalogs {
+                queues.extend(
+                    sides
+                        .topics_of(id)
+                        .flat_map(|topic| catalog.queues_behind(topic, None)),
+                );
+            }
+            if sides.affected.contains(&id)
+                || sides
+                    .topics_of(id)
+                    .any(|topic| sides.entries.contains(topic))
+            {
+                difference.left = Some(why);
+                let moved = difference.moved();
+                let losing = difference
+                    .growth()
+                    .into_iter()
+                    .filter(|(queue, count)| *count < 0 && !moved.contains(queue));
+                queues.extend(losing.map(|(queue, _)| queue));
+            }
+            difference.leave(&queues, why)?;
+        }
+        Ok(())
+    }
+
+    /// A subscription that came or went by itself gets no history, and keeps what it delivered,
+    /// unless the change kept the event from its topic or it has replaced another.
+    fn leave_history(
+        self,
+        difference: &mut Difference,
+        recorded: &[Entry],
+        planned_by_others: &[Entry],
+    ) -> Result<(), Skip> {
+        if self.scope.request.from.is_some() {
+            return Ok(());
+        }
+
+        let arrivals = |entries: &[Entry], topic| {
+            entries
+                .iter()
+                .filter(|entry| entry.decision.topics.contains(&topic))
+                .count()
+        };
+        let is_own_matter = |id| {
+            let arrives_alike = |topic| {
+                arrivals(recorded, topic)
+                    == arrivals(&difference.entries, topic) + arrivals(planned_by_others, topic)
+            };
+            self.scope.came_or_went(id, self.record.event.accepted_at)
+                && self.scope.topic_of(id).is_some_and(arrives_alike)
+        };
+
+        let missing = difference.missing.iter().map(|missing| {
+            (
+                difference.entries[missing.place.0].author(),
+                missing.delivery.queue,
+            )
+        });
+        let wrong = difference
+            .wrong
+            .iter()
+            .map(|(author, message)| (*author, message.queue));
+        let mut queues = BTreeSet::from_iter(
+            missing
+                .chain(wrong)
+                .filter_map(|(author, queue)| is_own_matter(author).then_some(queue)),
+        );
+
+        let growth = difference.growth();
+        let moved = difference.moved();
+        queues.retain(|queue| growth[queue] != 0 && !moved.contains(queue));
+        difference.leave(&queues, Skip::Unknown(UnknownReason::OtherRouting))
     }
 
     /// Refuses a record that lacks the contents of its messages. Before format 6, it did not show
@@ -218,7 +277,10 @@ impl Comparer<'_> {
         let mut gains = BTreeMap::<QueueId, i64>::new();
         let mut hops = BTreeMap::<TopicId, i64>::new();
         for (entries, sign) in [(recorded, -1), (planned, 1)] {
-            for entry in entries {
+            for entry in entries
+                .iter()
+                .filter(|entry| !self.stateful.contains(&entry.author()))
+            {
                 for message in entry.messages.iter().filter(|message| message.is_current()) {
                     *gains.entry(message.queue).or_default() += sign;
                 }
@@ -259,59 +321,5 @@ impl Comparer<'_> {
             return Err(Skip::Unknown(UnknownReason::ParkedElsewhere));
         }
         Ok(())
-    }
-}
-
-impl Difference {
-    /// Cancels each missing message against an equal one of the record, first within a subscription.
-    fn pair(&mut self, original: &Original<'_>) {
-        let is_equal = |one: &Message, other: &Message| {
-            one.queue == other.queue
-                && one.detail.delay_ms == other.detail.delay_ms
-                && original.is_same_content(one.form, other.form)
-        };
-
-        for crosses_subscriptions in [false, true] {
-            self.missing.retain(|Missing { place, .. }| {
-                let entry = &mut self.entries[place.0];
-                let twin = self.wrong.iter().position(|(author, message)| {
-                    (crosses_subscriptions || *author == entry.author())
-                        && message.detail.status != Status::Retracting
-                        && is_equal(message, &entry.messages[place.1])
-                });
-                let Some(twin) = twin else { return true };
-
-                let (_, delivered) = self.wrong.remove(twin);
-                let wanted = &mut entry.messages[place.1];
-                wanted.sequence = delivered.sequence;
-                wanted.detail.piece = delivered.detail.piece;
-                false
-            });
-        }
-
-        // An earlier redo has dealt with some of the rest, and a replay has made copies on purpose.
-        let wanted = Vec::from_iter(self.entries.iter().flat_map(|entry| entry.messages.clone()));
-        for (author, message) in std::mem::take(&mut self.wrong) {
-            match message.detail.status {
-                Status::Superseded | Status::Retracting => self.keep(author, message),
-                Status::Replayed if wanted.iter().any(|other| is_equal(&message, other)) => {
-                    self.keep(author, message)
-                }
-                Status::Current | Status::Replayed => self.wrong.push((author, message)),
-            }
-        }
-    }
-
-    /// Keeps a message on record that the routing in force does not make.
-    pub(super) fn keep(&mut self, author: SubscriptionId, message: Message) {
-        let index = self
-            .entries
-            .iter()
-            .position(|entry| entry.author() == author);
-        let index = index.unwrap_or_else(|| {
-            self.entries.push(Entry::withdrawn(author));
-            self.entries.len() - 1
-        });
-        self.entries[index].messages.push(message);
     }
 }

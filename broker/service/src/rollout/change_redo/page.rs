@@ -11,11 +11,13 @@ use millrace_model::catalog::TopicRoute;
 use millrace_model::config::subscription::Canary;
 use millrace_model::log::query::EventRecord;
 use millrace_model::rollout::change::ChangeRedoStep;
-use millrace_model::{Decisions, Event, Plan, Query, SubscriptionId, limit};
+use millrace_model::router::TopicRules;
+use millrace_model::{Decisions, Event, Plan, SubscriptionId, limit};
 use tokio::time::Instant;
 
 use super::commit::{Examined, Writer};
-use super::difference::{Comparer, Difference, Skip};
+use super::difference::Comparer;
+use super::parts::{Difference, Skip};
 use super::record;
 use super::scope::Scope;
 use crate::limits::memory::cut;
@@ -23,10 +25,8 @@ use crate::messaging::scan::SCAN_TIME;
 use crate::rollout::rehearsal::reach::Reach;
 use crate::rollout::rehearsal::{Batch, Rehearsal};
 use crate::rollout::wrong_messages::Search;
+use crate::schema::Schemas;
 use crate::{Rollout, ServiceError};
-
-/// The most events of one page. Other commands of the group wait while its corrections are applied.
-const PAGE_EVENTS: u64 = 256;
 
 pub(super) struct TopicRedo<'r> {
     rollout: Rollout<'r>,
@@ -36,8 +36,9 @@ pub(super) struct TopicRedo<'r> {
     first: u64,
     reach: Reach,
     rehearsal: Rehearsal,
+    rules: Arc<dyn TopicRules>,
     /// The filters of the topic's asynchronous subscriptions on which the result depends.
-    needed_followers: Vec<(SubscriptionId, Reach)>,
+    needed_followers: Vec<(SubscriptionId, Vec<Reach>)>,
     /// The next event of each cursor.
     cursors: BTreeMap<SubscriptionId, u64>,
     pub(super) search: Search,
@@ -65,6 +66,11 @@ impl<'r> TopicRedo<'r> {
             first,
             reach: Reach::of_members(sides, &route.topic.name),
             rehearsal: Rehearsal::new(rollout.context, Arc::clone(scope.in_force()))?,
+            rules: rollout.messaging().rules_with(
+                &Schemas::default(),
+                scope.in_force(),
+                &route.topic,
+            ),
             needed_followers: followers
                 .map(|id| (id, Reach::of_subscription(sides, id)))
                 .collect(),
@@ -83,13 +89,12 @@ impl<'r> TopicRedo<'r> {
         // Read first, so that the records have all that the cursors did up to these positions.
         self.read_cursors().await?;
 
-        let limit = (unread.end - unread.start).min(PAGE_EVENTS) as u32;
-        let query = Query::Records {
-            topic: topic.id,
-            from: unread.start,
-            limit,
+        let writer = Writer {
+            rollout: self.rollout,
+            scope: self.scope,
+            topic,
         };
-        let mut records: Vec<EventRecord> = self.rollout.context.read(topic.group, query).await??;
+        let mut records = writer.records(unread.start).await?;
         records.retain(|record| record.event.sequence < unread.end);
         cut(&mut records, |record| record.event.payload);
 
@@ -107,18 +112,41 @@ impl<'r> TopicRedo<'r> {
             .last()
             .map_or(unread.end, |record| record.event.sequence + 1);
         records.retain(|record| self.may_have_lost(record));
-        let examined = self.examine_all(records, &mut end).await?;
+        let mut examined = self.examine_all(records, &mut end).await?;
+        self.forget_discarded(&mut examined).await?;
 
-        let writer = Writer {
-            rollout: self.rollout,
-            scope: self.scope,
-            topic,
-        };
         let blocked = writer.correct(examined, &mut self.search, step).await?;
         end = blocked.as_ref().map_or(end, |(sequence, _)| *sequence);
         step.processed += end - unread.start;
         unread.start = end;
         blocked.map_or(Ok(()), |(_, error)| Err(error))
+    }
+
+    /// Drops the parked entries that are gone from their lists, so that they are not counted.
+    async fn forget_discarded(&self, examined: &mut [Examined]) -> Result<(), ServiceError> {
+        let messaging = self.rollout.messaging();
+        for Examined { result, .. } in examined {
+            let Ok(Some(difference)) = result else {
+                continue;
+            };
+            for (list, sequence) in std::mem::take(&mut difference.unparked) {
+                let next = match self.scope.stored(list) {
+                    Some(_) => {
+                        messaging
+                            .parked_page(self.route.topic.group, list, Some(sequence - 1), 1)
+                            .await?
+                    }
+                    None => Vec::new(),
+                };
+                if next
+                    .first()
+                    .is_some_and(|parked| parked.sequence == sequence)
+                {
+                    difference.unparked.push((list, sequence));
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn read_cursors(&mut self) -> Result<(), ServiceError> {
@@ -222,9 +250,10 @@ impl<'r> TopicRedo<'r> {
         {
             return Ok(Ok(None));
         }
-        if let Some(reason) = self.obstacle(record, event) {
-            return Ok(Err(Skip::Unknown(reason)));
-        }
+        let stateful = match self.stateful_followers(record, event) {
+            Ok(stateful) => stateful,
+            Err(reason) => return Ok(Err(Skip::Unknown(reason))),
+        };
         let Some(recorded) = record::read(&record.decisions) else {
             return Ok(Err(Skip::Unknown(UnknownReason::IncompleteRecord)));
         };
@@ -235,23 +264,34 @@ impl<'r> TopicRedo<'r> {
             record,
             event,
             home: self.route.topic.group,
+            stateful: &stateful,
         };
-        Ok(comparer.compare(&recorded, &plans))
+        let result = comparer.compare(&recorded, &plans);
+
+        // Consumers may rely on the schema in force, which an earlier event need not meet.
+        let may_have_new_rules = record.acceptance.revision < self.route.topic.settings.version;
+        if may_have_new_rules && self.rules.refusal(event.clone()).await.is_some() {
+            return Ok(Err(Skip::Fails));
+        }
+        Ok(result)
     }
 
-    /// Returns why no plan can give the event's right outcome, if none can.
-    fn obstacle(&self, record: &EventRecord, event: &Event) -> Option<UnknownReason> {
+    /// Returns the stateful subscriptions that take an event on both sides, or why no part of its
+    /// outcome can be planned.
+    fn stateful_followers(
+        &self,
+        record: &EventRecord,
+        event: &Event,
+    ) -> Result<Vec<SubscriptionId>, UnknownReason> {
         if !self.has_admission_in_force(record) {
-            return Some(UnknownReason::OtherAdmission);
+            return Err(UnknownReason::OtherAdmission);
         }
 
-        let mut followers = self
-            .needed_followers
-            .iter()
-            .filter(|(_, filters)| filters.may_take(event));
-        followers.find_map(|(id, _)| {
+        let sides = &self.scope.sides;
+        let mut stateful = Vec::new();
+        for (id, filters) in &self.needed_followers {
             // A deleted plugin may have been a window.
-            let lacks_plugin = self.scope.sides.versions(*id).any(|(catalog, version)| {
+            let lacks_plugin = sides.versions(*id).any(|(catalog, version)| {
                 version
                     .settings
                     .config
@@ -259,11 +299,19 @@ impl<'r> TopicRedo<'r> {
                     .iter()
                     .any(|stage| catalog.plugin(&stage.name, &stage.version).is_none())
             });
-            if lacks_plugin || self.scope.sides.is_stateful(*id) {
-                return Some(UnknownReason::Stateful);
+            match filters
+                .iter()
+                .filter(|filter| filter.may_take(event))
+                .count()
+            {
+                0 => {}
+                2 if sides.is_stateful(*id) => stateful.push(*id),
+                _ if lacks_plugin || sides.is_stateful(*id) => return Err(UnknownReason::Stateful),
+                _ if self.lags(*id, record) => return Err(UnknownReason::Lagging),
+                _ => {}
             }
-            self.lags(*id, record).then_some(UnknownReason::Lagging)
-        })
+        }
+        Ok(stateful)
     }
 
     fn has_admission_in_force(&self, record: &EventRecord) -> bool {

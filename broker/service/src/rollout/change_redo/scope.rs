@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{RoutingChange, Subscription, TopicRoute};
 use millrace_model::config::routing::DestinationRef;
-use millrace_model::rollout::change::{ChangeRedo, ChangeState, MemberName};
+use millrace_model::rollout::change::{ChangeRedo, ChangeState, MemberName, Rules};
 use millrace_model::rollout::deployment::Deployment;
 use millrace_model::{Catalog, Name, Revision, SubscriptionId, Timestamp, TopicId};
 
@@ -24,6 +24,8 @@ pub(super) struct Scope {
     pub(super) upstream: BTreeSet<TopicId>,
     /// When those of them were created that are only downstream of the change.
     joined_at: BTreeMap<SubscriptionId, Timestamp>,
+    /// Those that were downstream of it, and have been removed.
+    departed: BTreeSet<SubscriptionId>,
     /// The rolled-back changes of the same members within the period. A fix repairs them too.
     attempts: Vec<Arc<RoutingChange>>,
     /// The losing side began at this revision, and no earlier than this time.
@@ -46,6 +48,7 @@ impl Scope {
             affected: BTreeMap::new(),
             upstream: BTreeSet::new(),
             joined_at: BTreeMap::new(),
+            departed: BTreeSet::new(),
             attempts: Vec::new(),
             is_revert: false,
             catalog,
@@ -56,6 +59,7 @@ impl Scope {
             scope.find_beginning();
         }
         scope.find_affected();
+        scope.find_departed();
 
         let topics = scope
             .catalog
@@ -177,6 +181,38 @@ impl Scope {
         }
     }
 
+    fn find_departed(&mut self) {
+        let below = self
+            .sides
+            .members
+            .values()
+            .flat_map(|name| self.sides.below(name));
+        let routes = below.filter_map(|name| {
+            self.catalog
+                .topics
+                .get(name)
+                .filter(|_| self.sides.is_own(name))
+        });
+        let topics = BTreeMap::from_iter(routes.map(|route| (route.topic.id, &route.topic.name)));
+
+        for former in self
+            .catalog
+            .former
+            .values()
+            .filter(|former| former.until >= self.began || self.request.from.is_some())
+        {
+            let Subscription { id, name, .. } = &former.subscription;
+            if let Some(topic) = topics
+                .get(&former.topic)
+                .filter(|_| !self.affected.contains_key(id))
+            {
+                self.affected
+                    .insert(*id, MemberName::new(topic, Some(name)));
+                self.departed.insert(*id);
+            }
+        }
+    }
+
     /// Looks up a subscription as the catalog stores it now.
     pub(super) fn stored(&self, id: SubscriptionId) -> Option<&Subscription> {
         let name = self.name(id)?;
@@ -218,39 +254,47 @@ impl Scope {
         let changes = self.attempts.iter().chain([&self.change]);
         let members = changes.flat_map(|change| change.members.values());
 
+        let rules = members.flat_map(|member| member.old.iter().chain(&member.new));
+        let former = self
+            .catalog
+            .former
+            .values()
+            .map(|former| &former.subscription);
+        let departed = former.filter(|stored| self.departed.contains(&stored.id));
+
         let mut names = Vec::new();
-        for rules in members.flat_map(|member| member.old.iter().chain(&member.new)) {
-            for destination in rules.destinations() {
-                if let DestinationRef::Queue(name) = destination
-                    && let Some(queue) = self
-                        .catalog
-                        .queues
-                        .get(name)
-                        .filter(|_| self.sides.is_own(name))
-                {
-                    names.push(name);
-                    names.extend(
-                        queue
-                            .settings
-                            .config
-                            .dead_letter
-                            .iter()
-                            .map(|rule| &rule.queue),
-                    );
-                }
+        for destination in rules
+            .flat_map(Rules::destinations)
+            .chain(departed.flat_map(|stored| stored.settings.config.all_destinations()))
+        {
+            if let DestinationRef::Queue(name) = destination
+                && let Some(queue) = self
+                    .catalog
+                    .queues
+                    .get(name)
+                    .filter(|_| self.sides.is_own(name))
+            {
+                names.push(name);
+                names.extend(
+                    queue
+                        .settings
+                        .config
+                        .dead_letter
+                        .iter()
+                        .map(|rule| &rule.queue),
+                );
             }
         }
         names
     }
 
-    /// Returns whether the redo corrects what a subscription did with an event of this time. One
-    /// that was added later by itself is owed no history.
-    pub(super) fn covers(&self, id: SubscriptionId, accepted_at: Timestamp) -> bool {
-        self.affected.contains_key(&id)
-            && self
+    /// Returns whether a subscription behind the change was added or removed since an event.
+    pub(super) fn came_or_went(&self, id: SubscriptionId, accepted_at: Timestamp) -> bool {
+        self.departed.contains(&id)
+            || self
                 .joined_at
                 .get(&id)
-                .is_none_or(|joined| *joined <= accepted_at)
+                .is_some_and(|joined| *joined > accepted_at)
     }
 
     /// Refuses a redo whose result nobody has asked for.
@@ -274,7 +318,7 @@ impl Scope {
 
         if let Some(obstacle) = self
             .catalog
-            .obstacle_to_undo(change)
+            .later_change(change)
             .or_else(|| self.later_edit())
         {
             let detail = format!(

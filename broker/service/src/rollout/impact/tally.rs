@@ -9,7 +9,7 @@ use millrace_model::messaging::output::byte_hash;
 use millrace_model::rollout::backtest::BacktestReport;
 use millrace_model::rollout::change::{Hazards, MemberName};
 use millrace_model::rollout::impact::{ChangeImpact, QueueImpact};
-use millrace_model::{Name, QueueId, QueueKind, SubscriptionId, Timestamp};
+use millrace_model::{Name, QueueId, QueueKind, SubscriptionId, Timestamp, TopicId};
 
 use super::passage::{Form, Passage, Visit, unpaired};
 use super::sample::Sampled;
@@ -44,10 +44,11 @@ pub(in crate::rollout) struct Tally {
     pub(in crate::rollout) reports: BTreeMap<SubscriptionId, BacktestReport>,
     pub(in crate::rollout) rates: BTreeMap<SubscriptionId, Rates>,
     pub(in crate::rollout) hazards: Hazards,
+    timer_hazards: Hazards,
     pub(in crate::rollout) moves_between_fifo_queues: bool,
     /// The hashed keys of the newest events that reach a member, by time and sequence.
     keys: BTreeMap<(Timestamp, u64), u64>,
-    hour_ago: Timestamp,
+    pub(in crate::rollout) hour_ago: Timestamp,
     /// The events of the last hour that reach a member, and those that could not be compared.
     pub(in crate::rollout) recent: u64,
     pub(in crate::rollout) recent_unchecked: u64,
@@ -80,6 +81,7 @@ impl Tally {
             reports: BTreeMap::new(),
             rates: BTreeMap::new(),
             hazards: Hazards::default(),
+            timer_hazards: Hazards::default(),
             moves_between_fifo_queues: false,
             keys: BTreeMap::new(),
             hour_ago,
@@ -126,11 +128,22 @@ impl Tally {
             u64::from(!visited.is_disjoint(&self.exporting)),
         );
 
-        let is_reached = visited.iter().any(|id| self.sides.members.contains_key(id));
+        let is_reached = visited
+            .iter()
+            .any(|id| self.sides.members.contains_key(id) || self.may_pass_later(*id));
         if is_reached {
             self.add_reached(sampled);
         }
         is_reached
+    }
+
+    /// Returns whether a subscription can bring an event to a member with a timer.
+    fn may_pass_later(&self, id: SubscriptionId) -> bool {
+        self.stateful.contains(&id)
+            && self
+                .sides
+                .topics_of(id)
+                .any(|topic| self.sides.entries.contains(topic))
     }
 
     /// Adds an event of which only the admissions could be compared.
@@ -168,6 +181,7 @@ impl Tally {
     /// Adds a timer of the subscription `owner`, which has fired after the event `sequence`.
     pub(super) fn add_timer(
         &mut self,
+        topic: TopicId,
         owner: SubscriptionId,
         sequence: u64,
         key: &str,
@@ -177,6 +191,11 @@ impl Tally {
             let sums = self.unpaired_outputs.entry(queue).or_default();
             sums[0] += old;
             sums[1] += new;
+        }
+
+        let [old, new] = passages.each_ref().map(|passage| &passage.outcome);
+        if old.reached.contains(&owner) && new.reached.contains(&owner) {
+            new.count_hazards(old, topic, "", &mut self.timer_hazards);
         }
 
         // A longer window fires later, which is no loss.
@@ -318,6 +337,18 @@ impl Tally {
         for (queue, counts) in std::mem::take(&mut self.unpaired_outputs) {
             self.add_difference(queue, counts);
         }
+
+        // Events that wait for a timer count as delivered, unless all outputs of timers are lost.
+        for (path, outputs) in &self.timer_hazards.losses {
+            let is_empty = self.queues.get(&path.1).is_some_and(|row| row.after == 0);
+            if is_empty
+                && outputs.newly_failed == outputs.events
+                && let Some(losses) = self.hazards.losses.get_mut(path)
+            {
+                losses.newly_failed = losses.events;
+            }
+        }
+
         self.reports.retain(|_, report| report.events > 0);
         for report in self.reports.values_mut() {
             report.filtered = report.events.saturating_sub(report.same + report.changed);

@@ -210,7 +210,7 @@ impl TopicRun {
             }
         }
 
-        tally.add_timer(owner, self.latest.0, &first.key, &passages);
+        tally.add_timer(self.topic.id, owner, self.latest.0, &first.key, &passages);
         Ok(true)
     }
 
@@ -229,7 +229,8 @@ impl TopicRun {
             let old = self.admit(&routings.sides[0], Side::Old, sampled).await?;
             let new = self.admit(&routings.sides[1], Side::New, sampled).await?;
 
-            // If the old admission alters its own result, that is no stand-in for what was published.
+            // If the old admission alters its own result, that is no stand-in for what was
+            // published.
             if self.readmits && !is_unchanged(&old, sampled) {
                 self.unchecked += 1;
                 tally.add_unchecked(sampled, &[self.begin(&old), self.begin(&new)]);

@@ -53,14 +53,12 @@ impl Reach {
         Self::new(filters)
     }
 
-    /// The filters of one subscription on both sides.
-    pub(in crate::rollout) fn of_subscription(sides: &Sides, id: SubscriptionId) -> Self {
-        Self::new(
-            sides
-                .versions(id)
-                .map(|(catalog, version)| compile(catalog, version))
-                .collect(),
-        )
+    /// The filter of one subscription on each side that has it.
+    pub(in crate::rollout) fn of_subscription(sides: &Sides, id: SubscriptionId) -> Vec<Self> {
+        sides
+            .versions(id)
+            .map(|(catalog, version)| Self::new(vec![compile(catalog, version)]))
+            .collect()
     }
 
     fn new(filters: Vec<Option<Filter>>) -> Self {

@@ -73,6 +73,15 @@ pub(super) fn for_deployment(subject: &Subject<'_>, member: &Member<'_>) -> Chos
         || trial(subject, wish.clone()),
         |reason| switch(subject, reason),
     );
+    if !wish.describes_trial() {
+        let share = u64::from(shares(&rollout.options)[0]);
+        // A deployment has no time limit for a step, so it asks only for the events of that time.
+        let expected = subject.events_within(STEP_SECONDS_MAX) * share / 100;
+        if let Some(guard) = &mut rollout.options.guard {
+            guard.min_events = expected.clamp(1, MIN_EVENTS_DEFAULT);
+        }
+    }
+
     rollout.options = RolloutOptions {
         // A stateful plugin has no fallback, but a file may ask for one everywhere.
         fallback: rollout

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::config::guard::Guard;
-use millrace_model::rollout::change::{MemberName, OUTAGE_EVENTS_MIN};
+use millrace_model::rollout::change::{Failures, MemberName, OUTAGE_EVENTS_MIN};
 use millrace_model::rollout::impact::ChangeImpact;
 use millrace_model::rollout::review::RemarkCode;
 use millrace_model::{QueueId, SubscriptionId};
@@ -15,6 +15,8 @@ use crate::rollout::impact::tally::Rates;
 
 const GUARD_EXCEEDED: &str = "guard_exceeded";
 const OUTAGE: &str = "outage";
+/// With more accepted objections than this, the guard accepts every outage.
+const NAMED_MAX: usize = 100;
 
 pub(super) fn check(subject: &Subject<'_>, impact: &ChangeImpact, remarks: &mut Remarks) {
     let waives_outage =
@@ -25,8 +27,8 @@ pub(super) fn check(subject: &Subject<'_>, impact: &ChangeImpact, remarks: &mut 
     check_timers(subject, remarks);
 }
 
-/// Returns what the guard must let pass. Its few events would take a strong narrowing for an outage,
-/// so it looks for one only if the comparison could not.
+/// Returns what the guard must let pass. On its few events, it would take a strong narrowing for an
+/// outage, so those that the comparison has seen are accepted.
 pub(super) fn for_guard(subject: &Subject<'_>) -> Vec<String> {
     let in_members = subject
         .members
@@ -35,8 +37,30 @@ pub(super) fn for_guard(subject: &Subject<'_>) -> Vec<String> {
     let mut accepted = BTreeSet::from_iter(in_members.chain(&subject.request.accept).cloned());
     accepted.retain(|word| word.starts_with(GUARD_EXCEEDED) || word.starts_with(OUTAGE));
 
-    let has_evidence = subject.is_checked() && subject.tally.impact.reached >= OUTAGE_EVENTS_MIN;
-    if has_evidence || subject.is_revert() {
+    let hazards = &subject.tally.hazards;
+    let is_known = |losses: &Failures| {
+        losses.newly_failed > 0
+            && (losses.newly_failed < losses.events || losses.events >= OUTAGE_EVENTS_MIN)
+    };
+    for ((_, queue), _) in hazards.losses.iter().filter(|(_, losses)| is_known(losses)) {
+        accepted.insert(consent(OUTAGE, subject.names.queue(*queue)));
+    }
+    for route in subject
+        .sides
+        .entries
+        .iter()
+        .filter_map(|name| subject.current.topics.get(name))
+    {
+        if hazards.refusals.get(&route.topic.id).is_some_and(is_known) {
+            accepted.insert(format!(
+                "{OUTAGE}:{}",
+                route.topic.name.short(subject.sides.account)
+            ));
+        }
+    }
+
+    if accepted.len() > NAMED_MAX || subject.is_revert() {
+        accepted.retain(|word| !word.starts_with(OUTAGE));
         accepted.insert(OUTAGE.to_owned());
     }
     accepted.into_iter().collect()

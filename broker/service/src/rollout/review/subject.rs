@@ -13,6 +13,7 @@ use millrace_model::rollout::review::{Remark, RemarkCode, ReviewRequest, Reviewe
 use millrace_model::{Account, Catalog, Name, SubscriptionConfig, SubscriptionId};
 
 use crate::ServiceError;
+use crate::rollout::backtest::impact::HOUR_MS;
 use crate::rollout::impact::VisibleNames;
 use crate::rollout::impact::tally::Tally;
 use crate::rollout::rehearsal::sides::Sides;
@@ -214,7 +215,8 @@ impl Subject<'_> {
             })
     }
 
-    /// Returns the version that a member had before a deployment which is not on record as a change.
+    /// Returns the version that a member had before a deployment which is not on record as a
+    /// change.
     fn previous_version(&self, member: &Member<'_>) -> Option<&Routing> {
         let route = self.current.topics.get(&member.name.topic)?;
         let (history, versions) = match &member.name.subscription {
@@ -238,9 +240,22 @@ impl Subject<'_> {
     /// Returns whether the comparison has seen what the recent traffic is like.
     pub(super) fn is_checked(&self) -> bool {
         let impact = &self.tally.impact;
+        let has_dropped_traffic =
+            impact.unknown.has(UnknownReason::NotRetained) && self.traffic > self.tally.recent;
         impact.reached > 0
+            && !has_dropped_traffic
             && self.tally.recent_unchecked == 0
             && !impact.unknown.has(UnknownReason::LimitReached)
+    }
+
+    /// Estimates how many events reach the change in so many seconds.
+    pub(super) fn events_within(&self, seconds: u32) -> u64 {
+        let tally = self.tally;
+        let sampled_ms = tally.impact.since.map_or(HOUR_MS, |since| {
+            HOUR_MS.saturating_sub(since.since(tally.hour_ago))
+        });
+        let hourly = self.traffic.max(tally.recent * HOUR_MS / sampled_ms.max(1));
+        hourly * u64::from(seconds) / 3_600
     }
 
     pub(super) fn can_redo(&self) -> bool {
@@ -252,10 +267,16 @@ impl Subject<'_> {
             .members
             .iter()
             .all(|member| self.sides.is_stateful(member.id));
-        // Nobody expects a mere addition or removal to apply to the past, unless it undoes a removal.
+        // Nobody expects a mere addition or removal to apply to the past, unless it undoes a
+        // removal.
         let restores = self.members[0].old.is_none() && self.is_revert();
 
+        // The redo of an outage would extend it into the past.
+        let starves_queue =
+            self.tally.hazards.starved_queues().next().is_some() && !self.is_revert();
+
         self.tally.impact.changed > 0
+            && !starves_queue
             && !changes_admission
             && !is_stateful
             && (restores || !self.is_simple())

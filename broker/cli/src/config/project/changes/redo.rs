@@ -1,9 +1,8 @@
 //! `millrace redo`: takes the steps of a change's redo, and sums their results.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -15,7 +14,7 @@ use crate::config::key::in_account;
 use crate::config::project::item::Exit;
 use crate::config::project::outcomes::table;
 use crate::config::project::unit;
-use crate::failure;
+use crate::failure::{self, Problem};
 use crate::input::values::Start;
 use crate::output::unknown::Unknowns;
 use crate::output::{self, count};
@@ -87,6 +86,7 @@ struct QueueRow {
     queue: String,
     sent: u64,
     retracted: u64,
+    consumed: u64,
 }
 
 impl RedoArgs {
@@ -108,7 +108,7 @@ impl RedoArgs {
             async |client: &mut Client| take_steps(client, number, body, wait, &mut results).await;
         let outcome = tokio::select! {
             outcome = in_account(&mut client, account.as_ref(), steps) => outcome,
-            _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted: repeat the command to finish")),
+            _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted: repeat it to finish")),
         };
         if outcome.is_err() && results.events == 0 {
             return outcome
@@ -122,7 +122,10 @@ impl RedoArgs {
             report["finished"] = json!(outcome.is_ok());
             output::write_json(&report)?;
         } else {
-            output::write(output::sanitize_text(&results.text(number, self.dry_run)).as_bytes())?;
+            output::write(
+                output::sanitize_text(&results.text(number, self.dry_run, outcome.is_ok()))
+                    .as_bytes(),
+            )?;
         }
         outcome
     }
@@ -161,9 +164,15 @@ async fn take_steps(
                 step.obstacle
             }
             Err(error) if failure::has_code(&error, "overloaded") => Some(error.to_string()),
-            Err(error) if failure::is_transient(&error) && body.get("after").is_some() => {
+            Err(error)
+                if failure::is_transient(&error)
+                    && (error.is::<Problem>() || body.get("after").is_some()) =>
+            {
                 results.lost_responses += 1;
                 Some(error.to_string())
+            }
+            Err(error) if failure::has_code(&error, "not_found") => {
+                bail!("the broker is too old for changes: use `millrace plugin redo` instead")
             }
             Err(error) => return Err(error),
         };
@@ -193,21 +202,23 @@ impl Results {
         self.earlier += step.earlier;
         self.unknown.add(&step.unknown);
 
-        let mut sums = BTreeMap::<String, (u64, u64)>::new();
-        for row in self.queues.drain(..).chain(step.queues) {
-            let (sent, retracted) = sums.entry(row.queue).or_default();
-            *sent += row.sent;
-            *retracted += row.retracted;
+        for row in step.queues {
+            match self
+                .queues
+                .binary_search_by(|sum| sum.queue.cmp(&row.queue))
+            {
+                Err(index) => self.queues.insert(index, row),
+                Ok(index) => {
+                    let sum = &mut self.queues[index];
+                    sum.sent += row.sent;
+                    sum.retracted += row.retracted;
+                    sum.consumed += row.consumed;
+                }
+            }
         }
-        self.queues
-            .extend(sums.into_iter().map(|(queue, (sent, retracted))| QueueRow {
-                queue,
-                sent,
-                retracted,
-            }));
     }
 
-    fn text(&self, number: u64, is_dry: bool) -> String {
+    fn text(&self, number: u64, is_dry: bool, is_finished: bool) -> String {
         let verb = if is_dry { "would correct" } else { "corrected" };
         let mut lines = vec![format!(
             "change {number}: {verb} {} of {}",
@@ -215,14 +226,22 @@ impl Results {
             count(self.events, "event")
         )];
 
+        if !is_finished {
+            lines[0] += " so far";
+        }
+
         let rows = self.queues.iter().map(|row| {
             vec![
                 row.queue.clone(),
                 row.sent.to_string(),
                 row.retracted.to_string(),
+                row.consumed.to_string(),
             ]
         });
-        lines.extend(table(&["queue", "sent", "retracted"], rows.collect()));
+        lines.extend(table(
+            &["queue", "sent", "retracted", "consumed"],
+            rows.collect(),
+        ));
 
         for (number, label) in [
             (self.unparked, "taken from parked lists"),
@@ -232,11 +251,11 @@ impl Results {
             ),
             (
                 self.consumed,
-                "unchanged, as a wrong message no longer waits (see --include-consumed)",
+                "events left wrong where a message no longer waits (see --include-consumed)",
             ),
             (
                 self.failed,
-                "unchanged, as the routing in force fails or is paused",
+                "not corrected, as the routing in force fails, refuses them or is paused",
             ),
             (
                 self.earlier,
@@ -252,7 +271,7 @@ impl Results {
         lines.extend(
             self.unknown
                 .details()
-                .map(|detail| format!("unknown, and unchanged: {detail}")),
+                .map(|detail| format!("not corrected: {detail}")),
         );
         lines.join("\n  ") + "\n"
     }

@@ -204,7 +204,7 @@ impl Planner<'_> {
                     refusals = refused
                         .into_iter()
                         .map(|(index, error)| (owners[index], error))
-                        .collect()
+                        .collect();
                 }
                 Err(mut error) => {
                     let Some(index) = take_member_index(&mut error) else {
@@ -242,12 +242,12 @@ impl Planner<'_> {
                 None => member["removed"] = json!(true),
                 Some(Rollout::Switch) => member["switch"] = json!(true),
                 Some(Rollout::Options(options)) if may_have_trial => {
-                    member["rollout"] = json!(options)
+                    member["rollout"] = json!(options);
                 }
                 // An invalid option that has no effect does not stop an apply.
                 Some(rollout) => {
                     member["rollout"] =
-                        json!({"accept": Vec::from_iter(strategy::accepted(rollout))})
+                        json!({"accept": Vec::from_iter(strategy::accepted(rollout))});
                 }
             }
             member
