@@ -1,4 +1,4 @@
-//! Invariant 8: a redo leaves each event correct, or untouched and counted.
+//! Invariant 8: a redo leaves each event correct, or counted and with no queue worse off.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +24,8 @@ pub(crate) struct Repair<'a> {
     pub(crate) in_force: Side,
     pub(crate) changes_the_admission: bool,
     pub(crate) has_groups: bool,
-    /// The events of which a consumer holds a message.
-    pub(crate) received: BTreeSet<usize>,
+    /// The events of which a consumer holds a message, with its queue.
+    pub(crate) received: BTreeMap<usize, &'static str>,
     /// The report of the dry run.
     pub(crate) predicted: Value,
 }
@@ -33,16 +33,14 @@ pub(crate) struct Repair<'a> {
 impl Repair<'_> {
     pub(crate) fn violations(&self, after: &Observed) -> Vec<String> {
         let touched = self.before.observed.events_differing_from(after);
-        let (spoiled, untouched): (Vec<_>, Vec<_>) =
-            self.wrong(after).partition(|event| touched.contains(event));
+        let (spoiled, left): (Vec<_>, Vec<_>) = self.wrong(after).partition(|&event| {
+            touched.contains(&event) && !self.is_corrected_in_part(event, after)
+        });
 
         let mut faults = Vec::new();
         for (fault, events) in [
             ("were changed, and are wrong", spoiled),
-            (
-                "stay wrong, and are not counted",
-                self.uncounted(&untouched),
-            ),
+            ("stay wrong, and are not counted", self.uncounted(&left)),
         ] {
             if !events.is_empty() {
                 let mut text = format!("events {fault} ({})", events.len());
@@ -56,7 +54,8 @@ impl Repair<'_> {
             }
         }
 
-        faults.extend(self.unfounded_counts(&touched));
+        let corrected = &touched - &BTreeSet::from_iter(left);
+        faults.extend(self.unfounded_counts(&corrected));
         faults.extend(self.miscounted_events(&touched));
         faults.extend(queues().filter_map(|queue| self.miscounted_messages(queue, after)));
         faults
@@ -71,6 +70,30 @@ impl Repair<'_> {
         self.retained().filter(move |&event| {
             observed.outcomes[event].without_parks_of(given_up)
                 != self.wanted(event).without_parks_of(given_up)
+        })
+    }
+
+    /// A received message holds back its own queue, and a move that this queue takes part in.
+    fn is_corrected_in_part(&self, event: usize, after: &Observed) -> bool {
+        let Some(&held_queue) = self.received.get(&event) else {
+            return false;
+        };
+        let old = &self.before.observed.outcomes[event];
+        let (new, wanted) = (&after.outcomes[event], self.wanted(event));
+        let is_untouched = |queue: &str| new.messages_in(queue) == old.messages_in(queue);
+        let is_right = |queue: &str| new.messages_in(queue) == wanted.messages_in(queue);
+        let growth = |queue: &str| {
+            wanted
+                .messages_in(queue)
+                .len()
+                .cmp(&old.messages_in(queue).len())
+        };
+
+        let is_move = growth(held_queue).is_ne()
+            && queues().any(|queue| growth(queue) == growth(held_queue).reverse());
+        queues().all(|queue| {
+            let must_stay = queue == held_queue || (is_move && growth(queue).is_ne());
+            is_untouched(queue) || (!must_stay && is_right(queue))
         })
     }
 
@@ -110,7 +133,7 @@ impl Repair<'_> {
         let may_be_parked = self.possible_parks(event).next().is_some();
 
         [
-            ("consumed", self.received.contains(&event)),
+            ("consumed", self.received.contains_key(&event)),
             ("failed", fails),
             // Only a revert has events from before the routing that it replaces.
             (
@@ -150,12 +173,12 @@ impl Repair<'_> {
     }
 
     /// Keeps a redo from passing by counting every event as left.
-    fn unfounded_counts(&self, touched: &BTreeSet<usize>) -> Vec<String> {
+    fn unfounded_counts(&self, corrected: &BTreeSet<usize>) -> Vec<String> {
         let mut faults = Vec::new();
         for (reason, count) in left(&self.predicted) {
             let possible = self
                 .retained()
-                .filter(|event| !touched.contains(event) && self.excuses(*event).contains(reason))
+                .filter(|event| !corrected.contains(event) && self.excuses(*event).contains(reason))
                 .count();
             if count > possible {
                 faults.push(format!(
@@ -185,18 +208,25 @@ impl Repair<'_> {
         let old = self.before.observed.sequences(queue);
         let new = after.sequences(queue);
         let name = self.before.new.scoped(queue);
-        let actual = (old != new).then(|| {
-            json!({"queue": name, "sent": (&new - &old).len(), "retracted": (&old - &new).len()})
-        });
+        let actual = [(&new - &old).len(), (&old - &new).len()];
+        let held: usize = (self.received.iter())
+            .filter(|(_, held_queue)| **held_queue == queue)
+            .map(|(&event, _)| {
+                self.before.observed.outcomes[event]
+                    .messages_in(queue)
+                    .len()
+            })
+            .sum();
 
         let row = rows(&self.predicted["queues"])
             .iter()
             .find(|row| row["queue"] == name);
-        (row != actual.as_ref()).then(|| {
+        let [sent, retracted, consumed] =
+            ["sent", "retracted", "consumed"].map(|field| row.map_or(0, |row| number(&row[field])));
+        ([sent, retracted] != actual || consumed > held).then(|| {
             format!(
-                "the report has {}, but the queue {}",
+                "the report has {}, but {name} has gained and lost {actual:?}, with {held} received",
                 json!(row),
-                json!(actual)
             )
         })
     }

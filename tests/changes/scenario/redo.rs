@@ -1,6 +1,6 @@
 //! The redo that follows each scenario: a dry run, the redo itself, and a second one.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use millrace_tests::Wait;
@@ -99,9 +99,9 @@ impl Run<'_> {
     }
 
     /// Lets a consumer take some messages and then idle. Returns their events.
-    fn maybe_receive(&mut self) -> BTreeSet<usize> {
+    fn maybe_receive(&mut self) -> BTreeMap<usize, &'static str> {
         if self.random.bool() {
-            return BTreeSet::new();
+            return BTreeMap::new();
         }
 
         let queue = SHARED_QUEUES[self.random.usize(..SHARED_QUEUES.len())];
@@ -112,10 +112,9 @@ impl Run<'_> {
 
         let events = rows(&response["messages"])
             .iter()
-            .map(event_number)
+            .map(|message| (event_number(message), queue))
             .collect();
-        self.operator
-            .note(&format!("received from {queue}: {events:?}"));
+        self.operator.note(&format!("received: {events:?}"));
         events
     }
 
@@ -144,8 +143,11 @@ impl Run<'_> {
 
     fn assert_nothing_to_redo(&mut self, line: &str, repaired: &Observed) {
         let report = self.report_of(line);
+        let corrects_a_queue = rows(&report["queues"])
+            .iter()
+            .any(|row| row["sent"] != 0 || row["retracted"] != 0);
         assert!(
-            report["changed"] == 0 && report["unparked"] == 0 && rows(&report["queues"]).is_empty(),
+            report["changed"] == 0 && report["unparked"] == 0 && !corrects_a_queue,
             "invariant 8: a second redo counts corrections"
         );
 

@@ -158,11 +158,17 @@ impl Rollout<'_> {
         objections::check(subject, &impact, &mut remarks);
         choice::warn(subject, &rollout, &mut remarks);
         self.check_permissions(subject, &mut remarks).await?;
-        let mut hand_over = Vec::new();
-        if !self_contained {
-            hand_over = mixed::check(subject, is_trial, &mut remarks);
+        let hand_over = if self_contained {
+            // As in a deployment, its backlog gets the new version.
+            let cursors = subject
+                .cursors
+                .keys()
+                .filter_map(|id| subject.names.resource(*id));
+            cursors.map(MemberName::path).collect()
+        } else {
             self.warn_of_stored_events(subject, &mut remarks).await?;
-        }
+            mixed::check(subject, is_trial, &mut remarks)
+        };
         if is_trial {
             rollout.options.accept = objections::for_guard(subject);
         }

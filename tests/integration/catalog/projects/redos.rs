@@ -359,3 +359,44 @@ fn a_rollback_ends_a_running_redo_with_an_error() {
     redo(&project, "");
     await_ready(&client, [3, 0, 0]);
 }
+
+#[test]
+fn a_shift_of_destinations_is_one_move() {
+    let file = |first: &str, second: &str| {
+        routed(&[
+            &format!("orders/s: {{to: {{queue: {first}}}}}"),
+            &format!("orders/u: {{jq: '.u = 1', to: {{queue: {second}}}}}"),
+        ])
+    };
+    let (broker, project) = Checkout::applied(&file("b", "c"));
+    let client = broker.client();
+    publish_kind(&client, "order", 2);
+    consume(&client, "b", 2);
+    publish_kind(&client, "order", 4);
+    force(&project, &file("a", "b"));
+
+    assert_eq!(redo(&project, "")["changed"], 4);
+    await_ready(&client, [4, 4, 2]);
+}
+
+#[test]
+fn the_rest_of_a_partial_redo_can_be_sent_later() {
+    let file = |stage: &str| {
+        let first = format!("orders/on: {{{stage}to: {{topic: next}}}}");
+        routed(&[
+            &first,
+            "next/a: {to: {queue: a}}",
+            "next/b: {to: {queue: b}}",
+        ])
+    };
+    let (broker, project) = Checkout::applied(&file(""));
+    let client = broker.client();
+    publish_kind(&client, "order", 3);
+    await_ready(&client, [3, 3, 0]);
+    consume(&client, "a", 3);
+    force(&project, &file("jq: 'del(.card)', "));
+
+    assert_eq!(redo(&project, "")["consumed"], 3);
+    assert_eq!(redo(&project, "--include-consumed")["repeated"], 3);
+    await_ready(&client, [3, 3, 0]);
+}

@@ -174,7 +174,8 @@ fn a_missing_right_is_counted_and_hides_the_names() {
         "requests": [],
         "review": {"members": [{"topic": "orders", "subscription": "a", "removed": true}]},
     });
-    let deny = json!({"effect": "deny", "actions": ["*"], "resources": ["subscription/orders/secret", "queue/c"]});
+    let hidden = ["subscription/orders/secret", "queue/c"];
+    let deny = json!({"effect": "deny", "actions": ["*"], "resources": hidden});
     let peek = json!({"effect": "allow", "actions": ["topic:peek"], "resources": ["*"]});
     let [blind, partial] =
         [("blind", json!([deny])), ("partial", json!([deny, peek]))].map(|(name, statements)| {

@@ -490,8 +490,8 @@ mod tests {
             edit("/data/users/bob", 4),
             edit("/subject", 5),
         ];
-        let report = json!({"events": 40, "changed": 30, "same": 10, "edited": {"paths": paths},
-            "rerouted": {"routes": []},
+        let report = json!({"events": 40, "changed": 30, "same": 10,
+            "edited": {"count": 30, "paths": paths}, "rerouted": {"routes": []},
             "newly_failing": {"reasons": [{"code": "ann@example.com", "count": 9, "detail": "x"}]}});
         let vocabulary = Vocabulary::from_settings([json!({"jq": "del(.total)"})].iter());
         let counts = Counts::new(decode(&report).expect("a report"), None, &vocabulary);

@@ -69,6 +69,17 @@ pub struct RedoneQueue {
 }
 
 impl ChangeRedoStep {
+    /// Takes back what was counted after `earlier`, apart from the corrections.
+    pub fn forget_unchanged_since(&mut self, mut earlier: Self) {
+        for row in &mut self.queues {
+            row.consumed = earlier.queue(&row.queue).consumed;
+        }
+        self.events = earlier.events;
+        self.consumed = earlier.consumed;
+        self.failed = earlier.failed;
+        self.unknown = earlier.unknown;
+    }
+
     /// The counts of a queue.
     pub fn queue(&mut self, name: &str) -> &mut RedoneQueue {
         let found = self

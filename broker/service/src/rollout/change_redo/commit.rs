@@ -66,7 +66,11 @@ impl Writer<'_> {
     ) -> Result<Option<(u64, ServiceError)>, ServiceError> {
         let mut remote = Remote::default();
         let result = self.correct_all(&examined, search, &mut remote, step).await;
-        self.release(&remote).await;
+
+        // If a commit may still take effect, its wrong messages stay withheld for the retry.
+        if matches!(result, Ok(None | Some((_, ServiceError::Refused(_))))) {
+            self.release(&remote).await;
+        }
         result
     }
 
@@ -87,6 +91,7 @@ impl Writer<'_> {
 
         // A consumer that wins the race for one message must not keep the other queues wrong.
         let mut pending = Vec::from_iter(examined);
+        let counted_before = step.clone();
         let mut blocked = None;
         for _ in 0..ATTEMPTS_MAX {
             let Some(first) = pending.first().map(|one| one.record.event.sequence) else {
@@ -107,8 +112,9 @@ impl Writer<'_> {
             && let Some(&first) = remote.marked.keys().next()
         {
             if let Err(error) = self.retract_marked(first, remote, step).await {
-                let resume_at = blocked.map_or(first, |(sequence, _)| sequence.min(first));
-                return Ok(Some((resume_at, error)));
+                // The whole page is examined again.
+                step.forget_unchanged_since(counted_before);
+                return Ok(Some((examined[0].record.event.sequence, error)));
             }
         }
         Ok(blocked)

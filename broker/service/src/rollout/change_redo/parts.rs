@@ -63,11 +63,18 @@ impl Difference {
 
     /// Returns the queues between which the event may move.
     pub(super) fn moved(&self) -> BTreeSet<QueueId> {
+        let missing = Vec::from_iter(self.missing.iter().map(|Missing { place, .. }| {
+            let entry = &self.entries[place.0];
+            (entry.author(), entry.messages[place.1])
+        }));
+
         let mut growth = self.growth();
+        growth.retain(|queue, count| {
+            *count != 0 || comes_from_elsewhere(&missing, &self.wrong, *queue)
+        });
         let is_move =
-            growth.values().any(|count| *count > 0) && growth.values().any(|count| *count < 0);
-        growth.retain(|_, count| is_move && *count != 0);
-        growth.into_keys().collect()
+            growth.values().any(|count| *count >= 0) && growth.values().any(|count| *count <= 0);
+        growth.into_keys().filter(|_| is_move).collect()
     }
 
     /// Leaves the parts with these queues as they are. Fails if nothing else remains.
@@ -146,6 +153,22 @@ impl Difference {
             });
         }
 
+        // "Unchanged" would be ambiguous behind an edit, and unequal to the same content elsewhere.
+        if !self.wrong.is_empty() {
+            let wanted = self
+                .entries
+                .iter_mut()
+                .flat_map(|entry| &mut entry.messages);
+            for message in self
+                .wrong
+                .iter_mut()
+                .map(|(_, message)| message)
+                .chain(wanted)
+            {
+                message.form = original.resolve(message.form);
+            }
+        }
+
         // An earlier redo has dealt with some of the rest, and a replay has made copies on purpose.
         let wanted = Vec::from_iter(self.entries.iter().flat_map(|entry| entry.messages.clone()));
         for (author, message) in std::mem::take(&mut self.wrong) {
@@ -171,4 +194,23 @@ impl Difference {
         });
         self.entries[index].messages.push(message);
     }
+}
+
+/// Returns whether a message that `queue` lacks is wrong in another queue: with its content, or
+/// from a subscription that has no wrong one here. Then it moves, even if the queue's length stays.
+fn comes_from_elsewhere(
+    missing: &[(SubscriptionId, Message)],
+    wrong: &[(SubscriptionId, Message)],
+    queue: QueueId,
+) -> bool {
+    let (here, elsewhere): (Vec<_>, Vec<_>) =
+        wrong.iter().partition(|(_, other)| other.queue == queue);
+    let mut lacking = missing.iter().filter(|(_, message)| message.queue == queue);
+
+    lacking.any(|(author, message)| {
+        let is_edit = here.iter().any(|(other_author, _)| other_author == author);
+        elsewhere.iter().any(|(other_author, other)| {
+            other.form == message.form || (other_author == author && !is_edit)
+        })
+    })
 }

@@ -332,7 +332,8 @@ impl Scope {
         let only_adds = change.members.values().all(|member| member.old.is_none());
         if only_adds && self.began == Revision(0) && self.request.from.is_none() {
             let detail = format!(
-                "change {number} has replaced nothing: name the first event that its additions should get"
+                "change {number} has replaced nothing: name the first event that its additions \
+                 should get"
             );
             return Err(ServiceError::problem("/from", "missing_field", detail));
         }

@@ -263,7 +263,7 @@ impl Results {
             ),
             (
                 self.lost_responses,
-                "failed requests, whose corrections these counts may lack",
+                "failed requests, which may have left counts short or repeated events",
             ),
         ] {
             lines.extend((number > 0).then(|| format!("{label}: {number}")));

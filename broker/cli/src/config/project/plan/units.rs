@@ -171,7 +171,10 @@ impl Planner<'_> {
             .resources
             .get(&item.key)
             .map(|resource| &resource.rollout);
-        let takes_over_state = matches!(rollout, Some(Rollout::Options(options)) if strategy::takes_over_state(options));
+        let takes_over_state = match rollout {
+            Some(Rollout::Options(options)) => strategy::takes_over_state(options),
+            _ => false,
+        };
         item.membership.is_none()
             && (item.starts_cursor() || (takes_over_state && item.merge.writes(VERSION)))
     }
