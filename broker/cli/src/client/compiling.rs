@@ -17,8 +17,6 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(25 * 60);
 /// The pause before repeating a request whose plugin is still being compiled.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-const WAITING: &str = "compiling and checking the plugin";
-
 /// A terminal shows a spinner after this time. Most requests find their plugin compiled.
 const SPINNER_AFTER: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(100);
@@ -63,24 +61,32 @@ pub(super) fn is_still_compiling(response: &HttpResponse) -> bool {
 /// Awaits `response`, and shows progress on standard error. `upload` is the progress bar of the
 /// request's body, if it has one.
 pub(super) async fn with_progress<T>(
+    endpoint: &Endpoint,
     upload: Option<ProgressBar>,
     response: impl Future<Output = T>,
 ) -> T {
+    // A dry run may spend its time on retained events.
+    let activity = if endpoint.as_str().starts_with("/v1/dry-run") {
+        "checking the changes and their plugins"
+    } else {
+        "compiling and checking the plugin"
+    };
+
     let bar = upload.unwrap_or_else(|| output::progress(0, "bytes", ""));
     let response = tokio::select! {
         response = response => response,
-        never = show_progress(&bar) => match never {},
+        never = show_progress(&bar, activity) => match never {},
     };
     bar.finish_and_clear();
     response
 }
 
-async fn show_progress(bar: &ProgressBar) -> Infallible {
+async fn show_progress(bar: &ProgressBar, activity: &'static str) -> Infallible {
     if bar.is_hidden() {
         let began = Instant::now();
         sleep(LINE_AFTER).await;
         loop {
-            failure::note(&format!("{WAITING} ({} s)", began.elapsed().as_secs()));
+            failure::note(&format!("{activity} ({} s)", began.elapsed().as_secs()));
             sleep(LINE_INTERVAL).await;
         }
     }
@@ -90,7 +96,7 @@ async fn show_progress(bar: &ProgressBar) -> Infallible {
     sleep(SPINNER_AFTER).await;
     let style = ProgressStyle::with_template("{spinner} {msg} {elapsed}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
-    bar.set_message(WAITING);
+    bar.set_message(activity);
     loop {
         bar.tick();
         sleep(TICK).await;

@@ -313,7 +313,8 @@ impl Client {
             return Ok(local::exchange(handler, request).await);
         }
         let response = if compiling::may_compile(&method, &endpoint, &bytes) {
-            compiling::with_progress(upload, self.round_trip(request, compiling::TIMEOUT)).await?
+            let response = self.round_trip(request, compiling::TIMEOUT);
+            compiling::with_progress(&endpoint, upload, response).await?
         } else {
             self.round_trip(request, RESPONSE_TIMEOUT).await?
         };
@@ -331,7 +332,7 @@ impl Client {
                 }
             }
         };
-        compiling::with_progress(None, repeated).await
+        compiling::with_progress(&endpoint, None, repeated).await
     }
 
     async fn round_trip(
