@@ -225,7 +225,7 @@ impl Repair<'_> {
             ["sent", "retracted", "consumed"].map(|field| row.map_or(0, |row| number(&row[field])));
         ([sent, retracted] != actual || consumed > held).then(|| {
             format!(
-                "the report has {}, but {name} has gained and lost {actual:?}, with {held} received",
+                "the report has {}, but {name} gained and lost {actual:?}, with {held} received",
                 json!(row),
             )
         })
