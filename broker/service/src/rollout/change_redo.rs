@@ -152,18 +152,14 @@ impl Rollout<'_> {
         let until = Instant::now() + SCAN_TIME;
         let (resumed_topic, resumed_at) = position.unwrap_or((TopicId(0), 0));
 
-        for route in scope
-            .entries()
-            .into_iter()
-            .filter(|route| route.topic.id >= resumed_topic)
-        {
+        let mut remaining_routes = scope.entries();
+        remaining_routes.retain(|route| route.topic.id >= resumed_topic);
+
+        for route in remaining_routes {
             let mut span = self.span(scope, route).await?;
             let mut search = Search::default();
-            if let Some(after) = scope
-                .request
-                .after
-                .as_ref()
-                .filter(|_| route.topic.id == resumed_topic)
+            if route.topic.id == resumed_topic
+                && let Some(after) = &scope.request.after
             {
                 let dropped = span.read.start.saturating_sub(resumed_at);
                 step.unknown.add(UnknownReason::NotRetained, dropped);
@@ -210,6 +206,7 @@ impl Rollout<'_> {
         step.unknown
             .add(UnknownReason::ForeignSource, foreign.count() as u64);
 
+        let requested_sequence = scope.request.from.and_then(|from| from.sequence);
         let mut sources = 0;
         for route in scope.entries() {
             let retained = self.messaging().retained_range(&route.topic).await?;
@@ -218,15 +215,10 @@ impl Rollout<'_> {
             step.total += span.read.end.saturating_sub(span.read.start);
 
             if span.first <= retained.first {
-                let wanted = scope
-                    .request
-                    .from
-                    .and_then(|from| from.sequence)
-                    .unwrap_or(1);
-                step.unknown.add(
-                    UnknownReason::NotRetained,
-                    retained.first.saturating_sub(wanted),
-                );
+                let dropped = retained
+                    .first
+                    .saturating_sub(requested_sequence.unwrap_or(1));
+                step.unknown.add(UnknownReason::NotRetained, dropped);
             } else if scope.change.state == ChangeState::Promoted && !scope.is_revert {
                 step.earlier += span.first.min(span.read.end).saturating_sub(retained.first);
             }
@@ -236,12 +228,7 @@ impl Rollout<'_> {
             let detail = "no event from there up to the end of the change is retained";
             return Err(ServiceError::problem("/from", "event_not_kept", detail));
         }
-        if sources > 1
-            && scope
-                .request
-                .from
-                .is_some_and(|from| from.sequence > Some(1))
-        {
+        if sources > 1 && requested_sequence > Some(1) {
             let detail =
                 "several topics lead to this change, each with its own sequences: give a time";
             return Err(ServiceError::problem("/from", "invalid_value", detail));

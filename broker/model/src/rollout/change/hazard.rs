@@ -15,7 +15,7 @@ const TYPE_EVENTS_MIN: u64 = 3;
 /// The most pairs of subscription and type that are counted.
 const TYPES_MAX: usize = 20_000;
 
-/// Total losses, which a percentage over all events would hide.
+/// Counts that reveal a complete outage of one path, even if it has a small share of the events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hazards {
     /// By topic, the events that either side accepts, and those that only the new one refuses.

@@ -49,7 +49,7 @@ impl Difference {
         self.missing.is_empty() && self.wrong.is_empty() && self.unparked.is_empty()
     }
 
-    /// Returns by how many messages the correction makes each of its queues grow.
+    /// Returns the net change in the length of each corrected queue.
     pub(super) fn growth(&self) -> BTreeMap<QueueId, i64> {
         let mut growth = BTreeMap::new();
         for missing in &self.missing {

@@ -24,7 +24,7 @@ pub(super) struct Scope {
     pub(super) upstream: BTreeSet<TopicId>,
     /// When those of them were created that are only downstream of the change.
     joined_at: BTreeMap<SubscriptionId, Timestamp>,
-    /// Those that were downstream of it, and have been removed.
+    /// Removed subscriptions that were downstream of the change.
     departed: BTreeSet<SubscriptionId>,
     /// The rolled-back changes of the same members within the period. A fix repairs them too.
     attempts: Vec<Arc<RoutingChange>>,

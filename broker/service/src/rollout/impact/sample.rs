@@ -1,4 +1,4 @@
-//! Chooses the retained events of a topic on which a change is compared.
+//! Samples a topic's retained events, to compare the old and new routing on them.
 //!
 //! The sample has the newest events. It then goes back for more that reach the change, and beyond
 //! those for rare types. Each *window* of sequences is read oldest first, as plugin state needs.

@@ -237,7 +237,7 @@ impl Subject<'_> {
         Some(&versions.get(number)?.routing)
     }
 
-    /// Returns whether the comparison has seen what the recent traffic is like.
+    /// Returns whether the comparison covers the recent traffic.
     pub(super) fn is_checked(&self) -> bool {
         let impact = &self.tally.impact;
         let has_dropped_traffic =

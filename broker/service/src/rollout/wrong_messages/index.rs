@@ -92,7 +92,7 @@ impl Rollout<'_> {
         indexes: &mut Indexes,
     ) -> Result<bool, ServiceError> {
         let index = indexes.all.entry((search.queue.id, queue.id)).or_default();
-        // Later pages have later events, so no letter that died before these can be theirs.
+        // Pages are in time order, so dead letters older than this page can be skipped for good.
         let accepted = search.wrong.iter().map(|wrong| wrong.times[0].0).min();
         let earliest = accepted.unwrap_or(0).saturating_sub(CLOCK_SKEW_MS);
         // A dead-letter queue may serve several queues that got the same event.
