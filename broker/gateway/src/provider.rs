@@ -63,9 +63,10 @@ impl Providers {
     /// Keeps the providers' keys fresh, and reloads the file whenever it changes. An invalid file
     /// changes nothing. `on_reload` gets the result of each reload. Never returns.
     pub async fn follow(self: Arc<Self>, on_reload: impl Fn(Result<(), String>)) {
-        let changed = Notify::new();
+        let reloaded = Notify::new();
         let files = [&*self.file];
-        let watch_file = millrace_trust::follow(&files, || changed.notify_one());
+        let reload = || self.reload().map(|()| reloaded.notify_one());
+        let watch_file = millrace_trust::follow(&files, reload, on_reload);
         let refresh = async {
             loop {
                 let loaded = self.loaded();
@@ -74,18 +75,7 @@ impl Providers {
                     // Reached only if there are no providers.
                     pending::<()>().await;
                 };
-                let until_reloaded = async {
-                    loop {
-                        changed.notified().await;
-                        let result = self.reload();
-                        let is_reloaded = result.is_ok();
-                        on_reload(result);
-                        if is_reloaded {
-                            return;
-                        }
-                    }
-                };
-                select(pin!(refresh_keys), pin!(until_reloaded)).await;
+                select(pin!(refresh_keys), pin!(reloaded.notified())).await;
             }
         };
         tokio::join!(watch_file, refresh);

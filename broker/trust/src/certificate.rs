@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::{Error as PemError, PemObject as _};
@@ -119,6 +120,27 @@ pub(crate) fn identity(
 pub(crate) fn expires(chain: &[CertificateDer<'_>]) -> Option<u64> {
     let ends = chain.iter().filter_map(parse).map(|it| said(&it).expires);
     ends.min()
+}
+
+/// Refuses to replace a valid certificate by the expired one in `file`. The times are in seconds
+/// since 1970.
+pub(crate) fn check_replacement(
+    file: &Path,
+    old_expires: Option<u64>,
+    new_expires: Option<u64>,
+) -> Result<(), String> {
+    let now = SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_secs();
+    let has_expired = |expires: Option<u64>| expires.is_some_and(|end| end < now);
+    if has_expired(new_expires) && !has_expired(old_expires) {
+        return Err(format!(
+            "{}: the certificate has expired: renew it",
+            file.display()
+        ));
+    }
+    Ok(())
 }
 
 /// The name of a node in its certificate.

@@ -6,8 +6,14 @@ use std::time::{Duration, SystemTime};
 /// How often the files are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// Calls `read` whenever one of the files has changed. Never ends.
-pub async fn follow(files: &[&Path], read: impl Fn()) {
+/// Calls `reload` whenever one of the files has changed, and again until it succeeds: a remedy such
+/// as `chmod` leaves the modification time as it is. `report` gets each result, except for the
+/// repeated failures of unchanged files. Never ends.
+pub async fn follow<T>(
+    files: &[&Path],
+    reload: impl Fn() -> Result<T, String>,
+    report: impl Fn(Result<T, String>),
+) {
     let changed_at = || -> Vec<Option<SystemTime>> {
         let changed = files
             .iter()
@@ -15,12 +21,21 @@ pub async fn follow(files: &[&Path], read: impl Fn()) {
         changed.collect()
     };
     let mut seen = changed_at();
+    let mut last_error = None;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        let now = changed_at();
-        if now != seen {
-            seen = now;
-            read();
+        let current = changed_at();
+        let has_changed = current != seen;
+        if !has_changed && last_error.is_none() {
+            continue;
         }
+
+        let result = reload();
+        let error = result.as_ref().err().cloned();
+        if has_changed || error != last_error {
+            report(result);
+        }
+        seen = current;
+        last_error = error;
     }
 }

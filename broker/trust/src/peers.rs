@@ -57,6 +57,8 @@ struct Used {
     any_node: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
     expires: Option<u64>,
+    /// Ignores the rest of the chain, which the other side may not need.
+    leaf_expires: Option<u64>,
 }
 
 impl PeerTls {
@@ -147,10 +149,19 @@ impl PeerTls {
             key,
             authority,
         } = &self.files;
-        follow(&[certificate, key, authority], || {
-            told(read(self.node, &self.files).map(|used| *self.lock() = Arc::new(used)));
-        })
-        .await;
+        follow(&[certificate, key, authority], || self.reload(), told).await;
+    }
+
+    fn reload(&self) -> Result<(), String> {
+        let loaded = read(self.node, &self.files)?;
+        let mut used = self.lock();
+        certificate::check_replacement(
+            &self.files.certificate,
+            used.leaf_expires,
+            loaded.leaf_expires,
+        )?;
+        *used = Arc::new(loaded);
+        Ok(())
     }
 
     fn used(&self) -> Arc<Used> {
@@ -222,6 +233,7 @@ fn read(node: u64, files: &PeerFiles) -> Result<Used, String> {
         client: Arc::new(client),
         server: Arc::new(server),
         expires: certificate::expires(&chain),
+        leaf_expires: certificate::expires(&chain[..1]),
     })
 }
 

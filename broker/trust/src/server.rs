@@ -46,6 +46,8 @@ pub struct ServerTls {
 struct Used {
     config: Arc<ServerConfig>,
     expires: Option<u64>,
+    /// Ignores the rest of the chain, which the other side may not need.
+    leaf_expires: Option<u64>,
     /// The certificates of clients that were revoked, by [`crate::Certificate::id`].
     revoked: HashSet<String>,
 }
@@ -97,10 +99,19 @@ impl ServerTls {
         let files = [certificate, key].into_iter().chain(client_authority);
         let files = files.chain(client_revocations);
         let files: Vec<_> = files.map(PathBuf::as_path).collect();
-        follow(&files, || {
-            told(read(&self.files).map(|used| *self.lock() = used));
-        })
-        .await;
+        follow(&files, || self.reload(), told).await;
+    }
+
+    fn reload(&self) -> Result<(), String> {
+        let loaded = read(&self.files)?;
+        let mut used = self.lock();
+        certificate::check_replacement(
+            &self.files.certificate,
+            used.leaf_expires,
+            loaded.leaf_expires,
+        )?;
+        *used = loaded;
+        Ok(())
     }
 
     fn lock(&self) -> MutexGuard<'_, Used> {
@@ -118,6 +129,7 @@ impl fmt::Debug for ServerTls {
 fn read(files: &ServerFiles) -> Result<Used, String> {
     let (chain, secret) = certificate::identity(&files.certificate, &files.key)?;
     let expires = certificate::expires(&chain);
+    let leaf_expires = certificate::expires(&chain[..1]);
     let provider = Arc::new(aws_lc_rs::default_provider());
     let Revocations { lists, revoked } = match &files.client_revocations {
         Some(file) => Revocations::read(file)?,
@@ -154,6 +166,7 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
     Ok(Used {
         config: Arc::new(config),
         expires,
+        leaf_expires,
         revoked,
     })
 }

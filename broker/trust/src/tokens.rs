@@ -89,13 +89,13 @@ impl Tokens {
     /// Reads the file again whenever it changes. An invalid file changes nothing. `told` gets the
     /// result of each reload: the numbers of the removed tokens. Never ends.
     pub async fn follow(self: Arc<Self>, told: impl Fn(Result<Vec<u64>, String>)) {
-        follow(&[&self.file], || {
-            told(read(&self.file).map(|digests| {
-                let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-                current.replace(digests)
-            }));
-        })
-        .await;
+        follow(&[&self.file], || self.reload(), told).await;
+    }
+
+    fn reload(&self) -> Result<Vec<u64>, String> {
+        let digests = read(&self.file)?;
+        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        Ok(current.replace(digests))
     }
 }
 

@@ -103,9 +103,10 @@ fn marked(line: &str) -> String {
 
 /// Reads the file again whenever it changes. Never ends.
 pub(super) async fn follow(file: PathBuf, service: Service) {
-    let read = || match share(&file, &service) {
+    let reload = || share(&file, &service).map_err(|error| error.to_string());
+    let report = |result: Result<(), String>| match result {
         Ok(()) => tracing::info!("reloaded the shared secrets"),
         Err(why) => tracing::warn!(%why, "cannot reload the shared secrets; keeping the old ones"),
     };
-    millrace_trust::follow(&[&file], read).await;
+    millrace_trust::follow(&[&file], reload, report).await;
 }
