@@ -118,7 +118,13 @@ fn corrected_address(node: &Node, members: &BTreeMap<u64, Member>) -> Option<Mem
 async fn take_step(node: &Node, group: &Arc<Group>, step: Step) -> Result<(), GroupChangeError> {
     let step = match step {
         Step::Promote(learner) if !has_caught_up(group, learner) => return Ok(()),
-        Step::Finish | Step::CorrectAddress(_) => Some(step),
+        Step::Finish => Some(step),
+        // Until a new leader has committed an entry, openraft refuses the change and logs an error.
+        Step::CorrectAddress(_) => group
+            .linear(node.commit_deadline())
+            .await
+            .ok()
+            .map(|_| step),
         // An outdated layout would undo a finished move.
         _ => (request::fresh(node, node.meta_route()).await.ok())
             .and_then(|_| next_step(node, group)),
