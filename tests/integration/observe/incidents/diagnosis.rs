@@ -1,7 +1,8 @@
 //! The diagnosis of all resources, and lists that cover all of them.
 
 use millrace_tests::{
-    Broker, Client, Cluster, Endpoint, assert_contains, awaited, closed_address, eventually,
+    Broker, Client, Cluster, Endpoint, Setting, assert_contains, awaited, closed_address,
+    eventually,
 };
 use serde_json::{Value, json};
 
@@ -318,5 +319,21 @@ fn a_queue_that_is_stuck_on_a_batch_keeps_its_age_and_blames_the_first_message()
     eventually("the diagnosis", PATIENCE, || {
         let diagnosis = broker.cli("queue diagnose q").run().text();
         diagnosis.contains("Message 1 was received 5 times")
+    });
+}
+
+#[test]
+fn the_diagnosis_names_all_nodes_that_hold_the_format_back() {
+    let held = vec![("MILLRACE_FORMAT_VERSION_MAX".to_owned(), "5".to_owned())];
+    let setting = Setting {
+        environment: (1..=3).map(|node| (node, held.clone())).collect(),
+        ..Setting::default()
+    };
+    let cluster = Cluster::start_on(3, setting);
+    cluster.wait("the finding", |cluster| {
+        let diagnosis = cluster.client(1).get("/v1/diagnosis").text();
+        diagnosis
+            .contains("node 2 stops at format 5; node 3 stops at format 5")
+            .then_some(())
     });
 }

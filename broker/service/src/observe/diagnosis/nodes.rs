@@ -169,10 +169,21 @@ impl NodeFacts<'_> {
         if self.node != self.status.node || most >= newest || self.status.nodes.len() == 1 {
             return None;
         }
-        let text = format!(
+        let mut clauses = vec![format!(
             "`--format-version-max` keeps node {} at format {most}, although it supports {newest}",
             self.node
-        );
+        )];
+        for peer in self
+            .status
+            .nodes
+            .iter()
+            .filter(|peer| peer.node != self.node)
+        {
+            if let Some((_, format)) = peer.range.filter(|(_, format)| *format < newest) {
+                clauses.push(format!("node {} stops at format {format}", peer.node));
+            }
+        }
+        let text = clauses.join("; ");
         let fix = "Once all nodes run this version and no downgrade is planned, restart each \
                    without that setting.";
         Some(finding(Cause::FormatHeld, Severity::Info, text, Evidence::default()).with(fix))
