@@ -24,6 +24,6 @@ mod rotation;
 mod settler;
 
 pub use mailer::Mailer;
-pub use notifications::NotificationSender;
+pub use notifications::{NotificationSender, NotificationSettings};
 pub use outgoing::Outgoing;
 pub use pusher::Pusher;

@@ -7,6 +7,7 @@
 mod alone;
 mod form;
 mod mail;
+mod origin;
 mod progress;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ use crate::answer::{self, Verdict};
 use crate::health::Blame;
 use crate::mailer::Mailer;
 use crate::notifications::alone::Alone;
+use crate::notifications::origin::Origin;
 use crate::notifications::progress::Progress;
 use crate::outgoing::Outgoing;
 use crate::post::Poster;
@@ -49,11 +51,21 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a node tries to deliver a notification of its own, in milliseconds.
 const ALERT_MS_MAX: u64 = 3_600_000;
 
+/// The settings of a node for all its notifications.
+#[derive(Debug)]
+pub struct NotificationSettings {
+    /// What notifications call the cluster, in addition to its id.
+    pub cluster_name: Option<String>,
+    /// Whether the node abandons all notifications instead of sending them.
+    pub is_muted: bool,
+}
+
 /// Tells the notifiers of this broker.
 pub struct NotificationSender {
     service: Service,
     poster: Poster,
     mailer: Option<Mailer>,
+    settings: NotificationSettings,
     told: Counts,
 }
 
@@ -91,6 +103,7 @@ impl NotificationSender {
         service: &Service,
         outgoing: &Outgoing,
         mailer: Option<Mailer>,
+        settings: NotificationSettings,
         registry: &mut Registry,
     ) -> Self {
         let told = Counts::default();
@@ -103,6 +116,7 @@ impl NotificationSender {
             service: service.clone(),
             poster: Poster::new(outgoing.route()),
             mailer,
+            settings,
             told,
         }
     }
@@ -110,7 +124,11 @@ impl NotificationSender {
     /// Sends notifications until the supervisor stops. The next leader repeats unfinished ones.
     pub fn run(self, supervisor: &Supervisor) {
         let sender = Arc::new(self);
-        supervisor.spawn("heartbeats", Arc::clone(&sender), run_alerts);
+        if sender.settings.is_muted {
+            tracing::warn!("--no-notifications: this node sends no alarms or heartbeats");
+        } else {
+            supervisor.spawn("heartbeats", Arc::clone(&sender), run_alerts);
+        }
         let wanted = |leadership: &Leadership| {
             let pending = leadership.pending_notifications();
             let tasks = pending.map(|(notifier, record)| (notifier.clone(), trial(record)));
@@ -243,6 +261,15 @@ impl NotificationSender {
         self.count("told");
     }
 
+    fn origin(&self) -> Origin {
+        let context = self.service.context();
+        Origin {
+            id: context.cluster_tag().ok(),
+            name: self.settings.cluster_name.clone(),
+            is_held: context.leadership().is_held(),
+        }
+    }
+
     fn count(&self, outcome: &'static str) {
         self.told.get_or_create(&[("outcome", outcome)]).inc();
     }
@@ -253,6 +280,10 @@ impl NotificationSender {
         record: &Record,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
+        if self.settings.is_muted {
+            return Err(Failure::last("the node runs with --no-notifications"));
+        }
+
         let known = self.service.observe().known_notifier(notifier);
         let known = known.ok_or_else(|| Failure::last("the notifier was deleted"))?;
         match known.settings.config.target() {
@@ -265,7 +296,7 @@ impl NotificationSender {
     }
 
     async fn announce(&self, to: &Destination, record: &Record) -> Result<(), Failure> {
-        let event = Event::from_json(form::event(record).to_string().into());
+        let event = Event::from_json(form::event(record, &self.origin()).to_string().into());
         let event = event.map_err(|_| Failure::last("the notification is not a valid event"))?;
         let announced = self.service.observe().announce_alarm(to, event).await;
         announced.map_err(|denied| Failure {
@@ -291,7 +322,7 @@ impl NotificationSender {
             key.or_else(|sealed| unsealed(&sealing, &sealed))
         });
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
-        let body = form::event(record).to_string();
+        let body = form::event(record, &self.origin()).to_string();
         let media_type = "application/cloudevents+json; charset=utf-8";
         self.post(&webhook.url, media_type, (record, body, &keys), progress)
             .await
@@ -311,7 +342,7 @@ impl NotificationSender {
                 String::from_utf8(url).map_err(|_| no_url())?
             }
         };
-        let body = form::slack(record).to_string();
+        let body = form::slack(record, &self.origin()).to_string();
         self.post(&url, "application/json", (record, body, &[]), progress)
             .await
     }
@@ -326,7 +357,8 @@ impl NotificationSender {
         let url: Uri = url
             .parse()
             .map_err(|_| Failure::last("the notifier's URL is invalid"))?;
-        let headers = headers(media_type, record, &body, keys);
+        let id = self.origin().notification_id(record);
+        let headers = headers(media_type, id, &body, keys);
         let answer = self
             .poster
             .send(Method::POST, &url, headers, Bytes::from(body), TIMEOUT);
@@ -371,9 +403,9 @@ fn unsealed(keys: &[[u8; 32]], sealed: &[u8]) -> Result<Vec<u8>, Failure> {
 }
 
 /// The headers with the id and the signature of a notification.
-fn headers(media_type: &'static str, record: &Record, body: &str, keys: &[Vec<u8>]) -> HeaderMap {
+fn headers(media_type: &'static str, id: String, body: &str, keys: &[Vec<u8>]) -> HeaderMap {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    let (id, now) = (record.id(), now.unwrap_or_default().as_secs());
+    let now = now.unwrap_or_default().as_secs();
     let media_type = HeaderValue::from_static(media_type);
     let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, media_type)]);
     let mut add = |name: &'static str, value: String| {

@@ -108,6 +108,12 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
         "Start it with `millrace serve --data {data} --node {node}` and the original tokens, \
          certificates and shared secrets, which a backup does not include."
     ));
+    if rustix::process::geteuid().is_root() {
+        output::eprint_line(&format!(
+            "Only root can read these files. If the broker runs as the user millrace, run \
+             `chown -R millrace: {data}` first."
+        ));
+    }
     Ok(())
 }
 

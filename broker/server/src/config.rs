@@ -123,6 +123,10 @@ pub(crate) struct Config {
     pub(crate) smtp_url: Option<SecretUrl>,
     /// The sender of e-mails: an address, or a name with an address in angle brackets.
     pub(crate) smtp_from: Option<String>,
+    /// What notifications call the cluster.
+    pub(crate) cluster_name: Option<String>,
+    /// Whether this node sends no notifications.
+    pub(crate) no_notifications: bool,
     /// Whether the APIs of other services are served, too, for their SDKs.
     pub(crate) other_apis: bool,
     /// Address for these APIs, if they are not to be at that for clients.
@@ -239,6 +243,8 @@ impl Default for Config {
             no_proxy: Vec::new(),
             smtp_url: None,
             smtp_from: None,
+            cluster_name: None,
+            no_notifications: false,
             other_apis: true,
             other_apis_listen: None,
             aws_account: Settings::default().account,
@@ -262,6 +268,13 @@ impl Default for Config {
 }
 
 impl Config {
+    pub(crate) fn notifications(&self) -> millrace_push::NotificationSettings {
+        millrace_push::NotificationSettings {
+            cluster_name: self.cluster_name.clone(),
+            is_muted: self.no_notifications,
+        }
+    }
+
     /// Layers defaults, file, environment and flags (clap has merged the last two into `args`), and
     /// validates the whole.
     ///

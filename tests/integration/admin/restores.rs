@@ -8,6 +8,7 @@ use millrace_tests::{Broker, Cli, Client, Endpoint, Finished, assert_contains, e
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::docs::pages::free_ports;
 use crate::scene::{
     drain, get, numbered, post_all, queue, queue_with, ready, receive, send, settle, subscribe,
     topic,
@@ -225,4 +226,63 @@ fn a_salvage_saves_what_a_damaged_directory_still_has() {
         folder.run(&["check", "restored"]);
         assert_eq!(drain(&folder.start(&[]).client(), "q"), saved, "{report}");
     }
+}
+
+#[test]
+fn a_restored_copy_names_itself_in_notifications_or_sends_none() {
+    let folder = Folder::new();
+    let pager = Endpoint::answering(200);
+    let chat = Endpoint::answering(200);
+    let original = Broker::start_with_env(&[("MILLRACE_PUSH_ALLOW", "127.0.0.1/32")]);
+    let client = original.client();
+    client.create(
+        "/v1/notifiers/pager",
+        &json!({"webhook": {"url": pager.url()}}),
+    );
+    original.cli("notifier test pager").ok();
+    let original_id = get(&client, "me")["cluster"].take();
+    let expected = json!({"id": original_id, "name": null, "on_hold": false});
+    assert_eq!(pager.posted()[0].json()["data"]["cluster"], expected);
+    folder.back_up(&original);
+    folder.restore();
+
+    let mut muted = folder.start(&["--hold", "--no-notifications"]);
+    let attempt = muted
+        .client()
+        .invoke("/v1/notifiers/pager/test", &json!({}));
+    assert_eq!(attempt["reason"], "the node runs with --no-notifications");
+    assert_eq!(pager.posted().len(), 1);
+    muted.kill();
+
+    let copy = folder.start(&["--hold", "--cluster-name", "prod"]);
+    let client = copy.client();
+    let copy_id = get(&client, "me")["cluster"].take();
+    assert_ne!(copy_id, original_id);
+    copy.cli("notifier test pager").ok();
+    let expected = json!({"id": copy_id, "name": "prod", "on_hold": true});
+    assert_eq!(pager.posted()[1].json()["data"]["cluster"], expected);
+
+    client.create("/v1/notifiers/chat", &json!({"slack": {"url": chat.url()}}));
+    copy.cli("notifier test chat").ok();
+    assert_contains(&chat.posted()[0].body, "[prod, on hold] *chat*");
+    assert_contains(&chat.posted()[0].body, copy_id.as_str().unwrap());
+}
+
+#[test]
+fn a_restored_node_takes_its_peer_address_without_an_error() {
+    let folder = Folder::new();
+    folder.back_up(&Broker::start());
+    folder.restore();
+
+    let address = format!("127.0.0.1:{}0", free_ports());
+    let broker = folder.start(&[
+        "--peer-listen",
+        &address,
+        "--cluster",
+        &format!("1={address}"),
+    ]);
+    eventually("the address", PATIENCE, || {
+        get(&broker.client(), "cluster")["nodes"][0]["address"] == *address
+    });
+    assert!(!broker.log().contains("ERROR"), "{}", broker.log());
 }

@@ -220,7 +220,7 @@ pub(super) fn shell(script: &str, folder: &Path) -> Cli {
 }
 
 /// All but the last digit of ten ports that nobody uses.
-pub(super) fn free_ports() -> u16 {
+pub(crate) fn free_ports() -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let mut tens = std::iter::repeat_with(|| fastrand::u16(1_100..3_200));
     let found = tens.find(|ten| (0..10).all(|last| is_free(ten * 10 + last)));

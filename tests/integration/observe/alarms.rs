@@ -276,6 +276,9 @@ fn a_notifier_hears_again_and_again_that_alarms_are_watched() {
         .map(|posted| {
             let event = posted.json();
             assert_eq!(event["type"], "millrace.alarm.heartbeat");
+            assert_eq!(event["data"]["note"], "Alarms are being evaluated.");
+            let cluster = event["data"]["cluster"]["id"].as_str().expect("an id");
+            assert!(posted.headers["webhook-id"].ends_with(cluster), "{event}");
             posted.headers["webhook-id"].clone()
         })
         .collect();

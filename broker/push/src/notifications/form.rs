@@ -10,6 +10,8 @@ use millrace_model::observe::alarm::{Email, NewsKind, ObjectValue, Record};
 use millrace_model::observe::metric::Object;
 use serde_json::{Value, json};
 
+use super::origin::Origin;
+
 /// Most objects that a text names.
 const LINES: usize = 20;
 
@@ -17,7 +19,7 @@ const LINES: usize = 20;
 const SUBJECT_OBJECTS: usize = 3;
 
 /// The `CloudEvent` of a record.
-pub(super) fn event(record: &Record) -> Value {
+pub(super) fn event(record: &Record, origin: &Origin) -> Value {
     let Record { rule, news, .. } = record;
     let alarm = name(record);
     let objects = news.objects.iter().map(|seen| {
@@ -32,9 +34,13 @@ pub(super) fn event(record: &Record) -> Value {
         NewsKind::Test | NewsKind::Heartbeat => "notifiers",
         NewsKind::Firing | NewsKind::Cleared => "alarms",
     };
+    let note = match news.kind {
+        NewsKind::Heartbeat => "Alarms are being evaluated.".to_owned(),
+        _ => rule.note.text(),
+    };
     json!({
         "specversion": "1.0",
-        "id": record.id(),
+        "id": origin.notification_id(record),
         "source": format!("/{kind}/{alarm}"),
         "type": format!("millrace.alarm.{}", news.kind.word()),
         "time": record.at.to_string(),
@@ -48,22 +54,25 @@ pub(super) fn event(record: &Record) -> Value {
             "threshold": rule.threshold,
             "objects": objects.collect::<Vec<_>>(),
             "more": news.more,
-            "note": rule.note.text(),
+            "note": note,
+            "cluster": {"id": origin.id, "name": origin.name, "on_hold": origin.is_held},
         },
     })
 }
 
 /// The message of a record for Slack, and for what takes the same form.
-pub(super) fn slack(record: &Record) -> Value {
+pub(super) fn slack(record: &Record, origin: &Origin) -> Value {
     let sign = match record.news.kind {
         NewsKind::Firing => ":red_circle:",
         NewsKind::Cleared => ":large_green_circle:",
         NewsKind::Test => ":wave:",
         NewsKind::Heartbeat => ":green_heart:",
     };
-    let head = format!("{sign} *{}* {}", name(record), said(record));
+    let prefix = escaped(&origin.prefix());
+    let head = format!("{sign} {prefix}*{}* {}", name(record), said(record));
     let mut lines = vec![head];
     lines.extend(lines_of(record).iter().map(|line| escaped(line)));
+    lines.extend(origin.footer());
     json!({"text": lines.join("\n")})
 }
 
@@ -71,8 +80,13 @@ pub(super) fn slack(record: &Record) -> Value {
 ///
 /// # Errors
 /// Why there is none, in words.
-pub(super) fn mail(record: &Record, from: &Mailbox, to: &Email) -> Result<Message, String> {
-    let head = format!("{} {}", name(record), said(record));
+pub(super) fn mail(
+    record: &Record,
+    origin: &Origin,
+    from: &Mailbox,
+    to: &Email,
+) -> Result<Message, String> {
+    let head = format!("{}{} {}", origin.prefix(), name(record), said(record));
     let objects = record.news.objects.iter().take(SUBJECT_OBJECTS);
     let objects: Vec<_> = objects.map(|seen| called(record, seen)).collect();
     let subject = match &*objects {
@@ -83,11 +97,16 @@ pub(super) fn mail(record: &Record, from: &Mailbox, to: &Email) -> Result<Messag
     let subject = subject.replace(char::is_control, " ");
     let mut text = vec![head];
     text.extend(lines_of(record));
+    text.extend(origin.footer());
     let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
     let mut mail = Message::builder()
         .from(from.clone())
         .date(SystemTime::UNIX_EPOCH + Duration::from_millis(record.at.0))
-        .message_id(Some(format!("<{}@{}>", record.id(), from.email.domain())))
+        .message_id(Some(format!(
+            "<{}@{}>",
+            origin.notification_id(record),
+            from.email.domain()
+        )))
         .subject(subject)
         .raw_header(HeaderValue::new(automatic, "auto-generated".to_owned()))
         .header(ContentType::TEXT_PLAIN);
@@ -180,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_notification_is_an_event_with_the_same_id_each_time() {
-        let event = event(&record("firing"));
+        let event = event(&record("firing"), &Origin::default());
         assert_eq!(event["id"], "alarm_7_60000");
         assert_eq!(event["data"]["objects"][0]["name"], "orders");
         assert_eq!(event["data"]["comparison"], ">");
@@ -193,13 +212,17 @@ mod tests {
         let mut record = record("test");
         record.rule = millrace_model::observe::alarm::AlarmConfig::example();
         let note = "This is a test notification.";
-        assert_eq!(event(&record)["data"]["note"], note);
-        assert!(slack(&record).to_string().contains(note));
+        assert_eq!(event(&record, &Origin::default())["data"]["note"], note);
+        assert!(
+            slack(&record, &Origin::default())
+                .to_string()
+                .contains(note)
+        );
     }
 
     #[test]
     fn a_text_mentions_nobody() {
-        let text = slack(&record("firing"))["text"].to_string();
+        let text = slack(&record("firing"), &Origin::default())["text"].to_string();
         assert!(text.contains("Ask &lt;!here&gt; &amp; there."), "{text}");
         assert!(
             text.contains("orders: 12") && text.contains("and 3 more"),
@@ -215,7 +238,9 @@ mod tests {
         let from = "Millrace <m@example.org>".parse().expect("an address");
         let to = json!({"to": ["ops@example.org", "a@example.org"]});
         let to = serde_json::from_value(to).expect("addresses");
-        let mail = mail(&record, &from, &to).expect("a mail").formatted();
+        let mail = mail(&record, &Origin::default(), &from, &to)
+            .expect("a mail")
+            .formatted();
         let mail = String::from_utf8(mail).expect("text");
         let (head, body) = mail.split_once("\r\n\r\n").expect("a head and a body");
         assert!(

@@ -25,7 +25,7 @@ impl NotificationSender {
             is_final: false,
             blame: Blame::Endpoint,
         })?;
-        let mail = form::mail(record, &mailer.from, email);
+        let mail = form::mail(record, &self.origin(), &mailer.from, email);
         let mail = mail.map_err(|reason| Failure::last(&reason))?;
         let (text, mailed) = (
             mail.formatted(),

@@ -148,6 +148,19 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "ADDRESS", setting())]
     pub(crate) smtp_from: Option<String>,
 
+    /// Name of the cluster in alarm notifications, such as prod
+    ///
+    /// Use the same value on all nodes. Notifications always have the cluster's id.
+    #[arg(long, value_name = "NAME", setting())]
+    pub(crate) cluster_name: Option<String>,
+
+    /// Send no alarm notifications or heartbeats from this node
+    ///
+    /// Use it with --hold to rehearse a restore. Alarms still fire, and the alarm log lists their
+    /// notifications as abandoned: they are not sent later.
+    #[arg(long, switch(), setting())]
+    pub(crate) no_notifications: Option<bool>,
+
     /// Serve the compatible APIs for the SDKs of other services [default: true]
     ///
     /// These are Amazon SQS and SNS, Tencent CMQ and Azure Event Grid. Point the SDK at the

@@ -249,7 +249,13 @@ fn front(
         millrace_service::Limits::default(),
         &mut registry,
     );
-    let notifications = NotificationSender::new(&service, &outgoing, mailer, &mut registry);
+    let notifications = NotificationSender::new(
+        &service,
+        &outgoing,
+        mailer,
+        config.notifications(),
+        &mut registry,
+    );
     let links = Links::new(&service, outgoing.route(), Arc::clone(&failing));
     let pusher = Pusher::new(&service, &outgoing, failing, &mut registry);
     let supervisor = Supervisor::new(service.context(), &mut registry);
