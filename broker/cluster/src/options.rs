@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use millrace_model::observe::key_uses::KeyUses;
 use millrace_model::observe::plugin_log::PluginLog;
 use millrace_model::observe::push_status::PushStatus;
 use millrace_model::observe::report::{Expiry, Usage};
@@ -76,6 +77,8 @@ pub struct ClusterOptions {
     pub push_status: Arc<PushStatus>,
     /// The webhook deliveries that this node has refused, readable by all nodes.
     pub webhook_refusals: Arc<WebhookRefusals>,
+    /// The uses of expiring keys that this node knows.
+    pub key_uses: Arc<KeyUses>,
     /// The scores of the changes on trial, as this node has counted them.
     pub change_scores: Arc<ChangeScores>,
     /// The backtests of this node, readable by all nodes.
@@ -129,6 +132,7 @@ impl ClusterOptions {
             test_clock: None,
             push_status: Arc::default(),
             webhook_refusals: Arc::default(),
+            key_uses: Arc::default(),
             change_scores: Arc::default(),
             backtests: None,
             plugins: Arc::default(),

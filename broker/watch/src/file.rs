@@ -123,9 +123,11 @@ fn put_head(bytes: &mut Vec<u8>, history: &History) {
     }
 }
 
-/// Returns the number of stats for each kind of resource. The header of released files omits links.
+/// Returns the number of stats for each kind of resource. The header omits links and users.
 fn stat_counts() -> impl Iterator<Item = (Object, u64)> {
-    let objects = Object::ALL.into_iter().filter(|it| *it != Object::Link);
+    let objects = Object::ALL
+        .into_iter()
+        .filter(|object| !matches!(object, Object::Link | Object::User));
     objects.map(|object| {
         let count = with_figures!(object, F => <F as Figures>::COUNT as u64);
         (object, count)
@@ -145,6 +147,7 @@ fn put_series(bytes: &mut Vec<u8>, key: StatsKey, series: &Series) {
         StatsKey::Group(GroupId(id)) => (6, id.into()),
         StatsKey::Node(id) => (7, id),
         StatsKey::Link(id) => (8, id),
+        StatsKey::User(id) => (9, id),
     };
     varint::put(bytes, kind);
     varint::put(bytes, id);
@@ -197,6 +200,7 @@ impl Reader<'_> {
             6 => StatsKey::Group(GroupId(id_u32()?)),
             7 => StatsKey::Node(id),
             8 => StatsKey::Link(id),
+            9 => StatsKey::User(id),
             _ => return None,
         };
         let count = match key {

@@ -13,6 +13,7 @@ use millrace_model::config::link::ClusterTag;
 use millrace_model::log::command::{CatalogCommand, Delivered, Receive};
 use millrace_model::log::outcome::Taken;
 use millrace_model::observe::board::StatsKey;
+use millrace_model::observe::key_uses::KeyUses;
 use millrace_model::observe::metric::Figures;
 use millrace_model::observe::webhook_refusals::WebhookRefusals;
 use millrace_model::ports::{CatalogCopy, GroupStatus, MemberStatus, Message, Relay, Status};
@@ -74,6 +75,7 @@ pub(super) struct MemoryLedger {
     behind: Mutex<Option<Arc<Catalog>>>,
     pub(super) backtests: Arc<Backtests>,
     webhook_refusals: WebhookRefusals,
+    key_uses: KeyUses,
     change_scores: ChangeScores,
 }
 
@@ -96,6 +98,7 @@ impl MemoryLedger {
             backtests: Arc::default(),
             change_scores: ChangeScores::default(),
             webhook_refusals: WebhookRefusals::default(),
+            key_uses: KeyUses::default(),
         })
     }
 

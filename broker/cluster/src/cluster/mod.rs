@@ -15,6 +15,7 @@ use millrace_model::admin::layout::{ClusterPlan, LayoutChange};
 use millrace_model::catalog::{Movable, MoveRequest};
 use millrace_model::config::link::Activity;
 use millrace_model::observe::board::Board;
+use millrace_model::observe::key_uses::{KeyUses, LastUses};
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::observe::report::Report;
@@ -470,6 +471,14 @@ impl NodeReports for Cluster {
 
     fn change_scores(&self, step: Revision) -> BoxFuture<'_, ByNode<ChangeScore>> {
         Box::pin(node_reports::change_scores(&self.node, step))
+    }
+
+    fn own_key_uses(&self) -> &KeyUses {
+        &self.node.options().key_uses
+    }
+
+    fn key_uses(&self) -> BoxFuture<'_, ByNode<LastUses>> {
+        Box::pin(node_reports::key_uses(&self.node))
     }
 
     fn own_webhook_refusals(&self) -> &WebhookRefusals {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use millrace_machine::Outbox;
 use millrace_model::config::link::Activity;
+use millrace_model::observe::key_uses::LastUses;
 use millrace_model::observe::metric::{GroupFigures, NodeFigures, ReceiverFigures};
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
@@ -174,6 +175,16 @@ pub(crate) async fn webhook_refusals(
         _ => None,
     };
     all(node, own, Request::WebhookRefusals(topic), read).await
+}
+
+/// The uses of expiring keys on all members, by node; `None` for an unreachable one.
+pub(crate) async fn key_uses(node: &Node) -> BTreeMap<u64, Option<LastUses>> {
+    let own = node.options().key_uses.latest();
+    let read = |reply| match reply {
+        Reply::KeyUses(uses) => Some(uses),
+        _ => None,
+    };
+    all(node, own, Request::KeyUses, read).await
 }
 
 pub(crate) fn own_change_score(node: &Node, step: Revision) -> Reply {

@@ -27,6 +27,7 @@ use millrace_model::messaging::intake::Vacancy;
 use millrace_model::messaging::partition::Handover;
 use millrace_model::messaging::state;
 use millrace_model::messaging::timer::TimerPage;
+use millrace_model::observe::key_uses::LastUses;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::observe::report::Report;
@@ -129,6 +130,8 @@ pub(crate) enum Request {
     WebhookRefusals(TopicId),
     /// The score of the step of a change that began at this revision. Since format 6.
     ChangeScore(Revision),
+    /// The uses of expiring keys. Since format 6.
+    KeyUses,
 }
 
 impl Request {
@@ -250,6 +253,7 @@ pub(crate) enum Reply {
     LacksPlugins(bool),
     WebhookRefusals(RefusalCounts),
     ChangeScore(Box<ChangeScore>),
+    KeyUses(LastUses),
 }
 
 /// The wire form of an [`Answer`]. The catalog and audits are never sent.

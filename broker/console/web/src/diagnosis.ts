@@ -61,7 +61,8 @@ export function diagnose(queue: Queue, sources: string[] = []): Finding {
     return find(push ? 'push_paused' : 'queue_paused', 'warn', { messages })
   }
   if (sources.length > 0 && messages > 0) {
-    return find('dead_letters', 'warn', { messages, names: sources })
+    // Only the broker knows which of the sources the letters came from.
+    return find('dead_letters', 'warn', { messages })
   }
   if (isWaiting) {
     return find(push ? 'push_fails' : 'no_receivers', 'bad', { messages, seconds: age })

@@ -181,6 +181,8 @@ pub enum Feature {
     LongerTurns,
     /// Topics and subscriptions change together, and an event stores the side that it took.
     Changes,
+    /// Nodes report the use of expiring keys, users have series, and more alarms are built in.
+    Health,
 }
 
 impl Feature {
@@ -189,7 +191,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::Changes => FormatVersion(6),
+            Self::Changes | Self::Health => FormatVersion(6),
             // This list is final since release 0.4.0.
             Self::AbsenceSetting
             | Self::DroppingLinks

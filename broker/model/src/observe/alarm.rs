@@ -1,5 +1,6 @@
 //! Alarms: rules on series, the notifiers that report them, and silences.
 
+mod added;
 mod email;
 mod log;
 mod note;

@@ -41,15 +41,21 @@ pub enum StatsKey {
     Topics,
     /// A link, with [`crate::observe::metric::LinkFigures`]: [`crate::catalog::Link::id`].
     Link(u64),
+    /// A user, with [`crate::observe::metric::UserFigures`]: [`StatsKey::user`].
+    User(u64),
 }
 
 impl StatsKey {
     /// The key of the plugin version `NAME@VERSION`: a digest of that name.
     #[must_use]
     pub fn plugin(name: &str) -> Self {
-        let digest = digest::of(name.as_bytes()).0;
-        let (first, _) = digest.split_first_chunk().expect("32 bytes");
-        Self::Plugin(u64::from_le_bytes(*first))
+        Self::Plugin(short_digest(name))
+    }
+
+    /// The key of a user: a digest of its full name.
+    #[must_use]
+    pub fn user(name: &str) -> Self {
+        Self::User(short_digest(name))
     }
 
     /// The kind of resource.
@@ -63,6 +69,7 @@ impl StatsKey {
             Self::Group(_) => Object::Group,
             Self::Node(_) => Object::Node,
             Self::Link(_) => Object::Link,
+            Self::User(_) => Object::User,
         }
     }
 
@@ -71,6 +78,12 @@ impl StatsKey {
     pub fn count(self) -> usize {
         with_figures!(self.object(), F => <F as Figures>::COUNT)
     }
+}
+
+fn short_digest(name: &str) -> u64 {
+    let digest = digest::of(name.as_bytes()).0;
+    let (first, _) = digest.split_first_chunk().expect("32 bytes");
+    u64::from_le_bytes(*first)
 }
 
 /// The stats of one resource, as [`Figures::write`] lays them out. Allocated on the first non-zero

@@ -43,7 +43,7 @@ pub struct Summary {
 /// A finding with the resource that it is about.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 pub struct ResourceFinding {
-    /// `queue`, `topic`, `subscription`, `plugin`, `link`, `group`, `node` or `account`.
+    /// `queue`, `topic`, `subscription`, `plugin`, `link`, `user`, `group`, `node` or `account`.
     pub kind: &'static str,
     /// The name of the resource, as in `GET /v1/history`.
     pub name: String,
@@ -175,6 +175,8 @@ pub enum Cause {
     SubscriptionSlowed,
     /// The credentials of a link expire soon.
     LinkCredentialsExpiring,
+    /// A key that is in use has expired, or expires soon.
+    KeyEnds,
     /// The queue holds dead letters from other queues.
     DeadLetters,
     /// The endpoint accepts some pushes, but many need retries.

@@ -1,4 +1,4 @@
-//! The metric series of queues, topics, subscriptions, plugins, groups, nodes and links.
+//! The metric series of queues, topics, subscriptions, plugins, groups, nodes, links and users.
 //!
 //! [`Figures::TABLE`] is the only place where a series is declared. `GET /v1/series`, the history,
 //! `GET /v1/live`, `/metrics/objects` and the documentation are derived from it.
@@ -11,6 +11,7 @@ mod queue;
 mod receivers;
 mod subscription;
 mod topic;
+mod user;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -25,6 +26,7 @@ pub use queue::{QueueFigures, QueueState};
 pub use receivers::ReceiverFigures;
 pub use subscription::SubscriptionFigures;
 pub use topic::{ArrivalFigures, TopicFigures, TopicState};
+pub use user::UserFigures;
 
 /// A kind of resource that has series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,11 +45,13 @@ pub enum Object {
     Node,
     /// A link.
     Link,
+    /// A user.
+    User,
 }
 
 impl Object {
     /// All kinds, in display order.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Queue,
         Self::Topic,
         Self::Subscription,
@@ -55,6 +59,7 @@ impl Object {
         Self::Group,
         Self::Node,
         Self::Link,
+        Self::User,
     ];
 
     /// Its name, as in `queue:orders` and `queue.ready`.
@@ -104,6 +109,10 @@ macro_rules! with_figures {
             }
             $crate::observe::metric::Object::Link => {
                 type $figures = $crate::observe::metric::LinkFigures;
+                $do
+            }
+            $crate::observe::metric::Object::User => {
+                type $figures = $crate::observe::metric::UserFigures;
                 $do
             }
             $crate::observe::metric::Object::Node => {

@@ -6,6 +6,7 @@ pub mod alarm;
 pub mod board;
 pub mod finding;
 pub mod histogram;
+pub mod key_uses;
 pub mod metric;
 pub mod plugin_log;
 pub mod push_status;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::base::future::BoxFuture;
 use crate::base::id::{QueueId, Revision, TopicId};
+use crate::observe::key_uses::{KeyUses, LastUses};
 use crate::observe::plugin_log::{LogQuery, NodeLog};
 use crate::observe::push_status::PushHistory;
 use crate::observe::report::Report;
@@ -46,6 +47,12 @@ pub trait NodeReports: Send + Sync + 'static {
 
     /// The recent refusals of a topic's webhook. Before format 5, only this node reports them.
     fn webhook_refusals(&self, topic: TopicId) -> BoxFuture<'_, ByNode<RefusalCounts>>;
+
+    /// Where this node records the uses of expiring keys.
+    fn own_key_uses(&self) -> &KeyUses;
+
+    /// The uses of expiring keys that each node knows. Requires [`crate::Feature::Health`].
+    fn key_uses(&self) -> BoxFuture<'_, ByNode<LastUses>>;
 
     /// Each node's statistics, including the offset of its clock from that of this node.
     fn reports(&self) -> BoxFuture<'_, ByNode<Report>>;

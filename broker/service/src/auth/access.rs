@@ -14,7 +14,7 @@ use std::sync::Arc;
 use millrace_model::auth::access::AccessRequest;
 use millrace_model::auth::user::Key;
 use millrace_model::base::id::KeyId;
-use millrace_model::{Account, BoxFuture, Catalog, Name, base::digest};
+use millrace_model::{Account, BoxFuture, Catalog, Name, Timestamp, base::digest};
 
 use crate::{Auth, Identity, LoginId, ServiceError};
 
@@ -175,18 +175,25 @@ impl<'a> Auth<'a> {
         let (id, secret) = rest.split_once('_')?;
         let id = KeyId(id.parse().ok()?);
         let catalog = self.context.full_catalog();
-        let key = self.valid_key(&catalog, id)?;
+        let key = catalog.keys.get(&id)?;
         // Digests may be compared in any time: whoever learns a part of one knows no token.
         let is_token = key.config.access.is_none() && key.digest == digest::of(secret.as_bytes());
-        is_token.then_some(Who::Key(id))
+        (is_token && self.admit_key(&catalog, key)).then_some(Who::Key(id))
+    }
+
+    /// Records that a client has presented a key, and returns whether the key is valid.
+    fn admit_key(self, catalog: &Catalog, key: &Key) -> bool {
+        let now = self.context.clock().now();
+        if let Some(nodes) = &self.state.nodes {
+            nodes.own_key_uses().record(key, now);
+        }
+        is_valid(catalog, key, now)
     }
 
     /// The key, unless it has ended, or its user is disabled.
     fn valid_key(self, catalog: &Catalog, id: KeyId) -> Option<&Arc<Key>> {
         let key = catalog.keys.get(&id)?;
-        let is_good =
-            enabled(catalog, &key.user).is_some() && !key.has_expired(self.context.clock().now());
-        is_good.then_some(key)
+        is_valid(catalog, key, self.context.clock().now()).then_some(key)
     }
 
     /// The account that somebody comes from.
@@ -359,6 +366,10 @@ impl<'a> Auth<'a> {
             Who::Nobody => false,
         }
     }
+}
+
+fn is_valid(catalog: &Catalog, key: &Key, now: Timestamp) -> bool {
+    enabled(catalog, &key.user).is_some() && !key.has_expired(now)
 }
 
 fn unknown() -> ServiceError {

@@ -127,6 +127,10 @@ async fn validate(
             "an alarm on links",
         )?;
     }
+    if config.object() == Some(Object::User) {
+        let catalog = auth.context.full_catalog();
+        check_feature(&catalog, Feature::Health, "an alarm on users")?;
+    }
     let account = auth.context.account();
     if let Some(object) = config.object().filter(|_| config.is_on_broker())
         && !account.is_default()

@@ -8,6 +8,8 @@ mod changes;
 mod cluster;
 mod filters;
 mod findings;
+mod keys;
+mod letter_origins;
 mod links;
 mod most_received;
 mod nodes;
@@ -42,6 +44,7 @@ use crate::catalog::detach;
 use crate::jobs::cursor::timers;
 use crate::{CursorStatus, Observe, Principal, ServiceError, SubscriptionName};
 use findings::Facts;
+use most_received::MostReceived;
 use throughput::Throughput;
 
 /// Most cursors that a diagnosis reads.
@@ -139,7 +142,9 @@ impl Observe<'_> {
         let mut links = catalog.links.values();
         let has_letters = !relations.sources.is_empty()
             || links.any(|it| it.settings.config.dead_letter.as_ref() == Some(&queue.name));
-        let letters_of = reader.map_or_else(Vec::new, |it| self.seen(it, relations.sources));
+        let sample = self.sample_messages(queue, &partitions).await;
+        let origins = self.letter_origins(&sample, counters.entries(), relations.sources);
+        let letters_of = reader.map_or_else(Vec::new, |reader| self.seen(reader, &origins));
         let feeds = match reader.filter(|_| relations.has_feeds) {
             Some(reader) => self.feeds(reader, &catalog, queue).await,
             None => Vec::new(),
@@ -163,7 +168,7 @@ impl Observe<'_> {
             queue,
             account: self.context.account(),
             counters,
-            most_received: self.most_received(queue, &partitions).await,
+            most_received: MostReceived::among(&sample),
             partitions,
             are_keys_full: self.are_keys_full(queue).await,
             has_letters,

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use millrace_model::base::name::fits;
-use millrace_model::catalog::Link;
+use millrace_model::catalog::{Link, User};
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, Metric, Object};
 use millrace_model::watch::{Range, TimeSeries};
@@ -25,7 +25,7 @@ const POINTS: u64 = 360;
 /// The forms of the names of objects with series.
 const OBJECTS: &str = "`queue:NAME`, `topic:NAME`, `subscription:TOPIC/NAME`, \
                            `plugin:NAME@VERSION`, `link:NAME`, `group:NUMBER`, `node:NUMBER`, \
-                       `queues` or `topics`";
+                       `user:NAME`, `queues` or `topics`";
 
 /// What is asked of the past.
 #[derive(Clone, Copy, Debug)]
@@ -250,6 +250,10 @@ impl Observe<'_> {
                     .await?
                     .id(self.context.account()),
             )),
+            ("user", name) => {
+                self.catalog().get::<User>(principal, name).await?;
+                Ok(StatsKey::user(&self.context.account().full(name)))
+            }
             ("plugin", path) if !path.is_empty() => {
                 let (name, version) = path.split_once('@').unwrap_or((path, ""));
                 authorize(Resource::Plugin(name)).await?;
@@ -325,6 +329,7 @@ fn all_of(kind: Object) -> Resource<'static> {
         Object::Subscription => Resource::Subscription("*", "*"),
         Object::Plugin => Resource::Plugin("*"),
         Object::Link => Resource::Link("*"),
+        Object::User => Resource::User("*"),
         Object::Group | Object::Node => Resource::Cluster,
     }
 }
@@ -365,6 +370,12 @@ fn objects_of<'a>(
                 .values()
                 .map(move |it| of_cluster(it.name.to_string(), StatsKey::Link(it.id(account)))),
         ),
+        Object::User => Box::new(catalog.users.keys().map(move |name| {
+            of_cluster(
+                name.to_string(),
+                StatsKey::user(&account.full(name.as_str())),
+            )
+        })),
         Object::Group => {
             let groups = observe.groups();
             Box::new(groups.map(move |id| of_cluster(id.to_string(), StatsKey::Group(id))))

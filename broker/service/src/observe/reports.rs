@@ -4,6 +4,7 @@
 //! history that alarms need. Counters are summed by their increments: a node that restarts begins
 //! at 0, and an unreachable one keeps counting.
 
+pub(super) mod keys;
 mod links;
 pub(super) mod node_health;
 pub(super) mod plugin_runs;
@@ -34,6 +35,7 @@ impl Observe<'_> {
     /// Asks all nodes again and again how they do, and writes that to `board`. Never ends.
     pub async fn run_reports(self, board: Arc<Board>) {
         let mut links = links::Links::new(self.context.clock().now());
+        let mut users = keys::UserStats::restore(self);
         let mut aggregator = Aggregator::new(board);
         loop {
             let reports = self.state.reports.reports().await;
@@ -51,6 +53,7 @@ impl Observe<'_> {
             let losing = std::mem::take(&mut aggregator.losing);
             self.state.plugin_runs.add(at, &aggregator.recent, losing);
             links.collect(self, &mut aggregator.writer).await;
+            users.collect(self, &mut aggregator.writer).await;
             tokio::time::sleep(EVERY).await;
         }
     }

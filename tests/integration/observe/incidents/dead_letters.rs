@@ -427,3 +427,21 @@ fn a_selection_of_rejected_letters_counts_the_exhausted_pushes_that_it_leaves() 
     assert_contains(&notes, "--reason receives");
     assert_eq!(ready(&client, "dead"), 3, "only the rejected one is gone");
 }
+
+#[test]
+fn the_diagnosis_names_only_the_queues_that_the_letters_came_from() {
+    let broker = Broker::start();
+    let client = broker.client();
+    queues(&client, "standard");
+    queue_with(&client, "innocent", &source("standard"));
+    let diagnosis = || broker.cli("queue diagnose dead").run().text();
+
+    fail(&client, 0..1, "broken");
+    assert_contains(&diagnosis(), "1 dead letter from work.");
+
+    // More letters than a diagnosis reads.
+    for first in (1..700).step_by(100) {
+        fail(&client, first..first + 100, "broken");
+    }
+    assert_contains(&diagnosis(), "701 dead letters from work.");
+}

@@ -27,7 +27,7 @@ pub(crate) const HISTORY: &[Param] = &[
         "object",
         "Up to 20 comma-separated objects: `queue:NAME`, `topic:NAME`, \
          `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, \
-         `link:NAME`, `queues` or `topics`.",
+         `link:NAME`, `user:NAME`, `queues` or `topics`.",
     ),
     param::text("series", "Comma-separated series names; all when absent."),
     param::text(

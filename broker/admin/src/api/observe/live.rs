@@ -25,7 +25,7 @@ pub(crate) const LIVE: &[Param] = &[param::text(
     "watch",
     "Up to 200 comma-separated objects: `queue:NAME`, `topic:NAME`, \
      `subscription:TOPIC/NAME`, `plugin:NAME@VERSION`, `group:NUMBER`, `node:NUMBER`, \
-     `link:NAME`, `queues` or `topics`.",
+     `link:NAME`, `user:NAME`, `queues` or `topics`.",
 )];
 
 /// Interval between two messages of a stream.

@@ -6,6 +6,7 @@ use millrace_model::GroupId;
 use millrace_model::admin::layout::{ClusterPlan, LayoutChange};
 use millrace_model::catalog::{Movable, MoveRequest};
 use millrace_model::config::link::Activity;
+use millrace_model::observe::key_uses::{KeyUses, LastUses};
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::observe::report::Report;
@@ -97,6 +98,14 @@ impl NodeReports for MemoryLedger {
 
     fn change_scores(&self, step: Revision) -> BoxFuture<'_, ByNode<ChangeScore>> {
         Box::pin(async move { [(1, Some(self.change_scores.get(step)))].into() })
+    }
+
+    fn own_key_uses(&self) -> &KeyUses {
+        &self.key_uses
+    }
+
+    fn key_uses(&self) -> BoxFuture<'_, ByNode<LastUses>> {
+        Box::pin(async { BTreeMap::new() })
     }
 
     fn own_webhook_refusals(&self) -> &WebhookRefusals {

@@ -100,6 +100,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::PushAttempts(queue) => bare(Reply::PushAttempts(
             node.options().push_status.history(queue),
         )),
+        Request::KeyUses => bare(Reply::KeyUses(node.options().key_uses.latest())),
         Request::ChangeScore(step) => bare(node_reports::own_change_score(node, step)),
         Request::WebhookRefusals(topic) => bare(Reply::WebhookRefusals(
             node_reports::own_webhook_refusals(node, topic),

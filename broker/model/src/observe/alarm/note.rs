@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::added::{ADDED, Command};
 use crate::{Account, Advice, CliCommand};
 
 /// The note of an alarm. Its serialized form is for storage: show it only through [`Self::text`]
@@ -17,7 +18,7 @@ pub struct Note(String);
 impl Note {
     /// Returns the stored form of a built-in alarm's note.
     pub(super) fn built_in(alarm: &str) -> Self {
-        let note = BUILT_IN.iter().find(|it| it.alarm == alarm);
+        let note = built_in_notes().find(|it| it.alarm == alarm);
         Self(note.expect("each built-in alarm has a note").stored.into())
     }
 
@@ -45,13 +46,13 @@ impl Note {
     /// Replaces the current wording of a built-in note by its stored form, so that putting an alarm
     /// back as it was read changes nothing.
     pub fn normalize(&mut self) {
-        if let Some(note) = BUILT_IN.iter().find(|it| it.render(None).text == self.0) {
+        if let Some(note) = built_in_notes().find(|it| it.render(None).text == self.0) {
             note.stored.clone_into(&mut self.0);
         }
     }
 
     fn render(&self, object: Option<Object<'_>>) -> Advice {
-        match BUILT_IN.iter().find(|it| it.stored == self.0) {
+        match built_in_notes().find(|it| it.stored == self.0) {
             Some(note) => note.render(object),
             None => self.0.as_str().into(),
         }
@@ -71,15 +72,7 @@ struct Object<'a> {
     name: &'a str,
 }
 
-/// The command that a built-in note recommends.
 #[derive(Clone, Copy)]
-enum Command {
-    None,
-    Plain(&'static str),
-    /// Takes the name of the object as its operand.
-    OnObject(&'static str),
-}
-
 struct BuiltInNote {
     alarm: &'static str,
     /// Part of the replicated state: never change it.
@@ -100,6 +93,16 @@ impl BuiltInNote {
         };
         Advice::new(self.template, command)
     }
+}
+
+fn built_in_notes() -> impl Iterator<Item = BuiltInNote> {
+    let added = ADDED.iter().map(|alarm| BuiltInNote {
+        alarm: alarm.name,
+        stored: alarm.stored_note,
+        template: alarm.note,
+        command: alarm.command,
+    });
+    BUILT_IN.iter().copied().chain(added)
 }
 
 /// The key of the note of a test notification, which the alarm log stores too.
@@ -291,7 +294,7 @@ mod tests {
 
     #[test]
     fn the_shown_and_the_released_text_are_both_stored_as_the_released_one() {
-        for built_in in &BUILT_IN {
+        for built_in in built_in_notes() {
             let stored = Note::built_in(built_in.alarm);
             assert!(!stored.text().contains("{}"), "{}", built_in.alarm);
             for text in [stored.text(), built_in.stored.to_owned()] {

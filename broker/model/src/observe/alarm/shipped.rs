@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::AlarmConfig;
+use super::added::ADDED;
 use super::note::{self, Note};
 use crate::base::name::Name;
 use crate::{Feature, FormatVersion};
@@ -24,9 +25,15 @@ pub fn shipped(format: FormatVersion) -> Vec<(Name, AlarmConfig)> {
             .into_iter()
             .filter(|_| format.has(Feature::Links)),
     );
+    let all = all.chain(added_until(format));
     let all = all.map(|(alarm, rule)| (name(alarm), read_with_note(rule, alarm)));
     let all: BTreeMap<_, _> = all.collect();
     all.into_iter().collect()
+}
+
+fn added_until(format: FormatVersion) -> impl Iterator<Item = (&'static str, Value)> {
+    let available = ADDED.iter().filter(move |alarm| format.has(alarm.feature));
+    available.map(|alarm| (alarm.name, alarm.rule.parse().expect("a test reads it")))
 }
 
 /// Alarms on nodes and groups.

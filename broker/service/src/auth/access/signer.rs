@@ -138,12 +138,12 @@ impl Auth<'_> {
 
     fn find_signer(self, id: AccessKeyId) -> Option<Signer> {
         let catalog = self.context.full_catalog();
-        let key = self.valid_key(&catalog, id.key)?;
+        let key = catalog.keys.get(&id.key)?;
         let all = self.state.shared_secrets.with_fallbacks();
         let secrets = all.iter().map(|shared| derived(shared, id.salt));
         let secret = { secrets }.find(|secret| digest::of(secret.as_bytes()) == key.digest)?;
         let is_same = key.config.access == Some(id.salt);
-        is_same.then_some(Signer {
+        (is_same && self.admit_key(&catalog, key)).then_some(Signer {
             who: Who::Key(id.key),
             secret,
         })

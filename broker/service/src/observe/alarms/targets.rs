@@ -63,6 +63,11 @@ impl<'t> Targets<'t> {
             .map(|(name, link)| (name, StatsKey::Link(link.id(self.account))))
     }
 
+    pub(super) fn users(&self) -> impl Iterator<Item = (&str, StatsKey)> {
+        let users = self.named(&self.catalog.users);
+        users.map(|(name, _)| (name, StatsKey::user(&self.account.full(name))))
+    }
+
     /// The queues that take the dead letters of others.
     pub(super) fn dead_letter_queues(&self) -> BTreeSet<&str> {
         let queues = self.named(&self.catalog.queues);
@@ -116,6 +121,10 @@ pub(super) fn count(catalog: &Catalog, account: Option<Account>, object: Object)
         Object::Link => Some(account.map_or(catalog.links.len(), |it| {
             Targets::of(it, catalog).named(&catalog.links).count()
         })),
+        Object::User => Some(match account {
+            Some(account) => Targets::of(account, catalog).named(&catalog.users).count(),
+            None => catalog.users.len(),
+        }),
         Object::Group | Object::Node => None,
     }
 }

@@ -28,6 +28,7 @@ pub(super) fn called<'n>(config: &AlarmConfig, names: &'n str) -> Resource<'n> {
     match config.object() {
         Some(Kind::Topic) => Resource::Topic(names),
         Some(Kind::Link) => Resource::Link(names),
+        Some(Kind::User) => Resource::User(names),
         Some(Kind::Subscription) => {
             let (topic, name) = names.split_once('/').unwrap_or((topics_of(names), "*"));
             Resource::Subscription(topic, name)
@@ -69,6 +70,7 @@ pub(super) fn watched<'w>(
             watched_objects(config, queues)
         }
         Some(Kind::Link) => watched_objects(config, targets.links().take(most)),
+        Some(Kind::User) => watched_objects(config, targets.users().take(most)),
         Some(Kind::Topic) => watched_objects(config, targets.topics().take(most)),
         Some(Kind::Subscription) => watched_objects(config, targets.subscriptions().take(most)),
         Some(Kind::Plugin) => watched_objects(config, targets.plugins().take(most)),

@@ -11,7 +11,8 @@ use crate::observe::alarms::{AlarmState, AlarmStatesQuery, AlarmView};
 use crate::{Observe, Principal};
 
 /// Built-in alarms, each with the finding that says that a setting asks for what it reports.
-const INTENDED: [(&str, Cause); 2] = [
+const INTENDED: [(&str, Cause); 3] = [
+    ("key-ends", Cause::KeyEnds),
     ("queue-full", Cause::DropsOldest),
     ("events-parked", Cause::SubscriptionPaused),
 ];

@@ -89,6 +89,7 @@ impl Observe<'_> {
             self.examine_admissions(scope),
             self.examine_filters(scope),
             self.examine_changes(scope),
+            self.examine_keys(scope),
         ]) {
             findings.extend(found);
             unexamined += left;

@@ -1,4 +1,4 @@
-//! Finds the message of a queue that has been received most often.
+//! Samples the messages of a queue, and finds the one that has been received most often.
 
 use std::cmp::Reverse;
 use std::iter;
@@ -31,11 +31,11 @@ impl Observe<'_> {
     /// Examines the oldest messages, in one read because they change their state. A longer backlog
     /// could hide a message, so its oldest leased and delayed ones are examined too.
     /// `counters` are those of the partitions.
-    pub(super) async fn most_received(
+    pub(super) async fn sample_messages(
         self,
         queue: &Queue,
         counters: &[QueueCounters],
-    ) -> MostReceived {
+    ) -> Vec<Peeked> {
         let limit = EXAMINED_MAX / queue.partition_count();
         let mut reads = Vec::new();
         for (partition, counters) in queue.partitions().zip(counters) {
@@ -51,12 +51,18 @@ impl Observe<'_> {
             }
         }
         let pages = join_all(reads).await.into_iter().flatten().flatten();
+        pages.flatten().collect()
+    }
+}
+
+impl MostReceived {
+    pub(super) fn among(sample: &[Peeked]) -> Self {
         // Of a batch that fails together, the first message is the likely cause.
-        let rank = |entry: &Peeked| (entry.receive_count, Reverse(entry.sequence));
-        let most = pages.flatten().max_by_key(rank);
-        most.map_or_else(MostReceived::default, |it| MostReceived {
-            sequence: it.sequence,
-            receives: it.receive_count,
+        let rank = |entry: &&Peeked| (entry.receive_count, Reverse(entry.sequence));
+        let most = sample.iter().max_by_key(rank);
+        most.map_or_else(Self::default, |entry| Self {
+            sequence: entry.sequence,
+            receives: entry.receive_count,
         })
     }
 }

@@ -31,6 +31,7 @@ export function href({ metric, object }: Pick<Schemas['AlarmState'], 'metric' | 
   if (kind === 'subscription') return link(['topics', first, second!])
   if (kind === 'account') return link(['queues'], { sort: 'bytes' })
   if (kind === 'link') return link(['links', object])
+  if (kind === 'user') return link(['access'])
   if (kind === 'plugin') return link(['plugins', first])
   if (kind === 'group' || kind === 'node') return link(['cluster'])
   return link([kind === 'topic' ? 'topics' : 'queues', object])

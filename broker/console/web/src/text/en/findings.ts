@@ -104,6 +104,10 @@ export const findings: Record<Cause, Words> = {
     title: 'Credentials expire soon',
     why: 'Give the link new credentials.',
   }),
+  key_ends: (it) => ({
+    title: `Key ${names(it)} ${it.seconds ? `expires in ${age(it)}` : 'has expired'}`,
+    why: 'It is in use. Deploy a new key, then delete this one.',
+  }),
   alarm_fires: (it) => ({ title: `Alarm ${names(it)}`, why: '' }),
   full: (it) => ({
     title: 'Full',
@@ -156,7 +160,7 @@ export const findings: Record<Cause, Words> = {
   }),
   dead_letters: (it) => ({
     title: some(it.messages ?? 0, 'dead letter'),
-    why: `From ${it.names?.[1] ? 'one or more of ' : ''}${names(it) || 'a link, or a queue that you cannot see'}. Find out why they failed, then redrive them.`,
+    why: `${names(it) && `From ${it.names?.[1] ? 'one or more of ' : ''}${names(it)}. `}Find out why they failed, then redrive them.`,
   }),
   leases_end_too_soon: (it) => ({
     title: 'Consumers nack messages, or leases expire',

@@ -88,6 +88,10 @@ export const findings: Record<Cause, Words> = {
   link_paused: () => ({ title: '已暂停', why: '事件留在链接的源端。' }),
   link_rejected: (it) => ({ title: '事件被拒绝', why: it.cause ?? '' }),
   link_credentials_expiring: () => ({ title: '凭据即将过期', why: '请为链接设置新的凭据。' }),
+  key_ends: (it) => ({
+    title: `密钥 ${names(it)} ${it.seconds ? `将在 ${age(it)}后过期` : '已过期'}`,
+    why: '该密钥仍在使用。请部署新密钥，然后删除它。',
+  }),
   alarm_fires: (it) => ({ title: `告警 ${names(it)}`, why: '' }),
   full: (it) => ({
     title: '队列已满',
@@ -137,7 +141,7 @@ export const findings: Record<Cause, Words> = {
   }),
   dead_letters: (it) => ({
     title: `${count(it)} 条死信`,
-    why: `来自 ${names(it) || '链接或你无权查看的队列'}${it.names?.[1] ? ' 中的一个或多个' : ''}。查明失败原因，然后送回原队列。`,
+    why: `${names(it) && `来自 ${names(it)}${it.names?.[1] ? ' 中的一个或多个' : ''}。`}查明失败原因，然后送回原队列。`,
   }),
   leases_end_too_soon: (it) => ({
     title: '消息被退回，或租约太短',

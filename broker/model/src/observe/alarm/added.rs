@@ -1,0 +1,36 @@
+//! The built-in alarms that came with format 6 or later. One row adds an alarm to new clusters, and
+//! to existing ones in the log entry that raises their format.
+
+use crate::Feature;
+
+/// The command that a built-in note recommends.
+#[derive(Clone, Copy)]
+pub(super) enum Command {
+    None,
+    Plain(&'static str),
+    /// Takes the name of the object as its operand.
+    OnObject(&'static str),
+}
+
+/// A built-in alarm. Once its format is released, only `note` and `command` may change.
+pub(super) struct AddedAlarm {
+    pub(super) name: &'static str,
+    pub(super) feature: Feature,
+    /// The configuration as JSON, without the note.
+    pub(super) rule: &'static str,
+    /// What stands for the note in the replicated state.
+    pub(super) stored_note: &'static str,
+    /// The wording of the note, with `{}` for the command.
+    pub(super) note: &'static str,
+    pub(super) command: Command,
+}
+
+pub(super) static ADDED: &[AddedAlarm] = &[AddedAlarm {
+    name: "key-ends",
+    feature: Feature::Health,
+    rule: r#"{"metric": "user.key_seconds", "comparison": "<", "threshold": 1209600}"#,
+    stored_note: "built-in:key-ends",
+    note: "A key that is in use expires within 14 days, or has expired. Deploy a new key, then \
+           delete the old one. {} shows the dates.",
+    command: Command::OnObject("key list"),
+}];

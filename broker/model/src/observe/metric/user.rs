@@ -1,0 +1,24 @@
+//! The series of users.
+
+use super::Form::Until;
+use super::Kind::State;
+use super::Unit::Seconds;
+use super::{Metric, counted};
+use crate::messaging::totals::{numbers, sums};
+
+numbers! {
+    /// The stats of a user.
+    UserFigures {
+        /// The first expiry of its expiring keys in use, in seconds since 1970; 0 without one.
+        key_ends,
+    }
+}
+
+type Row = Metric<UserFigures>;
+
+const KEY_SECONDS: &str =
+    "Time until the first of the user's keys in use expires; null if none does within 14 days";
+
+counted! { UserFigures, "user", [], [
+    Row::new("key_seconds", State, Seconds, Until, |user| user.key_ends, KEY_SECONDS),
+]}
