@@ -69,7 +69,7 @@ spec:
             matchLabels: {app: millrace}
       containers:
         - name: millrace
-          image: millrace:0.2.0
+          image: ghcr.io/OWNER/millrace:VERSION  # set both, or name your own image
           env:
             - name: MILLRACE_NODE
               valueFrom:

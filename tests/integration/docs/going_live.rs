@@ -1,20 +1,24 @@
 //! Follows the checklist *Going live* on three local nodes, including its `console` blocks and its
-//! checks. The step `deploy` tests the package and the systemd unit.
+//! checks, as an unprivileged user. The step `deploy` tests the package and the systemd unit.
 
 use std::fmt::Write as _;
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::Path;
 
-use millrace_tests::{Endpoint, repository};
+use millrace_tests::{Cli, Endpoint, millrace, repository};
 
 use crate::docs::markdown::quoted;
 use crate::docs::pages::{free_ports, shell};
 
 /// The reader's project file, and a `sudo` that runs the nodes as jobs of the shell.
 const SETUP: &str = r#"
+[ "$(id -u)" != 0 ]
 cat >millrace.yaml <<'END'
 project: shop
 environments: {prod: {}}
 topics: {orders: {}}
+queues: {shipping: {}}
 END
 export MILLRACE_PUSH_ALLOW=127.0.0.1/32
 start() {
@@ -47,6 +51,12 @@ sudo() {
 }
 "#;
 
+/// The doctor's view of a restarted node is some seconds old.
+const DOCTOR: &str = "SECONDS=0; until millrace doctor; do [ $SECONDS -lt 60 ]; sleep 1; done";
+
+/// The user and group id of `nobody`.
+const NOBODY: u32 = 65_534;
+
 /// The machines of the page, and their zones.
 const MACHINES: [(&str, &str); 3] = [("one", "a"), ("two", "b"), ("three", "c")];
 
@@ -54,12 +64,17 @@ const MACHINES: [(&str, &str); 3] = [("one", "a"), ("two", "b"), ("three", "c")]
 #[ignore = "needs curl; run by tests/run integration"]
 fn the_checklist_leads_to_a_working_cluster() {
     let page = fs::read_to_string(repository().join("broker/docs/operate/going-live.md")).unwrap();
+    assert!(
+        !commands(&page).contains("/etc/millrace"),
+        "only the service can read those files"
+    );
     let (folder, pager) = (tempfile::tempdir().unwrap(), Endpoint::answering(200));
     let tens = free_ports();
     let clients = |node: usize| format!("127.0.0.1:{tens}{node}");
     let peers = |node: usize| format!("127.0.0.1:{tens}{}", node + 3);
     let mut page = page
         .replace("/etc/millrace", "live")
+        .replace("127.0.0.1:7447", &clients(7))
         .replace("https://example.com/alarms", pager.url());
     for (node, (machine, _)) in (1..).zip(MACHINES) {
         page = page
@@ -84,13 +99,37 @@ fn the_checklist_leads_to_a_working_cluster() {
 
     let addresses = [1, 2, 3].map(clients).join(" ");
     let script = format!("addresses=({addresses}){SETUP}{}", commands(&page));
-    let output = shell(&script, folder.path()).ok();
+    let output = unprivileged_shell(&script, folder.path())
+        .run()
+        .exits(0)
+        .text();
     assert!(output.contains("order-api"), "{output}");
+    assert!(output.contains("--no-notifications: this node"), "{output}");
     let bodies = Vec::from_iter(pager.posted().into_iter().map(|it| it.body));
     assert!(
         bodies.iter().any(|it| it.contains("millrace.alarm.test")),
         "{bodies:?}"
     );
+}
+
+/// Runs the script as the current user, or as `nobody` in place of root.
+fn unprivileged_shell(script: &str, folder: &Path) -> Cli {
+    if folder.metadata().unwrap().uid() != 0 {
+        return shell(script, folder);
+    }
+
+    // The build may be in a directory that only root can enter.
+    fs::create_dir(folder.join("bin")).unwrap();
+    let binary = folder.join("bin/millrace");
+    if fs::hard_link(millrace(), &binary).is_err() {
+        fs::copy(millrace(), &binary).unwrap();
+    }
+    chown(folder, Some(NOBODY), Some(NOBODY)).unwrap();
+    shell(&format!("PATH=$PWD/bin:$PATH\n{script}"), folder)
+        .env_remove("MILLRACE_COMPILED_PLUGINS")
+        .env("XDG_CACHE_HOME", folder)
+        .env("TMPDIR", folder)
+        .user(NOBODY)
 }
 
 /// The commands of the page's blocks and checks, in their order.
@@ -100,9 +139,9 @@ fn commands(page: &str) -> String {
         if index % 2 == 0 {
             let checks = part.split("\n\n").filter(|it| it.starts_with("**Check:**"));
             let checks = checks.flat_map(quoted);
-            // The doctor also judges the host's file system.
-            let is_run = |it: &String| it.starts_with("millrace ") && it != "millrace doctor";
-            script.extend(checks.filter(is_run).map(|it| it + "\n"));
+            for check in checks.filter(|check| check.starts_with("millrace ")) {
+                let _ = writeln!(script, "{}", check.replace("millrace doctor", DOCTOR));
+            }
         } else if let Some(("sh" | "console", block)) = part.split_once('\n') {
             for line in block.lines() {
                 let _ = writeln!(script, "{}", line.strip_prefix("$ ").unwrap_or(line));

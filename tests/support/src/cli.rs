@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
@@ -88,6 +89,12 @@ impl Cli {
     /// Adds the host's variables for compilers and package managers, but no setting of Millrace.
     pub fn with_toolchains(self) -> Self {
         self.envs(environment::of_toolchains())
+    }
+
+    /// Runs the command with this user and group id, which needs root.
+    pub fn user(mut self, id: u32) -> Self {
+        self.command.uid(id).gid(id);
+        self
     }
 
     /// Sets the working directory.
