@@ -33,6 +33,7 @@ pub(crate) const OBJECTS_OF: &[Param] = &[
             "subscription",
             "plugin",
             "link",
+            "user",
             "group",
             "node",
         ]),

@@ -19,6 +19,10 @@ type Row = Metric<UserFigures>;
 const KEY_SECONDS: &str =
     "Time until the first of the user's keys in use expires; null if none does within 14 days";
 
-counted! { UserFigures, "user", [], [
+counted! { UserFigures, "user", [
+    ("key_expires_timestamp_seconds", "First expiry of a key in use; 0 if none is within 14 days."),
+], [
     Row::new("key_seconds", State, Seconds, Until, |user| user.key_ends, KEY_SECONDS),
+    Row::unnamed(State, Seconds, |user| user.key_ends)
+        .export("key_expires_timestamp_seconds", "", ""),
 ]}
