@@ -129,8 +129,11 @@ impl CatalogEdit<'_> {
             }
             let subscriptions = route.subscriptions.values();
             for before in subscriptions.filter(|it| !it.deployments.is_empty()) {
-                let subscription = Arc::new(catalog.with_versions(before));
-                self.store_subscription(name, Some(before), subscription);
+                let mut subscription = catalog.with_versions(before);
+                if catalog.has(Feature::Health) {
+                    subscription.versions.note_mixed_input();
+                }
+                self.store_subscription(name, Some(before), Arc::new(subscription));
             }
         }
     }

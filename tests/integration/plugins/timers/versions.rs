@@ -321,3 +321,31 @@ fn a_deployment_warns_while_a_timer_from_before_format_5_could_skip_a_redaction(
         assert!(read(&client, "versions")["timers"]["may_skip_stages"].is_null());
     }
 }
+
+#[test]
+fn a_timer_of_format_3_keeps_its_later_stages_at_format_6() {
+    let redact = jq("del(.card?)");
+    let late = [debounce(LONG_SECONDS), redact.clone()];
+    let both = [redact.clone(), debounce(LONG_SECONDS), redact.clone()];
+    let extended = [&both[..], &[jq(".")]].concat();
+    let early = [redact, debounce(LONG_SECONDS)];
+
+    let mut broker = Broker::start_with_env(&[("MILLRACE_FORMAT_VERSION_MAX", "3")]);
+    let client = broker.client();
+    topic(&client, "t");
+    queue(&client, "q");
+    subscribe(&client, "t", "s", &running(&late));
+    publish(&client, &[("a", 1)]);
+    wait_for_timers(&client, 1);
+    client.update(SUBSCRIPTION, &running(&both));
+    broker.set("MILLRACE_FORMAT_VERSION_MAX", "6");
+    let client = broker.kill_and_restart();
+
+    client.update(SUBSCRIPTION, &running(&early));
+    let timers = read(&client, "versions")["timers"].take();
+    assert_eq!(timers["behind"], 1, "{timers}");
+    assert!(timers["may_skip_stages"].is_null(), "{timers}");
+
+    client.update(SUBSCRIPTION, &running(&extended));
+    assert_eq!(read(&client, "versions")["timers"]["behind"], 0);
+}

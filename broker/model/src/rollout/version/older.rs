@@ -51,6 +51,7 @@ impl Versions {
         self.heir = self.timed.first().map(|version| Heir {
             version: *version,
             canary,
+            has_mixed_input: false,
         });
     }
 }

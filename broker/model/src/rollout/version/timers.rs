@@ -12,6 +12,7 @@ use super::{Trial, Version, Versions};
 use crate::base::digest::Digester;
 use crate::config::canary::Canary;
 use crate::config::guard::Guard;
+use crate::config::pipeline::PluginBinding;
 use crate::event::Event;
 use crate::messaging::timer;
 
@@ -23,6 +24,10 @@ pub struct Heir {
     /// The canary that was open at the switch to format 5. It owns the timers of its share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Trial>,
+    /// Whether its timers may hold events that passed other earlier stages than its own. They then
+    /// need all its later stages, which may redact them. Since [`crate::Feature::Health`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_mixed_input: bool,
 }
 
 /// Whether one result of [`Version::digest`] can stand for another. The first parts must be equal:
@@ -49,6 +54,16 @@ impl Version {
             digester.finish().to_string()[..8].to_owned()
         });
         Some(parts.join("."))
+    }
+
+    /// The stages before the one with timers; `None` without timers.
+    fn earlier_stages(&self) -> Option<&[PluginBinding]> {
+        Some(&self.routing.stages[..self.timers_at?])
+    }
+
+    /// The stages after the one with timers; `None` without timers.
+    fn later_stages(&self) -> Option<&[PluginBinding]> {
+        Some(&self.routing.stages[self.timers_at? + 1..])
     }
 
     /// Whether each of the three parts differs; `None` unless both versions have timers. Other
@@ -84,7 +99,40 @@ impl Versions {
             *other == number
                 || differences().is_some_and(|it| it.map(u8::from).iter().sum::<u8>() <= 1)
         };
-        self.has_timers(number) && setters.iter().all(fits)
+        self.has_timers(number)
+            && setters.iter().all(fits)
+            && !setters
+                .iter()
+                .any(|setter| self.drops_needed_stage(number, *setter))
+    }
+
+    /// Whether a version lacks a stage that the timers of `setter` need for their mixed input.
+    fn drops_needed_stage(&self, number: u64, setter: u64) -> bool {
+        if !self.owns_mixed_input(setter) {
+            return false;
+        }
+        let later_stages = |version| self.get(version).and_then(Version::later_stages);
+        let needed = later_stages(setter).unwrap_or_default();
+        let present = later_stages(number).unwrap_or_default();
+        needed.iter().any(|stage| !present.contains(stage))
+    }
+
+    fn owns_mixed_input(&self, number: u64) -> bool {
+        self.heir.is_some_and(|heir| {
+            let is_canary = heir.canary.is_some_and(|trial| trial.version == number);
+            heir.has_mixed_input && (heir.version == number || is_canary)
+        })
+    }
+
+    /// Sets [`Heir::has_mixed_input`] for a history from before format 5, in which any version may
+    /// have set the timers.
+    pub fn note_mixed_input(&mut self) {
+        let mut inputs = self.kept.iter().filter_map(Version::earlier_stages);
+        if let Some(heir) = &mut self.heir
+            && let Some(first) = inputs.next()
+        {
+            heir.has_mixed_input = inputs.any(|stages| stages != first);
+        }
     }
 
     /// Whether one of `setters` has another filter or other earlier stages than a version, so that
@@ -206,6 +254,7 @@ impl Versions {
         self.heir = heir.or(version.map(|version| Heir {
             version,
             canary: None,
+            has_mixed_input: self.owns_mixed_input(version),
         }));
     }
 
