@@ -208,6 +208,7 @@ fn operating() -> Vec<Route> {
         get("/v1/cluster", "get_cluster", members::show).returns::<Cluster>(200).errors(LOOK),
         post("/v1/cluster/members", "add_member", members::add).always_admitted().takes::<AddBody>(true).returns_nothing(202).errors(MEMBERS),
         delete("/v1/cluster/members/{node}", "remove_member", members::remove).always_admitted().returns_nothing(204).errors(REMOVE),
+        get("/v1/cluster/members/{node}/can-stop", "can_stop_member", members::can_stop).always_admitted().returns::<members::CanStop>(200).errors(REMOVE),
         post("/v1/cluster/transfer", "transfer_leadership", members::transfer).always_admitted().takes::<TransferBody>(true).returns_nothing(204).errors(MEMBERS),
         get("/v1/cluster/plan", "get_cluster_plan", placement::show).returns::<ClusterPlan>(200).errors(REMOVE),
         post("/v1/cluster/balancing", "set_balancing", placement::balance).always_admitted().takes::<BalancingBody>(true).returns::<ClusterPlan>(200).errors(MEMBERS),

@@ -1,6 +1,4 @@
 //! Storage faults: failed system calls, and corrupt data on disk.
-//!
-//! A fault stops the node. It never becomes a response to a client.
 
 use std::fmt;
 use std::io;

@@ -164,6 +164,9 @@ fn put_series(bytes: &mut Vec<u8>, key: StatsKey, series: &Series) {
     }
 }
 
+/// The number of stats that a file has for each kind of resource.
+type StoredCounts = [(Object, usize)];
+
 struct Reader<'b>(&'b [u8]);
 
 impl Reader<'_> {
@@ -185,9 +188,17 @@ impl Reader<'_> {
         Tier::restored(first, last, self.0.split_off(..len)?)
     }
 
-    /// Reads one series. `subscription_count` is the number of stats that the file has per
-    /// subscription. Stats that were added since are set to 0.
-    fn series(&mut self, subscription_count: usize) -> Option<(StatsKey, Series)> {
+    /// Reads the stats of one resource. Those that were added since the file was written are 0.
+    fn stats(&mut self, key: StatsKey, stored_counts: &StoredCounts) -> Option<Vec<u64>> {
+        let stored = stored_counts
+            .iter()
+            .find(|(object, _)| *object == key.object());
+        let mut numbers = self.numbers(stored.map_or(key.count(), |(_, count)| *count))?;
+        numbers.resize(key.count(), 0);
+        Some(numbers)
+    }
+
+    fn series(&mut self, stored_counts: &StoredCounts) -> Option<(StatsKey, Series)> {
         let (kind, id) = (self.number()?, self.number()?);
         let id_u32 = || u32::try_from(id).ok();
         let key = match kind {
@@ -203,22 +214,14 @@ impl Reader<'_> {
             9 => StatsKey::User(id),
             _ => return None,
         };
-        let count = match key {
-            StatsKey::Subscription(_) => subscription_count,
-            _ => key.count(),
-        };
-        let pad = |mut numbers: Vec<u64>| {
-            numbers.resize(key.count(), 0);
-            numbers
-        };
         let seen_at = self.number()?;
-        let now = pad(self.numbers(count)?);
+        let now = self.stats(key, stored_counts)?;
         let (mut tiers, mut baselines) = (Vec::new(), [None, None, None]);
         for baseline in &mut baselines {
             tiers.push(self.tier()?);
             let has_baseline = self.number()? == 1;
             if has_baseline {
-                *baseline = Some(pad(self.numbers(count)?).into());
+                *baseline = Some(self.stats(key, stored_counts)?.into());
             }
         }
         let series = Series {
@@ -234,15 +237,10 @@ impl Reader<'_> {
 
 /// Decodes a file's contents into the empty `history`. Returns `None` if they have another layout.
 fn read(reader: &mut Reader<'_>, mut history: History) -> Option<History> {
-    let mut subscription_count = 0;
+    let mut stored_counts = Vec::new();
     for (object, count) in stat_counts() {
-        match (object, reader.number()?) {
-            (Object::Subscription, stored_count) if stored_count <= count => {
-                subscription_count = usize::try_from(stored_count).ok()?;
-            }
-            (_, stored_count) if stored_count == count => {}
-            _ => return None,
-        }
+        let stored_count = reader.number().filter(|stored| *stored <= count)?;
+        stored_counts.push((object, usize::try_from(stored_count).ok()?));
     }
     for _ in 0..reader.number()? {
         history.periods.push_back(Period {
@@ -251,12 +249,12 @@ fn read(reader: &mut Reader<'_>, mut history: History) -> Option<History> {
         });
     }
     history.deleted = Sums {
-        queues: QueueFigures::read(&reader.numbers(QueueFigures::COUNT)?)?,
-        topics: TopicFigures::read(&reader.numbers(TopicFigures::COUNT)?)?,
+        queues: QueueFigures::read(&reader.stats(StatsKey::Queues, &stored_counts)?)?,
+        topics: TopicFigures::read(&reader.stats(StatsKey::Topics, &stored_counts)?)?,
     };
     history.absent = history.deleted;
     while !reader.0.is_empty() {
-        let (key, series) = reader.series(subscription_count)?;
+        let (key, series) = reader.series(&stored_counts)?;
         history.bytes += series.size();
         history.by_resource.insert(key, Box::new(series));
     }
@@ -266,6 +264,20 @@ fn read(reader: &mut Reader<'_>, mut history: History) -> Option<History> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_from_before_the_series_of_health_opens() {
+        let mut file = Vec::new();
+        for (object, count) in stat_counts() {
+            let is_shorter = matches!(object, Object::Topic | Object::Node);
+            varint::put(&mut file, count - u64::from(is_shorter));
+        }
+        (0..QueueFigures::COUNT + TopicFigures::COUNT).for_each(|_| varint::put(&mut file, 0));
+        put_series(&mut file, StatsKey::Node(1), &Series::new(1_000, &[7; 9]));
+
+        let history = read(&mut Reader(&file), History::new(1 << 20)).expect("a history");
+        assert_eq!(history.by_resource[&StatsKey::Node(1)].now[8..], [7, 0]);
+    }
 
     #[test]
     fn a_file_from_before_the_series_of_timers_opens() {

@@ -173,6 +173,10 @@ impl LocalPlugins for Host {
     fn lacks(&self, digest: &str) -> bool {
         self.prepared.lacks(&self.shared.compiler, digest)
     }
+
+    fn is_loading(&self, catalog: &Catalog) -> bool {
+        !self.loading(catalog).is_empty()
+    }
 }
 
 impl Router for Host {

@@ -1,12 +1,10 @@
-//! A broker with damaged files names the damage and refuses to start. It never starts empty or
+//! A single node with damaged files names the damage and refuses to start. It never starts empty or
 //! serves wrong data.
 
 use std::fs;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use millrace_tests::{Broker, Client, Cluster, cli};
+use millrace_tests::{Broker, Client, cli};
 use serde_json::json;
 
 use crate::scene::{counter, queue, send};
@@ -85,39 +83,14 @@ fn a_flipped_bit_in_the_log_is_found_at_start() {
     bytes[at] ^= 0x01;
     fs::write(&path, bytes).expect("writable");
     refuses_to_start(&mut broker, &["damage", "corrupt", "crc", "checksum"]);
-}
 
-#[test]
-fn a_node_that_finds_damage_while_it_runs_names_the_commands_that_help() {
-    let mut cluster = Cluster::start(3);
-    // A move would leave a dead copy of the event in the log.
-    cluster.node(1).stop_shuffling();
-    let client = cluster.client(1);
-    queue(&client, "q");
-    send(&client, "q", &json!(MARK));
-    cluster.wait_until_level();
-    // Else the node has the event in memory.
-    assert!(cluster.node(3).stop().success());
-    cluster.node(3).restart();
-    let data = cluster.node(3).data().to_path_buf();
-    let (path, at) = marked(&data.join("log"));
-    let file = fs::OpenOptions::new().write(true).open(path);
-    let written = file.expect("writable").write_all_at(b"?", at as u64);
-    written.expect("written");
-    // Only a leader reads events for a client.
-    let client = cluster.client(3);
-    cluster.wait("node 3 to read the event, and to end", |cluster| {
-        let _ = cluster.command(3, &["transfer", "3"]);
-        client.call("GET", "/v1/queues/q/messages", &[], None).err()
-    });
-    let (member, data) = (cluster.member(3), data.display());
-    let broker = cluster.node(3);
-    let end = broker.wait_for_end(Duration::from_secs(30));
     let log = broker.log();
-    assert_eq!(end.code(), Some(1), "{log}");
-    let replace = format!("millrace cluster replace {member} --data {data} ");
+    let data = broker.data().display();
     assert!(log.contains(&format!("millrace check {data}")), "{log}");
-    assert!(log.contains(&replace), "{log}");
+    assert!(
+        log.contains(&format!("millrace backup --data {data} --salvage")),
+        "{log}"
+    );
 }
 
 #[test]

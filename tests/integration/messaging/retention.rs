@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Client, TmpDisk, eventually};
+use millrace_tests::{Broker, Client, Groups, TmpDisk, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{drain, publish, queue, subscribe, topic};
@@ -61,4 +61,50 @@ fn topics_give_way_to_new_events_when_the_disk_is_full() {
     let first = client.read("/v1/topics/t/events?limit=1");
     assert!(first["items"][0]["sequence"].as_u64() > Some(1), "{first}");
     assert_eq!(drain(&client, "q").len(), 1, "queues lose nothing");
+
+    let last = first["items"][0]["sequence"].as_u64().expect("a sequence") - 1;
+    let audited = client.read("/v1/audit").to_string();
+    assert!(
+        audited.contains("topic/t/events/1-") && audited.contains(&format!("-{last}\"")),
+        "{audited}"
+    );
+    for path in ["/v1/diagnosis", "/v1/alarm-log"] {
+        eventually(path, most, || {
+            client
+                .get(path)
+                .text()
+                .contains("topic t dropped its events 1 to")
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs root; run by tests/run disks"]
+fn a_topic_keeps_events_whose_bytes_a_queue_still_needs() {
+    let disk = TmpDisk::mount(DISK_MEBIBYTES);
+    let broker = Broker::start_with(|broker| {
+        broker.keep_data_in(disk.path().join("data"));
+        broker.use_groups(Groups::Fixed(1));
+    });
+    let client = broker.client();
+    topic(&client, "t");
+    queue(&client, "q");
+    subscribe(&client, "t", "s", &json!({"to": {"queue": "q"}}));
+    let send = || {
+        client
+            .post_as("/v1/topics/t/messages", "text/plain", &EVENT)
+            .status
+    };
+    assert!((0..20_000).any(|_| send() == 507), "the disk fills up");
+
+    // The alarm takes longer than several checks for disk space.
+    eventually("the alarm", Duration::from_secs(90), || {
+        client
+            .get("/v1/alarm-log")
+            .text()
+            .contains("because its disk is full")
+    });
+    let oldest = client.read("/v1/topics/t/events?limit=1");
+    assert_eq!(oldest["items"][0]["sequence"], 1);
+    client.get("/readyz").expect(200);
 }

@@ -461,7 +461,7 @@ impl ReplicatedLog for MemoryLedger {
             node: 1,
             reasons: outage.iter().map(ToString::to_string).collect(),
             storage_full: false,
-            writing_for: std::time::Duration::ZERO,
+            health: Default::default(),
             groups: ids.map(group).collect(),
             ..Status::default()
         }

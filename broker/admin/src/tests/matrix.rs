@@ -151,6 +151,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("add_member", &["cluster:add_member cluster"]),
     ("remove_member", &["cluster:remove_member cluster"]),
     ("transfer_leadership", &["cluster:transfer cluster"]),
+    ("can_stop_member", &["cluster:get cluster"]),
     ("get_cluster_plan", &["cluster:get cluster"]),
     ("cancel_replica_move", &["cluster:add_member cluster", "cluster:remove_member cluster", "cluster:get cluster"]),
     ("set_balancing", &["cluster:add_member cluster", "cluster:remove_member cluster", "cluster:get cluster"]),

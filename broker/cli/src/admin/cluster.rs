@@ -1,9 +1,11 @@
 //! `millrace cluster`: shows the Raft groups, and changes their members.
 
+mod can_stop;
 mod moves;
 mod placement;
 mod replace;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -29,6 +31,11 @@ pub(crate) enum ClusterVerb {
         #[arg(long)]
         history: bool,
     },
+    /// Check whether a node can stop without making a group refuse writes
+    ///
+    /// Exits with 0 if it can. Otherwise it names each such group and the reason, and exits with 1.
+    /// It reserves nothing, so stop one node at a time.
+    CanStop(can_stop::CanStopArgs),
     /// Turn balancing on, or change its settings
     ///
     /// The controller then keeps a fixed number of replicas of each data group, spreads them over
@@ -86,6 +93,7 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
     match args.verb {
         ClusterVerb::Status => {}
         ClusterVerb::Plan { history } => return placement::plan(&mut client, out, history).await,
+        ClusterVerb::CanStop(args) => return can_stop::run(&mut client, out, args).await,
         ClusterVerb::Balance(args) => return placement::balance(&mut client, out, args).await,
         ClusterVerb::Drain(args) => return placement::drain(&mut client, out, args).await,
         ClusterVerb::Add { member, wait } => add(&mut client, &member, wait).await?,
@@ -128,6 +136,13 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
         .iter()
         .filter_map(|it| it.halted.as_deref())
         .for_each(crate::failure::note);
+    let sicknesses = cluster
+        .nodes
+        .iter()
+        .filter_map(|node| node.sickness.as_deref());
+    BTreeSet::from_iter(sicknesses)
+        .into_iter()
+        .for_each(crate::failure::warn);
     if cluster.on_hold {
         crate::failure::note("the cluster is on hold until `millrace cluster end-hold`");
     }
@@ -202,12 +217,12 @@ fn member_rows(cluster: &Cluster) -> Vec<Value> {
     let mut rows = Vec::new();
     for group in &cluster.groups {
         for member in &group.members {
-            let state = if member.reachable == Some(false) {
-                "unreachable"
-            } else {
-                &member.state
-            };
             let node = cluster.nodes.iter().find(|it| it.node == member.node);
+            let state = match member.reachable {
+                Some(false) if node.is_some_and(|node| node.sickness.is_some()) => "sick",
+                Some(false) => "unreachable",
+                _ => &member.state,
+            };
             let formats = node.and_then(|it| it.format_version_min.zip(it.format_version_max));
             rows.push(json!({
                 "group": group.id, "leader": group.leader, "term": group.term, "node": member.node,

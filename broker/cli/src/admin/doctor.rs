@@ -56,13 +56,16 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
 }
 
 /// The codes of the broker's findings that concern the whole cluster.
-const CLUSTER_CODES: [&str; 6] = [
+const CLUSTER_CODES: [&str; 9] = [
     "group_halted",
     "disk_stalled",
     "certificate_ends",
+    "nodes_cut_off",
+    "node_rolled_back",
     "no_leader",
     "disk_full",
     "node_away",
+    "data_damaged",
 ];
 
 /// Merges the broker's findings with those of the CLI's own checks, and prints them.

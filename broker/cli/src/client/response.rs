@@ -204,6 +204,7 @@ pub(crate) struct Cluster {
 #[derive(Deserialize)]
 pub(crate) struct Node {
     pub(crate) node: u64,
+    pub(crate) sickness: Option<String>,
     pub(crate) format_version_min: Option<u16>,
     pub(crate) format_version_max: Option<u16>,
     pub(crate) address: Option<String>,

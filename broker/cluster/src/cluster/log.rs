@@ -134,12 +134,13 @@ impl ReplicatedLog for Cluster {
 
     fn status(&self) -> Status {
         let groups = self.node.statuses();
+        let health = self.node.health(&groups);
         Status {
             node: self.membership.own.node,
-            reasons: self.node.reasons(&groups),
+            reasons: self.node.reasons(&groups, &health),
             is_removed: self.membership.members.is_removed(),
             storage_full: self.node.is_full(),
-            writing_for: self.node.log().metrics().writing_for(),
+            health,
             is_held: self.catalog().recovery.is_held(),
             awaits_hold: self.node.awaits_hold.load(Ordering::Relaxed),
             groups,

@@ -8,6 +8,7 @@ pub(crate) mod peer_port;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -104,6 +105,8 @@ impl Cluster {
             .get_or_insert(node::verification::START_READ_BYTES);
         let (max, groups) = (options.format_version_max, options.data_groups);
         let mut identity = IdentityFile::open(&options.dir, options.node, max, groups)?;
+        let was_founded_alone = identity.get().founders.len() == 1;
+        options.log.opens_damaged = !was_founded_alone || !options.members.is_empty();
         let (log, tables) = node::open(&options, identity.was_opened())?;
         identity.opened(log.is_new())?;
         if identity.get().cluster.is_none() {
@@ -111,11 +114,22 @@ impl Cluster {
         }
         let membership = Arc::new(MembershipView::new(identity, &options));
         let peers = Arc::new(Peers::new(Arc::clone(&membership)));
-        let (node, lanes) = Node::start(options, log, tables, peers).await?;
+        // Raft keeps only the text of a fault, such as that of an entry that it cannot replay.
+        let or_damage = |fault: Fault| match log.damage() {
+            Some(_) => Fault::damage("replay the log", fault),
+            None => fault,
+        };
+        let started = Node::start(options, Arc::clone(&log), tables, peers).await;
+        let (node, lanes) = started.map_err(or_damage)?;
         let node = Arc::new(node);
         node.note_version()?;
         let mut cluster = Self {
-            replicas: Arc::new(Replicas::open(&node, lanes).await?.into()),
+            replicas: Arc::new(
+                Replicas::open(&node, lanes)
+                    .await
+                    .map_err(or_damage)?
+                    .into(),
+            ),
             controller: Arc::new(Controller::new(&node)),
             exports: Arc::default(),
             node,
@@ -189,7 +203,8 @@ impl Cluster {
         tasks.spawn(Arc::clone(&self.controller).run(node.is_new()));
         tasks.spawn(version::run(Arc::clone(node), node.is_new()));
         tasks.spawn(removed::run(Arc::clone(node)));
-        tasks.spawn(Arc::clone(node).verify_log());
+        tasks.spawn(Arc::clone(node).verify_stored_events());
+        tasks.spawn(Arc::clone(node).leave_groups_when_sick());
     }
 
     fn lock_tasks(&self) -> std::sync::MutexGuard<'_, JoinSet<()>> {
@@ -309,6 +324,14 @@ impl Cluster {
         self.node.meta_route().bad_entry()
     }
 
+    /// Tells the other nodes that this one is about to exit, so that they no longer count on it.
+    pub fn announce_stop(&self) {
+        self.node
+            .readings
+            .is_stopping
+            .store(true, Ordering::Relaxed);
+    }
+
     /// Transfers each group that this node leads to the best other voter, if there is one, within a
     /// few seconds. This avoids the wait for an election after a planned stop.
     pub fn hand_over(&self) -> BoxFuture<'_, ()> {
@@ -391,8 +414,9 @@ impl ClusterAdmin for Cluster {
             self.node.thawed().await;
             let routes = self.node.routes();
             let groups = routes.iter().map(|group| change::status(&self.node, group));
-            let groups = join_all(groups).await;
+            let (groups, ()) = tokio::join!(join_all(groups), self.node.poll_members());
             Status {
+                health: self.node.health(&groups),
                 halted: node_reports::halted(&self.node, &groups).await,
                 groups,
                 nodes: self.formats(),
@@ -416,7 +440,13 @@ impl ClusterAdmin for Cluster {
         &self,
         change: Option<LayoutChange>,
     ) -> BoxFuture<'_, Result<ClusterPlan, ChangeError>> {
-        Box::pin(self.controller.plan(change))
+        Box::pin(async move {
+            let (plan, status) = tokio::join!(self.controller.plan(change), self.cluster_status());
+            Ok(ClusterPlan {
+                health: status.health,
+                ..plan?
+            })
+        })
     }
 
     fn admit_move(

@@ -197,6 +197,10 @@ impl PeerHandler {
         }
     }
 
+    fn is_fenced_off(&self) -> bool {
+        self.port.node.membership().own.is_rolled_back()
+    }
+
     /// The replica of `group`, if it `admits` the message. Otherwise fails request `id`.
     fn replica(
         &self,
@@ -206,6 +210,7 @@ impl PeerHandler {
         admits: impl FnOnce(&Group) -> bool,
     ) -> Option<Arc<Group>> {
         let reason = match self.port.node.group(GroupId(group)) {
+            _ if self.is_fenced_off() => "its log went backwards, so it is fenced off".to_owned(),
             Ok(replica) if admits(&replica) => return Some(replica),
             Ok(_) => format!("the message is for an earlier replica of group {group}"),
             Err(_) => format!("this node has no group {group}"),
@@ -328,7 +333,7 @@ impl PeerHandler {
             .streams
             .get(&group)
             .is_some_and(|known| known.stream == stream);
-        if !is_known {
+        if !is_known || self.is_fenced_off() {
             let Some(replica) = self.replica(id, requests, group, follows(request.vote)) else {
                 return Ok(());
             };

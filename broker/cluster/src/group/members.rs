@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::admin::health::{self, Health, LAG_MAX};
 use millrace_model::ports::{ChangeError, GroupStatus};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
@@ -11,8 +12,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::group::Group;
-use crate::peer::fitness::{LAG_MAX, Unfit};
+use crate::group::{Group, status};
 use crate::raft::leadership::Leader;
 use crate::raft::types::{Member, TypeConfig};
 
@@ -93,16 +93,18 @@ pub(crate) async fn change(
 /// Refuses a requested transfer that would stop the group, or be undone at once. An operator may
 /// choose a node that has only just started, or that trails a little.
 fn check_wish(group: &Group, to: u64) -> Result<(), ChangeError> {
-    let is_full = |node| group.fitness.of_node(node, Instant::now()) == Some(Unfit::Full);
+    let health = led_health(group);
+    let leader = health.replica(group.id(), group_node(group));
     let has_purged = group.log().purged().is_some();
-    let unfit = if is_full(to) && !is_full(group_node(group)) {
-        Unfit::Full
-    } else if has_purged && group.status().awaiting_snapshot().any(|it| it == to) {
-        Unfit::Behind
-    } else {
-        return Ok(());
+
+    let cause = match health.replica(group.id(), to).reason_to_leave() {
+        Some(symptom) if leader.rank() < Some(symptom.condition) => symptom.text.clone(),
+        _ if has_purged && group.status().awaiting_snapshot().any(|node| node == to) => {
+            format!("node {to} is catching up")
+        }
+        _ => return Ok(()),
     };
-    let reason = format!("node {to} {unfit}, and cannot lead group {}", group.id());
+    let reason = format!("node {to} cannot lead group {}: {cause}", group.id());
     Err(ChangeError::Conflict(reason))
 }
 
@@ -182,6 +184,12 @@ fn led_status(group: &Group) -> GroupStatus {
     }
 }
 
+/// The health of the members of a group that this node leads.
+fn led_health(group: &Group) -> Health {
+    let groups = [(group.id(), status::facts(&led_status(group)))];
+    health::assess(&group.records.facts(Instant::now()), &groups.into())
+}
+
 /// Whether a member responds, and lacks few entries.
 pub(crate) fn has_caught_up(group: &Group, node: u64) -> bool {
     group.hears(node) && led_status(group).lag(node).is_some_and(|it| it <= LAG_MAX)
@@ -250,31 +258,53 @@ async fn wait_for_majority(group: &Group, voters: &BTreeSet<u64>) -> usize {
     }
 }
 
-/// The other voters, each with the reason why it should not lead. The best choice comes first.
-fn candidates(group: &Group) -> Vec<(Option<Unfit>, u64)> {
+/// The other voters that acknowledge heartbeats. The best choice comes first.
+fn candidates(group: &Group, health: &Health) -> Vec<u64> {
     let Ok((_, mut voters)) = settled(group) else {
         return Vec::new();
     };
-    voters.remove(&group_node(group));
+    voters.retain(|voter| *voter != group_node(group) && group.hears(*voter));
+
     let status = led_status(group);
-    let judged = |node| (group.fitness.of_member(&status, node), node);
-    let mut all = Vec::from_iter(voters.into_iter().map(judged));
-    all.sort_by_key(|(unfit, node)| (*unfit, status.lag(*node).unwrap_or(u64::MAX)));
-    all
+    let mut candidates = Vec::from_iter(voters);
+    candidates.sort_by_key(|node| {
+        let rank = health.replica(group.id(), *node).rank();
+        (rank, status.lag(*node).unwrap_or(u64::MAX))
+    });
+    candidates
 }
 
 /// The best responding voter, fit or not, for a leader that cannot stay.
 pub(crate) fn successor(group: &Group) -> Option<u64> {
-    let (unfit, node) = candidates(group).into_iter().next()?;
-    (unfit != Some(Unfit::Silent)).then_some(node)
+    candidates(group, &led_health(group)).first().copied()
 }
 
 /// The other voters that are fit to lead, those with the longest logs first.
 pub(crate) fn fit(group: &Group) -> Vec<u64> {
-    let fit = candidates(group)
-        .into_iter()
-        .filter(|(unfit, _)| unfit.is_none());
-    fit.map(|(_, node)| node).collect()
+    let health = led_health(group);
+    let mut candidates = candidates(group, &health);
+    candidates.retain(|node| health.replica(group.id(), *node).lead_obstacle().is_none());
+    candidates
+}
+
+/// Hands the group over if this node is sick and another voter is better off, even if an operator
+/// has chosen this node.
+pub(crate) async fn leave_if_sick(group: Arc<Group>) {
+    let id = group.id();
+    let health = led_health(&group);
+    let Some(symptom) = health.replica(id, group_node(&group)).reason_to_leave() else {
+        return;
+    };
+    let mut candidates = candidates(&group, &health).into_iter();
+    let Some(to) = candidates.find(|node| health.replica(id, *node).can_relieve(symptom)) else {
+        return;
+    };
+
+    let reason = &symptom.text;
+    match transfer(&group, to, TRANSFER_MAX).await {
+        Ok(()) => tracing::info!(group = %id, to, reason, "transferred leadership"),
+        Err(error) => tracing::warn!(group = %id, to, reason, %error, "leadership transfer failed"),
+    }
 }
 
 /// Transfers the leadership to `to`.
@@ -310,7 +340,15 @@ pub(crate) async fn transfer(
         .transfer_leader(to)
         .await
         .map_err(stopped)?;
-    let deadline = Instant::now() + patience;
+
+    let result = await_election(group, to, Instant::now() + patience).await;
+    group
+        .records
+        .note_transfer(to, result.is_ok(), Instant::now());
+    result
+}
+
+async fn await_election(group: &Group, to: u64, deadline: Instant) -> Result<(), GroupChangeError> {
     while Instant::now() < deadline {
         match group.leader() {
             Leader::At(leader) if leader == to => return Ok(()),

@@ -7,13 +7,14 @@ mod check;
 pub(crate) mod members;
 pub(crate) mod progress;
 pub(crate) mod purge;
-mod status;
+pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use millrace_model::{
     Answer, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Timestamp, Unavailable,
@@ -28,9 +29,9 @@ use tokio::time::Instant;
 use crate::group::batcher::{Batcher, Receivers};
 use crate::group::progress::Progress;
 use crate::options::ClusterOptions;
-use crate::peer::fitness::Fitness;
 use crate::peer::network::Network;
 use crate::peer::peers::Peers;
+use crate::peer::records::HealthRecords;
 use crate::raft::apply::{ApplyLane, View};
 use crate::raft::clock::Clock;
 use crate::raft::codec;
@@ -56,6 +57,13 @@ pub(crate) const SURE_MAX: Duration = Duration::from_secs(1);
 /// How long balancing keeps a leader that an operator has chosen.
 const WISHED_FOR: Duration = Duration::from_secs(600);
 
+/// Damage in the files of a replica.
+pub(crate) struct Damage {
+    pub(crate) description: String,
+    /// Why the last attempt to repair it failed.
+    pub(crate) repair_failure: Option<String>,
+}
+
 /// This node's replica of a group: its Raft instance, batcher and apply lane.
 pub(crate) struct Group {
     id: GroupId,
@@ -69,9 +77,10 @@ pub(crate) struct Group {
     leadership: Arc<Leadership>,
     receiving: SnapshotReceiver,
     confirmations: Confirmations,
-    damage: OnceLock<Fault>,
+    /// The damage in its files, as the repair task last saw it.
+    pub(crate) damage: ArcSwapOption<Damage>,
     pub(crate) progress: Progress,
-    pub(crate) fitness: Arc<Fitness>,
+    pub(crate) records: Arc<HealthRecords>,
     /// The term and the time at which an operator chose this node as the leader.
     wished: Mutex<Option<(u64, Instant)>>,
     /// Each membership change that this node is proposing holds a clone.
@@ -91,20 +100,30 @@ impl Group {
         let (id, log) = (applier.tables().id(), applier.log().clone());
         let fault = |error: &dyn std::fmt::Display| Fault::new("start the group", error);
         let config = Config {
-            enable_elect: reaches(&log, fence),
+            enable_elect: reaches(&log, fence) && !peers.membership.own.is_rolled_back(),
             ..config(id)
         };
         let config = Arc::new(config.validate().map_err(|error| fault(&error))?);
-        let stores = (LogStore(log.clone()), StateMachine(applier.clone()));
-        let fitness = Arc::clone(&peers.fitness);
+        let (applied, _) = applier.call(|applier| Ok(applier.state()))?;
+        let log_store = LogStore {
+            log: log.clone(),
+            applied_at_start: applied.map(|position| position.index),
+        };
+        let records = Arc::clone(&peers.records);
         let network = Network {
             group: id.0,
             peers,
             catalog: Arc::clone(&view.catalog),
         };
-        let raft = Raft::new(options.node, config, network, stores.0, stores.1)
-            .await
-            .map_err(|error| fault(&error))?;
+        let raft = Raft::new(
+            options.node,
+            config,
+            network,
+            log_store,
+            StateMachine(applier.clone()),
+        )
+        .await
+        .map_err(|error| fault(&error))?;
         let clock = Arc::new(Clock::new(Arc::clone(&view), options.test_clock));
         let leadership = Arc::new(Leadership::of(&raft));
         let receivers = Receivers {
@@ -132,9 +151,9 @@ impl Group {
             clock,
             leadership,
             confirmations: Confirmations::default(),
-            damage: OnceLock::new(),
+            damage: ArcSwapOption::empty(),
             progress: Progress::new(Instant::now()),
-            fitness,
+            records,
             wished: Mutex::new(None),
             changes: Arc::default(),
         })
@@ -362,16 +381,8 @@ impl Group {
         stopped.map_err(|error| Fault::new("stop a group", error))
     }
 
-    /// Records that data of this group is damaged. The node stops soon.
-    pub(crate) fn damaged(&self, fault: &Fault) {
-        self.damage.get_or_init(|| fault.clone());
-    }
-
     /// Why the group has failed, if it has.
     pub(crate) async fn failure(&self) -> Option<Fault> {
-        if let Some(damage) = self.damage.get() {
-            return Some(damage.clone());
-        }
         // Ask the Raft core directly: after a panic, its metrics no longer change.
         let fatal = self.raft.is_initialized().await.err()?;
         let context = format!("group {}", self.id);
@@ -423,6 +434,9 @@ fn config(id: GroupId) -> Config {
         // Followers can commit entries that the leader's own disk does not have yet. If it resumed
         // its term after a crash, it would overwrite them. So it must win a new election.
         enable_leader_restore: Some(false),
+        // Otherwise a leader would resend forever to a node with an older copy of its data, and
+        // count what that node has lost. `node::polls` fences such a node off.
+        allow_log_reversion: Some(true),
         max_payload_entries: 64,
         snapshot_policy: SnapshotPolicy::Never,
         // Openraft purges nothing by itself: `purge` decides, by bytes.

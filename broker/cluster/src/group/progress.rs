@@ -6,6 +6,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use millrace_model::admin::health::Lapse;
 use tokio::time::Instant;
 
 /// A replica has caught up if it applies an announced commit index within this time.
@@ -16,15 +17,6 @@ const BEHIND_AFTER: Duration = Duration::from_secs(10);
 
 /// Many heartbeats, and more than an election takes.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
-
-/// Why a replica could not stand in for another one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lapse {
-    /// Its leader does not reach it.
-    NoAppends,
-    /// It lacks so many entries, if that is known.
-    Behind(Option<u64>),
-}
 
 /// The progress of one replica.
 #[derive(Debug)]

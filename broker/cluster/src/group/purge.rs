@@ -66,8 +66,10 @@ fn has_old_entries(group: &Group, bytes: u64) -> bool {
     let purged = group.log().purged().map_or(0, |purged| purged.index);
     let kept = if has_others(group) { KEEP_BYTES } else { 0 };
     let old = || group.log().before_last_bytes(bytes.saturating_add(kept));
+    let pins_damage = group.log().last_in_damaged_segments() > Some(purged);
     // A full disk takes no more entries, so it would never reach `bytes`.
-    applied > purged && (group.log().space().full || old().is_some_and(|old| old > purged))
+    applied > purged
+        && (pins_damage || group.log().space().full || old().is_some_and(|old| old > purged))
 }
 
 async fn snapshot_and_purge(
@@ -113,6 +115,7 @@ fn upto(group: &Group, snapshot: u64) -> Option<u64> {
     if !has_others(group) || group.log().space().full {
         return Some(snapshot);
     }
-    let before = group.log().before_last_bytes(KEEP_BYTES)?;
-    Some(before.min(snapshot))
+    let last_old = group.log().before_last_bytes(KEEP_BYTES);
+    let last_damaged = group.log().last_in_damaged_segments();
+    Some(last_old.max(last_damaged)?.min(snapshot))
 }

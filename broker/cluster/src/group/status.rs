@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use millrace_model::admin::health::{GroupFacts, MemberFacts, Role};
 use millrace_model::ports::{GroupStatus, MemberStatus};
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
@@ -59,6 +60,31 @@ impl Group {
             applied: self.view.applied.load(Ordering::Acquire),
             members: membership.nodes().map(|(node, _)| member(*node)).collect(),
         }
+    }
+}
+
+/// A group's status as an input of the health model.
+pub(crate) fn facts(status: &GroupStatus) -> GroupFacts {
+    let members = status.members.iter().map(|member| {
+        let role = match member.state.as_str() {
+            "learner" => Role::Learner,
+            "observer" => Role::Observer,
+            _ => Role::Voter,
+        };
+        let lag = status.lag(member.node);
+        (
+            member.node,
+            MemberFacts {
+                role,
+                is_heard: member.reachable,
+                lag,
+            },
+        )
+    });
+    GroupFacts {
+        leader: status.leader,
+        wanted_voters: 0,
+        members: members.collect(),
     }
 }
 

@@ -1,17 +1,22 @@
-//! Drops retained topic events when a member's disk is nearly full, so that no queue rejects an
-//! event for lack of disk space while a topic of its group retains any.
+//! Drops retained events early if that gives a majority of a group enough disk space, so that its
+//! queues keep accepting events. The audit log names each dropped range.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::join_all;
-use millrace_model::{Command, Outcome, Proposal, Unavailable};
-use tokio::time::Instant;
+use millrace_model::admin::early_drop::EarlyDrop;
+use millrace_model::auth::audit::Actor;
+use millrace_model::catalog::TopicRoute;
+use millrace_model::config::subscription::DestinationRef;
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::observe::board::{Board, StatsKey};
+use millrace_model::observe::metric::{Figures as _, QueueFigures, TopicFigures};
+use millrace_model::{Catalog, Command, GroupId, Outcome, Proposal, TopicId, Unavailable};
 
 use crate::group::Group;
-use crate::node::Node;
-use crate::routing::forward::{self, Reply, Request};
+use crate::node::{Node, request};
 
 /// Interval at which the leader checks the free disk space.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -19,8 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Pause after dropping events: the log regains the space only once the tables are flushed.
 const REST: Duration = Duration::from_secs(15);
 
-/// Timeout for a member to report its disk shortfall.
-const RESPONSE_MAX: Duration = Duration::from_secs(2);
+/// The drops that the audit log does not have yet.
+type Unrecorded = BTreeMap<TopicId, EarlyDrop>;
 
 /// Checks the disks until the replica stops. Skips the check while topics retain no events.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
@@ -29,41 +34,85 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
         if kept(&group) == 0 || !group.is_leader() {
             continue;
         }
-        let (lacking, fullest) = match lacking(&node, &group).await {
-            Ok((0, _)) => continue,
-            Ok(lacking) => lacking,
-            Err(unavailable) => {
-                tracing::debug!(group = %group.id(), %unavailable, "cannot determine disk usage");
-                continue;
-            }
+        let Some(bytes) = bytes_to_drop(&node, group.id()) else {
+            continue;
         };
-        let before = kept(&group);
-        let all = kept_on(&node, fullest);
-        if let Err(unavailable) = drop_retained(&group, share(lacking, before, all)).await {
+
+        let mut drops = Unrecorded::new();
+        if let Err(unavailable) = drop_retained(&node, &group, bytes, &mut drops).await {
             tracing::debug!(group = %group.id(), %unavailable, "could not reduce topic retention");
         }
-        let dropped = before.saturating_sub(kept(&group));
-        tracing::warn!(
-            group = %group.id(), dropped, lacking,
-            "a disk is nearly full: reducing topic retention"
-        );
+        for dropped in drops.values() {
+            record(&node, dropped).await;
+        }
         tokio::time::sleep(REST).await;
     }
+}
+
+/// The group's share of what must go, if anything must.
+fn bytes_to_drop(node: &Node, group: GroupId) -> Option<u64> {
+    let health = node.health(&node.statuses());
+    // The estimate visits every topic, so first see whether any amount would be needed.
+    health.space_to_free(group, |_| u64::MAX)?;
+
+    let catalog = node.catalog();
+    let mut by_group = BTreeMap::<GroupId, u64>::new();
+    for route in catalog.topics.values() {
+        let bytes = droppable_bytes(node, &catalog, route).unwrap_or(0);
+        *by_group.entry(route.topic.group).or_default() += bytes;
+    }
+    let droppable_on = |member| {
+        let groups = by_group.iter();
+        let held = groups.filter(|(id, _)| catalog.layout.assigns(**id, member) != Some(false));
+        held.map(|(_, bytes)| bytes).sum()
+    };
+
+    let (member, lacking) = health.space_to_free(group, droppable_on)?;
+    Some(share(lacking, *by_group.get(&group)?, droppable_on(member)))
+}
+
+/// Estimates the space that a topic can free. Its newest events free none while a cursor has yet
+/// to process them, or a queue shares their bytes.
+fn droppable_bytes(node: &Node, catalog: &Catalog, route: &TopicRoute) -> Option<u64> {
+    let topic = &route.topic;
+    let group = node.route(topic.group).ok()?;
+    let board = group.board();
+    let stats = TopicFigures::read(&board.get(StatsKey::Topic(topic.id))?)?;
+
+    let pinned_bytes = group.replica().and_then(|replica| {
+        let lane = replica.applier();
+        lane.ask(|applier| Ok(applier.machine.pinned_bytes(topic.id)))
+            .ok()
+    });
+    let needed_bytes = largest_backlog(catalog, &board, route).max(pinned_bytes);
+    stats
+        .state
+        .retained_bytes
+        .checked_sub(needed_bytes.unwrap_or(0))
+}
+
+/// The bytes in the fullest queue of the topic's group that gets its events unchanged.
+fn largest_backlog(catalog: &Catalog, board: &Board, route: &TopicRoute) -> Option<u64> {
+    let configs = route
+        .subscriptions
+        .values()
+        .map(|subscription| &subscription.settings.config);
+    let unchanged = configs.filter(|config| config.stages().is_empty());
+    let backlogs = unchanged
+        .flat_map(|config| config.to.iter())
+        .filter_map(|(_, destination)| {
+            let DestinationRef::Queue(name) = destination else {
+                return None;
+            };
+            let stats = board.get(StatsKey::Queue(catalog.queues.get(name)?.id))?;
+            Some(QueueFigures::read(&stats)?.state.bytes)
+        });
+    backlogs.max()
 }
 
 /// Bytes of events retained by the topics of the group.
 fn kept(group: &Group) -> u64 {
     group.view().kept_bytes.load(Ordering::Relaxed)
-}
-
-/// Bytes of events retained by the topics of all groups on node `member`.
-fn kept_on(node: &Node, member: u64) -> u64 {
-    let catalog = node.catalog();
-    let held = node
-        .data_routes()
-        .into_iter()
-        .filter(|it| catalog.layout.assigns(it.id(), member) != Some(false));
-    held.map(|route| route.kept_bytes()).sum()
 }
 
 /// The share of `lacking` bytes that a group drops if it retains `own` of `all` bytes. The groups
@@ -73,38 +122,50 @@ fn share(lacking: u64, own: u64, all: u64) -> u64 {
     u64::try_from(share).unwrap_or(lacking)
 }
 
-/// Returns the bytes that must be freed on the group's fullest disk, and its node. Ignores members
-/// that do not respond, and replicas that the controller is adding or removing.
-async fn lacking(node: &Node, group: &Group) -> Result<(u64, u64), Unavailable> {
-    let ((mut members, voters), own) = (group.members().await?, node.options().node);
-    if let Some(assigned) = node.catalog().layout.replicas.get(&group.id()) {
-        members = assigned & &voters;
-    }
-    members.remove(&own);
-    let deadline = Instant::now() + RESPONSE_MAX;
-    let asked = members.into_iter().map(|member| async move {
-        let request = Request::DiskShortfall;
-        match forward::ask(node.peers(), member, &request, Vec::new(), deadline).await {
-            Ok((Reply::DiskShortfall { lacking }, _)) => (lacking, member),
-            _ => (0, member),
-        }
-    });
-    let others = join_all(asked).await.into_iter().max();
-    Ok((node.log().lacking_bytes()?, own).max(others.unwrap_or_default()))
-}
-
 /// Lets topics drop `bytes` of events, in steps. Drops less if subscriptions have yet to process
 /// the remaining events.
-async fn drop_retained(group: &Group, bytes: u64) -> Result<(), Unavailable> {
+async fn drop_retained(
+    node: &Node,
+    group: &Group,
+    bytes: u64,
+    drops: &mut Unrecorded,
+) -> Result<(), Unavailable> {
     let left = kept(group).saturating_sub(bytes);
-    while kept(group) > left {
-        let bytes = kept(group) - left;
+    while let Some(bytes @ 1..) = kept(group).checked_sub(left) {
         let proposal = Proposal::bare(Command::GiveWay { bytes });
-        if group.propose(proposal).await? == (Outcome::Ticked { work: 0 }) {
+        let Outcome::GaveWay(Some((id, sequences))) = group.propose(proposal).await? else {
             break;
+        };
+
+        let (first, last) = sequences.into_inner();
+        let catalog = node.catalog();
+        if let Some(earlier) = drops.get_mut(&id) {
+            earlier.last = last;
+        } else if let Some(route) = catalog.topics.values().find(|route| route.topic.id == id) {
+            let topic = route.topic.name.clone();
+            drops.insert(id, EarlyDrop { topic, first, last });
         }
     }
     Ok(())
+}
+
+/// Retries until group 0 has the record. Nothing more is dropped meanwhile.
+async fn record(node: &Node, dropped: &EarlyDrop) {
+    let EarlyDrop { topic, first, last } = dropped;
+    tracing::warn!(%topic, first, last, "disk space is short: dropped retained events early");
+
+    let note = CatalogCommand::Note {
+        actor: Actor::default(),
+        action: EarlyDrop::ACTION.to_owned(),
+        resource: dropped.resource(),
+    };
+    let proposal = Proposal::bare(note.into());
+    while request::commit(node, GroupId::CATALOG, proposal.clone())
+        .await
+        .is_err()
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 #[cfg(test)]

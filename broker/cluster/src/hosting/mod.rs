@@ -8,6 +8,7 @@
 
 pub(crate) mod disk_relief;
 pub(crate) mod reconcile;
+mod repair;
 pub(crate) mod succession;
 pub(crate) mod ticker;
 
@@ -268,13 +269,14 @@ impl Slot {
         tasks.spawn(ticker::run(Arc::clone(node), group()));
         tasks.spawn(purge::run(group(), node.options().snapshot_bytes));
         tasks.spawn(reconcile::run(own(), group()));
+        tasks.spawn(repair::run(own(), group()));
         if replica.id() != GroupId::CATALOG {
             tasks.spawn(catalog_follower::follow(Arc::clone(node.meta()), group()));
             tasks.spawn(disk_relief::run(own(), group()));
             tasks.spawn(outbox_relay::run(own(), group()));
             tasks.spawn(queue_mover::run(own(), group()));
             tasks.spawn(topic_mover::run(own(), group()));
-            tasks.spawn(enable_elections(group()));
+            tasks.spawn(enable_elections(own(), group()));
             tasks.spawn(report_halt(own(), route()));
         }
     }
@@ -410,11 +412,12 @@ async fn report_halt(node: Arc<Node>, route: Arc<Route>) {
     node.meta().view().layout.send_modify(|_| {});
 }
 
-async fn enable_elections(group: Arc<Group>) {
+async fn enable_elections(node: Arc<Node>, group: Arc<Group>) {
     while !group.is_past_fence() {
         tokio::time::sleep(RETRY).await;
     }
-    group.raft().runtime_config().elect(true);
+    let may_stand = !node.membership().own.is_rolled_back();
+    group.raft().runtime_config().elect(may_stand);
 }
 
 /// Confirms, as the leader, that `other` is in neither the latest nor the committed membership.

@@ -23,7 +23,7 @@ const MAJORITY_LOST_AFTER: Duration = Duration::from_millis(1500);
 
 /// A leader hands over if its own disk has synced no pending entry for this long. It could serve no
 /// request, yet its heartbeats would keep the others from electing a new leader.
-const DISK_HANGS_AFTER: Duration = Duration::from_secs(1);
+const DISK_HANGS_AFTER: Duration = millrace_model::admin::health::LATE_WRITE;
 
 /// How often a leader checks whether it has lost its majority, or its disk hangs.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -151,6 +151,7 @@ fn note_members(peers: &Peers, members: BTreeMap<u64, Member>) {
         return;
     }
     peers.keep(&members);
+    peers.records.set_members(&members);
     for (node, member) in &members {
         if *node != peers.membership.own.node {
             peers.to(*node, member);

@@ -58,6 +58,9 @@ pub(crate) struct Identity {
     /// Whether `--join` has yet to finish. A node that was removed later must not join again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_joining: bool,
+    /// Whether a peer has proved that this directory is an older copy of the node's data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_rolled_back: bool,
 }
 
 /// The identity and the path of its file.
@@ -105,6 +108,7 @@ impl IdentityFile {
             renumbered: false,
             dropped: BTreeMap::new(),
             is_joining: false,
+            is_rolled_back: false,
         };
         let mut file = Self { path, identity };
         file.write(file.identity.clone())?;
@@ -136,6 +140,7 @@ impl IdentityFile {
             renumbered: false,
             dropped: BTreeMap::new(),
             is_joining: false,
+            is_rolled_back: false,
         };
         let path = dir.join(FILE);
         let mut file = Self {

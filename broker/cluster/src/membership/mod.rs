@@ -136,6 +136,16 @@ impl MembershipView {
                 self.own.node
             ));
         }
+        if self.own.is_rolled_back() {
+            let node = self.own.node;
+            let members = self.members.get();
+            let address = members.get(&node).map_or("HOST:PORT", |own| &own.address);
+            return Some(format!(
+                "the log of node {node} went backwards, so it has forgotten entries and votes: \
+                 stop it, and run `millrace cluster replace {node}={address} --data DIR` on its \
+                 machine, with --server set to another node"
+            ));
+        }
         if self.own.cluster_now().is_some() {
             // Without the members, it can neither forward a request nor learn of its removal.
             let lacks_members = self.members.get().is_empty();

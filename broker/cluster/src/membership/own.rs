@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use millrace_model::{Fault, FormatVersion};
 use tokio::sync::watch;
@@ -22,6 +23,7 @@ pub(crate) struct OwnIdentity {
     /// The newest format recorded in the identity file.
     recorded: Mutex<FormatVersion>,
     cluster: watch::Sender<Option<ClusterId>>,
+    is_rolled_back: AtomicBool,
 }
 
 impl OwnIdentity {
@@ -32,6 +34,7 @@ impl OwnIdentity {
             incarnation: who.incarnation,
             data_groups: who.data_groups,
             cluster: watch::Sender::new(who.cluster),
+            is_rolled_back: who.is_rolled_back.into(),
             recorded: Mutex::new(identity.recorded()),
             identity: Mutex::new(identity),
         }
@@ -77,6 +80,17 @@ impl OwnIdentity {
     /// The initial members, if this node is one of them.
     pub(crate) fn founders(&self) -> BTreeMap<u64, Member> {
         lock(&self.identity).get().founders.clone()
+    }
+
+    /// Whether the node has forgotten entries and votes, and so must stay out of its groups.
+    pub(crate) fn is_rolled_back(&self) -> bool {
+        self.is_rolled_back.load(Ordering::Relaxed)
+    }
+
+    /// Takes effect at once, even if the write fails.
+    pub(crate) fn set_rolled_back(&self) -> Result<(), Fault> {
+        self.is_rolled_back.store(true, Ordering::Relaxed);
+        self.update(|identity| identity.is_rolled_back = true)
     }
 
     /// A copy of the stored identity.

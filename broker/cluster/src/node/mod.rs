@@ -7,13 +7,17 @@ pub(crate) mod arrivals;
 mod commit;
 pub(crate) mod exchange;
 mod groups;
+mod health;
 mod lanes;
 pub(crate) mod leaders;
 mod monitor;
+mod payloads;
+mod polls;
 mod readiness;
 pub(crate) mod request;
 mod space;
 mod storage;
+mod sync_times;
 pub(crate) mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +31,8 @@ use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
 use millrace_model::ports::Message;
 use millrace_model::{
-    Answer, Catalog, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId,
-    Refusal, Revision, Timestamp, Unavailable, limit,
+    Answer, Catalog, Command, Fault, GroupId, Outcome, Proposal, Query, QueueId, Refusal, Revision,
+    Timestamp, Unavailable, limit,
 };
 use millrace_store::log::Log;
 use millrace_store::spill::{SpillCounters, Spiller};
@@ -42,7 +46,6 @@ use crate::options::ClusterOptions;
 use crate::peer::peers::Peers;
 use crate::raft::apply::View;
 use crate::raft::fence::Fence;
-use crate::raft::leadership::Leader;
 use crate::routing::command_forwarder::CommandForwarder;
 use crate::routing::forward::Remainder;
 use crate::routing::route::Route;
@@ -81,6 +84,7 @@ pub(crate) struct Node {
     /// The time after which a leaderless data group no longer blocks this node's readiness.
     start_ends: std::sync::Mutex<Option<Instant>>,
     pulse: std::sync::Mutex<monitor::Pulse>,
+    pub(crate) readings: health::Readings,
 }
 
 /// The payloads that the rows of all groups refer to.
@@ -139,6 +143,7 @@ impl Node {
             awaits_hold: AtomicBool::new(options.hold),
             start_ends: std::sync::Mutex::default(),
             pulse: monitor::Pulse::new(Instant::now()).into(),
+            readings: health::Readings::default(),
             is_new: peers.membership.own.cluster_now().is_none(),
             options,
             log,
@@ -373,7 +378,7 @@ impl Node {
         let unread = UndeliveredLeases::new(group.returns(), leases);
         let bytes: u64 = places.iter().map(|place| u64::from(place.len)).sum();
         let events = if bytes <= limit::RECEIVE_ALONG_BYTES_MAX {
-            read(group, &places).await?
+            self.read(group, &places).await?
         } else {
             vec![Bytes::new(); places.len()]
         };
@@ -392,21 +397,6 @@ impl Node {
     pub(crate) async fn query(&self, group: GroupId, query: Query) -> Result<Answer, Unavailable> {
         let group = self.sure(group).await?;
         group.query(query).await
-    }
-
-    /// Reads stored events of a group that this node leads.
-    ///
-    /// # Errors
-    /// As [`Group::linear`].
-    pub(crate) async fn payloads(
-        &self,
-        group: GroupId,
-        places: &[PayloadRef],
-    ) -> Result<Vec<Bytes>, Unavailable> {
-        if let Some(events) = self.group(group)?.cached_payloads(places) {
-            return Ok(events);
-        }
-        read(&*self.sure(group).await?, places).await
     }
 
     /// Returns the group after confirming that this node leads it.
@@ -428,27 +418,6 @@ impl Node {
         let mut applied = self.meta.view().revision.subscribe();
         let _ = tokio::time::timeout(patience, applied.wait_for(|it| *it >= revision)).await;
     }
-}
-
-/// The events at `places`. Reads that must wait for the disk run on a blocking thread, so that they
-/// hold up no other request. Reads from the page cache run inline: when a queue is drained, that
-/// costs 6 µs an event instead of 10.
-async fn read(group: &Group, places: &[PayloadRef]) -> Result<Vec<Bytes>, Unavailable> {
-    if let Some(found) = group.payloads().read_cached(places) {
-        return Ok(found);
-    }
-    let (payloads, places) = (group.payloads().clone(), places.to_vec());
-    let read = platform::blocking(move || payloads.read(&places)).await;
-    let read = read.unwrap_or_else(|panic| Err(Fault::new("read payloads", panic)));
-    if let Err(fault) = &read
-        && fault.is_damage()
-        && group.leader() != Leader::Alone
-    {
-        // Stop this node: the other members have intact copies, and one of them takes over. A
-        // single node keeps serving its other data instead.
-        group.damaged(fault);
-    }
-    Ok(read?)
 }
 
 /// `QueueMoving` means that the queue was here during the receive, and has moved or was deleted.

@@ -1,18 +1,20 @@
 //! Keeps the facts current on which readiness and the choice of leaders depend.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::Feature;
-use tokio::time::Instant;
+use millrace_model::admin::health::{Condition, Health};
+use millrace_transport::next_tick;
+use tokio::time::{Instant, sleep_until};
 
 use super::Node;
-use crate::group::{Group, members};
-use crate::peer::fitness::Unfit;
+use crate::group::members;
 use crate::raft::leadership::Leader;
-use crate::routing::forward::{self, Remainder, Reply, Request};
+
+/// The interval between checks whether a missing peer has connected.
+const CONNECTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The interval between polls of the peers. A follower's last segment must outlast it.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,28 +49,52 @@ impl Pulse {
     }
 }
 
-/// The result of a poll.
-enum Polled {
-    Silent,
-    Full(Remainder),
-    Fine,
-}
-
 impl Node {
-    /// Polls the peers, and hands over the leadership while the disk is full. Never ends.
+    /// Takes this node's readings and polls the peers. Never ends.
     pub(crate) async fn monitor(self: Arc<Self>) {
+        let mut logged = BTreeSet::new();
         loop {
-            tokio::time::sleep_until(millrace_transport::next_tick(POLL_INTERVAL)).await;
             if self.tables.is_low_on_space() {
                 self.log.release_spare();
             }
-            self.note_progress();
             self.thawed().await;
+            self.take_readings();
+            let mut unreached = self.other_members();
+            unreached.retain(|peer| !self.peers.reaches(*peer));
             self.poll_members().await;
-            // Before format 3, no node knows which of the others have space.
-            if self.is_full() && self.catalog().has(Feature::MoveQueries) {
-                join_all(self.groups().map(leave_full_disk)).await;
+
+            let health = self.health(&self.statuses());
+            for node in health.nodes() {
+                let is_troubled = health.node(node).is_troubled();
+                self.peers
+                    .records
+                    .note_trouble(node, is_troubled, Instant::now());
             }
+            log_new_sicknesses(&health, &mut logged);
+
+            self.await_next_poll(&unreached).await;
+        }
+    }
+
+    /// A peer that returns is polled at once, so that one with an older copy of its data is fenced
+    /// off before its election timeout ends.
+    async fn await_next_poll(&self, unreached: &[u64]) {
+        let due = next_tick(POLL_INTERVAL);
+        while !unreached.is_empty() && Instant::now() < due {
+            sleep_until(next_tick(CONNECTION_INTERVAL)).await;
+            if unreached.iter().any(|peer| self.peers.reaches(*peer)) {
+                return;
+            }
+        }
+        sleep_until(due).await;
+    }
+
+    /// Hands over the groups that this node leads, whenever it is sick. Never ends.
+    pub(crate) async fn leave_groups_when_sick(self: Arc<Self>) {
+        loop {
+            sleep_until(next_tick(POLL_INTERVAL)).await;
+            let led = self.groups().filter(|group| group.leader() == Leader::Here);
+            join_all(led.map(members::leave_if_sick)).await;
         }
     }
 
@@ -81,64 +107,21 @@ impl Node {
             .unwrap_or_else(PoisonError::into_inner)
             .beat(now);
         if at > now {
-            tokio::time::sleep_until(at).await;
-        }
-    }
-
-    async fn poll_members(&self) {
-        let (members, began) = (self.membership().members.get(), Instant::now());
-        let polls = join_all(members.keys().map(|it| self.poll(*it))).await;
-        // If this node has stalled, its timeouts say nothing about the others.
-        let has_stalled = began.elapsed() > POLL_INTERVAL * 3 / 2;
-        let (fitness, mut short) = (&self.peers.fitness, BTreeMap::new());
-        fitness.retain(|it| members.contains_key(&it));
-        for (member, polled) in members.keys().copied().zip(polls) {
-            let trouble = match polled {
-                Polled::Silent if has_stalled => continue,
-                Polled::Silent => Some(Unfit::Silent),
-                Polled::Full(remainder) => {
-                    short.extend((member != self.options.node).then_some((member, remainder)));
-                    Some(Unfit::Full)
-                }
-                Polled::Fine => None,
-            };
-            fitness.note(member, trouble, Instant::now());
-        }
-        self.short_peers.store(Arc::new(short));
-    }
-
-    async fn poll(&self, member: u64) -> Polled {
-        if member == self.options.node {
-            return self.remainder().map_or(Polled::Fine, Polled::Full);
-        }
-        if !self.peers.reaches(member) {
-            return Polled::Silent;
-        }
-        if !self.catalog().has(Feature::MoveQueries) {
-            return Polled::Fine;
-        }
-        let deadline = Instant::now() + POLL_INTERVAL;
-        match forward::ask(self.peers(), member, &Request::Space, Vec::new(), deadline).await {
-            Ok((Reply::Space(remainder), _)) => remainder.map_or(Polled::Fine, Polled::Full),
-            _ => Polled::Silent,
+            self.peers.records.forget_contacts();
+            sleep_until(at).await;
         }
     }
 }
 
-/// Hands a group that this node leads to a fit voter, even if an operator has chosen this node.
-async fn leave_full_disk(group: Arc<Group>) {
-    if group.leader() != Leader::Here {
-        return;
-    }
-    let Some(&to) = members::fit(&group).first() else {
-        return;
-    };
-    match members::transfer(&group, to, members::TRANSFER_MAX).await {
-        Ok(()) => {
-            tracing::warn!(group = %group.id(), to, "the disk is full: transferred leadership");
-        }
-        Err(error) => {
-            tracing::debug!(group = %group.id(), to, %error, "leadership transfer failed");
+fn log_new_sicknesses(health: &Health, logged: &mut BTreeSet<(u64, Condition)>) {
+    let before = std::mem::take(logged);
+    for node in health.nodes() {
+        let Some(symptom) = health.sickness(node) else {
+            continue;
+        };
+        logged.insert((node, symptom.condition));
+        if !before.contains(&(node, symptom.condition)) {
+            tracing::warn!(node, "{}", symptom.text);
         }
     }
 }

@@ -4,12 +4,12 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use millrace_model::admin::health::Health;
 use millrace_model::ports::GroupStatus;
 use millrace_model::{GroupId, Revision};
 use tokio::time::Instant;
 
 use super::Node;
-use crate::group::progress::Lapse;
 use crate::membership::LeaderDoubt;
 
 /// How long a starting node that has the catalog waits for the leaders of all data groups.
@@ -18,7 +18,7 @@ const START_MAX: Duration = Duration::from_secs(10);
 impl Node {
     /// The reasons why this node is not ready, given the status of its `groups`. An unavailable
     /// data group counts only if all are, so that a load balancer keeps the node for the others.
-    pub(crate) fn reasons(&self, groups: &[GroupStatus]) -> Vec<String> {
+    pub(crate) fn reasons(&self, groups: &[GroupStatus], health: &Health) -> Vec<String> {
         if let Some(reason) = self.membership().waits_for() {
             return vec![reason];
         }
@@ -31,10 +31,8 @@ impl Node {
         if can_serve && self.has_started(&unavailable) {
             reasons.clear();
         }
-        let lapses = groups
-            .iter()
-            .filter_map(|it| Some(self.explain(it.id, self.lapse(it)?)));
-        reasons.extend(lapses);
+        let symptoms = health.unreadiness(self.options.node).into_iter();
+        reasons.extend(symptoms.map(|symptom| symptom.text.clone()));
         reasons.extend(self.balancing_objection());
         if reasons.is_empty() && self.awaits_first_format() {
             reasons.push("the new cluster has not agreed on its data format yet".to_owned());
@@ -42,58 +40,6 @@ impl Node {
         let awaits_hold = self.awaits_hold.load(Ordering::Relaxed);
         reasons.extend(awaits_hold.then(|| "--hold: the hold is not in force yet".to_owned()));
         reasons
-    }
-
-    /// Lets each replica know of the times in which it cannot or need not follow a leader, and logs
-    /// those that are cut off.
-    pub(super) fn note_progress(&self) {
-        for status in self.statuses() {
-            if self.lapse(&status) != Some(Lapse::NoAppends) {
-                continue;
-            }
-            let reason = self.explain(status.id, Lapse::NoAppends);
-            if self.membership().is_news(&reason) {
-                tracing::warn!("{reason}");
-            }
-        }
-    }
-
-    /// Why the group could not rely on this node's replica if another one stopped.
-    fn lapse(&self, status: &GroupStatus) -> Option<Lapse> {
-        let (id, own, now) = (status.id, self.options.node, Instant::now());
-        let replica = self.group(id).ok()?;
-        let Some(leader) = status.leader.filter(|_| self.objection(status).is_none()) else {
-            replica.progress.note_leaderless(now);
-            return None;
-        };
-        // Every node needs the catalog, whether or not it votes.
-        let is_needed = match status.members.iter().find(|it| it.node == own) {
-            _ if id == GroupId::CATALOG => true,
-            Some(member) => member.state != "learner",
-            None => return None,
-        };
-        if leader == own || !is_needed {
-            replica.progress.note_exempt(now);
-            return None;
-        }
-        let applied = replica.view().applied.load(Ordering::Acquire);
-        replica.progress.lapse(applied, now)
-    }
-
-    fn explain(&self, id: GroupId, lapse: Lapse) -> String {
-        match lapse {
-            Lapse::NoAppends => {
-                let members = self.membership().members.get();
-                let own = members.get(&self.options.node);
-                let address = own.map_or("its address", |it| it.address.as_str());
-                format!(
-                    "group {id} gets no entries from its leader: check that the other nodes can \
-                     connect to this one at {address}"
-                )
-            }
-            Lapse::Behind(None) => format!("group {id} is catching up"),
-            Lapse::Behind(Some(lag)) => format!("group {id} is catching up: {lag} entries behind"),
-        }
     }
 
     /// Whether a cluster that has just formed is about to raise its format.

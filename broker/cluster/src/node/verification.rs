@@ -1,10 +1,11 @@
-//! Verifies the old segments of the log, which a start does not read.
+//! Reads all stored events again and again, so that damage is found while peers still have good
+//! copies. The store records it, and `hosting::repair` acts on it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::Fault;
-use millrace_store::log::LogError;
+use millrace_store::tables::TableHandle;
+use tokio::time::{Instant, sleep};
 
 use super::Node;
 use crate::platform;
@@ -18,29 +19,62 @@ const DELAY: Duration = Duration::from_secs(5);
 /// A quarter of a slow network disk.
 const BYTES_PER_SECOND: u32 = 32 << 20;
 
+/// The pause after a pass is this many times its duration, and at least [`REST_MIN`].
+const REST_FACTOR: u32 = 20;
+const REST_MIN: Duration = Duration::from_secs(if cfg!(simulation) { 5 } else { 30 });
+
+/// The bytes of spilled payloads that one step reads.
+const STEP_BYTES: u32 = 2 << 20;
+
 impl Node {
-    /// Ends when all segments are verified. Damage stops the node, as it does at a start.
-    pub(crate) async fn verify_log(self: Arc<Self>) {
-        tokio::time::sleep(DELAY).await;
-        let mut total = 0_u64;
-        let fault = loop {
+    /// The first pass leaves out the segments that the start has read. Never ends.
+    pub(crate) async fn verify_stored_events(self: Arc<Self>) {
+        sleep(DELAY).await;
+        loop {
+            let began = Instant::now();
+            self.verify_log().await;
+            let tables =
+                Vec::from_iter(self.groups().map(|group| group.applier().tables().clone()));
+            for of_group in tables {
+                verify_spilled(of_group).await;
+            }
+            tracing::debug!(took = ?began.elapsed(), "verified the stored events");
+
+            sleep(REST_MIN.max(began.elapsed() * REST_FACTOR)).await;
+            self.log.restart_verification();
+        }
+    }
+
+    async fn verify_log(&self) {
+        loop {
             let log = Arc::clone(&self.log);
             match platform::blocking(move || log.verify_more()).await {
-                Ok(Ok(Some(bytes))) => {
-                    total += u64::from(bytes);
-                    tokio::time::sleep(Duration::from_secs(bytes.into()) / BYTES_PER_SECOND).await;
+                Ok(Ok(Some(bytes))) => pace(bytes).await,
+                Ok(Ok(None)) => return,
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "the log is damaged");
+                    self.log.leave_damaged_segment();
                 }
-                Ok(Ok(None)) if total == 0 => return,
-                Ok(Ok(None)) => {
-                    return tracing::info!(bytes = total, "verified the old log segments");
-                }
-                Ok(Err(error @ LogError::Damage(_))) => {
-                    break Fault::damage("verify the log", error);
-                }
-                Ok(Err(error)) => break Fault::new("verify the log", error),
-                Err(panic) => break Fault::new("verify the log", panic),
+                Err(panic) => return tracing::error!(%panic, "cannot verify the log"),
             }
-        };
-        self.meta.damaged(&fault);
+        }
     }
+}
+
+/// Stops at the first damage, since its repair reads all of the group's spilled payloads.
+async fn verify_spilled(tables: TableHandle) {
+    let mut after = None;
+    loop {
+        let tables = tables.clone();
+        let step = platform::blocking(move || tables.verify_payloads(after, STEP_BYTES));
+        let Ok(Ok(Some((last, bytes)))) = step.await else {
+            return;
+        };
+        after = Some(last);
+        pace(bytes).await;
+    }
+}
+
+async fn pace(bytes: u32) {
+    sleep(Duration::from_secs(bytes.into()) / BYTES_PER_SECOND).await;
 }

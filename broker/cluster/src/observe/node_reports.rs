@@ -268,7 +268,10 @@ pub(crate) async fn own_report(node: &Node) -> Report {
         started_at: node.started_at(),
         node: NodeFigures {
             up: 1,
-            ready: node.reasons(&groups).is_empty().into(),
+            ready: node
+                .reasons(&groups, &node.health(&groups))
+                .is_empty()
+                .into(),
             // A full disk reports as full whatever its free share: the rest is kept for acks.
             disk_used: match node.is_full() {
                 true => NodeFigures::DISK_FULL,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! peers     four connections to each peer, so that no vote waits behind a snapshot
-//! fitness   whether a node is fit to lead
+//! records   what the polls of each member have shown
 //! message   the wire format of requests and responses
 //! network   openraft's network traits
 //! held      delays commit notifications until the next entries are sent
@@ -11,9 +11,9 @@
 //!
 //! This folder may use `membership` and `raft`.
 
-pub(crate) mod fitness;
 mod held;
 pub(crate) mod message;
 pub(crate) mod network;
 pub(crate) mod peers;
+pub(crate) mod records;
 pub(crate) mod snapshot;

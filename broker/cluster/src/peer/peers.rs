@@ -8,7 +8,7 @@ use millrace_model::Unavailable;
 use millrace_transport::{ConnectError, GreetedStream, Link};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::fitness::Fitness;
+use super::records::HealthRecords;
 use crate::membership::MembershipView;
 use crate::membership::handshake::{self, Purpose};
 use crate::raft::types::Member;
@@ -36,7 +36,7 @@ pub(crate) fn count(counters: &[AtomicU64; 2], answered: bool) {
 pub(crate) struct Peers {
     pub(crate) membership: Arc<MembershipView>,
     pub(crate) counters: Counters,
-    pub(crate) fitness: Arc<Fitness>,
+    pub(crate) records: Arc<HealthRecords>,
     /// Limits the forwarded requests in flight.
     forwards: Semaphore,
     links: Mutex<BTreeMap<u64, Arc<Links>>>,
@@ -60,7 +60,7 @@ impl Peers {
         Self {
             membership,
             counters: Counters::default(),
-            fitness: Arc::default(),
+            records: Arc::default(),
             forwards: Semaphore::new(FORWARDS_MAX),
             links: Mutex::default(),
         }

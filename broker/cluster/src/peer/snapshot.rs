@@ -30,6 +30,9 @@ const CHUNK_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long the other side may take to make a snapshot durable and to install it.
 const INSTALL_WAIT_MAX: Duration = Duration::from_secs(300);
 
+/// The least pause after a snapshot has met damaged data.
+const DAMAGE_PAUSE_MIN: Duration = Duration::from_secs(2);
+
 const _: () = assert!(CHUNK_MAX < BODY_BYTES_MAX);
 
 /// The body of a begin message and of an end message.
@@ -66,7 +69,8 @@ pub(crate) async fn send(
     snapshot: &Snapshot,
     mib_per_second: impl Fn() -> u32,
 ) -> Result<SnapshotResponse<TypeConfig>, Error> {
-    let _turn = links.snapshot_turn.lock().await;
+    let turn = links.snapshot_turn.lock().await;
+    let began = Instant::now();
     let connection = links.snapshots.connection();
     let connection = connection.ok_or_else(|| unreachable(links.node))?;
     let sender = Sender {
@@ -88,7 +92,16 @@ pub(crate) async fn send(
     };
     let mut chunks = snapshot.snapshot.stream().map_err(unreadable)?;
     while let Some(chunk) = chunks.recv().await {
-        let parts = vec![chunk.map_err(unreadable)?];
+        let parts = match chunk {
+            Ok(chunk) => vec![chunk],
+            // A storage error would stop this replica. The next attempt may find it repaired.
+            Err(fault) if fault.is_damage() => {
+                drop((turn, chunks));
+                tokio::time::sleep(began.elapsed().max(DAMAGE_PAUSE_MIN)).await;
+                return Err(Unreachable::from_string(fault).into());
+            }
+            Err(fault) => return Err(unreadable(fault)),
+        };
         let (began, mib) = (Instant::now(), parts[0].len() as f64 / f64::from(1 << 20));
         sender
             .call(Verb::SnapshotChunk, parts, CHUNK_WAIT_MAX)

@@ -184,12 +184,20 @@ impl Controller {
         layout
             .forming
             .take_if(|it| state.groups[&it.group].leader.is_some());
-        let step = match policy::next_step(&state) {
+        let mut step = match policy::next_step(&state) {
             None => self.spread(&state).await.map_err(unavailable)?,
             step => step,
         };
-        if let Some(step) = &step {
-            self.start(step, &mut layout, &mut observer).await?;
+        if let Some(step) = &mut step {
+            match self.start(step, &mut layout, &mut observer).await {
+                // The attempt has disturbed the group, so it is listed and not repeated at once.
+                Err(error) if step.action == StepAction::TransferLeader => {
+                    let records = &self.node.peers().records;
+                    records.note_transfer(step.to[0], false, Instant::now());
+                    step.reason = format!("failed: {error} ({})", step.reason);
+                }
+                started => started?,
+            }
             edit::record(&mut layout, step.clone(), self.node.meta().now());
         }
         self.commit(layout).await.map_err(unavailable)?;

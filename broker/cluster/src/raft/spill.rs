@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::{Fault, GroupId};
-use millrace_store::spill::Spiller;
+use millrace_store::spill::{GoodCopies, Repair, Spiller};
 use millrace_store::tables::TableHandle;
 use tokio::time::Instant;
 
@@ -44,6 +44,17 @@ fn round(spiller: &Shared) -> Result<(), Fault> {
     let mut spiller = lock(spiller);
     spiller.round()?;
     spiller.compact(TIDY_SLACK_BYTES)
+}
+
+/// Runs [`Spiller::repair`], after the current round.
+pub(crate) async fn repair(
+    spiller: &Shared,
+    tables: TableHandle,
+    copies: GoodCopies,
+) -> Result<Repair, Fault> {
+    let spiller = Arc::clone(spiller);
+    let repaired = platform::blocking(move || lock(&spiller).repair(&tables, &copies)).await;
+    repaired.map_err(|panic| Fault::new("repair a group", panic))?
 }
 
 /// Adds the tables of a group, after the current round.

@@ -45,6 +45,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::group::members::{GroupChange, GroupChangeError};
 use crate::peer::message::cut;
+use crate::peer::records::LogMark;
 
 pub(crate) use ask::{ask, ask_change, ask_for_leases, ask_safely, of_change, of_read};
 
@@ -132,6 +133,11 @@ pub(crate) enum Request {
     ChangeScore(Revision),
     /// The uses of expiring keys. Since format 6.
     KeyUses,
+    /// Returns the node's vitals, and those of the `unreached` nodes. See `node::polls`.
+    Vitals {
+        last_mark: Option<LogMark>,
+        unreached: Vec<u64>,
+    },
 }
 
 impl Request {
@@ -254,6 +260,8 @@ pub(crate) enum Reply {
     WebhookRefusals(RefusalCounts),
     ChangeScore(Box<ChangeScore>),
     KeyUses(LastUses),
+    /// The response to [`Request::Vitals`], as JSON.
+    Vitals(Vec<u8>),
 }
 
 /// The wire form of an [`Answer`]. The catalog and audits are never sent.

@@ -39,7 +39,13 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Stores {
         let group = GroupId::DATA;
         let applier =
             ApplyLane::open(group, tables.group(group).unwrap(), log.group(group), view).unwrap();
-        let stores = (LogStore(log.group(group)), StateMachine(applier));
+        let stores = (
+            LogStore {
+                log: log.group(group),
+                applied_at_start: None,
+            },
+            StateMachine(applier),
+        );
         Ok(((dir, log, tables), stores.0, stores.1))
     }
 }

@@ -354,7 +354,7 @@ pub const CODES: &[Code] = &[
         .fix("Retry immediately: a move makes the queue unavailable for a few milliseconds."),
     code(503, "secrets_missing", "The node has no shared secret, which access keys and sessions require.")
         .fix("Give all nodes the same file with `serve --shared-secrets`."),
-    code(503, "storage_fault", "The disk failed or holds damaged data; the node stops.")
+    code(503, "storage_fault", "The disk failed, or no replica has a good copy of damaged data.")
         .fix("Check the node's log and disk. `millrace check DIR` audits the data of a stopped node."),
     code(503, "topic_moving", "The topic is being moved to another group.")
         .fix("Retry. Publishes pause briefly; retained events, parked events and plugin state are unavailable while they are copied."),

@@ -1,6 +1,6 @@
 //! Ticks, which do the work that is due in bounded steps.
 
-use millrace_model::{Fault, Outcome, Tables, Timestamp, limit};
+use millrace_model::{Fault, Outcome, Tables, Timestamp, TopicId, limit};
 
 use super::Machine;
 use crate::topic::ROW_WORK_MAX;
@@ -91,9 +91,15 @@ impl Machine<dyn Tables> {
     /// Drops the oldest retained events of the largest topic, in a bounded step.
     pub(crate) fn free_disk_space(&mut self, bytes: u64) -> Result<Outcome, Fault> {
         self.topics.write_pending(&mut self.tables);
-        let work = self
+        let dropped = self
             .topics
             .free_disk_space(&mut self.tables, bytes, limit::TICK_WORK_MAX)?;
-        Ok(Outcome::Ticked { work: work as u64 })
+        Ok(Outcome::GaveWay(dropped))
+    }
+
+    /// Estimates the bytes of a topic's retained events that cursors have yet to process.
+    #[must_use]
+    pub fn pinned_bytes(&self, topic: TopicId) -> u64 {
+        self.topics.pinned_bytes(topic)
     }
 }

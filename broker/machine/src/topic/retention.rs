@@ -5,6 +5,7 @@
 //! *work*. One unit of work is the cost of dropping one queue entry.
 
 use std::cmp::Reverse;
+use std::ops::RangeInclusive;
 
 use millrace_model::config::topic::Retention;
 use millrace_model::{Fault, Tables, Timestamp, TopicId};
@@ -143,26 +144,38 @@ impl Topics {
     }
 
     /// Drops about `bytes` of the oldest events of the largest topic, except pinned ones, within
-    /// `budget`. Returns the work done. Queues must not refuse events for lack of disk space while
-    /// topics retain some.
+    /// `budget`. Returns the topic and the sequences, if it dropped any.
     pub(crate) fn free_disk_space(
         &mut self,
         tables: &mut dyn Tables,
         bytes: u64,
         budget: usize,
-    ) -> Result<usize, Fault> {
+    ) -> Result<Option<(TopicId, RangeInclusive<u64>)>, Fault> {
         let topics = self.topics.iter();
         let unpinned = topics.filter(|(id, topic)| !topic.is_pinned(self.pinned(*id)));
         let largest = unpinned.max_by_key(|(id, topic)| (topic.bytes, Reverse(*id)));
         let Some((id, retained_bytes)) = largest.map(|(id, topic)| (id, topic.bytes)) else {
-            return Ok(0);
+            return Ok(None);
         };
         let target_bytes = retained_bytes.saturating_sub(bytes);
         let pinned = self.pinned(id);
         let topic = self.topics.touch_known(id);
         let topic = topic.expect("the topic was just selected");
+
+        let first = topic.first;
         topic.drop_first(tables, id, budget, |topic, _| {
             topic.bytes > target_bytes && !topic.is_pinned(pinned)
-        })
+        })?;
+        Ok((topic.first > first).then_some((id, first..=topic.first - 1)))
+    }
+
+    /// Assumes that the topic's events have equal sizes.
+    pub(crate) fn pinned_bytes(&self, id: TopicId) -> u64 {
+        let (Some(topic), Some(pinned)) = (self.topics.get(id), self.pinned(id)) else {
+            return 0;
+        };
+        let end = topic.last + 1;
+        let mean_bytes = topic.bytes.div_ceil((end - topic.first).max(1));
+        mean_bytes * end.saturating_sub(pinned.max(topic.first))
     }
 }

@@ -108,7 +108,7 @@ impl Run {
                 self.taken.insert(deliver.source, *last);
             }
             // The model does not predict the work of a tick.
-            if !matches!(outcome, Outcome::Ticked { .. }) {
+            if !matches!(outcome, Outcome::Ticked { .. } | Outcome::GaveWay(_)) {
                 assert_eq!(outcome, expected, "{:?}", item.command);
             }
         }

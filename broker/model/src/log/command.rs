@@ -90,7 +90,7 @@ pub enum Command {
     TakeOver(TakeOver),
     /// Drops parked events.
     Discard(Discard),
-    /// Drops the oldest retained events, because a member's disk is nearly full.
+    /// Drops the oldest retained events, because most members' disks are nearly full.
     GiveWay {
         /// The bytes to drop, from the topic that retains the most.
         bytes: u64,

@@ -205,6 +205,9 @@ pub enum Outcome {
     Fired(Cursor, u64),
     /// The results of the first corrections of a command.
     Corrected(Vec<CorrectionResult>),
+    /// The topic and the sequences of the events that were dropped for disk space, if any were.
+    /// Only a leader proposes that, so this is never sent to another node.
+    GaveWay(Option<(crate::TopicId, std::ops::RangeInclusive<u64>)>),
 }
 
 /// The result of the correction of one event.

@@ -105,12 +105,18 @@ pub enum Cause {
     DiskStalled,
     /// A certificate of a node has expired, or expires soon.
     CertificateEnds,
+    /// Two running nodes cannot reach each other.
+    NodesCutOff,
+    /// A node runs on an older copy of its data.
+    NodeRolledBack,
     /// A group has no leader.
     NoLeader,
     /// A node refuses events because its disk is full.
     DiskFull,
     /// A node is unreachable.
     NodeAway,
+    /// A node has damaged data, or has repaired some.
+    DataDamaged,
     /// The account refuses events because it has reached its storage quota.
     AccountFull,
     /// The cluster is on hold after a restore.
@@ -125,6 +131,8 @@ pub enum Cause {
     LinkFails,
     /// The disk of a node is nearly full.
     DiskLow,
+    /// A topic has dropped retained events for lack of disk space.
+    EventsDroppedEarly,
     /// Each new event deletes the oldest message.
     DropsOldest,
     /// The queue is paused.

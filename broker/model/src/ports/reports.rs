@@ -20,6 +20,9 @@ pub type ByNode<T> = BTreeMap<u64, Option<T>>;
 pub trait LocalPlugins: Send + Sync {
     /// Whether the component with this digest is still to be compiled here.
     fn lacks(&self, digest: &str) -> bool;
+
+    /// Whether [`crate::Router::loading`] names a plugin. `catalog` must be current.
+    fn is_loading(&self, catalog: &crate::Catalog) -> bool;
 }
 
 /// Queries that go to every node. Their results cover all accounts.

@@ -1,10 +1,10 @@
 //! The status of a node and of its Raft groups.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::admin::health::Health;
 use crate::base::id::GroupId;
 use crate::base::version::FormatVersion;
 
@@ -19,8 +19,8 @@ pub struct Status {
     pub is_removed: bool,
     /// Whether writes of events are refused for lack of space.
     pub storage_full: bool,
-    /// How long the current write to the log has taken so far.
-    pub writing_for: Duration,
+    /// The health of all members. A cluster status polls them first.
+    pub health: Health,
     /// Whether the cluster is on hold.
     pub is_held: bool,
     /// Whether this node is about to put it on hold.

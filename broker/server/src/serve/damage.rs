@@ -43,9 +43,10 @@ fn remedies(config: &Config) -> String {
     let address = address.map_or("HOST:PORT", String::as_str);
     format!(
         "  If other nodes of the cluster are running, rebuild this node from them:
-    millrace cluster replace {node}={address} --data {data} --server http://OTHER-NODE:7440
-  Otherwise, keep all data directories, and create a new cluster from them or an earlier backup:
-    millrace backup --data INTACT-DIRECTORIES --to BACKUP
+    millrace cluster replace {node}={address} --data {data} --server URL-OF-ANOTHER-NODE
+  Otherwise, keep all data directories, and create a new cluster from an earlier backup or from
+  them. Name each with --data; --salvage drops only what cannot be read:
+    millrace backup --data {data} --salvage --to BACKUP
     millrace restore BACKUP --data NEW-DIRECTORY"
     )
 }

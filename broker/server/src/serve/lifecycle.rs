@@ -127,6 +127,7 @@ impl Lifecycle<'_> {
     async fn leave(&self, signal: SignalKind, signals: &mut Signals) -> anyhow::Result<()> {
         tracing::info!("stopping");
         systemd::stopping();
+        self.cluster.announce_stop();
         let seconds = self.config.drain_seconds;
         if signal == SignalKind::terminate() && seconds > 0 {
             self.service

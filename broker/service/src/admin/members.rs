@@ -2,9 +2,10 @@
 
 use std::sync::PoisonError;
 
+use millrace_model::admin::health::StopObstacle;
 use millrace_model::admin::layout::{BalancingUpdate, ClusterPlan, LayoutChange};
 use millrace_model::log::command::CatalogCommand;
-use millrace_model::ports::{MemberChange, Status};
+use millrace_model::ports::{ChangeError, MemberChange, Status};
 use millrace_model::{Feature, GroupId, Proposal, limit};
 
 use crate::auth::access::{Action, Resource};
@@ -41,6 +42,25 @@ impl Admin<'_> {
             .authorize(principal, Action::Get, Resource::Cluster)
             .await?;
         Ok(self.state.cluster.cluster_status().await)
+    }
+
+    /// The groups that would accept no writes without `node`, from fresh reports of all members.
+    ///
+    /// # Errors
+    /// `node_not_found`, or `no_quorum` if this node does not know the members.
+    pub async fn stop_obstacles(
+        self,
+        principal: Principal,
+        node: u64,
+    ) -> Result<Vec<StopObstacle>, ServiceError> {
+        let status = self.cluster(principal).await?;
+        if status.is_removed || status.addresses.is_empty() {
+            return Err(ChangeError::Unavailable(status.reasons.join("; ")).into());
+        }
+        if !status.addresses.contains_key(&node) {
+            return Err(ChangeError::NotFound(node).into());
+        }
+        Ok(status.health.stop_obstacles(node))
     }
 
     /// Changes who the members are, or who leads. A node that was added catches up before it has a

@@ -127,9 +127,10 @@ async fn validate(
             "an alarm on links",
         )?;
     }
-    if config.object() == Some(Object::User) {
+    let has_new_series = ["node.sick", "topic.dropped_early"].contains(&config.metric.as_str());
+    if has_new_series || config.object() == Some(Object::User) {
         let catalog = auth.context.full_catalog();
-        check_feature(&catalog, Feature::Health, "an alarm on users")?;
+        check_feature(&catalog, Feature::Health, "an alarm on this series")?;
     }
     let account = auth.context.account();
     if let Some(object) = config.object().filter(|_| config.is_on_broker())

@@ -17,6 +17,7 @@ mod placement;
 mod plugins;
 mod stopped;
 mod subscriptions;
+mod symptoms;
 #[cfg(test)]
 mod tests;
 mod throughput;
@@ -92,10 +93,7 @@ impl Observe<'_> {
         let groups = status.groups.iter();
         let own = groups.filter(|group| queue.partitions().any(|it| it.group == group.id));
         let leaders = BTreeSet::from_iter(own.filter_map(|it| it.leader));
-        let full = leaders
-            .into_iter()
-            .filter(|it| *it != status.node && self.is_disk_full(*it));
-        let outer = nodes::own_disk(&status).chain(full.map(nodes::disk_full));
+        let outer = symptoms::of_serving_disks(&status, &leaders).map(|(_, found)| found);
         let outer = Vec::from_iter(outer.chain(hold));
         if !outer.is_empty() {
             findings.retain(|it| it.severity != Severity::Good);

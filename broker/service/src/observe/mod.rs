@@ -45,7 +45,7 @@ pub struct ObserveState {
     cluster: Arc<dyn ClusterAdmin>,
     surveys: survey::Surveys,
     plugin_runs: reports::plugin_runs::RecentRuns,
-    node_health: reports::node_health::NodeHealth,
+    early_drops: reports::early_drops::EarlyDrops,
     live_streams: Arc<LiveStreams>,
     /// Limits the requests that wait for plugin log lines.
     log_followers: Semaphore,
@@ -88,7 +88,7 @@ impl ObserveState {
             cluster: Arc::clone(cluster),
             surveys: survey::Surveys::default(),
             plugin_runs: reports::plugin_runs::RecentRuns::default(),
-            node_health: reports::node_health::NodeHealth::default(),
+            early_drops: reports::early_drops::EarlyDrops::default(),
             live_streams: Arc::default(),
             log_followers: Semaphore::new(plugin_log::FOLLOWERS_MAX),
             alarm_checks: Semaphore::new(1),

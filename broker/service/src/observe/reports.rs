@@ -4,9 +4,9 @@
 //! history that alarms need. Counters are summed by their increments: a node that restarts begins
 //! at 0, and an unreachable one keeps counting.
 
+pub(super) mod early_drops;
 pub(super) mod keys;
 mod links;
-pub(super) mod node_health;
 pub(super) mod plugin_runs;
 mod receivers;
 mod timers;
@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::admin::health::Health;
 use millrace_model::observe::board::{Board, BoardWriter, StatsKey};
 use millrace_model::observe::metric::{
     Figures, GroupFigures, NodeFigures, PluginFigures, SubscriptionFigures,
@@ -39,7 +40,11 @@ impl Observe<'_> {
         let mut aggregator = Aggregator::new(board);
         loop {
             let reports = self.state.reports.reports().await;
-            self.state.node_health.add(&reports);
+            aggregator.health = self.context.log().status().health;
+            let drops = self.state.early_drops.by_topic();
+            aggregator
+                .topics
+                .set_early_drops(&drops, &self.context.log().catalog());
             aggregator.timers.update(self).await;
             let groups: Vec<_> = self.groups().collect();
             let at = self.context.clock().now().0 / 1_000;
@@ -54,7 +59,7 @@ impl Observe<'_> {
             self.state.plugin_runs.add(at, &aggregator.recent, losing);
             links.collect(self, &mut aggregator.writer).await;
             users.collect(self, &mut aggregator.writer).await;
-            tokio::time::sleep(EVERY).await;
+            tokio::join!(tokio::time::sleep(EVERY), self.update_early_drops());
         }
     }
 
@@ -76,6 +81,7 @@ impl Observe<'_> {
 /// What is known of all nodes together.
 struct Aggregator {
     writer: BoardWriter,
+    health: Health,
     /// What each node told last.
     last_reports: BTreeMap<u64, Report>,
     subscriptions: BTreeMap<SubscriptionId, SubscriptionFigures>,
@@ -99,6 +105,7 @@ impl Aggregator {
     fn new(board: Arc<Board>) -> Self {
         Self {
             writer: BoardWriter::new(board),
+            health: Health::default(),
             groups: Vec::new(),
             last_reports: BTreeMap::new(),
             subscriptions: BTreeMap::new(),
@@ -187,10 +194,11 @@ impl Aggregator {
         }
         for (node, report) in reports {
             let thing = StatsKey::Node(*node);
-            let figures = match report {
+            let mut figures = match report {
                 Some(report) => lately(report, self.last_reports.get(node)),
                 None => NodeFigures {
-                    up: 0,
+                    // It may be cut off from this node only.
+                    up: self.health.has_reported(*node).into(),
                     ready: 0,
                     ..self
                         .last_reports
@@ -200,6 +208,7 @@ impl Aggregator {
                         .unwrap_or_default()
                 },
             };
+            figures.sick = self.health.sickness(*node).is_some().into();
             self.writer.write(thing, Some(&figures));
         }
     }

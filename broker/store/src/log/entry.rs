@@ -43,3 +43,6 @@ impl LogEntry {
 /// are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentId(pub u64);
+
+/// A place in the node's log: a segment's number, and an offset in it. Later places are greater.
+pub type LogOffset = (u64, u32);

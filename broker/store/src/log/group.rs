@@ -218,7 +218,9 @@ impl GroupLog {
                 Source::Memory(entry) => entry,
                 Source::Disk { file, location } => {
                     self.count_disk_read(location.slot.body_len as usize);
-                    read::entry(&file, self.group, &location, SegmentFile::read_at)?
+                    let offset = location.slot.offset;
+                    read::entry(&file, self.group, &location, SegmentFile::read_at)
+                        .map_err(|error| self.shared.record_damage(&file, offset, error))?
                 }
             });
         }

@@ -21,15 +21,16 @@
 //! 6. Nothing is written after a failed write or sync. A full disk does not count as such a
 //!    failure: see [`Log::space`].
 //! 7. Opening the log discards a torn tail of the last segment, which was never acknowledged. Any
-//!    other unreadable record fails [`Log::open`], or [`Log::verify_more`] if its segment was
-//!    skipped at startup. A log that ends before its watermark fails to open, so a lost log is
-//!    never mistaken for a new one.
+//!    other unreadable record fails [`Log::open`], or is listed by [`Log::damage`] once it is
+//!    found. A log that ends before its watermark fails to open, so a lost log is never mistaken
+//!    for a new one.
 //! 8. Truncated entries never reappear, even if the segment with the truncation's record is
 //!    recycled before theirs, because checkpoints record the truncations of older segments.
 
 mod cache;
 mod checkpoint;
 mod cursor;
+mod damage;
 mod entry;
 mod error;
 mod format;
@@ -68,7 +69,7 @@ mod verify;
 mod watermark;
 mod writer;
 
-pub use entry::{LogEntry, LogId, SegmentId};
+pub use entry::{LogEntry, LogId, LogOffset, SegmentId};
 pub use error::LogError;
 pub use group::{Callback, GroupLog};
 pub(crate) use index::EntryRun;

@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use millrace_model::admin::health::Shortfall;
 use millrace_model::admin::layout::Disk;
 use millrace_model::{Fault, GroupId};
 
 use crate::disk;
+use crate::log::op::Action;
 use crate::log::shared::{Shared, call_all};
 use crate::log::threads::Threads;
 use crate::log::{
-    GroupLog, LogDamage, LogError, LogMetrics, LogOptions, SegmentId, recovery, salvage,
+    GroupLog, LogDamage, LogError, LogMetrics, LogOffset, LogOptions, SegmentId, recovery, salvage,
 };
 
 /// The minimum number of segments that should fit into the free disk space.
@@ -27,6 +29,7 @@ const FREE_BYTES_TARGET_MAX: u64 = 2 << 30;
 pub struct Log {
     shared: Arc<Shared>,
     is_new: bool,
+    opened_at: LogOffset,
     threads: Mutex<Option<Threads>>,
     /// Keeps other processes out until the log is closed.
     lock: recovery::Lock,
@@ -98,12 +101,14 @@ impl Log {
         recovered: recovery::RecoveredLog,
     ) -> Result<Self, LogError> {
         let active_left = recovered.cursor.tail.left();
+        let opened_at = recovered.state.synced;
         let shared = Arc::new(Shared::new(dir.to_path_buf(), options, recovered.state));
         shared.publish_space(&shared.lock(), active_left);
         let threads = Threads::start(&shared, recovered.cursor, recovered.spare_number)?;
         Ok(Self {
             shared,
             is_new: recovered.is_new,
+            opened_at,
             threads: Mutex::new(Some(threads)),
             lock,
         })
@@ -123,6 +128,26 @@ impl Log {
     /// a new log means that data was lost.
     pub fn is_new(&self) -> bool {
         self.is_new
+    }
+
+    /// Returns where the log ended when it was opened.
+    pub fn opened_at(&self) -> LogOffset {
+        self.opened_at
+    }
+
+    /// Returns how far the log is durable. It never opens at an earlier place, unless its files
+    /// were replaced with older copies.
+    pub fn synced(&self) -> LogOffset {
+        self.shared.lock().synced
+    }
+
+    /// Causes a sync if the writer is idle, so that the metrics show how fast the disk is now.
+    pub fn probe_disk(&self) {
+        let mut state = self.shared.lock();
+        if state.queue.is_empty() && !self.space().full {
+            state.submit(GroupId::CATALOG, Action::Probe, 0, None);
+            self.shared.work.notify_all();
+        }
     }
 
     /// Returns the groups that have ever written to this log, in order.
@@ -177,15 +202,18 @@ impl Log {
     ///
     /// # Errors
     /// The disk cannot be queried.
-    pub fn lacking_bytes(&self) -> Result<u64, Fault> {
+    pub fn shortfall(&self) -> Result<Shortfall, Fault> {
         let Disk { size, free } = self.disk()?;
         let minimum_bytes = self.reserve_with(FREE_SEGMENTS_MIN);
         let target = (size / 8).min(FREE_BYTES_TARGET_MAX).max(minimum_bytes);
-        Ok(target.saturating_sub(free))
+        Ok(Shortfall {
+            to_target: target.saturating_sub(free),
+            to_minimum: minimum_bytes.saturating_sub(free),
+        })
     }
 
     /// Returns the free space that a copy must leave on a small disk, so that
-    /// [`Self::lacking_bytes`] stays 0 even if the copy starts a new segment.
+    /// [`Self::shortfall`] stays 0 even if the copy starts a new segment.
     #[must_use]
     pub fn copy_margin_bytes(&self) -> u64 {
         self.reserve_with(FREE_SEGMENTS_MIN + 1)
@@ -211,14 +239,15 @@ impl Log {
     }
 
     /// Returns the id and file size of each sealed segment that is retained only for its payloads,
-    /// in order. Spilling the payloads makes such a segment recyclable.
+    /// in order. Spilling the payloads makes such a segment recyclable. Damaged segments are left
+    /// to their repair, since they would fail each round that includes them.
     pub fn retained_for_payloads(&self) -> Vec<(SegmentId, u64)> {
         let state = self.shared.lock();
         let active = state.segments.keys().next_back().copied();
         state
             .segments
             .iter()
-            .filter(|(id, _)| active != Some(**id))
+            .filter(|(id, _)| active != Some(**id) && !state.damaged.contains_key(id))
             .filter(|(id, _)| state.needed_by(**id) > 0 && state.holds_payloads_only(**id))
             .map(|(id, live)| (*id, u64::from(live.file.size)))
             .collect()

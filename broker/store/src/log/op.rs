@@ -3,7 +3,7 @@
 use millrace_model::GroupId;
 
 use crate::log::record::Body;
-use crate::log::{Callback, LogId};
+use crate::log::{Callback, LogId, SegmentId};
 
 /// One operation in the queue of the writer.
 pub(crate) struct Op {
@@ -31,6 +31,10 @@ pub(crate) enum Action {
     Truncate(Option<LogId>),
     Purge(LogId),
     Reset,
+    /// Starts a new segment, if this one is still active.
+    EndSegment(SegmentId),
+    /// Writes an empty record, so that a sync is timed.
+    Probe,
 }
 
 /// A change to the in-memory state, applied once its record is synced. Effects are applied in log

@@ -42,6 +42,9 @@ pub struct LogOptions {
     /// Older segments are loaded from their outlines, and verified later by
     /// [`Log::verify_more`](super::Log).
     pub opening_read_bytes: Option<u64>,
+    /// Whether the log opens although the bodies of entries are damaged, because other nodes have
+    /// copies of them. By default it does not.
+    pub opens_damaged: bool,
     /// Receives the duration of each fdatasync, for a histogram.
     pub on_sync: Option<SyncObserver>,
     /// For tests on a shared disk: reports the free space as the disk's size, and all writes as
@@ -119,6 +122,7 @@ impl Default for LogOptions {
             queue_bytes: 64 << 20,
             full_retry: Duration::from_secs(1),
             opening_read_bytes: None,
+            opens_damaged: false,
             on_sync: None,
             reports_ideal_disk: false,
             substitute: None,

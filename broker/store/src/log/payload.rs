@@ -50,7 +50,7 @@ impl GroupLog {
         let source = self.source(&self.shared.lock(), index)?;
         check_bounds(self.group, &source, &location)?;
         let from = offset as usize;
-        self.read_slice(&source, from, from + len as usize, SegmentFile::read_at)
+        self.read_slice_blocking(&source, from, from + len as usize)
     }
 
     /// Reads several payloads, and returns them in the requested order.
@@ -60,7 +60,7 @@ impl GroupLog {
     pub fn payloads(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, LogError> {
         let sources = self.locate_entries(locations)?;
         self.read_grouped(&sources, locations, |source, from, to| {
-            self.read_slice(source, from, to, SegmentFile::read_at)
+            self.read_slice_blocking(source, from, to)
         })
     }
 
@@ -124,6 +124,24 @@ impl GroupLog {
             }
         }
         Ok(payloads)
+    }
+
+    /// Reads a slice, and records the damage if that fails.
+    fn read_slice_blocking(
+        &self,
+        source: &Source,
+        from: usize,
+        to: usize,
+    ) -> Result<Bytes, LogError> {
+        match (
+            self.read_slice(source, from, to, SegmentFile::read_at),
+            source,
+        ) {
+            (Err(error), Source::Disk { file, location }) => {
+                Err(self.shared.record_damage(file, location.slot.offset, error))
+            }
+            (result, _) => result,
+        }
     }
 
     /// Reads a slice without waiting for the disk. Small slices go through the block cache: a queue

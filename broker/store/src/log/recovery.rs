@@ -101,7 +101,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
             (watermark, mark, true)
         }
     };
-    let Some((last, scan)) = files.last_segment(&mark)? else {
+    let Some((last, scan)) = files.last_segment(&mark, options)? else {
         if !is_new {
             let missing = format!("{} and all segments before it", live_name(mark.segment));
             return Err(lost_error(&mark, &missing));
@@ -210,8 +210,17 @@ fn replay(
     let SealedSegments {
         mut segments,
         unverified,
+        mut damaged,
         outlines,
-    } = SealedSegments::replay(sealed, options.sealed_bytes_read(last.size), &mut replay)?;
+    } = SealedSegments::replay(
+        sealed,
+        options.sealed_bytes_read(last.size),
+        options.opens_damaged,
+        &mut replay,
+    )?;
+    if let Some(damage) = &last_scan.damage {
+        damaged.insert(last.id, damage.clone());
+    }
     replay.segment(&last, last_scan)?;
     let ReplayedState { groups, checkpoint } = replay.finish(&last)?;
     files.recycle_unlisted(&segments, &last, options)?;
@@ -221,6 +230,7 @@ fn replay(
     let watermarked_groups = mark.groups.iter().map(|(id, _)| *id).collect();
     let mut state = State::new(groups, segments, files.spares, options);
     state.unverified = unverified;
+    state.damaged = damaged;
     let cursor = WriteCursor {
         watermark,
         log_id: mark.log,
@@ -295,12 +305,23 @@ impl Files {
 
     /// Finds and verifies the last segment whose creation was completed, and discards its torn
     /// tail.
-    fn last_segment(&self, mark: &Mark) -> Result<Option<(SegmentFile, Scan)>, LogError> {
+    fn last_segment(
+        &self,
+        mark: &Mark,
+        options: &LogOptions,
+    ) -> Result<Option<(SegmentFile, Scan)>, LogError> {
         for (id, path) in self.live.iter().rev() {
             let mut buffer = Vec::new();
             if let Some(file) = SegmentFile::open(path, *id)? {
                 check_log_id(&file, mark)?;
-                let scan = scan(&file, &mut buffer)?;
+                let mut scan = scan(&file, &mut buffer)?;
+                if options.opens_damaged {
+                    let was_synced = |offset| {
+                        (mark.segment == file.id && mark.offset > offset)
+                            || scan_trailing(&file, &buffer, offset).proof.is_some()
+                    };
+                    scan.pass_damaged_entries(&file, &buffer, was_synced);
+                }
                 if scan.checkpoints().next().is_some() {
                     let scan = cut_torn_tail(&file, scan, &buffer, mark)?;
                     return Ok(Some((file, scan)));

@@ -60,6 +60,12 @@ impl Retention {
         purged.is_some_and(is_covered) && applied.is_some_and(is_covered)
     }
 
+    /// Returns the last entry that no restart replays.
+    #[cfg(simulation)]
+    pub(crate) fn flushed_index(&self) -> Option<u64> {
+        self.flushed.as_ref().map(|flushed| flushed.applied)
+    }
+
     /// Returns the highest index that the group ever had in any of `segments`.
     pub(crate) fn last_index_in(&self, segments: &BTreeSet<SegmentId>) -> Option<u64> {
         let last = |segment| self.last_index.get(segment).copied();

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::fault::IoFault;
+use crate::fault::{Damage, IoFault};
 use crate::log::record::{ALIGN, HEADER_BYTES, Header, Kind, body_is_valid, table_bytes};
 use crate::log::segment::{FIRST_RECORD, SegmentFile};
 
@@ -35,6 +35,8 @@ pub(crate) struct Scan {
     pub(crate) reason: &'static str,
     /// The highest `synced` offset among the valid records.
     pub(crate) synced: u32,
+    /// The first entry that was accepted with a damaged body.
+    pub(crate) damage: Option<Damage>,
 }
 
 /// The valid record headers that follow the first unreadable record.
@@ -57,19 +59,7 @@ pub(crate) fn scan(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, IoF
     buffer.resize(file.size as usize, 0);
     file.read_at(buffer, 0)?;
     let mut scan = Scan::empty();
-    while !scan.has_end_record {
-        let rest = buffer.get(scan.end as usize..).unwrap_or_default();
-        match record_at(file, rest, scan.end) {
-            Ok(record) => {
-                let end = record.end();
-                scan.add(record, end);
-            }
-            Err(reason) => {
-                scan.reason = reason;
-                break;
-            }
-        }
-    }
+    scan.add_valid_records(file, buffer);
     Ok(scan)
 }
 
@@ -81,6 +71,54 @@ impl Scan {
             has_end_record: false,
             reason: "no end record",
             synced: FIRST_RECORD,
+            damage: None,
+        }
+    }
+
+    fn add_valid_records(&mut self, file: &SegmentFile, buffer: &[u8]) {
+        while !self.has_end_record {
+            let rest = buffer.get(self.end as usize..).unwrap_or_default();
+            match record_at(file, rest, self.end) {
+                Ok(record) => {
+                    let end = record.end();
+                    self.add(record, end);
+                }
+                Err(reason) => {
+                    self.reason = reason;
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Continues past entries whose header is intact, since a replay needs nothing else of them.
+    /// `was_synced` tells damage at an offset from a torn write.
+    pub(crate) fn pass_damaged_entries(
+        &mut self,
+        file: &SegmentFile,
+        buffer: &[u8],
+        was_synced: impl Fn(u32) -> bool,
+    ) {
+        while !self.has_end_record {
+            let offset = self.end;
+            let rest = buffer.get(offset as usize..).unwrap_or_default();
+            let Some(header) = Header::decode(rest, file.salt, offset) else {
+                return;
+            };
+            if header.kind != Kind::Entry || !was_synced(offset) {
+                return;
+            }
+
+            self.damage
+                .get_or_insert(Damage::new(&file.path, offset.into(), self.reason));
+            let record = ScannedRecord {
+                header,
+                offset,
+                body: None,
+            };
+            let end = record.end();
+            self.add(record, end);
+            self.add_valid_records(file, buffer);
         }
     }
 

@@ -18,6 +18,7 @@ pub(crate) struct SealedSegments {
     pub(crate) segments: BTreeMap<SegmentId, LiveSegment>,
     /// The segments that were loaded from outlines, with the offset at which to start verifying.
     pub(crate) unverified: BTreeMap<SegmentId, u32>,
+    pub(crate) damaged: BTreeMap<SegmentId, Damage>,
     pub(crate) outlines: PendingOutlines,
 }
 
@@ -27,6 +28,7 @@ impl SealedSegments {
     pub(crate) fn replay(
         files: Vec<SegmentFile>,
         read_bytes: Option<u64>,
+        opens_damaged: bool,
         replay: &mut Replay,
     ) -> Result<Self, LogError> {
         let (mut sealed, mut buffer) = (Self::default(), Vec::new());
@@ -37,7 +39,7 @@ impl SealedSegments {
             let is_outlined = outline_scan.is_some();
             let scan = match outline_scan {
                 Some(scan) => scan,
-                None => scan_sealed(&file, &mut buffer)?,
+                None => scan_sealed(&file, &mut buffer, opens_damaged)?,
             };
             replay.segment(&file, &scan)?;
             if is_outlined {
@@ -48,6 +50,9 @@ impl SealedSegments {
                 let outline = Outline::from_scan(&scan).finish(&file);
                 sealed.outlines.push(outline, pending_bytes);
             }
+            if let Some(damage) = scan.damage {
+                sealed.damaged.insert(file.id, damage);
+            }
             remaining_bytes -= u64::from(file.size);
             let (file, end) = (Arc::new(file), scan.end);
             sealed.segments.insert(file.id, LiveSegment { file, end });
@@ -57,8 +62,15 @@ impl SealedSegments {
 }
 
 /// Scans a sealed segment. A missing end record is damage.
-fn scan_sealed(file: &SegmentFile, buffer: &mut Vec<u8>) -> Result<Scan, LogError> {
-    let scan = scan(file, buffer)?;
+fn scan_sealed(
+    file: &SegmentFile,
+    buffer: &mut Vec<u8>,
+    opens_damaged: bool,
+) -> Result<Scan, LogError> {
+    let mut scan = scan(file, buffer)?;
+    if opens_damaged {
+        scan.pass_damaged_entries(file, buffer, |_| true);
+    }
     if !scan.has_end_record {
         return Err(Damage::new(&file.path, scan.end.into(), scan.reason).into());
     }

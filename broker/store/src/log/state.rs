@@ -6,12 +6,15 @@ use std::sync::{Arc, Weak};
 
 use millrace_model::GroupId;
 
+use crate::fault::Damage;
 use crate::log::group_state::GroupState;
 use crate::log::op::{Action, Effect, Op};
 use crate::log::pinned::PinnedSegments;
 use crate::log::segment::{SegmentFile, Spare};
 use crate::log::tail::Tail;
-use crate::log::{Callback, LogEntry, LogError, LogId, LogMetrics, LogOptions, SegmentId};
+use crate::log::{
+    Callback, LogEntry, LogError, LogId, LogMetrics, LogOffset, LogOptions, SegmentId,
+};
 
 /// The most bytes of bodies that one sync covers. Beyond a few MiB, a larger batch only adds
 /// latency.
@@ -55,8 +58,12 @@ pub(crate) enum Work {
 pub(crate) struct State {
     pub(crate) groups: BTreeMap<GroupId, GroupState>,
     pub(crate) segments: BTreeMap<SegmentId, LiveSegment>,
-    /// Segments that were skipped at startup, with the offset up to which each is verified.
+    /// Segments that await verification, with the offset up to which each is verified.
     pub(crate) unverified: BTreeMap<SegmentId, u32>,
+    /// The first damage that was found in each segment.
+    pub(crate) damaged: BTreeMap<SegmentId, Damage>,
+    /// How far the log is durable.
+    pub(crate) synced: LogOffset,
     /// The pins of long-running readers.
     pub(crate) pins: Vec<Weak<PinnedSegments>>,
     /// The spare segments, either zeroed or recycled.
@@ -105,7 +112,10 @@ impl State {
         let first = options.first_bytes();
         let is_large = |live: &LiveSegment| live.file.size > first;
         let uses_full_size = first == options.segment_bytes || segments.values().any(is_large);
+        let last_segment = segments.last_key_value();
         Self {
+            synced: last_segment.map_or((0, 0), |(id, live)| (id.0, live.end)),
+            damaged: BTreeMap::new(),
             groups,
             segments,
             unverified: BTreeMap::new(),

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use crate::fault::IoFault;
 use crate::log::cursor::WriteCursor;
+use crate::log::record::HEADER_BYTES;
 use crate::log::shared::Shared;
 use crate::log::signal::{IdleWriter, Signal, Worker};
 use crate::log::state::{State, Work};
@@ -68,10 +69,43 @@ async fn run(wake: Arc<Notify>, shared: Weak<Shared>, dir: PathBuf, retry: Durat
             return;
         };
         shared.turn();
+        shared.rot_if_asked();
     }
 }
 
 impl Shared {
+    /// See [`simulation::rot`]. It picks one of the last entries that the synced tables have
+    /// applied, since their events are the most likely to be needed.
+    fn rot_if_asked(&self) -> Option<()> {
+        if !simulation::world().disk_for_path(&self.dir).ok()?.rots {
+            return None;
+        }
+        let below = |count: usize| simulation::random() as usize % count.max(1);
+
+        let state = self.lock();
+        let group = state.groups.values().nth(below(state.groups.len()))?;
+        let index = group
+            .retention
+            .flushed_index()?
+            .checked_sub(below(20) as u64)?;
+        let entry = group
+            .index
+            .get(index)
+            .filter(|entry| entry.slot.body_len > 0)?;
+        let file = &state.segments[&entry.segment].file;
+        let offset =
+            entry.slot.offset + (HEADER_BYTES + below(entry.slot.body_len as usize)) as u32;
+
+        let mut byte = [0];
+        file.read_at(&mut byte, offset).ok()?;
+        // The sync comes first, for the seal record that proves that the entry is no torn write.
+        file.sync().ok()?;
+        file.write_bytes_at(&[byte[0] ^ 1], offset).ok()?;
+        file.sync().ok()?;
+        simulation::world().disk_for_path(&self.dir).ok()?.rots = false;
+        Some(())
+    }
+
     /// Releases the lock and does the pending work, instead of waiting for it.
     pub(crate) fn wait<'a>(
         &'a self,

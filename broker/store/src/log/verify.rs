@@ -1,67 +1,64 @@
-//! Incrementally verifies the segments that were skipped at startup.
+//! Incrementally verifies the live segments.
 
 use std::sync::Arc;
 
 use crate::fault::Damage;
-use crate::log::record::{Header, Kind};
+use crate::log::record::Header;
 use crate::log::scan::record_at;
-use crate::log::segment::SegmentFile;
-use crate::log::{Log, LogError, outline};
+use crate::log::segment::{FIRST_RECORD, SegmentFile};
+use crate::log::{Log, LogError};
 
 /// The bytes that one step reads, unless a single record is larger.
 const STEP_BYTES: usize = 2 << 20;
 
 impl Log {
-    /// Verifies the next part of the segments that [`Log::open`] skipped, newest first. Returns the
-    /// bytes read, or `None` when all are verified. Blocks.
+    /// Makes [`Log::verify_more`] read all segments that are not known to be damaged.
+    pub fn restart_verification(&self) {
+        let mut state = self.shared().lock();
+        let intact = state
+            .segments
+            .keys()
+            .filter(|id| !state.damaged.contains_key(id));
+        state.unverified = intact.map(|id| (*id, FIRST_RECORD)).collect();
+    }
+
+    /// Verifies the next part of the segments, newest first, beginning with those that
+    /// [`Log::open`] skipped. Returns the bytes read, or `None` when all are verified. Blocks.
     ///
     /// # Errors
-    /// `Io`, or `Damage`, after which the log no longer opens.
+    /// `Damage`, which [`Log::damage`] lists from then on. The next call goes on to other segments.
     pub fn verify_more(&self) -> Result<Option<u32>, LogError> {
         let shared = self.shared();
-        let (file, from) = loop {
+        let (file, from, until) = loop {
             let mut state = shared.lock();
-            let Some((&id, &from)) = state.unverified.last_key_value() else {
+            let Some((id, from)) = state.unverified.pop_last() else {
                 return Ok(None);
             };
+            // Otherwise the segment has been recycled.
             if let Some(segment) = state.segments.get(&id) {
-                break (Arc::clone(&segment.file), from);
+                break (Arc::clone(&segment.file), from, segment.end);
             }
-            // The segment has been recycled.
-            state.unverified.remove(&id);
         };
-        let result = verify(&file, from);
-        match &result {
-            Ok(progress) => {
-                let mut state = shared.lock();
-                if progress.is_complete {
-                    state.unverified.remove(&file.id);
-                } else {
-                    state.unverified.insert(file.id, progress.end);
-                }
-            }
-            // Without its outline (a saved list of its records), the segment is read in full at the
-            // next startup, which reports the same damage.
-            Err(_) => outline::remove(&file.path),
+
+        let verified_to =
+            verify(&file, from, until).map_err(|error| shared.record_damage(&file, from, error));
+        if let Ok(end) = verified_to
+            && end < until
+        {
+            shared.lock().unverified.insert(file.id, end);
         }
+
         // Holding the file kept the segment from being recycled.
         drop(file);
         shared.check_recyclable();
-        result.map(|progress| Some(progress.end - from))
+        verified_to.map(|end| Some(end - from))
     }
 }
 
-/// How far a segment has been verified.
-struct Progress {
-    /// The offset just after the last verified record.
-    end: u32,
-    /// Whether that record is the segment's end record.
-    is_complete: bool,
-}
-
-/// Verifies the record at `from`, and all following records within one step.
-fn verify(file: &SegmentFile, from: u32) -> Result<Progress, LogError> {
-    let remaining_bytes = file.size.saturating_sub(from) as usize;
+/// Verifies the record at `from`, and those after it within one step and before `until`. Returns
+/// the offset just after the last one.
+fn verify(file: &SegmentFile, from: u32, until: u32) -> Result<u32, LogError> {
+    let remaining_bytes = until.saturating_sub(from) as usize;
     let mut buffer = vec![0; STEP_BYTES.min(remaining_bytes)];
     file.read_at(&mut buffer, from)?;
     let header = Header::decode(&buffer, file.salt, from);
@@ -71,17 +68,15 @@ fn verify(file: &SegmentFile, from: u32) -> Result<Progress, LogError> {
         buffer.resize(header.record_bytes().min(remaining_bytes), 0);
         file.read_at(&mut buffer, from)?;
     }
-    let (mut end, mut is_complete) = (from, false);
-    while !is_complete {
+
+    let mut end = from;
+    while end < until {
         match record_at(file, &buffer[(end - from) as usize..], end) {
-            Ok(record) => {
-                end = record.end();
-                is_complete = record.header.kind == Kind::End;
-            }
+            Ok(record) => end = record.end(),
             // The buffer may end within the record. The next step begins with it.
             Err(_) if end > from => break,
             Err(reason) => return Err(Damage::new(&file.path, end.into(), reason).into()),
         }
     }
-    Ok(Progress { end, is_complete })
+    Ok(end)
 }

@@ -177,6 +177,14 @@ impl Writer {
                 self.group_checkpoint(group).reset(segment);
                 self.effects.push(Effect::Reset(group));
             }
+            Action::EndSegment(id) => {
+                if self.cursor.tail.file.id == id {
+                    self.rotate(0)?;
+                }
+            }
+            Action::Probe => {
+                self.frame(Header::bare(Kind::Seal, group, None), None)?;
+            }
         }
         Ok(())
     }
@@ -257,6 +265,10 @@ impl Writer {
         let started_at = Instant::now();
         self.cursor.tail.sync()?;
         let duration = self.shared.options.reported_sync(started_at.elapsed());
+        // A simulated sync waits before the writer's turn, so no time has passed here.
+        #[cfg(simulation)]
+        let duration = duration
+            + std::time::Duration::from_millis(crate::simulation::sync_ms(&self.shared.dir));
         self.shared.metrics.syncs.observe(duration);
         if let Some(observe) = &self.shared.options.on_sync {
             observe(duration);
@@ -289,6 +301,7 @@ impl Writer {
         if let Some(live) = state.segments.get_mut(&self.cursor.tail.file.id) {
             live.end = self.cursor.tail.next;
         }
+        state.synced = (self.cursor.tail.file.id.0, self.cursor.tail.synced);
         if !state.uses_full_size && self.cursor.tail.is_half_full() {
             state.uses_full_size = true;
             self.shared.spares.notify_all();
@@ -426,7 +439,8 @@ impl Writer {
             || self.shared.missing_bytes(&state) > 0;
         // A new spare is overwritten in place, so it replaces this file while there is space.
         let is_replaced = is_copy_on_write && !state.allocation_failed;
-        if needs_spare && !is_replaced && size == self.shared.spare_bytes(&state) {
+        let is_damaged = state.damaged.remove(&live.file.id).is_some();
+        if needs_spare && !is_replaced && !is_damaged && size == self.shared.spare_bytes(&state) {
             let name = format!("{}.free", live_name(live.file.id));
             let free = self.shared.dir.join(name);
             disk::rename(path, &free).map_err(IoFault::at("recycle", path))?;

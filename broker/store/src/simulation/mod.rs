@@ -78,6 +78,8 @@ pub(crate) struct Disk {
     skew_ms: i64,
     /// The maximum extra latency of a log sync.
     slow_ms: u64,
+    /// Whether the log is to flip a bit of an old entry.
+    pub(crate) rots: bool,
     /// The capacity, if it is limited.
     bytes_max: Option<u64>,
     pub(crate) image: Image,
@@ -201,6 +203,11 @@ pub fn set_skew(node: u64, ms: i64) {
 /// Lets each sync of the log of `node` take up to `ms` longer.
 pub fn set_slow(node: u64, ms: u64) {
     world().disk(node).slow_ms = ms;
+}
+
+/// Flips a bit in an old log entry of `node`, as soon as it has one.
+pub fn rot(node: u64) {
+    world().disk(node).rots = true;
 }
 
 /// Limits the free space on the disk of `node` to `free_bytes`. `None` removes the limit.

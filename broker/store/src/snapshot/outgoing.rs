@@ -27,6 +27,7 @@ const READ_BYTES: usize = 1 << 20;
 /// cheap until it is read. Dropping it releases the rows and the segments.
 pub struct SnapshotSource {
     tables: TableSnapshot,
+    handle: TableHandle,
     log: GroupLog,
     /// Payloads of entries up to this index are read from the tables instead of the log.
     floor: u64,
@@ -50,12 +51,14 @@ impl SnapshotSource {
         // Pinned before the view is taken, and new segments are pinned too: no segment that the
         // view refers to may be recycled in between.
         let mut pin = log.pin();
+        let handle = tables.clone();
         let tables = tables.snapshot(synced)?;
         let segments: BTreeSet<_> = tables.live()?.into_keys().collect();
         pin.narrow(&segments);
         let floor = tables.spilled()?.floor;
         Ok(Self {
             tables,
+            handle,
             log,
             floor,
             references,
@@ -88,8 +91,11 @@ impl SnapshotSource {
     }
 
     fn payloads(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
-        let read_spilled = |location| self.tables.payload(location);
-        read_payloads(&self.log, self.floor, locations, read_spilled, failed)
+        let read_spilled = |location| {
+            let result = self.tables.payload(location);
+            result.map_err(|fault| self.handle.record_payload_damage(fault))
+        };
+        read_payloads(&self.log, self.floor, locations, read_spilled)
     }
 }
 

@@ -40,6 +40,7 @@ pub use collect::ReferencesOf;
 pub(crate) use collect::window;
 pub use payloads::Payloads;
 pub(crate) use payloads::read_payloads;
+pub use round::{GoodCopies, Repair};
 pub use spiller::{SpillCounters, Spiller};
 
 use std::time::Duration;

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use millrace_model::{Fault, PayloadRef};
 
+use crate::fault::Damage;
 use crate::log::{GroupLog, LogError};
 use crate::tables::TableHandle;
 
@@ -31,7 +32,22 @@ impl Payloads {
     pub fn read(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
         let read_spilled = |location| self.tables.payload(location);
         let floor = self.tables.floor();
-        read_payloads(&self.log, floor, locations, read_spilled, failed)
+        read_payloads(&self.log, floor, locations, read_spilled)
+    }
+
+    /// Describes known damage in a file that the group still needs.
+    pub fn damage(&self) -> Option<String> {
+        for segment in self.log.damaged_segments() {
+            if !segment.is_purged || self.tables.live().contains_key(&segment.id) {
+                let Damage {
+                    file,
+                    offset,
+                    reason,
+                } = segment.damage;
+                return Some(format!("{} at offset {offset}: {reason}", file.display()));
+            }
+        }
+        self.tables.payload_damage().map(|fault| fault.to_string())
     }
 
     /// Like [`Payloads::read`], but reads only from memory and the page cache. Returns `None` on a
@@ -52,23 +68,21 @@ pub(crate) fn read_payloads(
     floor: u64,
     locations: &[PayloadRef],
     read_spilled: impl Fn(PayloadRef) -> Result<Option<Bytes>, Fault>,
-    to_fault: fn(LogError) -> Fault,
 ) -> Result<Vec<Bytes>, Fault> {
     let read_one = |location: PayloadRef| {
         if location.index > floor {
             match log.payload(location.index, location.offset, location.len) {
                 Err(LogError::Missing { .. }) => {}
-                result => return result.map_err(to_fault),
+                // A repair may have spilled a good copy.
+                Err(error) => return read_spilled(location)?.ok_or_else(|| failed(error)),
+                Ok(bytes) => return Ok(bytes),
             }
         }
         read_spilled(location)?.ok_or_else(|| missing(location))
     };
     let read_each = || locations.iter().copied().map(read_one).collect();
     let result = if locations.iter().all(|location| location.index > floor) {
-        match log.payloads(locations) {
-            Err(LogError::Missing { .. }) => read_each(),
-            result => result.map_err(to_fault),
-        }
+        log.payloads(locations).or_else(|_| read_each())
     } else {
         read_each()
     };

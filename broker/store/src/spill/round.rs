@@ -2,6 +2,8 @@
 //! a view of the rows, find the payloads that they refer to, copy those, and switch the reference
 //! counts to the copies. [`crate::spill`] explains why a crash at any step is safe.
 
+mod repair;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,6 +21,9 @@ use crate::tables::staging::ingest_payloads;
 use crate::tables::state::State;
 use crate::tables::store::StoreInner;
 use crate::tables::{SpilledTotals, TableHandle, TableSnapshot, disk_reserve, orphans, rows};
+
+pub(crate) use repair::repair;
+pub use repair::{GoodCopies, Repair};
 
 /// Bytes that are read from the log at once.
 const READ_BYTES: usize = 4 << 20;
@@ -41,6 +46,8 @@ pub(crate) struct Round {
     view: Option<TableSnapshot>,
     /// The payloads to move, with their reference counts in `view`.
     payloads: BTreeMap<PayloadRef, u64>,
+    /// Replacements for the payloads that cannot be read.
+    good_copies: GoodCopies,
     /// Whether anything may have been written outside the log.
     has_written: std::cell::Cell<bool>,
 }
@@ -79,6 +86,7 @@ impl Round {
             runs,
             view: None,
             payloads: BTreeMap::new(),
+            good_copies: GoodCopies::new(),
             has_written: std::cell::Cell::new(false),
         };
         let view = TableSnapshot::take(&round.store, &round.shared, false)?;
@@ -331,11 +339,17 @@ impl PayloadReader<'_> {
             bytes += location.len as usize;
             locations.push(*location);
         }
-        if self.round.shared.lock().closed {
-            return Err(failed("the tables are closed"));
-        }
-        let result = self.round.log.payloads(&locations);
-        let payloads = result.map_err(|error| failed(&error.to_string()))?;
+        self.round.check_open()?;
+        let read_each = || {
+            locations
+                .iter()
+                .map(|location| self.round.read_logged(*location))
+        };
+        let payloads = self
+            .round
+            .log
+            .payloads(&locations)
+            .or_else(|_| read_each().collect())?;
         let pairs: Vec<_> = locations.into_iter().zip(payloads).collect();
         self.buffered = pairs.into_iter();
         #[cfg(not(simulation))]

@@ -13,7 +13,7 @@ use millrace_model::Fault;
 use crate::clock::Instant;
 use crate::log::{Log, SegmentId};
 use crate::spill::choose::{Candidate, Estimates, choose};
-use crate::spill::round::Round;
+use crate::spill::round::{GoodCopies, Repair, Round, repair};
 use crate::spill::{ReferencesOf, SNAPSHOT_AGE_MAX, SpillOptions};
 use crate::tables::counts::SegmentRefs;
 use crate::tables::{SpilledTotals, TableHandle};
@@ -116,6 +116,14 @@ impl Spiller {
             .segments
             .fetch_add(emptied_ids.len() as u64, Relaxed);
         Ok(emptied_ids.len())
+    }
+
+    /// Moves a group's payloads out of the files in which damage was found. Blocks.
+    ///
+    /// # Errors
+    /// As [`Spiller::round`], or the disk lacks the space.
+    pub fn repair(&mut self, group: &TableHandle, copies: &GoodCopies) -> Result<Repair, Fault> {
+        repair(&self.log, group, self.references, copies)
     }
 
     /// Reclaims the space of deleted payloads and rows with [`TableHandle::compact`]. Does nothing

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -14,7 +15,7 @@ use crate::tables::counts::SegmentRefs;
 use crate::tables::fjall_fault::fault;
 use crate::tables::shared::SharedState;
 use crate::tables::store::StoreInner;
-use crate::tables::{Staging, TableSnapshot, payload, rows};
+use crate::tables::{Staging, TableSnapshot, orphans, payload, rows};
 
 /// Reads *spilled* payloads, which were moved from the log into the tables, and takes or receives
 /// snapshots. Clones are cheap. A handle does not keep the tables open: once their owner has
@@ -74,10 +75,62 @@ impl TableHandle {
         let (_store, shared) = self.upgrade()?;
         let keyspaces = shared.lock().keyspaces.clone();
         let value = keyspaces.payloads.get(rows::payload_key(location));
-        let value = value.map_err(fault("read a payload"))?;
-        value
-            .map(|value| payload::decode(location, &value))
-            .transpose()
+        let result = match value {
+            Ok(None) => Ok(None),
+            Ok(Some(value)) => payload::decode(location, &value).map(Some),
+            Err(error) => Err(fault("read a payload")(error)),
+        };
+        result.map_err(|fault| self.record_payload_damage(fault))
+    }
+
+    /// Verifies about `bytes` of the spilled payloads beyond `after`. Returns the last one and the
+    /// bytes read, or `None` if none is left. Blocks.
+    ///
+    /// # Errors
+    /// As [`TableHandle::payload`].
+    pub fn verify_payloads(
+        &self,
+        after: Option<PayloadRef>,
+        bytes: u32,
+    ) -> Result<Option<(PayloadRef, u32)>, Fault> {
+        let (_store, shared) = self.upgrade()?;
+        let keyspaces = shared.lock().keyspaces.clone();
+        let start = after.map_or(Bound::Unbounded, |last| {
+            Bound::Excluded(rows::payload_key(last))
+        });
+
+        let mut last = None;
+        let mut read_bytes = 0;
+        for row in keyspaces.payloads.range((start, Bound::Unbounded)) {
+            let location =
+                orphans::payload_key(row).map_err(|fault| self.record_payload_damage(fault))?;
+            self.payload(location)?;
+            last = Some(location);
+            read_bytes += location.len;
+            if read_bytes >= bytes {
+                break;
+            }
+        }
+        Ok(last.map(|last| (last, read_bytes)))
+    }
+
+    /// Records a failed read of a spilled payload. A file that was cut short is damage too.
+    pub(crate) fn record_payload_damage(&self, fault: Fault) -> Fault {
+        let damage = if fault.is_damage() {
+            fault
+        } else {
+            Fault::damage("the tables are damaged", fault)
+        };
+        if let Some(shared) = self.shared.upgrade() {
+            shared
+                .payload_damage()
+                .get_or_insert_with(|| damage.clone());
+        }
+        damage
+    }
+
+    pub(crate) fn payload_damage(&self) -> Option<Fault> {
+        self.shared.upgrade()?.payload_damage().clone()
     }
 
     /// Returns [`TableStore::is_low_on_space`](crate::tables::TableStore::is_low_on_space), or
@@ -176,7 +229,7 @@ const COMPACTION_ROWS_MIN: u64 = 100_000;
 
 /// Rewrites the live data. Separated values need two passes: the first finds the dead values, and
 /// the second rewrites their files.
-fn compact_keyspace(keyspace: &Keyspace) -> Result<(), Fault> {
+pub(crate) fn compact_keyspace(keyspace: &Keyspace) -> Result<(), Fault> {
     let failed = || fault("compact tables");
     keyspace.rotate_memtable_and_wait().map_err(failed())?;
     let passes = if keyspace.is_kv_separated() { 2 } else { 1 };

@@ -35,7 +35,7 @@ pub(crate) mod disk_reserve;
 pub(crate) mod fjall_fault;
 mod flusher;
 mod group;
-mod handle;
+pub(crate) mod handle;
 mod journal;
 pub(crate) mod key;
 pub(crate) mod keyspaces;

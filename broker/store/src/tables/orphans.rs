@@ -32,10 +32,7 @@ pub(crate) fn sweep(
         Err(_) => true,
     });
     let removed_counts = remove(store, keyspaces, still_in_log, true)?;
-    let stored_payloads = keyspaces.payloads.iter();
-    let without_count =
-        stored_payloads.filter_map(|row| uncounted_payload(keyspaces, row).transpose());
-    let removed_payloads = remove(store, keyspaces, without_count, false)?;
+    let removed_payloads = remove_uncounted(store, keyspaces)?;
     spilled.copying = false;
     let mut batch = store.db.batch().durability(Some(PersistMode::SyncAll));
     batch.insert(&keyspaces.rows, rows::SPILLED, spilled.encode());
@@ -45,6 +42,14 @@ pub(crate) fn sweep(
         "removed data left by an interrupted move out of the log"
     );
     Ok(())
+}
+
+/// Removes the stored payloads that have no count. Returns their number.
+pub(crate) fn remove_uncounted(store: &StoreInner, keyspaces: &Keyspaces) -> Result<u64, Fault> {
+    let stored_payloads = keyspaces.payloads.iter();
+    let without_count =
+        stored_payloads.filter_map(|row| uncounted_payload(keyspaces, row).transpose());
+    remove(store, keyspaces, without_count, false)
 }
 
 /// Returns the payload that `row` stores, unless it has a reference count.

@@ -24,6 +24,8 @@ pub(crate) struct SharedState {
     /// A copy of [`SpillState::floor`](crate::tables::spilled::SpillState) that is read without the
     /// lock.
     floor: Arc<AtomicU64>,
+    /// Why a spilled payload could not be read, until it is repaired.
+    payload_damage: Mutex<Option<Fault>>,
 }
 
 /// How long an owner waits for the flusher before it treats fjall as stuck. fjall's workers can die
@@ -37,7 +39,14 @@ impl SharedState {
             floor: Arc::new(AtomicU64::new(state.spilled.floor)),
             state: Mutex::new(state),
             changed: ChangeSignal::default(),
+            payload_damage: Mutex::default(),
         }
+    }
+
+    pub(crate) fn payload_damage(&self) -> MutexGuard<'_, Option<Fault>> {
+        self.payload_damage
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the index up to which payloads must not be read from the log.

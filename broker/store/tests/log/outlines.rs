@@ -115,7 +115,7 @@ fn a_segment_that_was_resumed_gets_a_whole_outline() {
 }
 
 #[test]
-fn damage_in_a_skipped_segment_is_found_later_and_fails_the_next_open() {
+fn damage_in_a_skipped_segment_is_found_after_each_open() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     fill(&open(dir.path()).unwrap().group(G), 1, 30, 15_000);
     flip(&segment_files(dir.path())[0], 20_000);
@@ -125,7 +125,54 @@ fn damage_in_a_skipped_segment_is_found_later_and_fails_the_next_open() {
     let found = verify(&log).unwrap_err();
     assert!(matches!(found, LogError::Damage(_)), "{found}");
     drop(log);
-    assert_eq!(open(dir.path()).unwrap_err().to_string(), found.to_string());
+
+    let log = open(dir.path()).unwrap();
+    assert_eq!(verify(&log).unwrap_err().to_string(), found.to_string());
+    assert_eq!(log.damage().unwrap().to_string(), found.to_string());
+    drop(log);
+
+    let read_in_full = Log::open(dir.path(), support::options());
+    assert_eq!(read_in_full.unwrap_err().to_string(), found.to_string());
+}
+
+#[test]
+fn a_repeated_verification_finds_new_damage_in_the_active_segment() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let log = open(dir.path()).unwrap();
+    fill(&log.group(G), 1, 3, 15_000);
+    log.restart_verification();
+    assert!(verify(&log).unwrap() > 45_000);
+
+    flip(&segment_files(dir.path())[0], 20_000);
+    log.restart_verification();
+    verify(&log).unwrap_err();
+
+    log.leave_damaged_segment();
+    fill(&log.group(G), 4, 4, 10);
+    assert_eq!(log.group(G).last_in_damaged_segments(), Some(3));
+}
+
+#[test]
+fn a_log_with_copies_elsewhere_opens_with_its_vote_and_all_other_entries() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let log = support::open(dir.path());
+    fill(&log.group(G), 1, 7, 15_000);
+    vote(&log.group(G), b"a vote");
+    drop(log);
+    for segment in segment_files(dir.path()) {
+        flip(&segment, 20_000);
+    }
+
+    let options = LogOptions {
+        opens_damaged: true,
+        ..support::options()
+    };
+    let log = Log::open(dir.path(), options).unwrap();
+    let group = log.group(G);
+    assert_eq!(group.last_in_damaged_segments(), Some(7));
+    assert_eq!(group.read_vote().unwrap(), &b"a vote"[..]);
+    let unreadable = (1..=7).filter(|index| group.payload(*index, 0, 10).is_err());
+    assert_eq!(Vec::from_iter(unreadable), [2, 6]);
 }
 
 #[test]

@@ -78,6 +78,7 @@ impl Arrivals {
 
     fn snapshot(&self) -> ArrivalFigures {
         ArrivalFigures {
+            dropped_early: 0,
             refused: self.refused.load(Ordering::Relaxed),
             unmatched: self.unmatched.load(Ordering::Relaxed),
         }

@@ -5,6 +5,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_gateway::problem::Failure;
 use millrace_model::GroupId;
+use millrace_model::admin::health::{Condition, Health, StopObstacle};
 use millrace_model::ports::{GroupStatus, MemberChange, MemberStatus, NodeFormats};
 use millrace_service::NODE_MAX;
 use serde::{Deserialize, Serialize};
@@ -27,7 +28,7 @@ pub(crate) struct Cluster {
     groups: Vec<Group>,
 }
 
-/// The format versions that a node supports.
+/// A member of the cluster.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Node {
     /// The node.
@@ -38,6 +39,12 @@ pub(crate) struct Node {
     format_version_max: Option<u16>,
     /// Its peer address, `HOST:PORT`.
     address: Option<String>,
+    /// Whether it responds to this node, or to another one that this node reaches.
+    up: bool,
+    /// Why it needs an operator although it runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    sickness: Option<String>,
 }
 
 /// One group.
@@ -72,6 +79,44 @@ pub(crate) struct Member {
     match_index: Option<u64>,
     /// Whether the leader can reach it; `null` if the leader could not be queried.
     reachable: Option<bool>,
+    /// Whether it is a complete, current and intact copy on a running node.
+    is_copy: bool,
+    /// Whether its group can rely on it for a majority.
+    accepts_writes: bool,
+    /// Whether it would be given the leadership.
+    may_lead: bool,
+    /// The main reason why one of these three is false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    reason: Option<String>,
+}
+
+impl Member {
+    fn new(group: GroupId, member: MemberStatus, health: &Health) -> Self {
+        let replica = health.replica(group, member.node);
+        let reason = replica.write_obstacle().or(replica.lead_obstacle());
+        Self {
+            node: member.node,
+            state: member.state,
+            match_index: member.match_index,
+            reachable: member.reachable,
+            is_copy: replica.is_copy(),
+            accepts_writes: replica.write_obstacle().is_none(),
+            may_lead: replica.lead_obstacle().is_none(),
+            reason: reason.map(|symptom| symptom.text.clone()),
+        }
+    }
+}
+
+/// Whether a node can stop now.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct CanStop {
+    /// The node.
+    node: u64,
+    /// Whether every group would still accept writes without it.
+    can_stop: bool,
+    /// The groups that would not.
+    obstacles: Vec<StopObstacle>,
 }
 
 /// A node to be added.
@@ -103,23 +148,26 @@ pub(crate) struct TransferBody {
 /// Shows the node and the groups, each as its leader sees it.
 pub(crate) async fn show(call: Call) -> Reply {
     let status = call.service().admin().cluster(call.principal).await?;
-    let member = |member: MemberStatus| Member {
-        node: member.node,
-        state: member.state,
-        match_index: member.match_index,
-        reachable: member.reachable,
-    };
+    let health = &status.health;
     let group = |group: GroupStatus| Group {
         id: group.id.0,
         halted: status.halted.get(&group.id).cloned(),
         leader: group.leader,
         term: group.term,
         applied: group.applied,
-        members: group.members.into_iter().map(member).collect(),
+        members: group
+            .members
+            .into_iter()
+            .map(|member| Member::new(group.id, member, health))
+            .collect(),
     };
     let node = |formats: NodeFormats| Node {
         node: formats.node,
         address: status.addresses.get(&formats.node).cloned(),
+        up: !health.node(formats.node).has(Condition::Silent),
+        sickness: health
+            .sickness(formats.node)
+            .map(|symptom| symptom.text.clone()),
         format_version_min: formats.range.map(|(min, _)| min.0),
         format_version_max: formats.range.map(|(_, max)| max.0),
     };
@@ -131,6 +179,20 @@ pub(crate) async fn show(call: Call) -> Reply {
         groups: status.groups.into_iter().map(group).collect(),
     };
     Ok(ok(&cluster))
+}
+
+pub(crate) async fn can_stop(call: Call) -> Reply {
+    let node = node_param(&call)?;
+    let obstacles = call
+        .service()
+        .admin()
+        .stop_obstacles(call.principal, node)
+        .await?;
+    Ok(ok(&CanStop {
+        node,
+        can_stop: obstacles.is_empty(),
+        obstacles,
+    }))
 }
 
 pub(crate) async fn end_hold(call: Call) -> Reply {

@@ -1,5 +1,7 @@
 //! The placement controller: its plan, its settings, and drains.
 
+use std::collections::BTreeSet;
+
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_model::GroupId;
@@ -28,6 +30,10 @@ pub(crate) struct ClusterPlan {
     steps: Vec<PlacementStep>,
     /// Problems that no step can fix.
     warnings: Vec<String>,
+    /// The lowest number of complete, current and intact copies that any data group has.
+    copies: usize,
+    /// A sentence for each running node that needs an operator.
+    sicknesses: Vec<String>,
     /// The last 100 steps, newest first.
     history: Vec<PastStep>,
 }
@@ -112,7 +118,14 @@ async fn respond(call: &Call, change: Option<LayoutChange>) -> Reply {
         at: at.to_string(),
         step,
     });
+    let symptoms = plan
+        .health
+        .nodes()
+        .filter_map(|node| plan.health.sickness(node));
+    let sicknesses = BTreeSet::from_iter(symptoms.map(|symptom| symptom.text.clone()));
     Ok(ok(&ClusterPlan {
+        copies: plan.health.fewest_copies().unwrap_or(0),
+        sicknesses: sicknesses.into_iter().collect(),
         balancing: plan.balancing,
         nodes: plan.nodes,
         groups: plan.groups,

@@ -72,6 +72,9 @@ struct Plan {
     moves: Vec<Value>,
     steps: Vec<PlacementStep>,
     warnings: Vec<String>,
+    copies: Option<usize>,
+    #[serde(default)]
+    sicknesses: Vec<String>,
     history: Vec<PastStep>,
 }
 
@@ -125,8 +128,8 @@ struct PlacementStep {
 }
 
 impl Plan {
-    /// Returns the lowest number of complete replicas that any data group has on responding nodes.
-    fn fewest_copies(&self) -> Option<usize> {
+    /// Estimates `copies` for a broker up to release 0.4.0, which does not count them.
+    fn responding_replicas(&self) -> Option<usize> {
         let responds = |node: &&u64| {
             let mut nodes = self.nodes.iter();
             nodes.any(|it| it.node == **node && ["up", "recovering"].contains(&it.health.as_str()))
@@ -284,13 +287,14 @@ fn print(out: Output, response: &Value) -> Result<()> {
     // Future steps have no time, which is the first column.
     let steps: Vec<_> = plan.steps.iter().map(|it| step_row(it, "")).collect();
     print_table(heading, &steps, &STEP_COLUMNS[1..])?;
-    if let Some(copies) = plan.fewest_copies() {
+    if let Some(copies) = plan.copies.or_else(|| plan.responding_replicas()) {
         let noun = if copies == 1 { "copy" } else { "copies" };
         let sentence = format!("Each data group has at least {copies} {noun} on running nodes.");
         out.done(&sentence, response)?;
     }
-    plan.warnings
+    plan.sicknesses
         .iter()
+        .chain(&plan.warnings)
         .try_for_each(|it| out.done(&format!("warning: {it}"), response))
 }
 

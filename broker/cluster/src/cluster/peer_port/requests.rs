@@ -66,7 +66,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             bare(Reply::Answer(answer.ok_or_else(own)?))
         }
         Request::Payloads { group, places } => {
-            let events = leads(node, group)?.payloads(group, &places).await?;
+            let events = node.payloads_for_peer(group, &places).await?;
             Ok((Reply::Payloads(events.iter().map(length).collect()), events))
         }
         Request::ReadIndex { group } => {
@@ -87,13 +87,17 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         // Boxed, to keep the future small for forwarded events.
         Request::Placement(request) => Box::pin(placement(port, request)).await,
         Request::DiskShortfall => {
-            let lacking = node.log().lacking_bytes()?;
+            let lacking = node.log().shortfall()?.to_target;
             bare(Reply::DiskShortfall { lacking })
         }
         Request::PluginLog(query) => bare(Reply::PluginLog(node_reports::own_log(node, &query))),
         Request::Report => bare(Reply::Report(node_reports::own_report(node).await.into())),
         Request::Halted => bare(Reply::Halted(node_reports::own_halted(node))),
         Request::LacksPlugins(digests) => bare(node_reports::own_lack(node, &digests)),
+        Request::Vitals {
+            last_mark,
+            unreached,
+        } => bare(node.respond_to_poll(last_mark, &unreached)),
         Request::Space => bare(Reply::Space(node.remainder())),
         Request::Reserve { revision, bytes } => bare(reserve(node, revision, bytes).await?),
         Request::Links => bare(node_reports::own_links(node)),

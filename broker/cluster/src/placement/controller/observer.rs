@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
+use millrace_model::admin::health::Health;
 use millrace_model::admin::layout::{
     Balancing, Layout, NodeEntry, NodeHealth, PlannedNode, StepAction,
 };
@@ -17,7 +18,6 @@ use tokio::time::Instant;
 
 use super::state::{GroupState, State};
 use crate::node::Node;
-use crate::peer::fitness::Unfit;
 use crate::raft::types::Member;
 use crate::routing::forward::placement::{
     GroupSurvey, NodeSurvey, PlacementReply, PlacementRequest,
@@ -238,10 +238,18 @@ impl Observer {
             .map(|it| it.id())
             .chain(layout.replicas.keys().copied());
         let last = ids.clone().chain(layout.dissolved.last().copied()).max();
+        let health = node.health(&node.statuses());
+        let is_sick = |member: &u64| {
+            let obstacle = health.node(*member).write_obstacle();
+            obstacle.is_some_and(|symptom| symptom.condition.is_sickness())
+        };
         State {
             settings,
+            sick: health.nodes().filter(is_sick).collect(),
             nodes: self.nodes.iter().map(planned).collect(),
-            groups: ids.map(|id| (id, self.group(node, id, layout))).collect(),
+            groups: ids
+                .map(|id| (id, self.group(&health, id, layout)))
+                .collect(),
             vacated: left_within(QUIET_MS).collect(),
             relieved: left_within(RELIEF_MS).map(|(_, node)| node).collect(),
             is_forming: layout.forming.is_some(),
@@ -257,7 +265,7 @@ impl Observer {
         }
     }
 
-    fn group(&self, node: &Node, id: GroupId, layout: &Layout) -> GroupState {
+    fn group(&self, health: &Health, id: GroupId, layout: &Layout) -> GroupState {
         let assigned = layout.replicas.get(&id).cloned();
         let Some((leader, survey)) = self.groups.get(&id).cloned() else {
             let nodes = assigned.unwrap_or_else(|| self.nodes.keys().copied().collect());
@@ -268,13 +276,9 @@ impl Observer {
                 ..GroupState::default()
             };
         };
-        let (status, fitness) = (
-            node.possible_routes()[id.0 as usize].status(),
-            &node.peers().fitness,
-        );
-        let judged = |it: &u64| match fitness.of_node(*it, Instant::now()) {
-            Some(Unfit::Full) => Some((*it, Unfit::Full)),
-            _ => Some((*it, fitness.of_member(&status, *it)?)),
+        let judged = |voter: &u64| {
+            let obstacle = health.replica(id, *voter).lead_obstacle()?;
+            Some((*voter, obstacle.condition))
         };
         GroupState {
             nodes: assigned.unwrap_or_else(|| survey.members.clone()),

@@ -126,7 +126,7 @@ impl<'a> Policy<'a> {
         let usable = state
             .nodes
             .values()
-            .filter(|it| it.health == NodeHealth::Up && !it.draining);
+            .filter(|it| state.is_usable(it.node) && !it.draining);
         let mut targets: Vec<_> = usable
             .map(|it| Target {
                 node: it.node,
@@ -210,10 +210,7 @@ impl<'a> Policy<'a> {
     }
 
     fn is_healthy(&self, group: &GroupState) -> bool {
-        group
-            .nodes
-            .iter()
-            .all(|it| self.state.health(*it) == NodeHealth::Up)
+        group.nodes.iter().all(|it| self.state.is_usable(*it))
     }
 
     fn restore(&self, id: GroupId, group: &GroupState) -> Option<PlacementStep> {
@@ -252,6 +249,7 @@ impl<'a> Policy<'a> {
             (
                 !state.responds(it),
                 state.is_draining(it),
+                state.sick.contains(&it),
                 neighbours,
                 state.is_low(it),
                 self.load(it),

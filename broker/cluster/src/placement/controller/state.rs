@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::GroupId;
+use millrace_model::admin::health::Condition;
 use millrace_model::admin::layout::{
     Balancing, Disk, NodeHealth, PlacementStep, PlannedNode, StepAction,
 };
-
-use crate::peer::fitness::Unfit;
 
 /// A disk is low with less free space than this, or than 15 % of a smaller disk.
 const RESERVE_BYTES_MAX: u64 = 16 << 30;
@@ -20,6 +19,8 @@ pub(super) struct State {
     pub(super) settings: Balancing,
     pub(super) nodes: BTreeMap<u64, PlannedNode>,
     pub(super) groups: BTreeMap<GroupId, GroupState>,
+    /// The running nodes on which a new replica would not help its group.
+    pub(super) sick: BTreeSet<u64>,
     /// The replicas that moved away recently, by group and node.
     pub(super) vacated: BTreeSet<(GroupId, u64)>,
     /// Nodes whose disks may not yet show the space that a move has freed.
@@ -44,7 +45,7 @@ pub(super) struct GroupState {
     pub(super) leader: Option<u64>,
     pub(super) is_pinned: bool,
     /// The voters that should not lead it.
-    pub(super) unfit: BTreeMap<u64, Unfit>,
+    pub(super) unfit: BTreeMap<u64, Condition>,
     pub(super) bytes: u64,
     pub(super) bytes_per_second: u64,
 }
@@ -101,6 +102,10 @@ impl State {
 
     pub(super) fn responds(&self, node: u64) -> bool {
         matches!(self.health(node), NodeHealth::Up | NodeHealth::Recovering)
+    }
+
+    pub(super) fn is_usable(&self, node: u64) -> bool {
+        self.health(node) == NodeHealth::Up && !self.sick.contains(&node)
     }
 
     pub(super) fn is_draining(&self, node: u64) -> bool {
@@ -202,7 +207,9 @@ impl State {
         self.relieved.clear();
         for group in self.groups.values_mut() {
             // The other reasons pass by themselves, or show in the node's health.
-            group.unfit.retain(|_, unfit| *unfit == Unfit::Full);
+            group
+                .unfit
+                .retain(|_, unfit| unfit.is_sickness() || *unfit == Condition::MissesPeer);
         }
         for group in self.groups.values_mut().filter(|it| it.is_moving()) {
             for (number, node) in &mut self.nodes {

@@ -5,6 +5,7 @@ mod spread;
 use std::collections::BTreeSet;
 
 use millrace_model::GroupId;
+use millrace_model::admin::health::Condition;
 use millrace_model::admin::layout::{
     Balancing, Disk, Layout, NodeHealth, PlacementStep, PlannedNode, StepAction,
 };
@@ -12,7 +13,6 @@ use millrace_model::admin::layout::{
 use super::policy::{MOVES_MAX, next_step};
 use super::report;
 use super::state::{GroupState, State};
-use crate::peer::fitness::Unfit;
 
 const GIB: u64 = 1 << 30;
 
@@ -49,6 +49,7 @@ fn cluster(nodes: u64, groups: u32, zones: u64) -> State {
     };
     State {
         was_replicated: false,
+        sick: BTreeSet::new(),
         settings: Balancing {
             replicas: 3,
             groups,
@@ -360,7 +361,7 @@ fn a_new_group_whose_founders_are_dead_is_dissolved() {
 fn an_unfit_node_gets_no_leadership() {
     let mut state = cluster(3, 6, 0);
     for group in state.groups.values_mut() {
-        group.unfit.insert(3, Unfit::Full);
+        group.unfit.insert(3, Condition::FullDisk);
     }
     converge(&mut state);
     let led = |node| {

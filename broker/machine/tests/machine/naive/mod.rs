@@ -103,7 +103,7 @@ impl Naive {
             | Command::Redo(_) => panic!("the model knows nothing of {command:?}"),
             Command::GiveWay { .. } => {
                 self.free_disk_space();
-                Outcome::Ticked { work: 0 }
+                Outcome::GaveWay(None)
             }
         }
     }

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use super::Balancing;
 use crate::Timestamp;
+use crate::admin::health::Health;
 
 /// The current placement, and the steps that would improve it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +24,9 @@ pub struct ClusterPlan {
     pub history: Vec<(Timestamp, PlacementStep)>,
     /// The first topics and queues that are moving between groups.
     pub moves: Vec<ResourceMove>,
+    /// The health of the members. The node that serves the request adds it.
+    #[serde(skip)]
+    pub health: Health,
 }
 
 /// A topic, queue or partition that is moving to another group.

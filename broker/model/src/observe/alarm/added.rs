@@ -25,12 +25,31 @@ pub(super) struct AddedAlarm {
     pub(super) command: Command,
 }
 
-pub(super) static ADDED: &[AddedAlarm] = &[AddedAlarm {
-    name: "key-ends",
-    feature: Feature::Health,
-    rule: r#"{"metric": "user.key_seconds", "comparison": "<", "threshold": 1209600}"#,
-    stored_note: "built-in:key-ends",
-    note: "A key that is in use expires within 14 days, or has expired. Deploy a new key, then \
+pub(super) static ADDED: &[AddedAlarm] = &[
+    AddedAlarm {
+        name: "key-ends",
+        feature: Feature::Health,
+        rule: r#"{"metric": "user.key_seconds", "comparison": "<", "threshold": 1209600}"#,
+        stored_note: "built-in:key-ends",
+        note: "A key that is in use expires within 14 days, or has expired. Deploy a new key, then \
            delete the old one. {} shows the dates.",
-    command: Command::OnObject("key list"),
-}];
+        command: Command::OnObject("key list"),
+    },
+    AddedAlarm {
+        name: "node-sick",
+        feature: Feature::Health,
+        rule: r#"{"metric": "node.sick", "threshold": 0, "period_seconds": 10, "consecutive": 2}"#,
+        stored_note: "built-in:node-sick",
+        note: "The node runs, but its groups cannot rely on it. {} names the cause and the fix.",
+        command: Command::Plain("doctor"),
+    },
+    AddedAlarm {
+        name: "events-dropped",
+        feature: Feature::Health,
+        rule: r#"{"metric": "topic.dropped_early", "threshold": 0, "period_seconds": 10}"#,
+        stored_note: "built-in:events-dropped",
+        note: "Most disks of the topic's group were nearly full, so it dropped events before the end \
+           of their retention. Add disk space, or retain less. {} names the events.",
+        command: Command::Plain("doctor"),
+    },
+];

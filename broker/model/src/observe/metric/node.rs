@@ -27,6 +27,9 @@ numbers! {
         files,
         /// The recent mean duration of a log sync, in microseconds; 0 if there was none.
         sync_micros,
+        /// 1 while it runs but needs an operator. The receiver of a report adds it.
+        #[serde(skip)]
+        sick,
     }
 }
 
@@ -46,6 +49,7 @@ counted! { NodeFigures, "node", [
     ("memory_bytes", "Resident memory of the process."),
     ("open_files_ratio", "Open files and connections, as a share of the limit."),
     ("sync_seconds", "Recent average duration of a log sync; 0 if there was none."),
+    ("sick", "1 if the node runs but is full, slow, damaged, cut off or rolled back, otherwise 0."),
 ], [
     Row::new("up", State, Flag, Whole, |it| it.up, "1 if the node responds, otherwise 0").export("up", "", ""),
     Row::new("ready", State, Flag, Whole, |it| it.ready, "1 if the node is ready to serve requests, otherwise 0").export("ready", "", ""),
@@ -56,4 +60,5 @@ counted! { NodeFigures, "node", [
     Row::new("memory_bytes", State, Bytes, Whole, |it| it.memory, "Resident memory of the process").export("memory_bytes", "", ""),
     Row::new("open_files_ratio", State, Ratio, Millionths, |it| it.files, "Open files and connections, as a share of the limit").export("open_files_ratio", "", ""),
     Row::new("sync_seconds", State, Seconds, Millionths, |it| it.sync_micros, "Recent average duration of a log sync; 0 if there was none").export("sync_seconds", "", ""),
+    Row::new("sick", State, Flag, Whole, |it| it.sick, "1 if the node runs but is full, slow, damaged, cut off or rolled back, otherwise 0").export("sick", "", ""),
 ]}

@@ -26,6 +26,10 @@ numbers! {
         refused,
         /// Events that matched no subscription.
         unmatched,
+        /// Retained events that were dropped for disk space in the last hour. Each node reads them
+        /// from the audit log.
+        #[serde(skip)]
+        dropped_early,
     }
 }
 
@@ -62,6 +66,7 @@ impl Figures for TopicFigures {
         ("unmatched", "Events that matched no subscription."),
         ("retained_events", "Events retained by the topic."),
         ("retained_bytes", "Bytes of the events retained by the topic."),
+        ("dropped_early", "Retained events dropped for lack of disk space in the last hour."),
     ];
     const TABLE: &'static [Row] = &[
         Row::new("published", Total, Messages, Whole, |it| it.state.published, "Events that were published to the topic"),
@@ -77,6 +82,7 @@ impl Figures for TopicFigures {
         Row::new("unmatched", Total, Messages, Whole, |it| it.arrivals.unmatched, "Events that matched no subscription").export("unmatched", "", ""),
         Row::new("retained", State, Messages, Whole, |it| it.state.retained, "Events retained by the topic").export("retained_events", "", ""),
         Row::new("retained_bytes", State, Bytes, Whole, |it| it.state.retained_bytes, "Bytes of the events retained by the topic").export("retained_bytes", "", ""),
+        Row::new("dropped_early", State, Messages, Whole, |it| it.arrivals.dropped_early, "Retained events dropped for lack of disk space in the last hour").export("dropped_early", "", ""),
     ];
 
     fn write(&self, values: &mut [u64]) {
@@ -99,7 +105,8 @@ impl Figures for TopicFigures {
 
     fn ended(self) -> Self {
         let published = self.state.published;
-        Self { state: TopicState { published, ..TopicState::default() }, ..self }
+        let arrivals = ArrivalFigures { dropped_early: 0, ..self.arrivals };
+        Self { state: TopicState { published, ..TopicState::default() }, arrivals, ..self }
     }
 
     fn with(self, other: Self) -> Self {

@@ -104,6 +104,7 @@ impl Observe<'_> {
         end: u64,
     ) -> Result<bool, ServiceError> {
         let is_on_queues = alarm.settings.config.object() == Some(Object::Queue);
+        let metric = alarm.settings.config.metric.clone();
         let account = alarm.name.account().unwrap_or_default();
         let (owned, alarm, catalog) = (self.owned(), Arc::clone(alarm), Arc::clone(catalog));
         // Many queues take a moment.
@@ -121,12 +122,40 @@ impl Observe<'_> {
         }
         if is_on_queues {
             self.diagnose_all(account, &mut note).await;
+        } else {
+            self.name_causes(&metric, account, &mut note);
         }
         let proposal = Proposal::bare(Command::from(CatalogCommand::NoteAlarm(note)));
         let read = |outcome| matches!(outcome, Outcome::AlarmNoted(_)).then_some(());
         let noted = self.context.commit_any(GroupId::CATALOG, proposal, read);
         // A refusal means that the note was based on a stale state: the alarm is evaluated again.
         Ok(noted.await?.is_ok())
+    }
+
+    /// Adds the cause to the objects of a series that only says that something has happened.
+    fn name_causes(self, metric: &str, account: Account, note: &mut AlarmEvaluation) {
+        let cause = |name: &str| match metric {
+            "node.sick" => {
+                let health = self.context.log().status().health;
+                Some(health.sickness(name.parse().ok()?)?.text.clone())
+            }
+            "topic.dropped_early" => {
+                let drops = self.state.early_drops.by_topic();
+                Some(drops.get(&*account.full(name))?.describe(name))
+            }
+            _ => None,
+        };
+
+        let firing = note
+            .news
+            .iter_mut()
+            .filter(|news| news.kind == NewsKind::Firing);
+        for object in firing
+            .flat_map(|news| &mut news.objects)
+            .take(limit::ALARM_DIAGNOSES_MAX)
+        {
+            object.diagnosis = cause(&object.name);
+        }
     }
 
     /// Adds a diagnosis to the queues for which an alarm begins to fire, if one comes in time.

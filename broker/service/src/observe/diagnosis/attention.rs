@@ -60,7 +60,8 @@ impl Observe<'_> {
         let has_catalog = !leaderless.contains(&GroupId::CATALOG);
         if has_catalog {
             // This node's copy will do if the leader has just been lost.
-            let _ = tokio::time::timeout(WAIT_MAX, self.context.fresh()).await;
+            let fresh = tokio::time::timeout(WAIT_MAX, self.context.fresh());
+            let _ = tokio::join!(fresh, self.update_early_drops());
         }
         let (catalog, survey) = (self.context.log().catalog(), self.survey().await?);
         let scope = Scope {
@@ -70,7 +71,7 @@ impl Observe<'_> {
             leaderless: &leaderless,
             now: self.context.clock().now().0 / 1_000,
         };
-        let mut findings = self.examine_cluster(&status, sees_cluster).await;
+        let mut findings = self.examine_cluster(&status, sees_cluster);
         if sees_cluster {
             let placement = self.examine_placement(scope, &findings).await;
             findings.extend(placement);
@@ -85,6 +86,7 @@ impl Observe<'_> {
         let mut unexamined = 0;
         for (found, left) in <[ExaminedFindings; 4]>::from(parts).into_iter().chain([
             self.examine_topics(scope),
+            self.examine_early_drops(scope),
             self.examine_webhooks(scope),
             self.examine_admissions(scope),
             self.examine_filters(scope),

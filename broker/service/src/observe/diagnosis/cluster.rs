@@ -1,7 +1,6 @@
 //! The findings for groups, nodes and the account as a whole.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
@@ -10,34 +9,11 @@ use millrace_model::ports::Status;
 use millrace_model::{Advice, CliCommand};
 
 use super::findings::finding;
-use super::nodes::{NodeFacts, disk_full, own_disk};
+use super::nodes::NodeFacts;
+use super::symptoms;
 use crate::Observe;
 
-/// How long fresh reports may take. This node's own can wait for a stalled disk.
-const CONFIRM_MAX: Duration = Duration::from_secs(2);
-
 impl Observe<'_> {
-    /// The findings for groups and nodes. The last reports are seconds old, so those that call a
-    /// node silent or stalled are confirmed first: it may just have come back.
-    pub(super) async fn examine_cluster(
-        self,
-        status: &Status,
-        sees_all: bool,
-    ) -> Vec<ResourceFinding> {
-        let findings = self.cluster_findings(status, sees_all);
-        let is_doubtful = |it: &ResourceFinding| {
-            matches!(it.finding.code, Cause::NodeUnsteady | Cause::DiskStalled)
-                && it.finding.severity <= Severity::Warn
-        };
-        if !findings.iter().any(is_doubtful) {
-            return findings;
-        }
-        if let Ok(reports) = tokio::time::timeout(CONFIRM_MAX, self.state.reports.reports()).await {
-            self.state.node_health.add(&reports);
-        }
-        self.cluster_findings(status, sees_all)
-    }
-
     fn node_stats(self, node: u64) -> NodeFigures {
         let stats = self.state.watch.now(StatsKey::Node(node));
         stats
@@ -45,23 +21,14 @@ impl Observe<'_> {
             .unwrap_or_default()
     }
 
-    pub(super) fn is_disk_full(self, node: u64) -> bool {
-        let stats = self.node_stats(node);
-        stats.up == 1 && stats.disk_used >= NodeFigures::DISK_FULL
-    }
-
     /// A caller who may not read the cluster learns only what stops their own resources.
-    fn cluster_findings(self, status: &Status, sees_all: bool) -> Vec<ResourceFinding> {
+    pub(super) fn examine_cluster(self, status: &Status, sees_all: bool) -> Vec<ResourceFinding> {
         let mut all = Vec::from_iter(leaderless(status));
-        let own = own_disk(status);
-        all.extend(own.map(|it| it.about(Object::Node, &status.node.to_string())));
         all.extend(hold(status).map(|it| it.about(Object::Group, "0")));
         if !sees_all {
             let leaders = BTreeSet::from_iter(status.groups.iter().filter_map(|it| it.leader));
-            let full = leaders
-                .into_iter()
-                .filter(|it| *it != status.node && self.is_disk_full(*it));
-            all.extend(full.map(|it| disk_full(it).about(Object::Node, &it.to_string())));
+            let disks = symptoms::of_serving_disks(status, &leaders);
+            all.extend(disks.map(|(node, found)| found.about(Object::Node, &node.to_string())));
             return all;
         }
         for (group, why) in &status.halted {
@@ -69,22 +36,16 @@ impl Observe<'_> {
             let halted = finding(Cause::GroupHalted, Severity::Bad, text, evidence);
             all.push(halted.about(Object::Group, &group.to_string()));
         }
-        let members = || status.groups.iter().flat_map(|it| &it.members);
-        for node in BTreeSet::from_iter(members().map(|it| it.node)) {
+        all.extend(symptoms::of_all_nodes(status));
+        for node in status.health.nodes() {
             let facts = NodeFacts {
                 node,
                 status,
                 stats: self.node_stats(node),
-                health: self.state.node_health.of(node),
                 now: self.context.clock().now().0 / 1_000,
             };
             let about = |it: Finding| it.about(Object::Node, &node.to_string());
-            all.extend(facts.causes().map(about));
-            if members().any(|it| it.node == node && it.reachable == Some(false)) {
-                all.push(away(status, node));
-            } else {
-                all.extend(facts.findings().map(about));
-            }
+            all.extend(facts.findings().map(about));
         }
         all
     }
@@ -141,23 +102,4 @@ fn leaderless(status: &Status) -> Option<ResourceFinding> {
     };
     let found = finding(Cause::NoLeader, Severity::Bad, text, evidence);
     Some(found.with(fix).about(Object::Group, &first))
-}
-
-fn away(status: &Status, node: u64) -> ResourceFinding {
-    let address = status.addresses.get(&node);
-    let at = address.map(|it| format!(" at {it}")).unwrap_or_default();
-    let text = format!("node {node} is unreachable from the other nodes{at}");
-    let mut found = finding(Cause::NodeAway, Severity::Bad, text, Evidence::default());
-    // Without a majority a replacement fails, and every data directory may be needed.
-    if status.groups.iter().all(|it| it.leader.is_some()) {
-        let address = address.map_or("HOST:PORT", String::as_str);
-        found = found.with(Advice::new(
-            "Start it if it is stopped. If it has lost its data, the others refuse it until you \
-             run {}.",
-            [CliCommand::new(&format!(
-                "cluster replace {node}={address}"
-            ))],
-        ));
-    }
-    found.about(Object::Node, &node.to_string())
 }

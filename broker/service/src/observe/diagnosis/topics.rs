@@ -1,4 +1,4 @@
-//! The findings for topics that refuse most publishes.
+//! The findings for topics that refuse most publishes, or have dropped events early.
 
 use std::cmp::Reverse;
 
@@ -56,6 +56,34 @@ impl Observe<'_> {
             found.with(fix).about(Object::Topic, name.as_str())
         });
         (found.collect(), refusing.len().saturating_sub(EXAMINED_MAX))
+    }
+
+    pub(super) fn examine_early_drops(self, scope: Scope<'_>) -> ExaminedFindings {
+        let account = self.context.account();
+        let fix = "Add disk space, or reduce the retention of topics. Queues have lost nothing, \
+                   but replays, backtests and redos no longer cover these events.";
+
+        let mut findings = Vec::new();
+        for (full_name, dropped) in self.state.early_drops.by_topic() {
+            let name = full_name.short(account);
+            let is_visible = full_name.account().unwrap_or_default() == account
+                && scope.catalog.topics.contains_key(&name)
+                && self
+                    .auth()
+                    .may_get(scope.principal, Resource::Topic(name.as_str()));
+            if is_visible {
+                let text = dropped.describe(name.as_str());
+                let evidence = Evidence {
+                    cause: Some(text.clone()),
+                    ..counted(dropped.count)
+                };
+                let found = finding(Cause::EventsDroppedEarly, Severity::Warn, text, evidence);
+                findings.push(found.with(fix).about(Object::Topic, name.as_str()));
+            }
+        }
+
+        let rest = findings.split_off(findings.len().min(EXAMINED_MAX));
+        (findings, rest.len())
     }
 
     /// The settings by which a topic can refuse events.

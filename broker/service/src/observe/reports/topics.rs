@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::observe::board::{BoardWriter, StatsKey};
 use millrace_model::observe::metric::{ArrivalFigures, TopicFigures};
-use millrace_model::{Catalog, TopicId, Watch};
+use millrace_model::{Catalog, Name, TopicId, Watch};
 
+use super::early_drops::DroppedEvents;
 use super::last;
 
 /// The topics of which there is something to tell.
@@ -27,6 +28,21 @@ impl Topics {
         if more != ArrivalFigures::default() {
             let sum = self.0.entry(topic).or_default();
             *sum = sum.with(more);
+        }
+    }
+
+    pub(super) fn set_early_drops(
+        &mut self,
+        drops: &BTreeMap<Name, DroppedEvents>,
+        catalog: &Catalog,
+    ) {
+        for figures in self.0.values_mut() {
+            figures.dropped_early = 0;
+        }
+        for (name, dropped) in drops {
+            if let Some(route) = catalog.topics.get(name) {
+                self.0.entry(route.topic.id).or_default().dropped_early = dropped.count;
+            }
         }
     }
 

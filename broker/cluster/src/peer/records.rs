@@ -1,0 +1,277 @@
+//! What the polls of each member have shown over time. It is the input of the health model
+//! ([`millrace_model::admin::health`]), which alone judges it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use millrace_model::Timestamp;
+use millrace_model::admin::health::{NodeFacts, Vitals};
+use millrace_store::log::LogOffset;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::raft::types::{Incarnation, Member};
+
+/// How long a node must be free of trouble after one episode, such as a restart.
+const PROBATION: Duration = Duration::from_secs(10);
+
+/// The same if the episode began within [`RECENT`] of the one before.
+const RELAPSE_PROBATION: Duration = Duration::from_secs(60);
+const RECENT: Duration = Duration::from_secs(120);
+
+/// The pause after a failed transfer of leadership. It doubles with each further failure.
+const TRANSFER_PAUSE_MIN: Duration = Duration::from_secs(10);
+const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// How far a node had synced its log at some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LogMark {
+    pub(crate) incarnation: Incarnation,
+    /// The start of the process that reported it.
+    pub(crate) started_at: Timestamp,
+    pub(crate) synced: LogOffset,
+}
+
+/// The records of all members, including this node.
+#[derive(Debug, Default)]
+pub(crate) struct HealthRecords(Mutex<BTreeMap<u64, Record>>);
+
+#[derive(Debug, Default)]
+struct Record {
+    address: String,
+    /// The result of the last poll.
+    vitals: Option<Vitals>,
+    has_ever_reported: bool,
+    mark: Option<LogMark>,
+    silent_since: Option<Instant>,
+    /// When it responded again after a silence, without a restart.
+    gaps: Vec<Instant>,
+    /// Whether this node has a connection to it, and since when that is so.
+    contact: Option<(bool, Instant)>,
+    is_troubled: bool,
+    /// When the last episode of trouble ended.
+    recovered_at: Option<Instant>,
+    has_relapsed: bool,
+    /// When a transfer to it last failed, and the pause from then.
+    failed_transfer: Option<(Instant, Duration)>,
+}
+
+impl Record {
+    fn facts(&self, now: Instant) -> NodeFacts {
+        let probation = if self.has_relapsed {
+            RELAPSE_PROBATION
+        } else {
+            PROBATION
+        };
+        let has_just_recovered = self.recovered_at.is_some_and(|at| now - at < probation);
+        NodeFacts {
+            address: self.address.clone(),
+            vitals: self.vitals.clone(),
+            silent_for: self
+                .silent_since
+                .map(|since| now - since)
+                .unwrap_or_default(),
+            gaps: self.gaps.iter().filter(|at| now - **at < RECENT).count(),
+            is_on_probation: self.is_troubled || has_just_recovered,
+        }
+    }
+
+    fn pauses_transfers(&self, now: Instant) -> bool {
+        self.failed_transfer
+            .is_some_and(|(at, pause)| now < at + pause)
+    }
+}
+
+impl HealthRecords {
+    /// Keeps a record for each of `members`, and for no other node.
+    pub(crate) fn set_members(&self, members: &BTreeMap<u64, Member>) {
+        let mut records = self.lock();
+        records.retain(|node, _| members.contains_key(node));
+        for (node, member) in members {
+            records
+                .entry(*node)
+                .or_default()
+                .address
+                .clone_from(&member.address);
+        }
+    }
+
+    /// Records a node's report. Only a direct one has a `mark`.
+    pub(crate) fn note_report(
+        &self,
+        node: u64,
+        vitals: Vitals,
+        mark: Option<LogMark>,
+        now: Instant,
+    ) {
+        self.update(node, |record| {
+            let marks = record.mark.zip(mark);
+            let is_same_process = marks.is_some_and(|(old, new)| old.started_at == new.started_at);
+            if record.silent_since.take().is_some() && is_same_process {
+                record.gaps.retain(|at| now - *at < RECENT);
+                record.gaps.push(now);
+            }
+
+            record.mark = mark.or(record.mark);
+            record.vitals = Some(vitals);
+            record.has_ever_reported = true;
+        });
+    }
+
+    pub(crate) fn note_silence(&self, node: u64, now: Instant) {
+        self.update(node, |record| {
+            record.vitals = None;
+            record.silent_since.get_or_insert(now);
+        });
+    }
+
+    /// Records whether this node has a connection to `node`. Returns for how long that has been so.
+    pub(crate) fn note_contact(&self, node: u64, is_connected: bool, now: Instant) -> Duration {
+        self.update(node, |record| {
+            record
+                .contact
+                .take_if(|(was_connected, _)| *was_connected != is_connected);
+            let (_, since) = record.contact.get_or_insert((is_connected, now));
+            now - *since
+        })
+    }
+
+    /// After a freeze, this node knows nothing of how long its connections have lasted.
+    pub(crate) fn forget_contacts(&self) {
+        for record in self.lock().values_mut() {
+            record.contact = None;
+        }
+    }
+
+    /// Records the model's verdict, for the probation. It counts only once the node has reported,
+    /// because the nodes of a cluster start at different times.
+    pub(crate) fn note_trouble(&self, node: u64, is_troubled: bool, now: Instant) {
+        self.update(node, |record| {
+            if !record.has_ever_reported || record.is_troubled == is_troubled {
+                return;
+            }
+            record.is_troubled = is_troubled;
+            if is_troubled {
+                record.has_relapsed = record.recovered_at.is_some_and(|at| now - at < RECENT);
+            } else {
+                record.recovered_at = Some(now);
+            }
+        });
+    }
+
+    /// Records whether `node` took over a group that it was offered.
+    pub(crate) fn note_transfer(&self, node: u64, has_succeeded: bool, now: Instant) {
+        self.update(node, |record| {
+            if has_succeeded {
+                record.failed_transfer = None;
+            } else if !record.pauses_transfers(now) {
+                let pause = match record.failed_transfer {
+                    Some((_, pause)) => TRANSFER_PAUSE_MAX.min(pause * 2),
+                    None => TRANSFER_PAUSE_MIN,
+                };
+                record.failed_transfer = Some((now, pause));
+            }
+        });
+    }
+
+    /// The nodes that are offered no group for now, because a transfer to them has failed.
+    pub(crate) fn failed_transfers(&self, now: Instant) -> BTreeSet<u64> {
+        let records = self.lock();
+        let paused = records
+            .iter()
+            .filter(|(_, record)| record.pauses_transfers(now));
+        paused.map(|(node, _)| *node).collect()
+    }
+
+    pub(crate) fn vitals(&self, node: u64) -> Option<Vitals> {
+        self.lock().get(&node)?.vitals.clone()
+    }
+
+    pub(crate) fn mark(&self, node: u64) -> Option<LogMark> {
+        self.lock().get(&node)?.mark
+    }
+
+    pub(crate) fn facts(&self, now: Instant) -> BTreeMap<u64, NodeFacts> {
+        let records = self.lock();
+        records
+            .iter()
+            .map(|(node, record)| (*node, record.facts(now)))
+            .collect()
+    }
+
+    /// Ignores a node that is not a member.
+    fn update<T: Default>(&self, node: u64, change: impl FnOnce(&mut Record) -> T) -> T {
+        self.lock().get_mut(&node).map(change).unwrap_or_default()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Record>> {
+        // Poisoning is harmless: any combination of a record's fields is valid.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn one_member() -> (HealthRecords, impl Fn(u64) -> Instant) {
+        let records = HealthRecords(Mutex::new([(1, Record::default())].into()));
+        let start = Instant::now();
+        (records, move |seconds| start + Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn a_relapse_makes_the_probation_longer_and_a_late_start_has_none() {
+        let (records, at) = one_member();
+        let is_on_probation = |seconds| records.facts(at(seconds))[&1].is_on_probation;
+        let episode = |seconds| {
+            records.note_trouble(1, true, at(seconds - 1));
+            records.note_trouble(1, false, at(seconds));
+        };
+
+        episode(1);
+        assert!(!is_on_probation(1));
+
+        records.note_report(1, Vitals::default(), None, at(1));
+        episode(10);
+        assert_eq!([19, 20].map(is_on_probation), [true, false]);
+        episode(30);
+        assert_eq!([89, 90].map(is_on_probation), [true, false]);
+        episode(300);
+        assert_eq!([309, 310].map(is_on_probation), [true, false]);
+    }
+
+    #[test]
+    fn failed_transfers_back_off_until_one_succeeds() {
+        let (records, at) = one_member();
+        let is_paused = |seconds| records.failed_transfers(at(seconds)).contains(&1);
+
+        records.note_transfer(1, false, at(0));
+        records.note_transfer(1, false, at(1));
+        assert_eq!([9, 10].map(is_paused), [true, false]);
+        records.note_transfer(1, false, at(10));
+        assert_eq!([29, 30].map(is_paused), [true, false]);
+        records.note_transfer(1, true, at(11));
+        assert!(!is_paused(11));
+    }
+
+    #[test]
+    fn a_restart_is_no_gap() {
+        let (records, at) = one_member();
+        let incarnation = Incarnation::new();
+        for started_at in [1, 1, 2, 2].map(Timestamp) {
+            let mark = LogMark {
+                incarnation,
+                started_at,
+                synced: (1, 64),
+            };
+            records.note_silence(1, at(0));
+            records.note_report(1, Vitals::default(), Some(mark), at(1));
+        }
+        assert_eq!(
+            [2, 200].map(|seconds| records.facts(at(seconds))[&1].gaps),
+            [2, 0]
+        );
+    }
+}

@@ -1,0 +1,169 @@
+//! The decisions that depend on the health of several nodes.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::condition::Readiness;
+use super::{AssessedGroup, Condition, Health, Shortfall, Symptom};
+use crate::GroupId;
+
+/// A group that would accept no writes without a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub struct StopObstacle {
+    /// The group's number.
+    pub group: u32,
+    /// Why its other replicas are not enough.
+    pub reason: String,
+}
+
+impl AssessedGroup {
+    fn majority(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+}
+
+impl Health {
+    /// The lowest number of copies that any data group has.
+    #[must_use]
+    pub fn fewest_copies(&self) -> Option<usize> {
+        let copies = self.groups.range(GroupId::DATA..).map(|(id, group)| {
+            let voters = group.voters.iter();
+            voters
+                .filter(|voter| self.replica(*id, **voter).is_copy())
+                .count()
+        });
+        copies.min()
+    }
+
+    /// The groups that would accept no writes if `node` stopped now.
+    #[must_use]
+    pub fn stop_obstacles(&self, node: u64) -> Vec<StopObstacle> {
+        let obstacles = self.groups.iter().filter_map(|(id, group)| {
+            let reason = self.why_unwritable_without(node, *id, group)?;
+            Some(StopObstacle {
+                group: id.0,
+                reason,
+            })
+        });
+        obstacles.collect()
+    }
+
+    fn why_unwritable_without(
+        &self,
+        node: u64,
+        id: GroupId,
+        group: &AssessedGroup,
+    ) -> Option<String> {
+        let mut writers = Vec::new();
+        let mut reasons = Vec::new();
+        for &voter in group.voters.iter().filter(|voter| **voter != node) {
+            match self.replica(id, voter).write_obstacle() {
+                None => writers.push(voter),
+                Some(symptom) => reasons.push(symptom.text.clone()),
+            }
+        }
+
+        // One of the remaining voters must be able to lead a majority.
+        let has_majority = writers.iter().any(|leader| {
+            let followers = writers
+                .iter()
+                .filter(|other| self.are_connected(*leader, **other));
+            followers.count() >= group.majority()
+        });
+        if has_majority || group.voters.is_empty() {
+            return (!group.has_leader).then(|| "there is no leader".to_owned());
+        }
+
+        for (position, first) in writers.iter().enumerate() {
+            for second in &writers[position + 1..] {
+                if !self.are_connected(*first, *second) {
+                    reasons.push(format!(
+                        "nodes {first} and {second} cannot reach each other"
+                    ));
+                }
+            }
+        }
+        let symptoms = self.nodes().flat_map(|member| self.symptoms(member));
+        let joining = symptoms
+            .filter(|symptom| symptom.condition == Condition::Joining && symptom.group == Some(id));
+        reasons.extend(joining.map(|symptom| symptom.text.clone()));
+
+        Some(match group.voters.len() {
+            _ if !reasons.is_empty() => reasons.join("; "),
+            1 => format!("node {node} has the only replica"),
+            voters => format!("a majority needs all {voters} voters"),
+        })
+    }
+
+    fn are_connected(&self, first: u64, second: u64) -> bool {
+        !self.nodes[&first].unreached.contains(&second)
+            && !self.nodes[&second].unreached.contains(&first)
+    }
+
+    /// Why a node that can serve is not ready: its groups could not rely on it if another node
+    /// stopped. If no node is better off, it stays ready, so that consumers still reach the cluster.
+    #[must_use]
+    pub fn unreadiness(&self, node: u64) -> Vec<&Symptom> {
+        let mut reasons = Vec::from_iter(self.with_readiness(node, Readiness::Yields));
+        if reasons.is_empty() {
+            return reasons;
+        }
+
+        let worst_condition = |node| {
+            let symptoms = self.with_readiness(node, Readiness::Yields);
+            symptoms.map(|symptom| symptom.condition).max()
+        };
+        let has_better_node = self.nodes().any(|other| {
+            self.takes_clients(other) && worst_condition(other) < worst_condition(node)
+        });
+        // A node that has just started must not mistake its ignorance for an outage.
+        let reports = self
+            .nodes()
+            .filter(|other| self.has_reported(*other))
+            .count();
+        if !has_better_node && reports * 2 > self.nodes.len() {
+            reasons.retain(|symptom| has_stale_catalog(symptom));
+        }
+        reasons
+    }
+
+    fn with_readiness(&self, node: u64, readiness: Readiness) -> impl Iterator<Item = &Symptom> {
+        let symptoms = self.symptoms(node).iter();
+        symptoms.filter(move |symptom| symptom.condition.effects().readiness == readiness)
+    }
+
+    fn takes_clients(&self, node: u64) -> bool {
+        self.with_readiness(node, Readiness::Out).next().is_none()
+            && !self.symptoms(node).iter().any(has_stale_catalog)
+    }
+
+    /// The node on which retained events must free space so that a majority of a group has enough,
+    /// and how many bytes. `droppable` estimates what they can free on a node. Returns `None` if a
+    /// majority has space, or would still have none.
+    ///
+    /// A node without a report counts as having space, so that a restart deletes nothing.
+    pub fn space_to_free(&self, id: GroupId, droppable: impl Fn(u64) -> u64) -> Option<(u64, u64)> {
+        let group = self.groups.get(&id)?;
+        let for_goal = |lacking: fn(Shortfall) -> u64| {
+            let mut coverable = Vec::new();
+            for voter in &group.voters {
+                let bytes = lacking(self.nodes[voter].shortfall);
+                if bytes == 0 || bytes <= droppable(*voter) {
+                    coverable.push((*voter, bytes));
+                }
+            }
+            coverable.sort_by_key(|(_, bytes)| *bytes);
+            coverable.get(group.majority() - 1).copied()
+        };
+
+        for_goal(|shortfall| shortfall.to_target)
+            .or_else(|| for_goal(|shortfall| shortfall.to_minimum))
+            .filter(|(_, bytes)| *bytes > 0)
+    }
+}
+
+/// Every request needs the current catalog.
+fn has_stale_catalog(symptom: &Symptom) -> bool {
+    symptom.group == Some(GroupId::CATALOG)
+        && matches!(symptom.condition, Condition::Behind | Condition::NoAppends)
+}

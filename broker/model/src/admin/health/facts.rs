@@ -1,0 +1,131 @@
+//! The input of [`assess`](super::assess).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::GroupId;
+
+/// What a node reports about itself. Nodes exchange it as JSON, so fields can be added.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Vitals {
+    /// What keeps the whole node from working, if anything.
+    pub phase: Phase,
+    /// Whether its disk refuses events.
+    pub is_full: bool,
+    /// The free space that its disk lacks.
+    pub shortfall: Shortfall,
+    /// How long its syncs have been taking, without single outliers.
+    pub sync_time: Duration,
+    /// The duration of its latest syncs, if it has had any.
+    pub last_sync: Option<Duration>,
+    /// How long the current write has taken so far.
+    pub writing_for: Duration,
+    /// The members to which it has no connection, and for how long.
+    pub unreached: BTreeMap<u64, Duration>,
+    /// The age of its oldest connection to a member.
+    pub connected_for: Duration,
+    /// The members that recently failed to take over a group from it.
+    pub failed_transfers: BTreeSet<u64>,
+    /// How often it has repaired damage since its start.
+    pub repairs: u32,
+    /// Its replicas. A node of an older release lists none.
+    pub replicas: BTreeMap<GroupId, ReplicaVitals>,
+}
+
+/// The state of a node as a whole.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// It works.
+    #[default]
+    Serving,
+    /// It is compiling plugins after its start.
+    Loading,
+    /// It is about to exit.
+    Stopping,
+    /// It runs on an older copy of its data, and takes no part in its groups.
+    RolledBack,
+}
+
+/// The bytes that must be freed on a disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortfall {
+    /// To absorb a burst of events.
+    pub to_target: u64,
+    /// To keep accepting events at all.
+    pub to_minimum: u64,
+}
+
+/// What a node reports about one of its replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicaVitals {
+    /// Why it does not keep up with its leader.
+    pub lapse: Option<Lapse>,
+    /// The damage in files that it still needs.
+    pub damage: Option<String>,
+    /// Why the last attempt to repair that damage failed.
+    pub repair_failure: Option<String>,
+    /// Whether it has stopped at a bad log entry.
+    pub is_halted: bool,
+}
+
+/// Why a replica could not stand in for another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lapse {
+    /// Its leader does not reach it.
+    NoAppends,
+    /// It lacks so many entries, if that is known.
+    Behind(Option<u64>),
+}
+
+/// What is known about a member of the cluster.
+#[derive(Clone, Debug, Default)]
+pub struct NodeFacts {
+    /// Its peer address.
+    pub address: String,
+    /// Its latest report; `None` if it missed the last poll.
+    pub vitals: Option<Vitals>,
+    /// For how long it has missed polls.
+    pub silent_for: Duration,
+    /// How often it recently stopped responding, and then went on without a restart.
+    pub gaps: usize,
+    /// Whether it had trouble a short time ago.
+    pub is_on_probation: bool,
+}
+
+/// What is known about a group.
+#[derive(Clone, Debug, Default)]
+pub struct GroupFacts {
+    /// Its leader.
+    pub leader: Option<u64>,
+    /// The number of voters that it should have.
+    pub wanted_voters: usize,
+    /// The nodes that have a replica, or are about to get one.
+    pub members: BTreeMap<u64, MemberFacts>,
+}
+
+/// A member of a group, as its leader sees it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MemberFacts {
+    /// Whether it votes.
+    pub role: Role,
+    /// Whether it acknowledges heartbeats; `None` if the leader was not asked.
+    pub is_heard: Option<bool>,
+    /// The entries that it lacks; `None` while it awaits a snapshot, or the leader was not asked.
+    pub lag: Option<u64>,
+}
+
+/// The part that a member has in its group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// It votes.
+    Voter,
+    /// It will vote once it has the group's data.
+    #[default]
+    Learner,
+    /// It follows group 0, and is not meant to vote.
+    Observer,
+}

@@ -1,0 +1,351 @@
+//! Derives the symptoms of nodes and replicas from the facts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{Condition, GroupFacts, Lapse, NodeFacts, Phase, Role, Symptom, Vitals};
+use crate::GroupId;
+
+/// The most entries that a replica may lack when it is promoted to voter, or chosen to lead.
+pub const LAG_MAX: u64 = 256;
+
+/// Each publish waits for a sync, so longer ones are worth a warning.
+pub const SLOW_SYNC: Duration = Duration::from_millis(50);
+
+/// With longer syncs, a node misses the deadlines of heartbeats and votes.
+pub const VERY_SLOW_SYNC: Duration = Duration::from_millis(300);
+
+/// A slow disk matters for leadership if another node syncs this many times faster.
+const SLOWER_FACTOR: u32 = 4;
+
+/// A leader cannot wait longer for a write to its own disk.
+pub const LATE_WRITE: Duration = Duration::from_secs(1);
+
+/// A busy machine can delay a write or a poll, but not for this long.
+const STALL: Duration = Duration::from_secs(5);
+
+/// All nodes notice within this time that another one has stopped or started.
+const CONNECTIONS_SETTLE: Duration = Duration::from_secs(4);
+
+/// The facts about a cluster.
+pub(super) struct Facts<'a> {
+    nodes: &'a BTreeMap<u64, NodeFacts>,
+    groups: &'a BTreeMap<GroupId, GroupFacts>,
+    /// For each node, the running nodes from which it is cut off in at least one direction.
+    cut_peers: BTreeMap<u64, BTreeSet<u64>>,
+}
+
+fn symptom(condition: Condition, text: String) -> Symptom {
+    Symptom {
+        condition,
+        group: None,
+        text,
+        amount: None,
+    }
+}
+
+impl<'a> Facts<'a> {
+    pub(super) fn new(
+        nodes: &'a BTreeMap<u64, NodeFacts>,
+        groups: &'a BTreeMap<GroupId, GroupFacts>,
+    ) -> Self {
+        let mut facts = Self {
+            nodes,
+            groups,
+            cut_peers: BTreeMap::new(),
+        };
+
+        let settled: BTreeMap<_, _> = facts
+            .reports()
+            .filter(|(_, vitals)| vitals.connected_for >= CONNECTIONS_SETTLE)
+            .collect();
+        for (node, vitals) in &settled {
+            for (peer, unreached_for) in &vitals.unreached {
+                if *unreached_for >= CONNECTIONS_SETTLE && settled.contains_key(peer) {
+                    facts.cut_peers.entry(*node).or_default().insert(*peer);
+                    facts.cut_peers.entry(*peer).or_default().insert(*node);
+                }
+            }
+        }
+        facts
+    }
+
+    fn reports(&self) -> impl Iterator<Item = (u64, &'a Vitals)> + use<'a> {
+        let nodes = self.nodes.iter();
+        nodes.filter_map(|(node, facts)| Some((*node, facts.vitals.as_ref()?)))
+    }
+
+    fn vitals(&self, node: u64) -> Option<&Vitals> {
+        self.nodes.get(&node)?.vitals.as_ref()
+    }
+
+    fn address(&self, node: u64) -> &str {
+        self.nodes
+            .get(&node)
+            .map_or("its address", |facts| &facts.address)
+    }
+
+    /// The symptoms that concern all replicas of a node.
+    pub(super) fn of_node(&self, node: u64) -> Vec<Symptom> {
+        let Some(vitals) = self.vitals(node) else {
+            return vec![self.silence(node)];
+        };
+
+        let mut symptoms = self.cut_links(node);
+        symptoms.extend(self.slow_disk(node, vitals));
+        symptoms.extend(pending_write(node, vitals));
+
+        let mut add = |condition, predicate: &str| {
+            symptoms.push(symptom(condition, format!("node {node} {predicate}")));
+        };
+        match vitals.phase {
+            Phase::Serving => {}
+            Phase::Loading => add(Condition::Loading, "is loading plugins"),
+            Phase::Stopping => add(Condition::Stopping, "is stopping"),
+            Phase::RolledBack => add(
+                Condition::RolledBack,
+                "is fenced off because its log went backwards: it runs on an older copy of its data",
+            ),
+        }
+        if vitals.is_full {
+            add(
+                Condition::FullDisk,
+                "is rejecting events because its disk is full",
+            );
+        }
+        let is_intact = vitals
+            .replicas
+            .values()
+            .all(|replica| replica.damage.is_none());
+        if vitals.repairs > 0 && is_intact {
+            add(
+                Condition::Repaired,
+                "has found and repaired damaged data since its start",
+            );
+        }
+        if self
+            .reports()
+            .any(|(_, other)| other.failed_transfers.contains(&node))
+        {
+            add(
+                Condition::FailedTransfer,
+                "recently failed to take over a group",
+            );
+        }
+
+        let NodeFacts {
+            gaps,
+            is_on_probation,
+            ..
+        } = self.nodes[&node];
+        if is_on_probation {
+            add(Condition::Probation, "has only just recovered");
+        }
+        if gaps > 1 {
+            let predicate = format!("stopped responding {gaps} times, although it is running");
+            add(Condition::Unsteady, &predicate);
+        }
+        symptoms
+    }
+
+    /// A node without a report may still acknowledge the heartbeats of its leaders.
+    fn silence(&self, node: u64) -> Symptom {
+        let groups = self.groups.values();
+        let heartbeats = groups.filter_map(|group| group.members.get(&node)?.is_heard);
+        let is_heard_by_all = heartbeats.min() == Some(true);
+        let silent_for = self.nodes.get(&node).map(|facts| facts.silent_for);
+
+        if !is_heard_by_all {
+            let address = self.address(node);
+            let text = format!("node {node} is unreachable from the other nodes at {address}");
+            symptom(Condition::Silent, text)
+        } else if silent_for >= Some(STALL) {
+            let text = format!("node {node} does not respond, although it is running");
+            symptom(Condition::Unresponsive, text)
+        } else {
+            symptom(
+                Condition::Late,
+                format!("node {node} has not reported its health"),
+            )
+        }
+    }
+
+    fn cut_links(&self, node: u64) -> Vec<Symptom> {
+        let Some(peers) = self.cut_peers.get(&node) else {
+            return Vec::new();
+        };
+        let reaches = |from, to| {
+            self.vitals(from)
+                .is_some_and(|vitals| !vitals.unreached.contains_key(&to))
+        };
+        let one_way = |from, to| {
+            format!(
+                "node {from} cannot connect to node {to} at {}",
+                self.address(to)
+            )
+        };
+
+        let mut symptoms = Vec::new();
+        for &peer in peers {
+            let text = if reaches(peer, node) {
+                one_way(node, peer)
+            } else if reaches(node, peer) {
+                one_way(peer, node)
+            } else {
+                format!(
+                    "nodes {} and {} cannot reach each other",
+                    node.min(peer),
+                    node.max(peer)
+                )
+            };
+            // One badly connected node must not take all its peers out of service.
+            let condition = if self.cut_peers[&peer].len() > peers.len() {
+                Condition::MissesPeer
+            } else {
+                Condition::CutOff
+            };
+            symptoms.push(symptom(condition, text));
+        }
+        symptoms
+    }
+
+    fn slow_disk(&self, node: u64, vitals: &Vitals) -> Option<Symptom> {
+        let sync_time = vitals.sync_time;
+        if sync_time <= SLOW_SYNC {
+            return None;
+        }
+
+        let fastest = self
+            .reports()
+            .filter_map(|(_, other)| Some(other.last_sync?.max(other.sync_time)))
+            .min();
+        let condition = if fastest.is_none_or(|fastest| fastest > sync_time / SLOWER_FACTOR) {
+            Condition::SlowSyncs
+        } else if sync_time < VERY_SLOW_SYNC {
+            Condition::SlowDisk
+        } else {
+            Condition::VerySlowDisk
+        };
+
+        let ms = sync_time.as_millis();
+        let text = format!("node {node} waits {ms} ms for its disk at each publish");
+        Some(symptom(condition, text))
+    }
+
+    /// The symptoms that concern only one replica.
+    pub(super) fn of_replica(&self, id: GroupId, node: u64) -> Vec<Symptom> {
+        let mut symptoms = Vec::new();
+        symptoms.extend(self.missing_vote(id, node));
+        symptoms.extend(self.lag(id, node));
+
+        if let Some(replica) = self
+            .vitals(node)
+            .and_then(|vitals| vitals.replicas.get(&id))
+        {
+            if replica.is_halted {
+                let text = format!("group {id} has halted on node {node}");
+                symptoms.push(symptom(Condition::Halted, text));
+            }
+            match (&replica.damage, &replica.repair_failure) {
+                (None, _) => {}
+                (Some(damage), None) => {
+                    let text = format!("node {node} is repairing damaged data ({damage})");
+                    symptoms.push(symptom(Condition::Damaged, text));
+                }
+                (Some(damage), Some(failure)) => {
+                    let text = format!(
+                        "node {node} cannot repair damaged data of group {id}: {failure} ({damage})"
+                    );
+                    symptoms.push(symptom(Condition::Unrepaired, text));
+                }
+            }
+        }
+
+        for symptom in &mut symptoms {
+            symptom.group = Some(id);
+        }
+        symptoms
+    }
+
+    fn missing_vote(&self, id: GroupId, node: u64) -> Option<Symptom> {
+        let group = &self.groups[&id];
+        let members = group.members.values();
+        let voters = members.filter(|member| member.role == Role::Voter).count();
+
+        match group.members[&node].role {
+            Role::Voter => None,
+            Role::Learner if voters < group.wanted_voters => {
+                let text = format!(
+                    "node {node} is still getting its copy of group {id}, which has {voters} of {} \
+                     voters",
+                    group.wanted_voters
+                );
+                Some(symptom(Condition::Joining, text))
+            }
+            Role::Learner | Role::Observer => {
+                let text = format!("node {node} does not vote in group {id}");
+                Some(symptom(Condition::NoVote, text))
+            }
+        }
+    }
+
+    /// A replica measures its own lag in time, which also covers few but large entries. The
+    /// leader's count is more recent, and is all there is for a node of an older release.
+    fn lag(&self, id: GroupId, node: u64) -> Option<Symptom> {
+        let group = &self.groups[&id];
+        let member = group.members[&node];
+        let reported = self.vitals(node)?.replicas.get(&id);
+
+        let leader = group.leader.and_then(|leader| group.members.get(&leader));
+        let is_counted = member.role == Role::Voter && leader.is_some_and(|own| own.lag.is_some());
+        let lacks_many = is_counted && member.lag.is_none_or(|lag| lag > LAG_MAX);
+        let lapse = match reported {
+            Some(replica) => replica.lapse,
+            None => lacks_many.then_some(Lapse::Behind(member.lag)),
+        };
+
+        match lapse {
+            Some(Lapse::NoAppends) => {
+                let text = format!(
+                    "group {id} gets no entries from its leader on node {node}: check that the \
+                     other nodes can connect to it at {}",
+                    self.address(node)
+                );
+                Some(symptom(Condition::NoAppends, text))
+            }
+            Some(Lapse::Behind(amount)) => {
+                let lag = amount
+                    .map(|lag| format!(": {lag} entries behind"))
+                    .unwrap_or_default();
+                let text = format!("group {id} is catching up on node {node}{lag}");
+                Some(Symptom {
+                    amount,
+                    ..symptom(Condition::Behind, text)
+                })
+            }
+            None if lacks_many || (is_counted && member.is_heard == Some(false)) => {
+                let text = format!("node {node} lags behind the leader of group {id}");
+                Some(symptom(Condition::Late, text))
+            }
+            None => None,
+        }
+    }
+}
+
+fn pending_write(node: u64, vitals: &Vitals) -> Option<Symptom> {
+    // A write also waits when the disk is full, and then that is the cause.
+    let condition = if vitals.writing_for >= STALL && !vitals.is_full {
+        Condition::StalledDisk
+    } else if vitals.writing_for >= LATE_WRITE {
+        Condition::Late
+    } else {
+        return None;
+    };
+
+    let seconds = vitals.writing_for.as_secs();
+    let text = format!("the disk of node {node} has not completed a write for {seconds} s");
+    Some(Symptom {
+        amount: Some(seconds),
+        ..symptom(condition, text)
+    })
+}

@@ -1,0 +1,157 @@
+//! The findings for the symptoms that the health model reports, each with its fix.
+
+use std::collections::BTreeSet;
+
+use millrace_model::admin::health::{Condition, Symptom};
+use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
+use millrace_model::observe::metric::Object;
+use millrace_model::ports::Status;
+use millrace_model::{Advice, CliCommand};
+
+use super::findings::finding;
+
+/// One finding for each kind of symptom of each node, and one for each cut connection.
+pub(super) fn of_all_nodes(status: &Status) -> Vec<ResourceFinding> {
+    let mut findings: Vec<ResourceFinding> = Vec::new();
+    for node in status.health.nodes() {
+        let mut listed = BTreeSet::new();
+        for symptom in status.health.symptoms(node) {
+            let Some(found) = to_finding(status, node, symptom) else {
+                continue;
+            };
+            let is_new = match symptom.group {
+                Some(_) => listed.insert(symptom.condition),
+                None => findings
+                    .iter()
+                    .all(|known| known.finding.text != found.text),
+            };
+            if is_new {
+                findings.push(found.about(Object::Node, &node.to_string()));
+            }
+        }
+    }
+    findings
+}
+
+/// The full and stalled disks of this node and of `leaders`, which stop any caller's requests.
+pub(super) fn of_serving_disks(
+    status: &Status,
+    leaders: &BTreeSet<u64>,
+) -> impl Iterator<Item = (u64, Finding)> {
+    let others = leaders
+        .iter()
+        .copied()
+        .filter(|leader| *leader != status.node);
+    [status.node]
+        .into_iter()
+        .chain(others)
+        .flat_map(move |node| {
+            let of_disk = status.health.symptoms(node).iter().filter(|symptom| {
+                matches!(
+                    symptom.condition,
+                    Condition::FullDisk | Condition::StalledDisk
+                )
+            });
+            of_disk.filter_map(move |symptom| Some((node, to_finding(status, node, symptom)?)))
+        })
+}
+
+fn to_finding(status: &Status, node: u64, symptom: &Symptom) -> Option<Finding> {
+    let (code, severity) = classify(symptom)?;
+    let evidence = Evidence {
+        names: vec![node.to_string()],
+        cause: Some(symptom.text.clone()),
+        seconds: symptom.amount.filter(|_| code == Cause::DiskStalled),
+        messages: symptom.amount.filter(|_| code == Cause::MemberBehind),
+        ..Evidence::default()
+    };
+
+    let found = finding(code, severity, symptom.text.clone(), evidence);
+    Some(match fix(status, node, symptom.condition) {
+        Some(advice) => found.with(advice),
+        None => found,
+    })
+}
+
+fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
+    use Condition as C;
+    Some(match symptom.condition {
+        C::Silent => (Cause::NodeAway, Severity::Bad),
+        C::RolledBack => (Cause::NodeRolledBack, Severity::Bad),
+        C::CutOff => (Cause::NodesCutOff, Severity::Bad),
+        C::StalledDisk => (Cause::DiskStalled, Severity::Bad),
+        C::FullDisk => (Cause::DiskFull, Severity::Bad),
+        C::SlowSyncs | C::SlowDisk | C::VerySlowDisk => (Cause::DiskSlow, Severity::Warn),
+        C::Unrepaired => (Cause::DataDamaged, Severity::Bad),
+        C::Damaged => (Cause::DataDamaged, Severity::Warn),
+        C::Repaired => (Cause::DataDamaged, Severity::Info),
+        C::Unresponsive => (Cause::NodeUnsteady, Severity::Warn),
+        // A busy machine has these effects too, so they do not fail the doctor.
+        C::Unsteady | C::FailedTransfer => (Cause::NodeUnsteady, Severity::Info),
+        // A new replica has no known lag for a moment.
+        C::Behind if symptom.amount.is_none() => return None,
+        C::Behind | C::Joining | C::NoAppends => (Cause::MemberBehind, Severity::Warn),
+        // These pass by themselves, or belong to the finding of a group or another node.
+        C::Probation
+        | C::Loading
+        | C::Stopping
+        | C::Late
+        | C::NoVote
+        | C::Halted
+        | C::MissesPeer => {
+            return None;
+        }
+    })
+}
+
+fn fix(status: &Status, node: u64, condition: Condition) -> Option<Advice> {
+    use Condition as C;
+    let address = status
+        .addresses
+        .get(&node)
+        .map_or("HOST:PORT", String::as_str);
+    let replace = CliCommand::new(&format!("cluster replace {node}={address}"));
+    // Without a majority a replacement fails, and every data directory may be needed.
+    let can_replace = status.groups.iter().all(|group| group.leader.is_some());
+
+    Some(match condition {
+        C::Silent if can_replace => Advice::new(
+            "Start it if it is stopped. If it has lost its data, the others refuse it until you \
+             run {}.",
+            [replace],
+        ),
+        C::RolledBack if can_replace => Advice::new(
+            "It has forgotten entries and votes. Stop it, and run {} on its machine, with its data \
+             directory as DIR and another node as the server.",
+            [replace.options("--data DIR")],
+        ),
+        C::CutOff => "Check the firewall rules and routes between their peer addresses. \
+                      Meanwhile nodes that all can reach take over their groups."
+            .into(),
+        C::StalledDisk => "Check the disk and the kernel log of that machine. The node resumes by \
+                           itself when the disk does."
+            .into(),
+        C::FullDisk => "Consume or purge queues, reduce topic retention, or add disk space. Nodes \
+                        that have space take over the groups that this one leads."
+            .into(),
+        C::SlowSyncs | C::SlowDisk | C::VerySlowDisk => {
+            "Check for other load on the disk. Network disks are often this slow.".into()
+        }
+        C::Unrepaired => "It keeps trying, so start any missing nodes and free disk space. If no \
+                          node has a good copy, follow \"Disaster recovery\" in the manual, with \
+                          --salvage. Otherwise replace the node."
+            .into(),
+        C::Damaged | C::Repaired => {
+            "Check the disk and the kernel log of that machine, and replace a failing disk.".into()
+        }
+        C::Unresponsive | C::Unsteady | C::FailedTransfer => {
+            "Check the network for lost packets, and the load of that machine.".into()
+        }
+        C::Behind | C::Joining | C::NoAppends => {
+            "Wait for it to catch up; if it does not, check its disk and load. Until then the \
+             cluster may not survive the loss of another node."
+                .into()
+        }
+        _ => return None,
+    })
+}
