@@ -56,9 +56,8 @@ export function alarmTrouble(one: Schemas['AlarmState'], isPush = false): Troubl
   }
 }
 
-/** Whether group leaders reach a node. Without a leader, only the serving node is known to be up. */
-export function nodeState(cluster: Schemas['Cluster'], node: number): 'up' | 'silent' | 'unknown' {
-  const own = cluster.groups.flatMap((group) => group.members).filter((one) => one.node === node)
-  if (own.some((one) => one.reachable === false)) return 'silent'
-  return node === cluster.node || own.some((one) => one.reachable) ? 'up' : 'unknown'
+/** The broker's verdict on a node. */
+export function nodeState(cluster: Schemas['Cluster'], node: number): 'up' | 'silent' | 'sick' {
+  const own = cluster.nodes.find((one) => one.node === node)
+  return !own?.up ? 'silent' : own.sickness ? 'sick' : 'up'
 }

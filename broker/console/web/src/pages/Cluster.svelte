@@ -3,7 +3,7 @@
   import { call, Problem, type Schemas } from '../api/client'
   import { Deed } from '../deed.svelte'
   import { SHOWN_MAX } from '../figures'
-  import { leaderless } from '../findings'
+  import { leaderless, nodeState } from '../findings'
   import { language, whole } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
   import { link } from '../route.svelte'
@@ -46,8 +46,13 @@
   let leaving = $state(0)
 
   const member = (group: Group, node: number) => group.members.find((one) => one.node === node)
-  const isSilent = (node: number) =>
-    shown.data?.groups.some((group) => member(group, node)?.reachable === false) ?? false
+  const isSilent = (node: number) => !!shown.data && nodeState(shown.data, node) === 'silent'
+  const notices = $derived(
+    new Set([
+      ...(shown.data?.nodes.flatMap((one) => one.sickness ?? []) ?? []),
+      ...(isDown ? [] : (reasons.data ?? [])),
+    ]),
+  )
 
   /** How many entries of the log a member lacks, as far as the leader knows. */
   function lag(group: Group, node: number): number | undefined {
@@ -92,7 +97,7 @@
   </div>
 {/each}
 {#if shown.data?.on_hold}<p class="notice">{text.onHold}</p>{/if}
-{#if !isDown}{#each reasons.data ?? [] as reason (reason)}<p class="notice">{reason}</p>{/each}{/if}
+{#each notices as notice (notice)}<p class="notice">{notice}</p>{/each}
 <State of={shown} height={240}>
   {#snippet children(cluster)}
     {@const nodes = cluster.nodes.map((one) => one.node)}
@@ -129,14 +134,14 @@
                   <td>
                     {#if !one}
                       <span class="muted">–</span>
-                    {:else if one.reachable === false}<span class="bad">{text.silent}</span>
-                    {:else if one.reachable == null && node !== cluster.node}<span class="warn">
-                        {text.unknown}
-                      </span>
+                    {:else if isSilent(node)}<span class="bad">{text.silent}</span>
                     {:else if group.leader === node}
                       <span class="tag accent">{text.leader}</span>
                     {:else}
-                      <span class="muted">
+                      <span
+                        class={one.accepts_writes || one.state === 'observer' ? 'muted' : 'warn'}
+                        title={one.reason}
+                      >
                         {text.states[one.state as 'follower'] ?? one.state}
                       </span>
                       {#if behind}<span class="small number warn">−{whole(behind)}</span>{/if}

@@ -29,7 +29,7 @@
     background: var(--bad);
   }
 
-  .unknown {
+  .sick {
     border: 2px solid var(--warn);
   }
 </style>

@@ -9,7 +9,9 @@
 
   const text = $derived(language.text.overview)
   const groups = $derived(leaderless(cluster))
-  const missing = $derived(cluster.nodes.filter(({ node }) => nodeState(cluster, node) !== 'up'))
+  const missing = $derived(
+    cluster.nodes.filter(({ node }) => nodeState(cluster, node) === 'silent'),
+  )
 </script>
 
 {#if groups.length > 0}

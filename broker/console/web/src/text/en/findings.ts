@@ -29,6 +29,10 @@ export const findings: Record<Cause, Words> = {
     title: `The disk of node ${names(it)} is stalled`,
     why: `No write has completed for ${age(it)}.`,
   }),
+  nodes_cut_off: (it) => ({ title: 'Nodes are cut off', why: it.cause ?? '' }),
+  node_rolled_back: (it) => ({ title: `Replace node ${names(it)}`, why: it.cause ?? '' }),
+  data_damaged: (it) => ({ title: 'Data was damaged', why: it.cause ?? '' }),
+  events_dropped_early: (it) => ({ title: 'Events were dropped', why: it.cause ?? '' }),
   disk_slow: (it) => ({ title: `The disk of node ${names(it)} is slow`, why: '' }),
   certificate_ends: (it) => ({
     title: `A certificate of node ${names(it)} ${it.seconds ? `expires in ${age(it)}` : 'has expired'}`,

@@ -14,7 +14,7 @@ export const cluster = {
   leadsGroups: 'Leader of',
   node: (node: number) => `Node ${node}`,
   silent: 'unreachable',
-  unknown: 'unknown',
+  sick: 'sick',
   format: 'Format',
   formatWhat: 'The newest format version that the node supports',
   catalog: 'configuration',

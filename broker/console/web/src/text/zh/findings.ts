@@ -25,6 +25,10 @@ export const findings: Record<Cause, Words> = {
     title: `节点 ${names(it)} 的磁盘没有响应`,
     why: `已有 ${age(it)}没有完成写入。`,
   }),
+  nodes_cut_off: (it) => ({ title: '节点之间无法连接', why: it.cause ?? '' }),
+  node_rolled_back: (it) => ({ title: `请替换节点 ${names(it)}`, why: it.cause ?? '' }),
+  data_damaged: (it) => ({ title: '发现数据损坏', why: it.cause ?? '' }),
+  events_dropped_early: (it) => ({ title: '事件被提前删除', why: it.cause ?? '' }),
   disk_slow: (it) => ({ title: `节点 ${names(it)} 的磁盘很慢`, why: '' }),
   certificate_ends: (it) => ({
     title: `节点 ${names(it)} 的证书${it.seconds ? `将在 ${age(it)}后过期` : '已过期'}`,

@@ -13,7 +13,7 @@ export const cluster = {
   leadsGroups: '领导的组',
   node: (node: number) => `节点 ${node}`,
   silent: '没有响应',
-  unknown: '未知',
+  sick: '异常',
   format: '格式',
   formatWhat: '节点支持的最新格式版本',
   catalog: '配置',
