@@ -296,7 +296,8 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
         .iter()
         .map(|_| TempDir::new().expect("a temporary folder"))
         .collect();
-    for (node, how) in nodes.iter().zip(WOUNDS) {
+    // A node would start with a flipped bit in an event, and repair it.
+    for (node, how) in nodes.iter().zip([Wound::Torn, Wound::Zeroed, Wound::Torn]) {
         let data = trial.cluster.node(*node).data().to_owned();
         mirror(&data, copies[*node as usize - 1].path());
         wound(&data, "log", how).expect("there is a log");
@@ -326,7 +327,7 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
 }
 
 /// Makes `to` the same as `from`.
-fn mirror(from: &Path, to: &Path) {
+pub(crate) fn mirror(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
     Cli::program("cp")
         .line("-a --sparse=always")

@@ -1,6 +1,6 @@
 //! Each fault that the crash tests inject is the first finding of the diagnosis and of the doctor.
 //!
-//! A power loss, a failed sync and damaged files all end the node, so a kill stands for them.
+//! A power loss and a failed sync end the node, so a kill stands for them. `sick` covers damage.
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +50,9 @@ pub(crate) fn names(url: &str, codes: &[&str], node: u64) {
 /// Waits until no node reports a missing node or leader.
 fn wait_until_whole(cluster: &Cluster) {
     for url in cluster.urls() {
-        wait_for_first(&url, |code, _| !["node_away", "no_leader"].contains(&code));
+        wait_for_first(&url, |code, _| {
+            !["node_away", "no_leader", "nodes_cut_off"].contains(&code)
+        });
     }
 }
 
@@ -102,7 +104,10 @@ fn each_fault_of_the_network_comes_first() {
             true => hosts.drop_from(leader, cut),
             false => hosts.drop_from(cut, leader),
         }
-        names(&cluster.url(other), &["node_away"], cut);
+        let pair = format!("nodes {} and {} ", leader.min(cut), leader.max(cut));
+        wait_for_first(&cluster.url(other), |code, text| {
+            code == "nodes_cut_off" && text.contains(&pair)
+        });
     }
 }
 

@@ -1,5 +1,6 @@
 //! What goes wrong: nodes crash, lose and tear what was not synced, stop and come back; links are
-//! cut, one way or in a ring, and slow; clocks are wrong; leaders are moved.
+//! cut, one way, singly or in a ring, and slow; disks fill up, slow down and flip bits; clocks are
+//! wrong; leaders are moved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -22,6 +23,9 @@ const PAUSE_MS: u64 = 2_500;
 /// Longest time that a fault lasts.
 const FAULT_MS: u64 = 4_000;
 
+/// Least time that a sickness lasts, so that the nodes notice it and react.
+const SICKNESS_MS: u64 = 7_000;
+
 /// How long a move takes, about.
 const MOVE_MS: u64 = 300;
 
@@ -37,6 +41,10 @@ pub(crate) struct Nemesis {
     /// When the network is whole again.
     cut_until: Option<u64>,
     slow_until: Option<u64>,
+    /// The node with a very slow disk, and when it recovers.
+    crawling: Option<(u64, u64)>,
+    /// The one node whose old records get damaged, so that each has a good copy.
+    rotting: Option<u64>,
     /// When full disks have room again.
     full: BTreeMap<u64, u64>,
     latency: Duration,
@@ -55,6 +63,8 @@ impl Nemesis {
             down: BTreeMap::new(),
             cut_until: None,
             slow_until: None,
+            crawling: None,
+            rotting: None,
             full: BTreeMap::new(),
             latency,
             hosts: (1..=scene.nodes).collect(),
@@ -146,6 +156,9 @@ impl Nemesis {
             self.scene.tell("the network is whole");
             self.pairs(|one, other| sim.repair(one, other));
         }
+        if let Some((node, _)) = self.crawling.take_if(|(_, until)| is_due(*until)) {
+            simulation::set_slow(node, 0);
+        }
         if self.slow_until.is_some_and(is_due) {
             self.slow_until = None;
             let latency = self.latency;
@@ -196,7 +209,10 @@ impl Nemesis {
         self.faults += 1;
         let node = self.any();
         self.grow(sim);
-        match below(13) {
+        match below(17) {
+            15..=16 => self.rot(node),
+            14 => self.cut_one_link(sim, node, now_ms),
+            13 => self.crawl(node, now_ms),
             12 if percent(20) => {
                 let all = self.hosts.clone();
                 all.into_iter().for_each(|node| self.fill(node, now_ms));
@@ -363,6 +379,38 @@ impl Nemesis {
                 }
             }
         }
+    }
+
+    fn cut_one_link(&mut self, sim: &mut Sim<'_>, node: u64, now_ms: u64) {
+        let other = self.any();
+        if self.cut_until.is_some() || other == node {
+            return;
+        }
+        self.cut_until = Some(now_ms + SICKNESS_MS + below(FAULT_MS));
+        self.scene
+            .tell(format!("nodes {node} and {other} cannot reach each other"));
+        sim.partition(host(node).as_str(), host(other).as_str());
+    }
+
+    fn crawl(&mut self, node: u64, now_ms: u64) {
+        if self.crawling.is_some() {
+            return;
+        }
+        let ms = 600 + below(2_400);
+        self.crawling = Some((node, now_ms + SICKNESS_MS + below(FAULT_MS)));
+        self.scene
+            .tell(format!("each sync of node {node} takes up to {ms} ms"));
+        simulation::set_slow(node, ms);
+    }
+
+    fn rot(&mut self, node: u64) {
+        if self.scene.growth.borrow().risk == Some(Risk::SingleReplica) {
+            return;
+        }
+        let node = *self.rotting.get_or_insert(node);
+        self.scene
+            .tell(format!("a bit of an old record flips on node {node}"));
+        simulation::rot(node);
     }
 
     fn slow(&mut self, sim: &mut Sim<'_>, now_ms: u64) {

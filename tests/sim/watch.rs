@@ -169,6 +169,12 @@ impl Client {
             left += self.behind(follower).await?;
         }
         left += self.uncorrected().await?;
+        // Damage must be repaired, and no crash may be mistaken for an older copy of a disk.
+        let health = self.cluster.status().health;
+        left += health
+            .nodes()
+            .filter_map(|node| health.sickness(node))
+            .count() as u64;
         let (group, subscription) = list(&catalog);
         let (after, limit) = (None, 1);
         let question = Query::Parked {
