@@ -40,7 +40,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the disk of {{ $labels.instance }} fails"
-          description: "The node stops. Its log has the reason."
+          description: "Its log has the reason, and `millrace doctor` the remedy."
 
       - alert: MillraceNoQuorum
         expr: rate(millrace_http_problems_total{code="no_quorum"}[5m]) > 0
@@ -114,6 +114,13 @@ groups:
         annotations:
           summary: "a schedule cannot publish"
           description: "The log of {{ $labels.instance }} names it."
+
+      # Covers what only the whole cluster can tell, such as sick nodes and expiring keys.
+      - alert: MillraceAlarmFires
+        expr: millrace_alarms_firing > 0
+        annotations:
+          summary: "the broker's own alarms are firing for {{ $value }} objects"
+          description: "`millrace doctor` names them, and their causes."
 
       - alert: MillraceAlarmUnheard
         expr: increase(millrace_alarm_notifications_total{outcome="given_up"}[1h]) > 0
