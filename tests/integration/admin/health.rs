@@ -90,7 +90,7 @@ fn three_damaged_nodes_repair_each_other_in_the_log_and_outside_it() {
 }
 
 #[test]
-fn an_event_without_a_good_copy_is_not_served_and_its_files_stay_for_a_salvage() {
+fn an_event_without_a_good_copy_is_named_and_its_files_stay_until_it_is_given_up() {
     let mut cluster = cluster_with_events();
     let files = damage(&mut cluster, "log", [EVENTS[1]; 3]);
 
@@ -111,6 +111,50 @@ fn an_event_without_a_good_copy_is_not_served_and_its_files_stay_for_a_salvage()
         .refused(503, "storage_fault");
     send(&client, "q", &json!("still accepted"));
     assert!(files.iter().all(|file| file.exists()));
+    let refusal = cluster.command(1, &["remove", "3"]).exits(1).text();
+    assert!(refusal.contains("may have a good copy"), "{refusal}");
+
+    let failed = client.post("/v1/queues/q/receive", &json!({"max": 10}));
+    let detail = failed.fails(503, "storage_fault").text();
+    assert!(
+        detail.contains("queue purge QUEUE --sequence 2"),
+        "{detail}"
+    );
+    cluster.wait("the lease to be returned", |_| {
+        (client.delete("/v1/queues/q/messages/2").status == 204).then_some(())
+    });
+    cluster.wait("the repairs", |cluster| {
+        (copies(cluster) == 3).then_some(())
+    });
+}
+
+#[test]
+fn a_new_node_is_not_ready_while_its_snapshot_cannot_come() {
+    let mut cluster = cluster_with_events();
+    assert!(cluster.node(3).stop().success());
+    cluster.command(1, &["remove", "3"]).ok();
+    std::fs::remove_dir_all(cluster.node(3).data()).expect("its data");
+    for node in [1, 2] {
+        assert!(cluster.node(node).stop().success());
+        flip_bit(&cluster.node(node).data().join("log"), EVENTS[0]).expect("the event");
+    }
+    (1..=3).for_each(|node| cluster.node(node).spawn());
+    (1..=2).for_each(|node| cluster.node(node).get_ready());
+    cluster.wait("the repairs to fail", |cluster| {
+        (findings(cluster, "data_damaged", "bad").len() == 2).then_some(())
+    });
+
+    cluster.node(3).try_listen().expect("it runs");
+    cluster
+        .command(1, &["add", &cluster.member(3), "--wait", "0"])
+        .ok();
+    let client = cluster.node(3).client();
+    cluster.wait("the reason", |_| {
+        let refusal = client.get("/readyz").with(503).text();
+        refusal
+            .contains("copy of group 1, which has 2 of 3 voters")
+            .then_some(())
+    });
 }
 
 #[test]

@@ -74,7 +74,10 @@ impl Node {
         for node in staying {
             if needs_all || layout.assigns(group.id, *node) == Some(true) {
                 let member = facts.members.entry(*node).or_default();
-                if member.role == health::Role::Observer {
+                if group.members.is_empty() && *node != self.options.node {
+                    // A new replica learns of the voters only with its snapshot.
+                    member.role = health::Role::Voter;
+                } else if member.role == health::Role::Observer {
                     member.role = health::Role::Learner;
                 }
             }

@@ -374,8 +374,12 @@ impl Node {
         leases: Vec<Lease>,
     ) -> Result<Vec<Message>, Unavailable> {
         let places: Vec<_> = leases.iter().map(|lease| lease.payload).collect();
+        let suspects = group.damage.load().is_some().then(|| leases.clone());
         // The caller may be cancelled during the disk read.
         let unread = UndeliveredLeases::new(group.returns(), leases);
+        if let Some(leases) = suspects {
+            Box::pin(self.check_readable(group, leases)).await?;
+        }
         let bytes: u64 = places.iter().map(|place| u64::from(place.len)).sum();
         let events = if bytes <= limit::RECEIVE_ALONG_BYTES_MAX {
             self.read(group, &places).await?

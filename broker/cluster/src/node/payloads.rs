@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_model::log::outcome::Lease;
 use millrace_model::{Fault, GroupId, PayloadRef, Unavailable};
 use millrace_store::spill::GoodCopies;
 use tokio::time::Instant;
@@ -67,6 +68,29 @@ impl Node {
                 .ok_or(fault),
             result => result,
         }
+    }
+
+    /// Names the first of these messages that no replica can read, since it blocks its queue.
+    pub(super) async fn check_readable(
+        &self,
+        group: &Group,
+        leases: Vec<Lease>,
+    ) -> Result<(), Fault> {
+        for lease in leases {
+            if self
+                .read(group, &[lease.payload])
+                .await
+                .is_err_and(|fault| fault.is_damage())
+            {
+                let sequence = lease.receipt.sequence;
+                let reason = format!(
+                    "message {sequence} is damaged, and no reachable node has a good copy. To give \
+                     it up, run `millrace queue purge QUEUE --sequence {sequence}`"
+                );
+                return Err(Fault::damage("receive", reason));
+            }
+        }
+        Ok(())
     }
 
     async fn read_around_damage(&self, group: &Group, places: &[PayloadRef]) -> Option<Vec<Bytes>> {

@@ -44,7 +44,7 @@ impl Admin<'_> {
         Ok(self.state.cluster.cluster_status().await)
     }
 
-    /// The groups that would accept no writes without `node`, from fresh reports of all members.
+    /// The groups that cannot do without `node`, from fresh reports of all members.
     ///
     /// # Errors
     /// `node_not_found`, or `no_quorum` if this node does not know the members.
@@ -84,6 +84,16 @@ impl Admin<'_> {
         ServiceError::check_range("/node", node, 1, NODE_MAX)?;
         if let MemberChange::Add { address, .. } = &change {
             check_address(address)?;
+        }
+        if matches!(change, MemberChange::Remove { .. })
+            && let Some(obstacle) = self.context.log().status().health.removal_obstacle(node)
+        {
+            let StopObstacle { group, reason } = obstacle;
+            let detail = format!(
+                "group {group} needs node {node}: {reason}. Let it run until the repair ends, or \
+                 follow `millrace doctor`"
+            );
+            return Err(ChangeError::Conflict(detail).into());
         }
         self.auth()
             .audit(principal, action, Resource::Cluster)

@@ -100,7 +100,7 @@ fn describe(obstacles: &[Obstacle]) -> String {
     let clauses = groups_by_reason.iter().map(|(reason, groups)| {
         let noun = if groups.len() == 1 { "group" } else { "groups" };
         format!(
-            "{noun} {} would refuse writes ({reason})",
+            "{noun} {} cannot do without it ({reason})",
             groups.join(", ")
         )
     });

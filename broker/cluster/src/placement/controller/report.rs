@@ -143,7 +143,8 @@ fn node_problem(state: &State, node: u64) -> Option<String> {
         }
         NodeHealth::Dead => format!("is dead: start it, or run `millrace cluster remove {node}`"),
         NodeHealth::Silent if state.nodes.len() <= state.settings.replicas as usize => {
-            "does not respond: start it, since no other node can take its replicas".to_owned()
+            "does not respond: start or reconnect it, since no other node can take its replicas"
+                .to_owned()
         }
         NodeHealth::Silent => {
             format!("does not respond: its replicas are rebuilt elsewhere after {seconds} s")

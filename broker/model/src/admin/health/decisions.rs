@@ -7,7 +7,7 @@ use super::condition::Readiness;
 use super::{AssessedGroup, Condition, Health, Shortfall, Symptom};
 use crate::GroupId;
 
-/// A group that would accept no writes without a node.
+/// A group that needs a node, for writes or for a repair.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct StopObstacle {
     /// The group's number.
@@ -35,17 +35,63 @@ impl Health {
         copies.min()
     }
 
-    /// The groups that would accept no writes if `node` stopped now.
+    /// The groups that would accept no writes, or could not finish a repair, if `node` stopped now.
     #[must_use]
     pub fn stop_obstacles(&self, node: u64) -> Vec<StopObstacle> {
         let obstacles = self.groups.iter().filter_map(|(id, group)| {
-            let reason = self.why_unwritable_without(node, *id, group)?;
+            let replica = self.replica(*id, node);
+            let can_help = replica.is_copy() || replica.has(Condition::Damaged);
+            let for_repair = || {
+                self.why_damaged_without(node, *id, group)
+                    .filter(|_| can_help)
+            };
+            let reason = self
+                .why_unwritable_without(node, *id, group)
+                .or_else(for_repair)?;
             Some(StopObstacle {
                 group: id.0,
                 reason,
             })
         });
         obstacles.collect()
+    }
+
+    /// A group that may lose the last good copy of an event if `node` is removed.
+    #[must_use]
+    pub fn removal_obstacle(&self, node: u64) -> Option<StopObstacle> {
+        self.groups.iter().find_map(|(id, group)| {
+            let reason = self.why_damaged_without(node, *id, group)?;
+            Some(StopObstacle {
+                group: id.0,
+                reason,
+            })
+        })
+    }
+
+    fn why_damaged_without(&self, node: u64, id: GroupId, group: &AssessedGroup) -> Option<String> {
+        let mut others = group.voters.iter().filter(|voter| **voter != node);
+        let has_other_copy = others
+            .clone()
+            .any(|voter| self.replica(id, *voter).is_copy());
+        if has_other_copy || !group.voters.contains(&node) {
+            return None;
+        }
+
+        let damaged = others.find(|voter| {
+            let replica = self.replica(id, **voter);
+            replica.has(Condition::Damaged) || replica.has(Condition::Unrepaired)
+        })?;
+        Some(format!(
+            "node {damaged} has damaged data, and only node {node} may have a good copy"
+        ))
+    }
+
+    /// Whether a node's disk is about to refuse events.
+    #[must_use]
+    pub fn is_short_of_space(&self, node: u64) -> bool {
+        self.nodes
+            .get(&node)
+            .is_some_and(|assessed| assessed.shortfall.to_minimum > 0)
     }
 
     fn why_unwritable_without(
@@ -87,6 +133,12 @@ impl Health {
         let joining = symptoms
             .filter(|symptom| symptom.condition == Condition::Joining && symptom.group == Some(id));
         reasons.extend(joining.map(|symptom| symptom.text.clone()));
+
+        if !reasons.is_empty() && self.replica(id, node).has(Condition::FullDisk) {
+            reasons.push(format!(
+                "node {node} is full too, so events are refused already"
+            ));
+        }
 
         Some(match group.voters.len() {
             _ if !reasons.is_empty() => reasons.join("; "),

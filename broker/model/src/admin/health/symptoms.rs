@@ -236,7 +236,10 @@ impl<'a> Facts<'a> {
     pub(super) fn of_replica(&self, id: GroupId, node: u64) -> Vec<Symptom> {
         let mut symptoms = Vec::new();
         symptoms.extend(self.missing_vote(id, node));
-        symptoms.extend(self.lag(id, node));
+        symptoms.extend(
+            self.cut_from_leader(id, node)
+                .or_else(|| self.lag(id, node)),
+        );
 
         if let Some(replica) = self
             .vitals(node)
@@ -287,6 +290,16 @@ impl<'a> Facts<'a> {
                 Some(symptom(Condition::NoVote, text))
             }
         }
+    }
+
+    fn cut_from_leader(&self, id: GroupId, node: u64) -> Option<Symptom> {
+        let group = &self.groups[&id];
+        let leader = group.leader?;
+        let is_cut_off = self.cut_peers.get(&node)?.contains(&leader)
+            && group.members[&node].is_heard == Some(false);
+
+        let text = format!("node {node} is cut off from the leader, node {leader}");
+        is_cut_off.then(|| symptom(Condition::Behind, text))
     }
 
     /// A replica measures its own lag in time, which also covers few but large entries. The

@@ -224,3 +224,32 @@ fn space_is_freed_only_for_a_majority_and_only_if_that_is_enough() {
     cluster.stop(1);
     assert_eq!(to_free(&cluster, 1_000), None);
 }
+
+#[test]
+fn the_last_good_copy_can_neither_stop_nor_be_removed() {
+    let mut cluster = Cluster::of(3);
+    cluster.replica(1).damage = Some(String::new());
+    assert_eq!(cluster.health().removal_obstacle(3), None);
+
+    cluster.replica(2).damage = Some(String::new());
+    assert_eq!(cluster.stoppable(), [1, 2]);
+    assert_eq!(cluster.health().removal_obstacle(1), None);
+
+    cluster.stop(3);
+    assert!(cluster.health().removal_obstacle(3).is_some());
+}
+
+#[test]
+fn a_node_that_its_leader_cannot_reach_is_no_copy() {
+    let mut cluster = Cluster::of(3);
+    cluster.group.leader = Some(1);
+    cluster.cut(1, 3);
+    cluster.member(3).is_heard = Some(false);
+
+    let health = cluster.health();
+    assert_eq!(health.fewest_copies(), Some(2));
+    assert_eq!(
+        health.stop_obstacles(2)[0].reason,
+        "node 3 is cut off from the leader, node 1"
+    );
+}

@@ -38,7 +38,8 @@ pub(super) static ADDED: &[AddedAlarm] = &[
     AddedAlarm {
         name: "node-sick",
         feature: Feature::Health,
-        rule: r#"{"metric": "node.sick", "threshold": 0, "period_seconds": 10, "consecutive": 2}"#,
+        rule: r#"{"metric": "node.sick", "statistic": "max", "threshold": 0, "period_seconds": 10,
+            "consecutive": 3}"#,
         stored_note: "built-in:node-sick",
         note: "The node runs, but its groups cannot rely on it. {} names the cause and the fix.",
         command: Command::Plain("doctor"),

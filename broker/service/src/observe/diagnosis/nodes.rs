@@ -12,6 +12,9 @@ use super::throughput::number;
 /// With a larger share of its disk in use, in millionths, a node soon refuses events.
 const DISK_USED_MAX: u64 = 950_000;
 
+/// The same for a small disk, of which the reserves take a larger share.
+const SHORT_DISK_USED_MAX: u64 = 750_000;
+
 /// Largest clock offset, in seconds. Signed requests and times of events need no more.
 const CLOCK_OFFSET_MAX: u64 = 5;
 
@@ -54,7 +57,13 @@ impl NodeFacts<'_> {
             ..Evidence::default()
         };
         let found = finding(Cause::DiskLow, Severity::Warn, text, evidence);
-        (DISK_USED_MAX..NodeFigures::DISK_FULL)
+        let is_short = self.status.health.is_short_of_space(node);
+        let used_max = if is_short {
+            SHORT_DISK_USED_MAX
+        } else {
+            DISK_USED_MAX
+        };
+        (used_max..NodeFigures::DISK_FULL)
             .contains(&self.stats.disk_used)
             .then(|| found.with(fix))
     }

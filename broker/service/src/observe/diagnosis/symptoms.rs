@@ -131,17 +131,20 @@ fn fix(status: &Status, node: u64, condition: Condition) -> Option<Advice> {
         C::StalledDisk => "Check the disk and the kernel log of that machine. The node resumes by \
                            itself when the disk does."
             .into(),
-        C::FullDisk => "Consume or purge queues, reduce topic retention, or add disk space. Nodes \
-                        that have space take over the groups that this one leads."
+        C::FullDisk => "Add disk space, or delete other files on that disk. If the broker's data \
+                        fills it, consume or purge queues, or reduce topic retention. Groups \
+                        accept events while most of their nodes have space."
             .into(),
         C::SlowSyncs | C::SlowDisk | C::VerySlowDisk => {
             "Check for other load on the disk. Network disks are often this slow.".into()
         }
-        C::Unrepaired => "It keeps trying, so start any missing nodes and free disk space. If no \
-                          node has a good copy, follow \"Disaster recovery\" in the manual, with \
-                          --salvage. Otherwise replace the node."
+        C::Unrepaired => "It keeps trying, so keep it running, start any missing nodes, and free \
+                          disk space. If that fails and another node is intact, replace this one. \
+                          If none is, delete the messages that failing receives name, or follow \
+                          \"Disaster recovery\" in the manual, with --salvage."
             .into(),
-        C::Damaged | C::Repaired => {
+        C::Damaged => "Keep it running until the repair ends. Then check its disk.".into(),
+        C::Repaired => {
             "Check the disk and the kernel log of that machine, and replace a failing disk.".into()
         }
         C::Unresponsive | C::Unsteady | C::FailedTransfer => {
