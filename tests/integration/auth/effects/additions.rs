@@ -126,6 +126,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("Admission.then", Own("they need `plugin:use`, as a single plugin does")),
     ("Push.oauth PushOAuth.token_url PushOAuth.client_id PushOAuth.client_secret PushOAuth.scope PushOAuth.audience PushOAuth.client_auth PushOAuth.ca", Own("the secret and its tokens do not follow a change of either URL")),
     ("QueueConfig.ignore_unknown_parameters TopicConfig.ignore_unknown_parameters", Own("they change which requests are well-formed, and not who may make them")),
+    ("can_stop_member", Own("it shows no more than the status of the cluster")),
     ("list_webhook_refusals", Own("it has counts and error codes, and nothing of a delivery")),
     ("receive_webhook", Own("whoever set its secret may publish")),
     ("TopicConfig.webhook IncomingWebhook.scheme IncomingWebhook.secrets IncomingWebhook.hmac", Needs("topic:publish", "PUT", "/v1/topics/t", |_| json!({"webhook": {"scheme": "github", "secrets": ["s"]}}))),
