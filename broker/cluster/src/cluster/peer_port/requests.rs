@@ -8,7 +8,7 @@ use bytes::Bytes;
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
 use millrace_model::ports::Message;
-use millrace_model::{GroupId, Proposal, Revision, Unavailable, base::row};
+use millrace_model::{GroupId, Proposal, Query, Revision, Unavailable, base::row};
 use tokio::time::Instant;
 
 use super::PeerPort;
@@ -60,20 +60,12 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
                 Reply::SettledAndReceived(outcome, leases, lengths)
             }))
         }
-        Request::Query { group, query } => {
-            let answer = AnswerForm::of(leads(node, group)?.query(group, query).await?);
-            let own = || Unavailable::NotReady("each node handles this query itself".to_owned());
-            bare(Reply::Answer(answer.ok_or_else(own)?))
-        }
+        Request::Query { group, query } => bare(run_query(node, group, query).await?),
         Request::Payloads { group, places } => {
             let events = node.payloads_for_peer(group, &places).await?;
             Ok((Reply::Payloads(events.iter().map(length).collect()), events))
         }
-        Request::ReadIndex { group } => {
-            let deadline = node.commit_deadline();
-            let index = leads(node, group)?.group(group)?.linear(deadline).await?;
-            bare(Reply::Index(index))
-        }
+        Request::ReadIndex { group } => bare(read_index(node, group).await?),
         Request::Status { group } => bare(Reply::Status(node.group(group)?.status())),
         Request::Change { group, change } => {
             let group = leads(node, group)?.group(group)?;
@@ -116,6 +108,18 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::FullScore(deployment) => bare(node_reports::own_full_score(node, deployment)),
         Request::Score(deployment) => bare(Reply::Score(node_reports::own_score(node, deployment))),
     }
+}
+
+async fn run_query(node: &Node, group: GroupId, query: Query) -> Result<Reply, Unavailable> {
+    let answer = AnswerForm::of(leads(node, group)?.query(group, query).await?);
+    let own = || Unavailable::NotReady("each node handles this query itself".to_owned());
+    Ok(Reply::Answer(answer.ok_or_else(own)?))
+}
+
+async fn read_index(node: &Node, group: GroupId) -> Result<Reply, Unavailable> {
+    let deadline = node.commit_deadline();
+    let index = leads(node, group)?.group(group)?.linear(deadline).await?;
+    Ok(Reply::Index(index))
 }
 
 async fn placement(port: &PeerPort, request: PlacementRequest) -> Served {

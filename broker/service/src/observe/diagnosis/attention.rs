@@ -106,17 +106,22 @@ impl Observe<'_> {
         Ok(Diagnosis {
             findings,
             unexamined: unexamined as u64,
-            partial: [
-                Resource::Queue("*"),
-                Resource::Subscription("*", "*"),
-                Resource::Link("*"),
-                Resource::Plugin("*"),
-                Resource::Alarm("*"),
-            ]
-            .into_iter()
-            .any(|it| !auth.may_get(principal, it)),
+            partial: !self.sees_all_resources(principal),
             summary: self.summary(scope),
         })
+    }
+
+    fn sees_all_resources(self, principal: Principal) -> bool {
+        let resources = [
+            Resource::Queue("*"),
+            Resource::Subscription("*", "*"),
+            Resource::Link("*"),
+            Resource::Plugin("*"),
+            Resource::Alarm("*"),
+        ];
+        resources
+            .into_iter()
+            .all(|resource| self.auth().may_get(principal, resource))
     }
 
     /// The queues in use that the caller may see, without the buffers of links.
