@@ -214,6 +214,26 @@ impl Client {
         Ok(())
     }
 
+    /// Reads a whole queue, page by page.
+    async fn event_ids(&self, queue: &Queue) -> Result<Vec<String>, ServiceError> {
+        let mut ids = Vec::new();
+        let mut after = 0;
+        loop {
+            let page = self
+                .service
+                .messaging()
+                .read_buffer(queue, after, 1_000)
+                .await?;
+            if page.is_empty() {
+                return Ok(ids);
+            }
+            for (entry, body) in page {
+                after = entry.sequence;
+                ids.push(Event::from_json(body).unwrap().id.to_string());
+            }
+        }
+    }
+
     /// Checks the queues. A lost message, or an ended change that stays open, prevents the run from
     /// settling.
     async fn check_changes(&self) -> Result<(), ServiceError> {
@@ -231,12 +251,7 @@ impl Client {
 
         let mut queues_by_event = BTreeMap::<String, Vec<&str>>::new();
         for queue in QUEUES {
-            let messaging = self.service.messaging();
-            for (_, body) in messaging
-                .read_buffer(&catalog.queues[queue], 0, 10_000)
-                .await?
-            {
-                let id = Event::from_json(body).unwrap().id.to_string();
+            for id in self.event_ids(&catalog.queues[queue]).await? {
                 queues_by_event.entry(id).or_default().push(queue);
             }
         }

@@ -87,7 +87,9 @@ impl Shared {
         let index = group
             .retention
             .flushed_index()?
-            .checked_sub(below(20) as u64)?;
+            .checked_sub(below(20) as u64)
+            // Empty tables report 0 too, and have not applied that entry.
+            .filter(|index| *index > 0)?;
         let entry = group
             .index
             .get(index)
