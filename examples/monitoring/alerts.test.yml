@@ -27,7 +27,6 @@ tests:
       - {series: 'millrace_log_sync_duration_seconds_sum{instance="one"}', values: 0+0.2x20}
       - {series: 'millrace_log_sync_duration_seconds_count{instance="one"}', values: 0+100x20}
       - {series: millrace_tables_stalls_total, values: 0x20}
-      - {series: 'millrace_alarms_firing{severity="critical"}', values: 0x20}
       # A year after 1970, where the time of tests begins.
       - {series: 'millrace_certificate_expires_timestamp_seconds{certificate="clients"}', values: 31536000x20}
       - {series: 'millrace_identity_provider_keys_timestamp_seconds{provider="corp"}', values: 0+60x20}
@@ -60,14 +59,12 @@ tests:
       - {series: millrace_log_sync_duration_seconds_sum, values: 0+6x20}
       - {series: millrace_log_sync_duration_seconds_count, values: 0+100x20}
       - {series: millrace_tables_stalls_total, values: 0+1x20}
-      - {series: 'millrace_alarms_firing{severity="critical"}', values: 1x20}
       - {series: 'millrace_certificate_expires_timestamp_seconds{certificate="clients"}', values: 86400x20}
       - {series: 'millrace_identity_provider_keys_timestamp_seconds{provider="corp"}', values: -20000x20}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples:
-          - {labels: '{alertname="MillraceAlarmFires"}', value: 1}
           - {labels: '{alertname="MillraceAlarmUnheard"}', value: 1}
           - {labels: '{alertname="MillraceBug"}', value: 1}
           - {labels: '{alertname="MillraceCertificateExpires"}', value: 1}

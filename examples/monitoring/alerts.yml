@@ -115,13 +115,6 @@ groups:
           summary: "a schedule cannot publish"
           description: "The log of {{ $labels.instance }} names it."
 
-      # Covers what only the whole cluster can tell, such as sick nodes and expiring keys.
-      - alert: MillraceAlarmFires
-        expr: millrace_alarms_firing > 0
-        annotations:
-          summary: "the broker's own alarms are firing for {{ $value }} objects"
-          description: "`millrace doctor` names them, and their causes."
-
       - alert: MillraceAlarmUnheard
         expr: increase(millrace_alarm_notifications_total{outcome="given_up"}[1h]) > 0
         labels: {severity: warning}
