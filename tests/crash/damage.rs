@@ -296,8 +296,9 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
         .iter()
         .map(|_| TempDir::new().expect("a temporary folder"))
         .collect();
-    // A node would start with a flipped bit in an event, and repair it.
-    for (node, how) in nodes.iter().zip([Wound::Torn, Wound::Zeroed, Wound::Torn]) {
+    // The other wounds can fall within one entry, which a node repairs after its start.
+    let how = Wound::Torn;
+    for node in &nodes {
         let data = trial.cluster.node(*node).data().to_owned();
         mirror(&data, copies[*node as usize - 1].path());
         wound(&data, "log", how).expect("there is a log");
