@@ -56,7 +56,7 @@ const ALERT_MS_MAX: u64 = 3_600_000;
 pub struct NotificationSettings {
     /// What notifications call the cluster, in addition to its id.
     pub cluster_name: Option<String>,
-    /// Whether the node abandons all notifications instead of sending them.
+    /// Whether the node discards all notifications instead of sending them.
     pub is_muted: bool,
 }
 

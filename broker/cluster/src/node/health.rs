@@ -91,7 +91,7 @@ impl Node {
         let shortfall = self.log.shortfall().unwrap_or_default();
         let mut writing_for = metrics.writing_for();
         if self.is_full() {
-            // The writer may be waiting for space, and not for the disk.
+            // Time spent waiting for free space is not sync latency.
             writing_for = std::time::Duration::ZERO;
         }
 

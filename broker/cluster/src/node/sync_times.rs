@@ -1,4 +1,4 @@
-//! How long the disk takes to sync, without single outliers.
+//! Tracks the median sync latency of the disk.
 
 use std::time::Duration;
 

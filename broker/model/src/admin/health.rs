@@ -106,7 +106,7 @@ impl Health {
         root_cause(symptoms.filter(|symptom| symptom.condition.is_sickness()))
     }
 
-    /// The health of a node apart from its replicas, which a new replica on it would have.
+    /// The health of the node itself, ignoring the symptoms of individual replicas.
     #[must_use]
     pub fn node(&self, node: u64) -> ReplicaHealth<'_> {
         ReplicaHealth {

@@ -182,7 +182,7 @@ pub enum Feature {
     /// Topics and subscriptions change together, and an event stores the side that it took.
     Changes,
     /// Nodes report the use of expiring keys, users have series, and more alarms are built in.
-    /// Timers from before format 5 keep the stages that follow them.
+    /// A timer set before format 5 still runs the later stages of its pipeline.
     Health,
 }
 

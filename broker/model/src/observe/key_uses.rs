@@ -12,7 +12,7 @@ use crate::time::Timestamp;
 /// Uses are recorded from this long before the expiry, in milliseconds.
 const NOTICE_MS: u64 = 14 * 86_400_000;
 
-/// How long a key counts as in use, in milliseconds. It covers the pause of a daily job.
+/// A key counts as in use for this many milliseconds after a request, enough for a daily job.
 const IN_USE_MS: u64 = 25 * 3_600_000;
 
 /// A use within this many milliseconds of the recorded one takes no write lock.

@@ -100,7 +100,7 @@ impl Shared {
 
         let mut byte = [0];
         file.read_at(&mut byte, offset).ok()?;
-        // The sync comes first, for the seal record that proves that the entry is no torn write.
+        // Sync the seal record first, or recovery could mistake the damage for a torn write.
         file.sync().ok()?;
         file.write_bytes_at(&[byte[0] ^ 1], offset).ok()?;
         file.sync().ok()?;

@@ -39,7 +39,7 @@ pub(crate) struct Node {
     format_version_max: Option<u16>,
     /// Its peer address, `HOST:PORT`.
     address: Option<String>,
-    /// Whether it responds to this node, or to another one that this node reaches.
+    /// Whether the node responds to health polls, directly or through a peer.
     up: bool,
     /// Why it needs an operator although it runs.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -153,7 +153,7 @@ impl Health {
     }
 
     /// Why a node that can serve is not ready: its groups could not rely on it if another node
-    /// stopped. If no node is better off, it stays ready, so that consumers still reach the cluster.
+    /// stopped. If no node is better off, it stays ready, so that consumers can still connect.
     #[must_use]
     pub fn unreadiness(&self, node: u64) -> Vec<&Symptom> {
         let mut reasons = Vec::from_iter(self.with_readiness(node, Readiness::Yields));

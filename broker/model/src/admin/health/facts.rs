@@ -17,7 +17,7 @@ pub struct Vitals {
     pub is_full: bool,
     /// The free space that its disk lacks.
     pub shortfall: Shortfall,
-    /// How long its syncs have been taking, without single outliers.
+    /// The median latency of its recent syncs.
     pub sync_time: Duration,
     /// The duration of its latest syncs, if it has had any.
     pub last_sync: Option<Duration>,

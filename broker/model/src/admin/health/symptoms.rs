@@ -18,7 +18,7 @@ pub const VERY_SLOW_SYNC: Duration = Duration::from_millis(300);
 /// A slow disk matters for leadership if another node syncs this many times faster.
 const SLOWER_FACTOR: u32 = 4;
 
-/// A leader cannot wait longer for a write to its own disk.
+/// A disk write counts as late after this time.
 pub const LATE_WRITE: Duration = Duration::from_secs(1);
 
 /// A busy machine can delay a write or a poll, but not for this long.
@@ -104,7 +104,8 @@ impl<'a> Facts<'a> {
             Phase::Stopping => add(Condition::Stopping, "is stopping"),
             Phase::RolledBack => add(
                 Condition::RolledBack,
-                "is fenced off because its log went backwards: it runs on an older copy of its data",
+                "is fenced off because its log went backwards: it runs on an older copy of its \
+                 data",
             ),
         }
         if vitals.is_full {

@@ -49,8 +49,8 @@ pub(super) static ADDED: &[AddedAlarm] = &[
         feature: Feature::Health,
         rule: r#"{"metric": "topic.dropped_early", "threshold": 0, "period_seconds": 10}"#,
         stored_note: "built-in:events-dropped",
-        note: "Most disks of the topic's group were nearly full, so it dropped events before the end \
-           of their retention. Add disk space, or retain less. {} names the events.",
+        note: "Most disks of the topic's group were nearly full, so it dropped events before the \
+           end of their retention. Add disk space, or retain less. {} names the events.",
         command: Command::Plain("doctor"),
     },
 ];
