@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, Uri};
+use millrace_model::Feature;
 use millrace_model::catalog::Queue;
 use millrace_model::config::push::{Push, PushFormat};
 use millrace_model::ports::Message;
@@ -344,8 +345,8 @@ impl Pushed {
         if self.push.format == PushFormat::Batch {
             return (taken, allowed.min(BATCH_MAX));
         }
-        // Messages with one key go one after the other: a receive could bring several of them.
-        let more = if self.is_fifo() {
+        // Before format 3, a receive could bring several messages of a key.
+        let more = if self.is_fifo() && self.max_per_key().is_none() {
             0
         } else {
             places.available_permits()
@@ -358,6 +359,13 @@ impl Pushed {
         }
         let count = u32::try_from(taken.num_permits()).unwrap_or(1);
         (taken, count)
+    }
+
+    /// Separate requests run concurrently, so a receive must bring only one message of a key.
+    fn max_per_key(&self) -> Option<u32> {
+        let is_needed = self.is_fifo() && self.push.format != PushFormat::Batch;
+        let format = self.shared.service.context().format();
+        (is_needed && format.has(Feature::FlowControl)).then_some(1)
     }
 
     async fn receive(
@@ -381,7 +389,7 @@ impl Pushed {
             max,
             wait_seconds: Some(WAIT_SECONDS),
             visibility_seconds: Some(posts * seconds + SETTLE_SECONDS),
-            max_per_key: None,
+            max_per_key: self.max_per_key(),
         };
         let service = &self.shared.service;
         if !carried.receipts.is_empty()

@@ -1,4 +1,4 @@
-//! FIFO queues that post their messages in batches.
+//! FIFO queues that post their messages, singly or in batches.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -68,4 +68,54 @@ fn a_refused_batch_keeps_the_order_of_events_without_a_key() {
     let posted = endpoint.posted();
     let taken = posted.iter().rposition(has_first).expect("it was posted");
     assert!(posted[..taken].iter().all(has_first), "{posted:#?}");
+}
+
+#[test]
+fn one_receive_fills_all_requests_and_each_key_keeps_its_order_through_failures() {
+    const KEYS: u32 = 20;
+    const COMMANDS: &str = "millrace_group_commands_total";
+    let is_open = std::sync::Arc::new(std::sync::OnceLock::new());
+    let (gate, requests) = (is_open.clone(), AtomicU32::new(1));
+    let endpoint = Endpoint::start(move |_| {
+        gate.wait();
+        let fails = requests.fetch_add(1, Ordering::SeqCst).is_multiple_of(13);
+        (if fails { 400 } else { 200 }, String::new())
+    });
+    let broker = broker();
+    let client = broker.client();
+    let push = json!({"paused": true, "max_in_flight": KEYS, "timeout_seconds": 120});
+    pushed(
+        &client,
+        "hook",
+        &endpoint,
+        push,
+        json!({"kind": "fifo", "retry_seconds": [0]}),
+    );
+    let events = (0..5 * KEYS).map(|number| {
+        json!({"specversion": "1.0", "id": number.to_string(), "source": "/t", "type": "t",
+            "partitionkey": (number / 5).to_string(), "data": number})
+    });
+    client
+        .post_batch("/v1/queues/hook/messages", &events.collect())
+        .expect(200);
+
+    let mut shown = client.read("/v1/queues/hook");
+    let commands = format!("{COMMANDS}{{group=\"{}\"}}", shown["group"]);
+    let before = client.metric(&commands);
+    shown["push"]["paused"] = json!(false);
+    client.update("/v1/queues/hook", &shown);
+    crate::scene::await_counter(&client, "hook", "leased", KEYS.into(), SOON);
+    assert!(client.metric(&commands) - before < u64::from(KEYS));
+
+    is_open.set(()).expect("it was closed");
+    eventually("all are settled", SOON, || is_empty(&client, "hook"));
+    let posted = endpoint.posted();
+    let mut numbers = Vec::from_iter(
+        posted
+            .iter()
+            .map(|one| one.body.parse::<u32>().expect("data")),
+    );
+    numbers.sort_by_key(|number| number / 5);
+    numbers.dedup();
+    assert_eq!(numbers, Vec::from_iter(0..5 * KEYS));
 }
