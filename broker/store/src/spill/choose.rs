@@ -31,6 +31,12 @@ pub struct SpillOptions {
     pub rest: Duration,
 }
 
+impl SpillOptions {
+    fn disk_bytes_max(&self, live_bytes: u64) -> u64 {
+        live_bytes + live_bytes / 2 + self.slack_bytes
+    }
+}
+
 impl Default for SpillOptions {
     fn default() -> Self {
         Self {
@@ -90,6 +96,8 @@ pub(crate) struct Estimates {
 struct Measurement {
     referenced_bytes: u64,
     live_bytes: u64,
+    /// Whether no scan of the rows has confirmed it.
+    is_guess: bool,
 }
 
 /// The reference count of a segment, and when that count was first observed.
@@ -111,6 +119,7 @@ impl Estimates {
                 .or_insert(Measurement {
                     referenced_bytes: candidate.referenced_bytes,
                     live_bytes: candidate.referenced_bytes.min(candidate.size),
+                    is_guess: true,
                 });
             let current = LastChange {
                 references: candidate.references,
@@ -129,13 +138,52 @@ impl Estimates {
         period.is_zero() || last_change.is_some_and(|change| change.at.elapsed() >= period)
     }
 
-    /// Records that a scan of the rows found exactly `live_bytes` in the segment.
+    /// Records that a scan of the rows found `live_bytes` in the segment.
     pub(crate) fn record_measurement(&mut self, candidate: &Candidate, live_bytes: u64) {
         let measurement = Measurement {
             referenced_bytes: candidate.referenced_bytes,
             live_bytes,
+            is_guess: false,
         };
         self.measurements.insert(candidate.id, measurement);
+    }
+
+    /// The live bytes if each reference that was lost since the last scan was a payload's only one.
+    fn live_min(&self, candidate: &Candidate) -> u64 {
+        let measured = self
+            .measurements
+            .get(&candidate.id)
+            .filter(|measured| !measured.is_guess);
+        measured.map_or(0, |measured| {
+            let lost = measured
+                .referenced_bytes
+                .saturating_sub(candidate.referenced_bytes);
+            measured.live_bytes.saturating_sub(lost)
+        })
+    }
+
+    /// The segments that may be much sparser than estimated, because their payloads have many
+    /// references. Returns none while disk use is within its bound in any case.
+    pub(crate) fn doubtful(
+        &self,
+        candidates: &[Candidate],
+        spilled_bytes: u64,
+        options: &SpillOptions,
+    ) -> Vec<Candidate> {
+        let mut disk_bytes = spilled_bytes;
+        let mut live_bytes_min = spilled_bytes;
+        for candidate in candidates {
+            disk_bytes += candidate.size;
+            live_bytes_min += self.live_min(candidate);
+        }
+        if disk_bytes <= options.disk_bytes_max(live_bytes_min) {
+            return Vec::new();
+        }
+
+        let is_doubtful = |candidate: &Candidate| {
+            self.live(candidate) > self.live_min(candidate) + candidate.size / 8
+        };
+        candidates.iter().copied().filter(is_doubtful).collect()
     }
 
     /// Estimates the live bytes, assuming that they shrink in proportion to the references.
@@ -173,7 +221,7 @@ pub(crate) fn choose(
     let mut disk_bytes = spilled_bytes + candidates.iter().map(|it| it.size).sum::<u64>();
     let live_bytes_in_log: u64 = sparsest_first.iter().map(|(bytes, _)| bytes).sum();
     let total_live_bytes = spilled_bytes + live_bytes_in_log;
-    let disk_bytes_max = total_live_bytes + total_live_bytes / 2 + options.slack_bytes;
+    let disk_bytes_max = options.disk_bytes_max(total_live_bytes);
     let (mut chosen, mut round_bytes) = (Vec::new(), 0);
     for (live_bytes, candidate) in sparsest_first {
         let is_sparse = live_bytes * 100 <= candidate.size * options.sparse_percent;
@@ -284,6 +332,26 @@ mod tests {
             slack_bytes,
             ..SpillOptions::default()
         }
+    }
+
+    #[test]
+    fn a_segment_is_doubtful_until_it_is_measured_and_again_after_losses() {
+        let mut estimates = Estimates::default();
+        let is_doubtful = |estimates: &Estimates, referenced_bytes, slack| {
+            !estimates
+                .doubtful(&[candidate(1, referenced_bytes)], 0, &options(slack))
+                .is_empty()
+        };
+        estimates.update(&[candidate(1, 1_000)]);
+        assert!(is_doubtful(&estimates, 1_000, 0));
+        assert!(!is_doubtful(&estimates, 1_000, 100), "the slack covers it");
+
+        estimates.record_measurement(&candidate(1, 1_000), 100);
+        assert!(!is_doubtful(&estimates, 1_000, 0));
+        assert!(
+            is_doubtful(&estimates, 901, 0),
+            "one byte may have all these references"
+        );
     }
 
     #[test]

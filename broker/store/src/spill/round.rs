@@ -5,6 +5,7 @@
 mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use crate::clock::Instant;
@@ -119,6 +120,30 @@ impl Round {
             }
         }
         Ok(Some(live_bytes))
+    }
+
+    /// In place of steps 2 to 4: adds an estimate of each segment's live bytes to `live_bytes`. It
+    /// keeps only about one payload in memory for every `step_bytes`.
+    pub(crate) fn sample(
+        self,
+        references: ReferencesOf,
+        step_bytes: u64,
+        live_bytes: &mut BTreeMap<SegmentId, u64>,
+    ) -> Result<(), Fault> {
+        // A smaller payload is taken with a chance in proportion to its size.
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        let is_sampled = |location: PayloadRef| {
+            let draw = hasher.hash_one((location.index, location.offset)) % step_bytes;
+            draw < u64::from(location.len) && segment_of(&self.runs, location).is_some()
+        };
+
+        for location in window(self.view()?, references, None, usize::MAX, is_sampled)?.into_keys()
+        {
+            if let Some(segment) = segment_of(&self.runs, location) {
+                *live_bytes.entry(segment).or_default() += step_bytes.max(location.len.into());
+            }
+        }
+        Ok(())
     }
 
     /// Steps 3 and 4, for the `chosen` segments. `log_segments` lists all segments of the log.

@@ -28,7 +28,16 @@ pub struct Spiller {
     counters: Arc<SpillCounters>,
     /// The time of the last compaction.
     compacted_at: Option<Instant>,
+    /// When the last measurement began, and how long it took.
+    last_measurement: Option<(Instant, Duration)>,
 }
+
+/// Measurements read every row, and take one part in so many of the time.
+const MEASUREMENT_REST_FACTOR: u32 = 100;
+
+/// The segments of one measurement, and the payloads that it samples in a full one.
+const MEASURED_SEGMENTS_MAX: usize = 512;
+const SEGMENT_SAMPLES: u64 = 1_024;
 
 /// The minimum time between two compactions.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(60);
@@ -61,6 +70,7 @@ impl Spiller {
             estimates: Estimates::default(),
             counters: Arc::default(),
             compacted_at: None,
+            last_measurement: None,
         }
     }
 
@@ -99,6 +109,10 @@ impl Spiller {
         if self.log.space().full {
             options.slack_bytes = 0;
         }
+        self.measure(
+            self.estimates
+                .doubtful(&candidates, spilled_bytes, &options),
+        )?;
         let chosen_segments = choose(&candidates, &self.estimates, spilled_bytes, &options);
         if chosen_segments.is_empty() {
             return Ok(0);
@@ -142,6 +156,42 @@ impl Spiller {
             if group.compact(slack_bytes)? {
                 self.compacted_at = Some(Instant::now());
             }
+        }
+        Ok(())
+    }
+
+    /// Corrects the estimates of these segments, unless the last measurement was too recent.
+    fn measure(&mut self, mut segments: Vec<Candidate>) -> Result<(), Fault> {
+        segments.truncate(MEASURED_SEGMENTS_MAX);
+        let Some(size) = segments.iter().map(|segment| segment.size).max() else {
+            return Ok(());
+        };
+        if let Some((began, took)) = self.last_measurement
+            && began.elapsed() < took * MEASUREMENT_REST_FACTOR
+        {
+            return Ok(());
+        }
+
+        let began = Instant::now();
+        let mut live_bytes = BTreeMap::new();
+        for group in &self.groups {
+            let used = group.live();
+            let ids = segments.iter().map(|segment| segment.id);
+            let ids = BTreeSet::from_iter(ids.filter(|id| used.contains_key(id)));
+            if !ids.is_empty() {
+                let round = Round::begin(group, self.log.group(group.id()), ids)?;
+                round.sample(
+                    self.references,
+                    size.div_ceil(SEGMENT_SAMPLES),
+                    &mut live_bytes,
+                )?;
+            }
+        }
+        self.last_measurement = Some((began, began.elapsed()));
+
+        for segment in &segments {
+            let bytes = live_bytes.get(&segment.id).copied().unwrap_or(0);
+            self.estimates.record_measurement(segment, bytes);
         }
         Ok(())
     }

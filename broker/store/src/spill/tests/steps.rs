@@ -215,3 +215,19 @@ fn corrupt_spilled_payloads_are_a_fault_and_never_served() {
     let findings = crate::spill::audit::audit(&snapshot, &node.log, references).unwrap();
     assert!(!findings.is_empty());
 }
+
+#[test]
+fn many_references_to_few_payloads_do_not_make_a_segment_look_full() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let mut node = sparse(dir.path());
+    for location in node.live() {
+        (1..100).for_each(|copy| node.add(location, copy));
+    }
+    node.commit();
+    node.settle();
+
+    let mut spiller = node.spiller();
+    while spiller.round().unwrap() > 0 {}
+    await_recycling(&mut node);
+    node.check();
+}
