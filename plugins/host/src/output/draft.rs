@@ -19,6 +19,9 @@ use millrace_model::time::Timestamp;
 use crate::call::plan_budget::PlanBudget;
 use crate::runtime::instance::writes_bytes;
 
+/// A new form is compared with so many of the latest different ones.
+const COMPARED_FORMS_MAX: usize = 16;
+
 /// The `deliverat` that a plugin gave an event; `None` if it removed the attribute.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Due(pub(crate) Option<Timestamp>);
@@ -201,10 +204,17 @@ impl Draft {
         !self.plan.bodies.is_empty()
     }
 
-    /// Adds a changed form of the event, and returns its number.
+    /// Adds a changed form of the event unless it has an equal one, and returns its number.
     pub(crate) fn body(&mut self, stored: Bytes) -> u32 {
-        self.plan.bodies.push(stored);
-        u32::try_from(self.plan.bodies.len()).expect("the forms of an event are bounded in bytes")
+        let bodies = &mut self.plan.bodies;
+        let mut recent = (0..bodies.len()).rev().take(COMPARED_FORMS_MAX);
+        let index = recent
+            .find(|index| bodies[*index] == stored)
+            .unwrap_or_else(|| {
+                bodies.push(stored);
+                bodies.len() - 1
+            });
+        u32::try_from(index + 1).expect("the forms of an event are bounded in bytes")
     }
 
     /// Adds a delivery that was reserved with [`Draft::steps`].
@@ -345,6 +355,14 @@ mod tests {
         let plan = draft.finish();
         assert_eq!(plan.bodies, [Bytes::from("one"), Bytes::from("three")]);
         assert_eq!(plan.deliveries, [delivery(2), delivery(0), delivery(1)]);
+    }
+
+    #[test]
+    fn equal_forms_are_stored_once() {
+        let mut draft = Draft::default();
+        let numbers = ["one", "two", "one", "two"].map(|body| draft.body(body.into()));
+        assert_eq!(numbers, [1, 2, 1, 2]);
+        assert_eq!(draft.plan.bodies.len(), 2);
     }
 
     #[test]
