@@ -1,6 +1,7 @@
 //! [`Background`]: a quarter of one core, shared by work that must not slow down live traffic.
 
 use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::jobs::job::DutyCycle;
@@ -10,6 +11,9 @@ use crate::turns::{Tenant, Turn, Turns};
 
 /// How long a step keeps the core to itself.
 const TURN_MAX: Duration = Duration::from_millis(500);
+
+/// A node counts as idle once it has had no live traffic for this long.
+const IDLE_AFTER: Duration = Duration::from_millis(250);
 
 /// Steps that may be in progress at a time, in total and for one account.
 const STEPS_MAX: usize = 16;
@@ -23,6 +27,8 @@ const ACCOUNT_STEPS_MAX: usize = 4;
 pub struct Background {
     steps: Turns,
     core: Turns,
+    /// The count of live traffic, and when it was first seen.
+    last_traffic: Arc<Mutex<Option<(u64, Instant)>>>,
 }
 
 /// The pause that a job owes for a step. A job that has ended drops it.
@@ -38,6 +44,7 @@ impl Default for Background {
         Self {
             steps: Turns::new(STEPS_MAX, ACCOUNT_STEPS_MAX),
             core: Turns::new(1, 1),
+            last_traffic: Arc::default(),
         }
     }
 }
@@ -56,6 +63,21 @@ impl Background {
         };
         let until = Instant::now() + DutyCycle::BACKGROUND.pause_after(began.elapsed());
         (result, Pause { until, _turn: turn })
+    }
+
+    /// Ends `pause` at once if the node is idle. `traffic` is a count that live requests raise.
+    pub fn skip_if_idle(&self, pause: &mut Pause, traffic: u64) {
+        let now = Instant::now();
+        let mut last = self
+            .last_traffic
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(count, _)| *count != traffic);
+
+        let (_, quiet_since) = *last.get_or_insert((traffic, now));
+        if now - quiet_since >= IDLE_AFTER {
+            pause.until = now;
+        }
     }
 }
 
@@ -85,5 +107,21 @@ mod tests {
             (number, _) = background.run(tenant(2), ready(2)) => number,
         };
         assert_eq!(finished, 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn steps_pause_only_while_there_is_traffic() {
+        let background = Background::default();
+        let mut pauses_ms = Vec::new();
+        for traffic in [1, 2, 2, 2, 3] {
+            let step = tokio::time::sleep(Duration::from_millis(100));
+            let ((), mut pause) = background.run(Tenant::default(), step).await;
+            background.skip_if_idle(&mut pause, traffic);
+
+            let began = Instant::now();
+            pause.wait().await;
+            pauses_ms.push(began.elapsed().as_millis());
+        }
+        assert_eq!(pauses_ms, [300, 300, 0, 0, 300]);
     }
 }

@@ -6,6 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::sys::resource::{UsageWho, getrusage};
 use rustix::fs::{FsWord, IFlags, OFlags, ioctl_getflags, ioctl_setflags, statfs};
 use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::net::sockopt::set_tcp_user_timeout;
@@ -78,6 +79,26 @@ pub fn limit_memory(further_bytes: u64) -> io::Result<()> {
 
     // When the machine has no memory left, the kernel kills this process before others.
     fs::write("/proc/self/oom_score_adj", "1000")
+}
+
+/// Makes each page fault of this process add one ordinary page at most.
+pub fn disable_huge_pages() -> io::Result<()> {
+    Ok(nix::sys::prctl::set_thp_disable(true)?)
+}
+
+/// Returns the page faults of this thread so far, times the page size. After
+/// [`disable_huge_pages`], that bounds the private memory which it has made resident.
+pub fn faulted_bytes() -> Option<usize> {
+    let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
+    let faults = usize::try_from(usage.minor_page_faults() + usage.major_page_faults()).ok()?;
+    // Some sandboxes count none.
+    (faults > 0).then(|| faults * page_size())
+}
+
+/// Returns how many memory mappings a process may have.
+pub fn mappings_max() -> Option<usize> {
+    let line = fs::read_to_string("/proc/sys/vm/max_map_count").ok()?;
+    line.trim().parse().ok()
 }
 
 /// Returns a path that starts the running program, even after its file was replaced.

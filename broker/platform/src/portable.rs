@@ -74,6 +74,21 @@ pub fn limit_memory(further_bytes: u64) -> io::Result<()> {
     thread::Builder::new().spawn(watch).map(drop)
 }
 
+/// Does nothing: there are no transparent huge pages.
+pub fn disable_huge_pages() -> io::Result<()> {
+    Ok(())
+}
+
+/// Returns `None`: page faults are not counted by thread.
+pub fn faulted_bytes() -> Option<usize> {
+    None
+}
+
+/// Returns `None`: there is no such limit.
+pub fn mappings_max() -> Option<usize> {
+    None
+}
+
 /// Returns the path of the running program. A rebuild replaces what it starts.
 pub fn own_executable() -> io::Result<PathBuf> {
     std::env::current_exe()

@@ -177,6 +177,10 @@ impl LocalPlugins for Host {
     fn is_loading(&self, catalog: &Catalog) -> bool {
         !self.loading(catalog).is_empty()
     }
+
+    fn evictions_per_minute(&self) -> u64 {
+        self.shared.idle.evictions_per_minute()
+    }
 }
 
 impl Router for Host {

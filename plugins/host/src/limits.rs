@@ -4,6 +4,21 @@ use std::time::Duration;
 
 use millrace_model::limit;
 
+/// The memory budget for each slot of the instance pool.
+const SLOT_BYTES: usize = 256 << 10;
+
+/// Each slot reserves 4 GiB of address space, so these take half of all there is.
+const SLOTS_MAX: usize = 16_000;
+
+/// The memory mappings of a slot: four for a linear memory, and two for a stack.
+const SLOT_MAPPINGS: usize = 6;
+
+/// The mappings that are left for threads, compiled code and the allocator.
+const OTHER_MAPPINGS: usize = 4_096;
+
+/// Most concurrent calls of one binding, whatever the number of threads.
+const BINDING_RUNS_MAX: usize = 32;
+
 /// Resource limits for each plugin, and for all plugins of the node. Every field has a safe
 /// default.
 #[derive(Clone, Debug)]
@@ -53,14 +68,12 @@ pub struct Limits {
     /// as many core instances, of which a component made from Python takes 110. 0 makes each
     /// instance on demand, without a pool and without this limit.
     pub instances_max: u32,
-    /// Configured instances that are kept for the next batch, over all bindings.
-    pub idle_instances_max: usize,
-    /// Idle time after which an instance is dropped.
+    /// Idle time after which an instance is dropped. Small ones stay longer.
     pub idle_time_max: Duration,
     /// Batches after which an instance is replaced, so that a leak in a guest stays small.
     pub instance_batches_max: u32,
-    /// Memory of an instance above which it is not kept, in bytes.
-    pub idle_memory_bytes_max: usize,
+    /// Growth of an instance since its first run, above which it is replaced, in bytes.
+    pub instance_growth_bytes_max: usize,
     /// Compiled components kept in memory, in addition to those that subscriptions use.
     pub compiled_max: usize,
     /// Uploads that may wait for the compiler. Further uploads are refused as overloaded, but
@@ -94,14 +107,14 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The defaults for a node with this many request threads. One busy subscription can use all of
-    /// them, but at most an eighth of the instances.
+    /// The defaults for a node with this many request threads, and this memory for instances.
     #[must_use]
-    pub fn for_threads(threads: usize) -> Self {
+    pub fn for_node(threads: usize, memory_bytes: usize) -> Self {
         let limits = Self::default();
-        let most = limits.instances_max as usize / 8;
         Self {
-            binding_runs_max: threads.clamp(limits.binding_runs_max, most),
+            node_memory_bytes_max: memory_bytes,
+            instances_max: slots(memory_bytes, millrace_platform::mappings_max()),
+            binding_runs_max: threads.clamp(limits.binding_runs_max, BINDING_RUNS_MAX),
             ..limits
         }
     }
@@ -112,6 +125,15 @@ impl Limits {
             .unwrap_or(usize::MAX)
             .saturating_mul(self.log_line_bytes_max)
     }
+}
+
+/// Sizes the instance pool. A process that runs out of mappings aborts at its next allocation.
+fn slots(memory_bytes: usize, mappings_max: Option<usize>) -> u32 {
+    let free_mappings = mappings_max
+        .unwrap_or(usize::MAX)
+        .saturating_sub(OTHER_MAPPINGS);
+    let slots = (memory_bytes / SLOT_BYTES).min(free_mappings / SLOT_MAPPINGS);
+    u32::try_from(slots.clamp(256, SLOTS_MAX)).expect("SLOTS_MAX fits")
 }
 
 impl Default for Limits {
@@ -136,10 +158,9 @@ impl Default for Limits {
             binding_wait_max: Duration::from_secs(2),
             isolation_time_max: Duration::from_secs(2),
             instances_max: 256,
-            idle_instances_max: 128,
             idle_time_max: Duration::from_secs(30),
             instance_batches_max: 10_000,
-            idle_memory_bytes_max: 32 << 20,
+            instance_growth_bytes_max: 32 << 20,
             compiled_max: 64,
             compile_waiting_max: 8,
             compile_time_max: Duration::from_secs(600),
@@ -164,7 +185,14 @@ mod tests {
 
     #[test]
     fn concurrent_calls_follow_the_threads_within_bounds() {
-        let runs = [1, 15, 200].map(|threads| Limits::for_threads(threads).binding_runs_max);
+        let runs = [1, 15, 200].map(|threads| Limits::for_node(threads, 0).binding_runs_max);
         assert_eq!(runs, [4, 15, 32]);
+    }
+
+    #[test]
+    fn the_pool_grows_with_the_budget_up_to_the_limits_of_the_system() {
+        assert_eq!(slots(512 << 20, Some(65_530)), 2_048);
+        assert_eq!(slots(8 << 30, Some(65_530)), 10_239);
+        assert_eq!(slots(8 << 30, None), 16_000);
     }
 }

@@ -9,4 +9,5 @@ pub(crate) mod parked;
 pub(crate) mod pipelines;
 pub(crate) mod safety;
 pub(crate) mod states;
+mod tenants;
 pub(crate) mod timers;

@@ -121,6 +121,18 @@ impl ReplicatedLog for Cluster {
         ))
     }
 
+    fn postpone_changes(&self, time: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(self.node.postpone_changes(time))
+    }
+
+    fn traffic(&self) -> u64 {
+        let routes = self.node.data_routes();
+        routes
+            .iter()
+            .map(|route| route.view.traffic.load(Ordering::Relaxed))
+            .sum()
+    }
+
     fn remote_leader(&self, group: GroupId) -> Option<u64> {
         self.node.route(group).ok()?.leader().place().ok()?
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::Either;
 use millrace_model::log::command::{CatalogCommand, Change};
 use millrace_model::{Command, GroupId, Outcome, Proposal, Revision, Unavailable};
 
@@ -10,7 +11,8 @@ use crate::routing::catalog_follower;
 use crate::routing::route::Route;
 
 impl Node {
-    /// Proposes the command immediately, so that the returned future does not hold it.
+    /// Proposes the command immediately, so that the returned future does not hold it. Only a
+    /// change of the catalog may be postponed.
     ///
     /// # Errors
     /// [`Unavailable`]; [`Unavailable::NoQuorum`] means that it is never appended.
@@ -27,8 +29,14 @@ impl Node {
         let before = changes_catalog.then(|| self.catalog.load().revision);
         let proposed = if self.lacks_space(group, &proposal) {
             Err(Unavailable::StorageFull)
+        } else if changes_catalog && self.postponement.end().is_some() {
+            Ok(Either::Right(Box::pin(async move {
+                self.postponement.wait().await;
+                self.meta.propose(proposal).await
+            })))
         } else {
-            self.group(group).map(|group| group.propose(proposal))
+            self.group(group)
+                .map(|group| Either::Left(group.propose(proposal)))
         };
         async move {
             let outcome = proposed?.await?;

@@ -121,6 +121,7 @@ impl Node {
     pub(super) fn vitals(&self, groups: &[GroupStatus]) -> Vitals {
         let now = Instant::now();
         let records = &self.peers.records;
+        let plugins = self.options.plugins.get().and_then(Weak::upgrade);
         let disk = self.readings.disk();
         let mut vitals = Vitals {
             phase: self.phase(),
@@ -131,6 +132,7 @@ impl Node {
             writing_for: self.log.metrics().writing_for(),
             failed_transfers: records.failed_transfers(now),
             repairs: self.readings.repairs.load(Ordering::Relaxed),
+            plugin_evictions: plugins.map_or(0, |host| host.evictions_per_minute()),
             ..Vitals::default()
         };
         drop(disk);

@@ -13,6 +13,7 @@ pub(crate) mod leaders;
 mod monitor;
 mod payloads;
 mod polls;
+mod postponement;
 mod readiness;
 pub(crate) mod request;
 mod space;
@@ -85,6 +86,7 @@ pub(crate) struct Node {
     start_ends: std::sync::Mutex<Option<Instant>>,
     pulse: std::sync::Mutex<monitor::Pulse>,
     pub(crate) readings: health::Readings,
+    pub(crate) postponement: postponement::Postponement,
 }
 
 /// The payloads that the rows of all groups refer to.
@@ -144,6 +146,7 @@ impl Node {
             start_ends: std::sync::Mutex::default(),
             pulse: monitor::Pulse::new(Instant::now()).into(),
             readings: health::Readings::default(),
+            postponement: postponement::Postponement::default(),
             is_new: peers.membership.own.cluster_now().is_none(),
             options,
             log,

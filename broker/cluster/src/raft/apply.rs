@@ -293,6 +293,12 @@ impl Applier {
                     self.apply_batch(entry.log_id.index, &body)?
                 }
             };
+            if outcomes
+                .iter()
+                .any(|outcome| matches!(outcome, Outcome::Accepted(_) | Outcome::Received(_)))
+            {
+                self.view.traffic.fetch_add(1, Ordering::Relaxed);
+            }
             self.applied = Some(entry.log_id);
             answers.extend(responder.map(|responder| (responder, outcomes)));
         }

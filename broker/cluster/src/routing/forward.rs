@@ -138,6 +138,8 @@ pub(crate) enum Request {
         last_mark: Option<LogMark>,
         unreached: Vec<u64>,
     },
+    /// See `node::postponement`. Since format 6.
+    PostponeChanges(std::time::Duration),
 }
 
 impl Request {
@@ -262,6 +264,7 @@ pub(crate) enum Reply {
     KeyUses(LastUses),
     /// The response to [`Request::Vitals`], as JSON.
     Vitals(Vec<u8>),
+    Postponed,
 }
 
 /// The wire form of an [`Answer`]. The catalog and audits are never sent.

@@ -46,7 +46,14 @@ pub struct Values<'e> {
 impl Places {
     /// The places that `filters` look at.
     pub fn of<'f>(filters: impl IntoIterator<Item = &'f Filter>) -> Self {
-        let (mut data, mut message) = (Vec::new(), Vec::new());
+        Self::default().and(filters)
+    }
+
+    /// These places, and those that `filters` look at.
+    #[must_use]
+    pub fn and<'f>(&self, filters: impl IntoIterator<Item = &'f Filter>) -> Self {
+        let mut data = Vec::from_iter(self.data.iter().map(|place| &**place));
+        let mut message = Vec::from_iter(self.message.iter().map(|place| &**place));
         for filter in filters {
             for (scope, places) in [(Scope::Data, &mut data), (Scope::Message, &mut message)] {
                 if let Some(policy) = filter.policy(scope) {

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use millrace_model::auth::user::Key;
 use millrace_model::base::row;
 use millrace_model::catalog::{
-    FormerSubscription, Placement, Queue, SharedMap, Sizes, Subscription, Topic, TopicRoute, Uses,
+    FormerSubscription, Placement, Queue, SharedMap, Sizes, Stamp, Subscription, Topic, TopicRoute,
+    Uses,
 };
 use millrace_model::observe::alarm::Record;
 use millrace_model::{Catalog, Fault, Name, PluginVersion, Revision, Tables, TopicId};
@@ -141,6 +142,7 @@ fn load_topics(tables: &dyn Tables) -> Result<ByName<TopicRoute>, Fault> {
         let route = TopicRoute {
             subscriptions: subscriptions.remove(&topic.id).unwrap_or_default(),
             since: last_changes.remove(&topic.id).unwrap_or_default(),
+            destinations: Stamp::default(),
             topic: Arc::new(topic),
         };
         topics.insert(route.topic.name.clone(), Arc::new(route));

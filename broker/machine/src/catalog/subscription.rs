@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_model::base::row;
-use millrace_model::catalog::{FormerSubscription, SharedMap, Subscription, TopicRoute};
+use millrace_model::catalog::{FormerSubscription, SharedMap, Stamp, Subscription, TopicRoute};
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{Change, Expect};
@@ -217,7 +217,7 @@ impl CatalogEdit<'_> {
         &mut self,
         topic: &Name,
         change: impl FnOnce(&mut SharedMap<Name, Arc<Subscription>>),
-    ) {
+    ) -> &mut TopicRoute {
         let since = self.state.revision;
         let topics = &mut Arc::make_mut(self.catalog).topics;
         let route = topics.get_mut(topic).expect("the caller checked the topic");
@@ -226,11 +226,12 @@ impl CatalogEdit<'_> {
         route.since = since;
         let key = keys::numbered(keys::ROUTED, route.topic.id.0);
         self.tables.put(&key, row::encode(&since));
+        route
     }
 
     /// Invalidates the plans of a topic without changing its subscriptions.
     pub(super) fn invalidate_plans(&mut self, topic: &Name) {
-        self.change_route(topic, |_| {});
+        self.change_route(topic, |_| {}).destinations = Stamp::default();
     }
 
     /// Invalidates the plans of the topics that deliver to a queue but do not block its deletion.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use millrace_model::base::condition::{EARLIER_VERSIONS, OR_CASCADE};
 use millrace_model::base::row;
-use millrace_model::catalog::{SharedMap, Subscription, Topic, TopicRoute};
+use millrace_model::catalog::{SharedMap, Stamp, Subscription, Topic, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::config::topic::Retention;
 use millrace_model::log::command::{Change, Expect};
@@ -109,6 +109,7 @@ impl CatalogEdit<'_> {
                 topic: topic.clone(),
                 subscriptions: SharedMap::new(),
                 since: Revision::default(),
+                destinations: Stamp::default(),
             },
         });
         let catalog = Arc::make_mut(self.catalog);

@@ -184,6 +184,8 @@ pub enum Feature {
     /// Nodes report the use of expiring keys, users have series, and more alarms are built in.
     /// A timer set before format 5 still runs the later stages of its pipeline.
     Health,
+    /// A node can ask the catalog's leader to postpone changes.
+    PostponedChanges,
 }
 
 impl Feature {
@@ -192,7 +194,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::Changes | Self::Health => FormatVersion(6),
+            Self::Changes | Self::Health | Self::PostponedChanges => FormatVersion(6),
             // This list is final since release 0.4.0.
             Self::AbsenceSetting
             | Self::DroppingLinks

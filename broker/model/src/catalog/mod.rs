@@ -32,6 +32,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::access::{
@@ -228,6 +229,19 @@ pub type ResourcePolicy = Named<ResourcePolicyConfig>;
 
 json_text::texts!(Topic, Subscription, Queue, ResourcePolicy);
 
+/// Tells caches whether something was replaced. It is not part of the stored state, so all stamps
+/// compare as equal.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stamp(Arc<()>);
+
+impl Stamp {
+    /// Whether `other` is a clone of this one.
+    #[must_use]
+    pub fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
 /// A topic with its subscriptions, as routing uses it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicRoute {
@@ -237,9 +251,26 @@ pub struct TopicRoute {
     pub subscriptions: SharedMap<Name, Arc<Subscription>>,
     /// The last revision that changed them, or the admission of the topic.
     pub since: Revision,
+    /// Replaced when the destinations of unchanged subscriptions must be looked up again.
+    pub destinations: Stamp,
 }
 
 impl TopicRoute {
+    /// Each subscription that differs in `newer`, as it was and as it is. The cost follows the
+    /// number of differences.
+    pub fn changed_subscriptions<'r>(
+        &'r self,
+        newer: &'r Self,
+    ) -> impl Iterator<Item = [Option<&'r Arc<Subscription>>; 2]> {
+        self.subscriptions
+            .diff(&newer.subscriptions)
+            .map(|difference| match difference {
+                DiffItem::Add(_, new) => [None, Some(new)],
+                DiffItem::Update { old, new } => [Some(old.1), Some(new.1)],
+                DiffItem::Remove(_, old) => [Some(old), None],
+            })
+    }
+
     /// The asynchronous subscriptions, which read the topic's retained events.
     pub fn followers(&self) -> impl Iterator<Item = &Arc<Subscription>> {
         let subscriptions = self.subscriptions.values();

@@ -205,6 +205,8 @@ pub enum Cause {
     NodeUnsteady,
     /// The disk of a node syncs slowly.
     DiskSlow,
+    /// A node keeps restarting plugin instances for lack of memory.
+    PluginsRestart,
     /// A replica lacks many log entries.
     MemberBehind,
     /// The clocks of two nodes differ.
@@ -219,6 +221,8 @@ pub enum Cause {
     FormatHeld,
     /// A filter may match fewer events than when it was set.
     FilterMayHaveChanged,
+    /// Many jq rules of a topic begin with a test that a filter does faster.
+    FiltersMissing,
     /// An alarm is firing.
     AlarmFires,
     /// The queue is moving to another group.

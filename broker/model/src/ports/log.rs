@@ -196,6 +196,18 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         None
     }
 
+    /// Asks that the catalog stays as it is for `time`, so that a plan does not go stale again.
+    /// There is no guarantee. Views of the log lack it.
+    fn postpone_changes(&self, _time: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    /// A count that rises when a replica on this node accepts or leases events. Views of the log
+    /// lack it.
+    fn traffic(&self) -> u64 {
+        0
+    }
+
     /// The leader of `group`, if that is known to be another node. Views of the log lack it.
     fn remote_leader(&self, _group: GroupId) -> Option<u64> {
         None

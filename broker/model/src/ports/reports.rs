@@ -23,6 +23,9 @@ pub trait LocalPlugins: Send + Sync {
 
     /// Whether [`crate::Router::loading`] names a plugin. `catalog` must be current.
     fn is_loading(&self, catalog: &crate::Catalog) -> bool;
+
+    /// How many instances a minute are dropped because others need their memory.
+    fn evictions_per_minute(&self) -> u64;
 }
 
 /// Queries that go to every node. Their results cover all accounts.

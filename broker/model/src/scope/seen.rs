@@ -7,7 +7,7 @@ use imbl::ordmap::DiffItem;
 use super::Names;
 use crate::base::account::Account;
 use crate::base::name::Name;
-use crate::catalog::{Catalog, FullCatalog, Ownership, SharedMap};
+use crate::catalog::{Catalog, FullCatalog, Ownership, SharedMap, TopicRoute};
 use crate::{NamedConfig, for_each_named};
 
 /// The same map before and after a change.
@@ -22,7 +22,7 @@ impl Catalog {
         let past = before.whole.as_ref().map_or(&nothing, |it| &*it.catalog);
         let mut seen = before.clone();
         let view = View(account);
-        view.follow_by_name(&mut seen.topics, (&past.topics, &whole.topics));
+        view.follow_topics(&mut seen.topics, (&past.topics, &whole.topics));
         view.follow_by_name(&mut seen.queues, (&past.queues, &whole.queues));
         view.follow_by_name(&mut seen.standing, (&past.standing, &whole.standing));
         for_each_named!(C => view.follow_named::<C>(&mut seen, past, whole));
@@ -74,6 +74,54 @@ impl View {
         } else if self.0.is_default() {
             C::all_mut(seen).clone_from(C::all(now));
         }
+    }
+
+    /// As [`Self::follow_by_name`], but converts only the subscriptions that have changed.
+    fn follow_topics(
+        self,
+        seen: &mut SharedMap<Name, Arc<TopicRoute>>,
+        (past, present): Change<'_, Name, TopicRoute>,
+    ) {
+        for difference in past.diff(present) {
+            match difference {
+                DiffItem::Add(name, route) => {
+                    seen.extend(self.key(name).map(|key| (key, self.shown(route))));
+                }
+                DiffItem::Update {
+                    old: (name, old),
+                    new: (_, new),
+                } => {
+                    if let Some(shown) = self.key(name).and_then(|key| seen.get_mut(&key)) {
+                        *shown = self.updated_route(shown, old, new);
+                    }
+                }
+                DiffItem::Remove(name, _) => {
+                    if let Some(key) = self.key(name) {
+                        seen.remove(&key);
+                    }
+                }
+            }
+        }
+    }
+
+    /// The view of the route `new`, given that of `old`.
+    fn updated_route(
+        self,
+        shown: &TopicRoute,
+        old: &TopicRoute,
+        new: &Arc<TopicRoute>,
+    ) -> Arc<TopicRoute> {
+        if self.0.is_default() {
+            return Arc::clone(new);
+        }
+        let mut subscriptions = shown.subscriptions.clone();
+        let change = (&old.subscriptions, &new.subscriptions);
+        self.follow(&mut subscriptions, change, |name, _| Some(name.clone()));
+        Arc::new(TopicRoute {
+            topic: self.shown(&new.topic),
+            subscriptions,
+            ..TopicRoute::clone(new)
+        })
     }
 
     fn follow_by_name<V: Names + Clone + Eq>(

@@ -193,10 +193,8 @@ fn sandbox(
         cores: crate::runtime::cores(),
     };
     let components = Arc::new(Catalog(ledger));
-    let limits = Limits {
-        node_memory_bytes_max: config.plugin_memory_bytes_max,
-        ..Limits::for_threads(crate::runtime::workers(config.threads))
-    };
+    let threads = crate::runtime::workers(config.threads);
+    let limits = Limits::for_node(threads, config.plugin_memory_bytes_max);
     Ok(Host::new(limits, components, &compilation, log, scores)?)
 }
 

@@ -8,6 +8,9 @@ const WAIT_POWER_MAX: usize = 7;
 /// Backs off, so that a change of the catalog can reach this node or the data group: 1, 2, 4 … 128
 /// milliseconds.
 pub(crate) async fn wait(attempt: usize) {
-    let ms = 1 << attempt.saturating_sub(1).min(WAIT_POWER_MAX);
-    tokio::time::sleep(Duration::from_millis(ms)).await;
+    tokio::time::sleep(delay(attempt)).await;
+}
+
+pub(crate) fn delay(attempt: usize) -> Duration {
+    Duration::from_millis(1 << attempt.saturating_sub(1).min(WAIT_POWER_MAX))
 }

@@ -1,11 +1,12 @@
 //! Reads of the catalog, from the local copy or up to date.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::{Catalog, GroupId, Refusal};
 
-use crate::base::lookup;
+use crate::base::{backoff, lookup};
 use crate::{Context, ServiceError};
 
 impl Context {
@@ -58,6 +59,16 @@ impl Context {
         let is_there = |it: &Catalog| lookup::subscription(it, topic, name).is_ok();
         let catalog = self.catalog_with(is_there).await?;
         Ok(Arc::clone(lookup::subscription(&catalog, topic, name)?.1))
+    }
+
+    /// Backs off after an `attempt` that `took` some time, and whose plan was stale. From the
+    /// second one on, further changes of the catalog wait for the retry.
+    pub(crate) async fn after_stale_plan(&self, attempt: usize, took: Duration) {
+        if attempt > 1 {
+            let needed = backoff::delay(attempt) + took;
+            self.node().log.postpone_changes(2 * needed).await;
+        }
+        backoff::wait(attempt).await;
     }
 
     /// Returns the data groups that a new topic or queue may be placed in. Empty if there is only

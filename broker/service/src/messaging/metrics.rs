@@ -8,7 +8,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Metric, Registry};
 
-use crate::EventResult;
+use crate::{EventResult, Messaging};
 
 const FALLBACKS: &str = "Events that got the old routing because a change on trial failed on them";
 
@@ -35,6 +35,15 @@ pub(crate) struct Metrics {
     pub(super) streams: Gauge,
     changes: Family<[(&'static str, &'static str); 1], Gauge>,
     alarms_firing: Family<[(&'static str, &'static str); 1], Gauge>,
+}
+
+impl Messaging<'_> {
+    /// A count that rises when this node handles events, for its clients or as a replica.
+    pub(crate) fn traffic(self) -> u64 {
+        let metrics = &self.state.metrics;
+        let for_clients = metrics.published.get() + metrics.sent.get() + metrics.received.get();
+        for_clients + self.context.unscoped().log().traffic()
+    }
 }
 
 impl Metrics {

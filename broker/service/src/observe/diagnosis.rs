@@ -15,6 +15,7 @@ mod most_received;
 mod nodes;
 mod placement;
 mod plugins;
+mod selects;
 mod stopped;
 mod subscriptions;
 mod symptoms;

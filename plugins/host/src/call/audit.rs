@@ -40,7 +40,7 @@ struct Audit {
 
 impl Binding {
     /// Repeats a run of this binding in the background, if an audit is due. The audit stays due
-    /// while another one runs for the same account.
+    /// until it gets a turn.
     pub(crate) fn audit(
         self: &Arc<Self>,
         events: &[&Event],
@@ -50,7 +50,7 @@ impl Binding {
         if self.keeps_state() || !is_due(self.next_run()) {
             return;
         }
-        let Some(turn) = self.shared.audits.try_take(self.tenant) else {
+        let Some(turn) = self.shared.audits.try_take(self.tenant, &self.plugin) else {
             // The stages of a pipeline are due in the same runs, and the first would always win.
             self.repeat_run();
             return;

@@ -30,6 +30,7 @@ use crate::observe::stats::Stats;
 use crate::runtime::configured::Configured;
 use crate::runtime::contract::Problem;
 use crate::runtime::failure::{CallError, Failure};
+use crate::runtime::idle::BindingKey;
 use crate::runtime::instance::Decision;
 
 /// The result of a plugin for one event.
@@ -68,7 +69,7 @@ impl Verdict {
 /// blocks no other binding.
 pub(crate) struct Binding {
     pub(crate) shared: Arc<Shared>,
-    number: u64,
+    key: BindingKey,
     version: Arc<PluginVersion>,
     /// `name@version`.
     pub(crate) plugin: String,
@@ -139,7 +140,10 @@ impl Binding {
         let mut log = LogWriter::new(&shared.sandbox.log, source, Arc::clone(&stats));
         log.withholds = withholds;
         Self {
-            number: shared.number(),
+            key: BindingKey {
+                account: tenant.account,
+                number: shared.number(),
+            },
             log: Arc::new(log),
             turns: Semaphore::new(limits.binding_runs_max),
             places: Semaphore::new(limits.binding_runs_max + limits.binding_waiting_max),
@@ -412,7 +416,7 @@ impl Binding {
     pub(crate) fn note_impurity(&self, event: &str) {
         self.is_impure.store(true, Ordering::Relaxed);
         self.remembers.store(true, Ordering::Relaxed);
-        self.shared.idle.forget(self.number);
+        self.shared.idle.forget(self.key);
         self.stats.found_impure();
         let line = format!(
             "the result for event {event} depends on other events: from now on each event \
@@ -480,7 +484,7 @@ fn fail_all(
 
 impl Drop for Binding {
     fn drop(&mut self) {
-        self.shared.idle.forget(self.number);
+        self.shared.idle.forget(self.key);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -60,6 +61,11 @@ impl Collector for Instances {
             "Plugin instances that had to wait for memory.",
         );
         let counter = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        ConstCounter::new(budget.waits()).encode(counter)
+        ConstCounter::new(budget.waits()).encode(counter)?;
+
+        let name = "millrace_plugin_instance_starts";
+        let help = "Plugin instances that were started.";
+        let counter = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        ConstCounter::new(self.0.starts.load(Ordering::Relaxed)).encode(counter)
     }
 }

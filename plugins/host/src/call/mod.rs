@@ -8,6 +8,7 @@
 //! It may use `compile`, `runtime` and `observe`.
 
 pub(crate) mod audit;
+mod audit_turns;
 pub(crate) mod batching;
 pub(crate) mod binding;
 pub(crate) mod inspect;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use millrace_lane::{Tenant, Turns};
 use millrace_model::limit;
 
+use crate::call::audit_turns::AuditTurns;
 use crate::call::plan_budget::{NodePlanBudget, PlanBudget};
 use crate::call::side_lane::SideLane;
 use crate::compile::compiler::Compiler;
@@ -19,8 +20,8 @@ use crate::runtime::instance::Instance;
 use crate::runtime::memory_budget::{Claim, MemoryBudget};
 use crate::runtime::sandbox::Sandbox;
 
-/// Most concurrent audits. Each account runs at most one.
-const AUDITS_MAX: usize = 4;
+/// Most concurrent starts of an account. A thousand at once would evict all idle instances.
+const ACCOUNT_STARTS_MAX: usize = 16;
 
 /// The sandbox, compiler, idle instances, counters and memory budgets.
 pub(crate) struct Shared {
@@ -31,14 +32,17 @@ pub(crate) struct Shared {
     pub(crate) compiler: Arc<Compiler>,
     pub(crate) scores: Arc<ScoreBoard>,
     pub(crate) side_lane: SideLane,
-    pub(crate) audits: Turns,
+    pub(crate) audits: AuditTurns,
+    pub(crate) start_turns: Turns,
+    /// The instances started so far.
+    pub(crate) starts: AtomicU64,
     bindings: AtomicU64,
     plan_budget: NodePlanBudget,
 }
 
 impl Shared {
     pub(crate) fn new(sandbox: Arc<Sandbox>, compiler: Compiler, scores: Arc<ScoreBoard>) -> Self {
-        let idle = Arc::new(Idle::new(sandbox.limits.idle_instances_max));
+        let idle = Arc::new(Idle::default());
         let evictable = Arc::downgrade(&idle);
         let evict = move || evictable.upgrade().is_some_and(|idle| idle.evict_one());
         Self {
@@ -50,7 +54,9 @@ impl Shared {
             stats: Arc::clone(&scores.plugins),
             scores,
             side_lane: SideLane::default(),
-            audits: Turns::new(AUDITS_MAX, 1),
+            audits: AuditTurns::default(),
+            start_turns: Turns::new(usize::MAX, ACCOUNT_STARTS_MAX),
+            starts: AtomicU64::new(0),
             bindings: AtomicU64::new(0),
         }
     }
@@ -84,7 +90,10 @@ impl Shared {
             };
             match Instance::start(&self.sandbox, compiled, Arc::clone(log), lease).await {
                 Err(CallError::Busy) if self.idle.evict_one() => {}
-                started => return started.map(Some),
+                started => {
+                    self.starts.fetch_add(1, Ordering::Relaxed);
+                    return started.map(Some);
+                }
             }
         }
     }

@@ -19,7 +19,7 @@ use crate::observe::owner::Owner;
 /// Most distinct failure codes for one plugin version. Further codes count as `other`.
 const CODES_MAX: usize = 32;
 
-/// Most distinct label sets. Further ones count as `other`.
+/// Most distinct label sets. Further topics and subscriptions count as `other`.
 const SETS_MAX: usize = 1_000;
 
 /// The label value for everything beyond these limits.
@@ -167,21 +167,21 @@ impl AllStats {
         let labels = [plugin, &owner.topic, &owner.subscription].map(str::to_owned);
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= SETS_MAX && !all.contains_key(&labels) {
-            all.retain(|own, stats| own[0] == OTHER || Arc::strong_count(stats) > 1);
+            all.retain(|_, stats| Arc::strong_count(stats) > 1);
         }
         let has_own_labels = all.len() < SETS_MAX || all.contains_key(&labels);
         let labels = match has_own_labels {
             true => labels,
-            false => std::array::from_fn(|_| OTHER.to_owned()),
+            false => [plugin, OTHER, OTHER].map(str::to_owned),
         };
         Arc::clone(all.entry(labels).or_default())
     }
 
-    /// The stats of each plugin version over all subscriptions, except those counted as `other`.
+    /// The stats of each plugin version over all subscriptions.
     pub(crate) fn snapshot(&self) -> BTreeMap<String, PluginFigures> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut sums = BTreeMap::<_, PluginFigures>::new();
-        for ([plugin, ..], stats) in all.iter().filter(|(labels, _)| labels[0] != OTHER) {
+        for ([plugin, ..], stats) in all.iter() {
             let sum = sums.entry(plugin.clone()).or_default();
             *sum = sum.with(stats.snapshot());
         }
@@ -329,7 +329,10 @@ mod tests {
             account: Arc::new(FuelAccount::new(None)),
         };
         let kept: Vec<_> = (0..SETS_MAX).map(|at| all.of("p@1", &owner(at))).collect();
-        all.of("p@1", &owner(SETS_MAX)).decided(Verdict::Parked);
+        let further = all.of("p@1", &owner(SETS_MAX));
+        further.decided(Verdict::Parked);
+        further.failed("plugin_trap");
+        assert_eq!(all.snapshot()["p@1"], further.snapshot(), "alarms see it");
         let others = all.of("p@1", &owner(SETS_MAX + 1));
         assert_eq!(others.outcomes(), [("parked".to_owned(), 1)]);
         assert!(kept.iter().all(|own| own.outcomes().is_empty()));

@@ -14,6 +14,7 @@ pub(crate) mod planner;
 pub(crate) mod ready;
 pub(crate) mod ready_admission;
 pub(crate) mod ready_route;
+mod route_index;
 pub(crate) mod shares;
 pub(crate) mod side_by_side;
 pub(crate) mod throttle;

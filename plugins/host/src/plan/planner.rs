@@ -251,7 +251,7 @@ impl<'p> Planner<'p> {
         let matches = self.filter(route, routed_events).await?;
         let budget = self.shared.plan_budget();
         let mut verdicts = Verdicts::new();
-        if route.has_plugins {
+        if route.plugin_users > 0 {
             // Boxed: events that meet no plugin pay nothing for it.
             verdicts = Box::pin(self.run_all(route, routed_events, &matches, &budget)).await?;
         }
@@ -267,7 +267,7 @@ impl<'p> Planner<'p> {
             // An explanation names every subscription.
             let next = |from: usize| {
                 if explain {
-                    route.all.get(from).copied()
+                    (from < route.subscriptions.len()).then_some(from)
                 } else {
                     matches.next(from)
                 }

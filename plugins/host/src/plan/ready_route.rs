@@ -1,12 +1,14 @@
 //! [`ReadyRoute`]: a topic's subscriptions, prepared for routing.
 
+mod edited;
+
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use millrace_lane::Lane;
 use millrace_model::base::id::{Revision, TopicId};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::filter::{Index, Places};
+use millrace_model::filter::Places;
 use millrace_model::router::{PlanError, PlanSide};
 use millrace_model::{FormatVersion, Name};
 
@@ -14,8 +16,9 @@ use crate::call::shared::Shared;
 use crate::observe::tally::{Arrivals, EventCount};
 use crate::plan::ready::Ready;
 use crate::plan::ready_admission::ReadyAdmission;
+use crate::plan::route_index::RouteIndex;
 
-/// A topic with more subscriptions is prepared in [`LANE`], since all its filters are reindexed.
+/// A topic with more subscriptions is prepared in [`LANE`], since all may have changed.
 const INLINE_SUBSCRIPTIONS_MAX: usize = 16;
 
 static LANE: LazyLock<Lane> = LazyLock::new(Lane::default);
@@ -29,19 +32,17 @@ pub(crate) struct ReadyRoute {
     /// The format of that catalog, on which the meaning of a filter can depend.
     format: FormatVersion,
     /// The subscriptions that run while an event is published.
-    pub(crate) subscriptions: Vec<Ready>,
+    pub(crate) subscriptions: Vec<Arc<Ready>>,
     /// The subscriptions that read the topic's retained events.
-    pub(crate) followers: Vec<Ready>,
-    /// Indexes of all subscriptions, in order.
-    pub(crate) all: Vec<usize>,
+    pub(crate) followers: Vec<Arc<Ready>>,
     /// The paths in the event data that any of the filters reads.
     pub(crate) places: Places,
     /// Finds the subscriptions whose filters may take an event.
-    pub(crate) index: Index,
+    pub(crate) index: RouteIndex,
     /// The plugin that admits events to the topic.
     pub(crate) admission: Option<Arc<ReadyAdmission>>,
-    /// Whether any of `subscriptions` runs a plugin.
-    pub(crate) has_plugins: bool,
+    /// How many of `subscriptions` run a plugin.
+    pub(crate) plugin_users: usize,
     /// The number of published events.
     pub(crate) seen: EventCount,
     /// Counts of the refused and unmatched events.
@@ -176,6 +177,12 @@ impl ReadyRoute {
         catalog: &Catalog,
         before: Option<&Self>,
     ) -> Result<Self, PlanError> {
+        if let Some(before) =
+            before.filter(|_| route.subscriptions.len() > INLINE_SUBSCRIPTIONS_MAX)
+            && let Some(edited) = before.edited(shared, route, catalog)?
+        {
+            return Ok(edited);
+        }
         let mut in_force = Self::for_side(shared, route, catalog, None, |_| before)?;
 
         let mut subscriptions = route.subscriptions.values();
@@ -208,9 +215,9 @@ impl ReadyRoute {
         for subscription in route.subscriptions.values() {
             let ready = Ready::new(shared, &route.topic.name, None, subscription, catalog, None)?;
             if subscription.is_follower() {
-                followers.push(ready);
+                followers.push(Arc::new(ready));
             } else {
-                subscriptions.push(ready);
+                subscriptions.push(Arc::new(ready));
             }
         }
 
@@ -249,7 +256,7 @@ impl ReadyRoute {
             Ok(ready)
         });
         let all = subscriptions.collect::<Result<Vec<_>, PlanError>>()?;
-        let all = all.into_iter();
+        let all = all.into_iter().map(Arc::new);
         let (followers, subscriptions) = all.partition(|it| it.subscription.is_follower());
         let topic = route.topic.on_side(other_side_of);
         let admission = reusable(topic.is_on_trial()).and_then(|before| before.admission.as_ref());
@@ -262,17 +269,19 @@ impl ReadyRoute {
         })
     }
 
-    fn of(route: &Arc<TopicRoute>, catalog: &Catalog, subscriptions: Vec<Ready>) -> Self {
-        let filters = subscriptions.iter().flat_map(Ready::filters);
+    fn of(route: &Arc<TopicRoute>, catalog: &Catalog, subscriptions: Vec<Arc<Ready>>) -> Self {
+        let filters = subscriptions.iter().flat_map(|ready| ready.filters());
         Self {
             route: Arc::clone(route),
             revision: catalog.revision,
             format: catalog.version,
-            all: (0..subscriptions.len()).collect(),
             places: Places::of(filters),
-            index: Index::new(subscriptions.iter().map(Ready::only_filter)),
+            index: RouteIndex::new(&subscriptions),
             admission: None,
-            has_plugins: subscriptions.iter().any(Ready::runs_plugin),
+            plugin_users: subscriptions
+                .iter()
+                .filter(|ready| ready.runs_plugin())
+                .count(),
             seen: EventCount::default(),
             arrivals: Arc::default(),
             followers: Vec::new(),
@@ -327,7 +336,7 @@ impl ReadyRoute {
         let before = self.find(subscription);
         let (topic, route) = (self.topic(), Some(&*self.route));
         let ready = Ready::new(shared, topic, route, subscription, catalog, before)?;
-        Ok(Self::of(&self.route, catalog, vec![ready]))
+        Ok(Self::of(&self.route, catalog, vec![Arc::new(ready)]))
     }
 
     /// As `with_only`, for a subscription that reads retained events. Its decisions are counted.
@@ -343,7 +352,8 @@ impl ReadyRoute {
         let mut route = self.with_only(shared, subscription, catalog)?;
         let (seen, tally) = shared.scores.tallies.follower(subscription.id);
         route.seen = seen;
-        route.subscriptions[0].tally = tally;
+        let ready = Arc::get_mut(&mut route.subscriptions[0]).expect("it was just made");
+        ready.tally = tally;
         Ok(route)
     }
 
@@ -360,7 +370,7 @@ impl ReadyRoute {
     ) -> Result<Self, PlanError> {
         let topic = &route.topic.name;
         let ready = Ready::new(shared, topic, None, subscription, catalog, None)?;
-        Ok(Self::of(route, catalog, vec![ready]))
+        Ok(Self::of(route, catalog, vec![Arc::new(ready)]))
     }
 
     /// The ready form of exactly this subscription, at exactly this version.
@@ -372,7 +382,7 @@ impl ReadyRoute {
         let at = all
             .binary_search_by(|ready| ready.subscription.name.cmp(&subscription.name))
             .ok()?;
-        let ready = &all[at];
+        let ready = &*all[at];
         let same = ready.subscription.id == subscription.id
             && ready.subscription.settings.version == subscription.settings.version;
         same.then_some(ready)

@@ -103,9 +103,14 @@ impl Configured {
         self.instance.memory_bytes()
     }
 
-    /// Counts its memory as idle.
-    pub(crate) fn suspend(&mut self) {
-        self.instance.suspend();
+    /// Whether it has been idle before.
+    pub(crate) fn is_reused(&self) -> bool {
+        self.instance.is_reused()
+    }
+
+    /// Counts its memory as idle, and returns the bytes that it then holds of the budget.
+    pub(crate) fn suspend(&mut self) -> usize {
+        self.instance.suspend()
     }
 
     /// Resumes an idle instance, or drops it if the memory budget does not allow that.

@@ -15,6 +15,9 @@ use crate::runtime::{state, timers};
 /// address space (`ulimit -v`) can still run plugins.
 const GUARD_BYTES: u64 = 64 << 10;
 
+/// The tables of the pool beyond the two of a usual instance.
+const SPARE_TABLES: u32 = 4_096;
+
 /// Most stack frames in the report of a trap.
 const FRAMES_MAX: usize = 20;
 
@@ -32,6 +35,8 @@ pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, Form)> {
         let form = Form { reservation: None };
         let mut config = base(&form);
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool(limits)));
+        // Returns the pages of a dropped instance's stack to the system.
+        config.async_stack_zeroing(true);
         match Engine::new(&config) {
             Ok(engine) => return Ok((engine, form)),
             Err(error) => {
@@ -96,7 +101,7 @@ fn pool(limits: &Limits) -> PoolingAllocationConfig {
         .total_stacks(limits.instances_max)
         .total_memories(limits.instances_max)
         .total_core_instances(limits.instances_max.saturating_mul(16))
-        .total_tables(limits.instances_max.saturating_mul(16))
+        .total_tables(limits.instances_max.saturating_mul(2) + SPARE_TABLES)
         .max_memory_size(limits.memory_bytes_max)
         .table_elements(limits.table_elements_max)
         .max_core_instances_per_component(each(limits.core_instances_max))

@@ -1,5 +1,6 @@
 //! [`Instance`]: one instance of a component, called within its limits.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use crate::runtime::contract::{
     Wishes, entry,
 };
 use crate::runtime::failure::{CallError, Failure, problem};
+use crate::runtime::footprint::Footprint;
 use crate::runtime::guest::Guest;
 use crate::runtime::memory_budget::{Claim, Lease};
 use crate::runtime::sandbox::Sandbox;
@@ -104,6 +106,9 @@ pub(crate) struct Instance {
     batches: u32,
     /// The factor by which the last call's time and fuel limits were multiplied.
     units: u32,
+    footprint: Footprint,
+    /// Its linear memory when it first became idle.
+    settled_bytes: Option<usize>,
 }
 
 impl Instance {
@@ -118,6 +123,7 @@ impl Instance {
         lease: Lease,
     ) -> Result<Self, CallError> {
         let mut store = sandbox.store(log, lease);
+        let mut footprint = Footprint::default();
         let started = {
             let _running = sandbox.clock.run();
             allow(
@@ -125,8 +131,11 @@ impl Instance {
                 sandbox.limits.start_time_max,
                 sandbox.limits.fuel_max,
             )?;
-            compiled.pre.instantiate_async(&mut store).await
+            footprint
+                .measure(pin!(compiled.pre.instantiate_async(&mut store)))
+                .await
         };
+        footprint.initial_bytes = store.data().memory_bytes();
         store.data_mut().end();
         store.data_mut().write_lines(&[]);
         let instance = started.map_err(|error| failed(&error, store.data()))?;
@@ -139,6 +148,8 @@ impl Instance {
             run,
             batches: 0,
             units: 1,
+            footprint,
+            settled_bytes: None,
         })
     }
 
@@ -305,22 +316,32 @@ impl Instance {
         self.store.data().memory_bytes()
     }
 
-    /// Counts its memory as idle.
-    pub(crate) fn suspend(&mut self) {
-        let bytes = self.memory_bytes();
-        self.store.data_mut().lease().suspend(bytes);
+    /// Whether it has been idle before.
+    pub(crate) fn is_reused(&self) -> bool {
+        self.settled_bytes.is_some()
     }
 
-    /// Counts its memory as running again, if the budget allows that.
+    /// Counts its memory as idle, and returns the bytes that it then holds of the budget.
+    pub(crate) fn suspend(&mut self) -> usize {
+        let linear_bytes = self.memory_bytes();
+        self.settled_bytes.get_or_insert(linear_bytes);
+        let used_bytes = self.footprint.bytes(linear_bytes);
+        self.store.data_mut().lease().suspend(used_bytes)
+    }
+
+    /// Counts all its linear memory as running again, if the budget allows that.
     pub(crate) fn resume(&mut self, claim: Claim) -> bool {
-        self.store.data_mut().lease().resume(claim)
+        let linear_bytes = self.memory_bytes();
+        self.store.data_mut().lease().resume(linear_bytes, claim)
     }
 
-    /// Whether it may be kept for later batches: not too old, and not grown large.
+    /// Whether it may be kept for later batches: it is not too old, and does not seem to leak.
     pub(crate) fn keeps(&self) -> bool {
         let limits = &self.sandbox.limits;
-        self.batches < limits.instance_batches_max
-            && self.store.data().memory_bytes() <= limits.idle_memory_bytes_max
+        let growth = self
+            .settled_bytes
+            .map_or(0, |settled| self.memory_bytes() - settled);
+        self.batches < limits.instance_batches_max && growth <= limits.instance_growth_bytes_max
     }
 
     async fn call<P, R>(
@@ -338,7 +359,10 @@ impl Instance {
             let fuel = self.fuel_max();
             allow(&mut self.store, time * self.units, fuel)?;
             match function.typed::<P, R>(&self.store) {
-                Ok(function) => function.call_async(&mut self.store, params).await,
+                Ok(function) => {
+                    let call = pin!(function.call_async(&mut self.store, params));
+                    self.footprint.measure(call).await
+                }
                 Err(error) => Err(error),
             }
         };

@@ -189,8 +189,8 @@ impl Lease {
     }
 
     /// Counts the instance as idle with `bytes` of memory, and releases the rest of its
-    /// reservation.
-    pub(crate) fn suspend(&mut self, bytes: usize) {
+    /// reservation. Returns what it keeps.
+    pub(crate) fn suspend(&mut self, bytes: usize) -> usize {
         let mut usage = self.budget.usage();
         usage.remove(self.tenant.account, self.bytes);
         self.bytes = self.bytes.min(bytes.max(self.budget.instance_bytes_min));
@@ -198,17 +198,25 @@ impl Lease {
         self.is_idle = true;
         drop(usage);
         self.budget.released.notify_waiters();
+        self.bytes
     }
 
-    /// Counts the idle instance as running again, if its account's share allows that.
-    pub(crate) fn resume(&mut self, claim: Claim) -> bool {
-        let (mut usage, account) = (self.budget.usage(), self.tenant.account);
-        if self.budget.allows(&usage, account, self.bytes, claim) {
-            usage.idle -= self.bytes;
-            usage.add(account, self.bytes);
-            self.is_idle = false;
+    /// Counts the idle instance as running again with `bytes`, if its account's share allows that.
+    pub(crate) fn resume(&mut self, bytes: usize, claim: Claim) -> bool {
+        let account = self.tenant.account;
+        let mut usage = self.budget.usage();
+        if !self
+            .budget
+            .allows(&usage, account, bytes.max(self.bytes), claim)
+        {
+            return false;
         }
-        !self.is_idle
+        usage.idle -= self.bytes;
+        usage.add(account, self.bytes);
+        self.is_idle = false;
+        drop(usage);
+
+        self.grow_to(bytes)
     }
 }
 

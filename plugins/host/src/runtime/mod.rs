@@ -2,8 +2,8 @@
 //!
 //! A plugin is bounded in memory, tables and core instances (`guest`), instructions (fuel), bytes
 //! returned, lines logged, and running time. After a slice of about a millisecond, a call yields
-//! the thread and continues in a slow lane (`clock`, `slow_lane`). The node also bounds its idle
-//! instances (`idle`) and the memory of all instances (`memory_budget`).
+//! the thread and continues in a slow lane (`clock`, `slow_lane`). The node also bounds the memory
+//! of all instances (`memory_budget`), and keeps as many as fit (`idle`, `footprint`).
 //!
 //! This folder knows nothing of subscriptions or plans. It may use `observe`.
 
@@ -13,6 +13,7 @@ pub(crate) mod configured;
 pub(crate) mod contract;
 pub(crate) mod engine;
 pub(crate) mod failure;
+mod footprint;
 pub(crate) mod guest;
 pub(crate) mod idle;
 pub(crate) mod instance;

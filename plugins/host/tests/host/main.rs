@@ -16,3 +16,4 @@ mod random;
 mod slow_compiler;
 mod stateful;
 mod support;
+mod tenants;

@@ -325,6 +325,7 @@ fn new_route(topic: &str, number: u32) -> TopicRoute {
         topic: Arc::new(topic),
         subscriptions: SharedMap::new(),
         since: Revision(0),
+        destinations: millrace_model::catalog::Stamp::default(),
     }
 }
 

@@ -90,6 +90,10 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             last_mark,
             unreached,
         } => bare(node.respond_to_poll(last_mark, &unreached)),
+        Request::PostponeChanges(time) => {
+            node.postponement.extend(time);
+            bare(Reply::Postponed)
+        }
         Request::Space => bare(Reply::Space(node.remainder())),
         Request::Reserve { revision, bytes } => bare(reserve(node, revision, bytes).await?),
         Request::Links => bare(node_reports::own_links(node)),

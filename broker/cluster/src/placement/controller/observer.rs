@@ -329,7 +329,7 @@ pub(crate) async fn survey(node: &Node) -> NodeSurvey {
                     .filter(|_| route.id() != GroupId::CATALOG),
             );
         }
-        let bytes = stored_bytes(route).await;
+        let bytes = stored_bytes(node, route).await;
         let survey = GroupSurvey {
             term: metrics.current_term,
             voters: committed.voter_ids().collect(),
@@ -349,7 +349,8 @@ pub(crate) async fn survey(node: &Node) -> NodeSurvey {
 }
 
 /// The logical size, which is nearly the same on every replica, unlike the space on disk.
-async fn stored_bytes(route: &Arc<Route>) -> u64 {
+async fn stored_bytes(node: &Node, route: &Arc<Route>) -> u64 {
+    let log = Arc::clone(node.log());
     let route = Arc::clone(route);
     let counted = platform::blocking(move || {
         let mut cached = route.size.lock().unwrap_or_else(PoisonError::into_inner);
@@ -366,7 +367,12 @@ async fn stored_bytes(route: &Arc<Route>) -> u64 {
         // The statistics lack rewind history, parked events and outboxes.
         if let Some(group) = route.replica() {
             let tables = group.applier().tables();
-            bytes = bytes.max(tables.referred_bytes() + tables.spilled_totals().bytes);
+            let spilled_bytes = tables.spilled_totals().bytes;
+            bytes = bytes.max(tables.referred_bytes() + spilled_bytes);
+
+            // An event that waits in a thousand queues is stored once. The factor allows for rows.
+            let log_bytes: u64 = log.segments().iter().map(|segment| segment.bytes).sum();
+            bytes = bytes.min(2 * (log_bytes + spilled_bytes));
         }
         *cached = Some((bytes, Instant::now() + COUNT_REST * queues));
         bytes

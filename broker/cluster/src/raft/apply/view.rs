@@ -51,6 +51,8 @@ pub(crate) struct View {
     pub(crate) dropped: AtomicU64,
     /// Bytes of events that topics retain.
     pub(crate) kept_bytes: AtomicU64,
+    /// The applied entries that have accepted or leased events.
+    pub(crate) traffic: AtomicU64,
     /// Snapshots built here.
     pub(crate) built: Timed,
     /// Snapshots of other nodes installed here.
@@ -108,6 +110,7 @@ impl View {
             carried: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
             kept_bytes: AtomicU64::new(0),
+            traffic: AtomicU64::new(0),
             built: Timed::default(),
             installed: Timed::default(),
             bad_entry: OnceLock::new(),

@@ -20,6 +20,8 @@ pub struct Symptom {
 pub enum Condition {
     /// It has repaired damage since its start.
     Repaired,
+    /// Its plugin instances do not fit into their memory budget.
+    PluginRestarts,
     /// It has missed polls several times.
     Unsteady,
     /// Its disk is slow, but so are those of the others.
@@ -108,6 +110,7 @@ impl Condition {
 
         let (is_copy, accepts_writes, leading, readiness, is_sickness) = match self {
             Self::Repaired       => (true,  true,  Fit,    Ready,  false),
+            Self::PluginRestarts => (true,  true,  Fit,    Ready,  false),
             Self::Unsteady       => (true,  true,  Fit,    Ready,  false),
             Self::SlowSyncs      => (true,  true,  Fit,    Ready,  false),
             Self::Probation      => (true,  true,  Keeps,  Ready,  false),

@@ -31,6 +31,8 @@ pub struct Vitals {
     pub failed_transfers: BTreeSet<u64>,
     /// How often it has repaired damage since its start.
     pub repairs: u32,
+    /// How many plugin instances a minute it drops for lack of memory.
+    pub plugin_evictions: u64,
     /// Its replicas. A node of an older release lists none.
     pub replicas: BTreeMap<GroupId, ReplicaVitals>,
 }

@@ -27,6 +27,9 @@ const STALL: Duration = Duration::from_secs(5);
 /// All nodes notice within this time that another one has stopped or started.
 const CONNECTIONS_SETTLE: Duration = Duration::from_secs(4);
 
+/// Fewer evictions of plugin instances a minute cost little.
+const CONSTANT_EVICTIONS: u64 = 60;
+
 /// The facts about a cluster.
 pub(super) struct Facts<'a> {
     nodes: &'a BTreeMap<u64, NodeFacts>,
@@ -113,6 +116,13 @@ impl<'a> Facts<'a> {
                 Condition::FullDisk,
                 "is rejecting events because its disk is full",
             );
+        }
+        if vitals.plugin_evictions >= CONSTANT_EVICTIONS {
+            let predicate = format!(
+                "keeps restarting plugins: it drops {} instances a minute for lack of memory",
+                vitals.plugin_evictions
+            );
+            add(Condition::PluginRestarts, &predicate);
         }
         let is_intact = vitals
             .replicas

@@ -2,10 +2,10 @@
 
 use millrace_model::log::command::RedriveParked;
 use millrace_model::{Event, Proposal, Refusal, limit};
+use tokio::time::Instant;
 
 use super::{ParkedList, ParkedSelection, decode_next, encode_next};
 use crate::auth::access::Action;
-use crate::base::backoff::wait;
 use crate::base::lookup::ResolvedSubscription;
 use crate::context::idempotency::{Execution, numbers};
 use crate::messaging::cross_group;
@@ -69,6 +69,7 @@ impl Messaging<'_> {
         let mut attempt = 0;
         loop {
             attempt += 1;
+            let began = Instant::now();
             let catalog = self.context.fresh_for_topic(list.topic).await?;
             let (route, subscription) = list.find(&catalog)?;
             let target = self.context.topic_target(&route.topic, key);
@@ -107,7 +108,9 @@ impl Messaging<'_> {
                     });
                 }
                 Err(Refusal::StalePlan(_)) if attempt < limit::PLAN_ATTEMPTS_MAX => {
-                    wait(attempt).await;
+                    self.context
+                        .after_stale_plan(attempt, began.elapsed())
+                        .await;
                 }
                 Err(refusal) => return Err(refusal.into()),
             }

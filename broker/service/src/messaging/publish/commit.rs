@@ -14,7 +14,6 @@ use super::results::{PendingResult, deduplication, pending, refused, results};
 use super::retry::Retries;
 use super::trial::{Pass, Trial};
 use super::{EventResult, Request, Slot, size};
-use crate::base::backoff::wait;
 use crate::base::{lookup, spans};
 use crate::context::commit::GroupResult;
 use crate::messaging::cross_group;
@@ -143,7 +142,7 @@ impl<'a> Publishing<'a> {
                     return Ok(results);
                 }
                 Ok(accepted) => return results(pending, accepted, has_key),
-                Err(refusal) => wait(retries.after_refusal(refusal)?).await,
+                Err(refusal) => Box::pin(retries.after_refusal(context, refusal)).await?,
             }
         }
     }

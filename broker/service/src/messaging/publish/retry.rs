@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use millrace_model::catalog::TopicRoute;
+use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::router::PlanError;
 use millrace_model::{Refusal, limit};
 use tokio::time::Instant;
 
-use crate::ServiceError;
+use crate::base::backoff;
 use crate::context::locate::MOVE_MAX;
+use crate::{Context, ServiceError};
 
 /// The state that a publish keeps from one attempt to the next.
 #[derive(Default)]
@@ -17,6 +18,8 @@ pub(super) struct Retries {
     attempt: usize,
     /// When the publish stops waiting for a move. Set by the first `TopicMoving` refusal.
     move_deadline: Option<Instant>,
+    /// When the current attempt began, unless it is the first.
+    began: Option<Instant>,
     last_route: Option<Arc<TopicRoute>>,
 }
 
@@ -35,17 +38,26 @@ impl Retries {
             && (2..limit::PLAN_ATTEMPTS_MAX).contains(&self.attempt)
     }
 
-    /// Returns the attempt number to back off by, or the refusal if it is final.
-    pub(super) fn after_refusal(&mut self, refusal: Refusal) -> Result<usize, Refusal> {
+    /// Waits for the next attempt, or returns the refusal if it is final.
+    pub(super) async fn after_refusal(
+        &mut self,
+        context: &Context,
+        refusal: Refusal,
+    ) -> Result<(), Refusal> {
         match refusal {
-            Refusal::StalePlan(_) if self.attempt < limit::PLAN_ATTEMPTS_MAX => {}
+            Refusal::StalePlan(_) if self.attempt < limit::PLAN_ATTEMPTS_MAX => {
+                let took = self.began.map(|began| began.elapsed()).unwrap_or_default();
+                context.after_stale_plan(self.attempt, took).await;
+            }
             Refusal::TopicMoving if self.may_wait_for_move() => {
                 // A long wait must leave attempts for the revision that ends the move.
                 self.attempt = self.attempt.min(limit::PLAN_ATTEMPTS_MAX / 2);
+                backoff::wait(self.attempt).await;
             }
             refusal => return Err(refusal),
         }
-        Ok(self.attempt)
+        self.began = Some(Instant::now());
+        Ok(())
     }
 
     fn may_wait_for_move(&mut self) -> bool {
@@ -56,9 +68,10 @@ impl Retries {
 
 /// Returns whether two routes have the same topic and subscription versions, in whichever group.
 fn has_same_versions(one: &TopicRoute, other: &TopicRoute) -> bool {
-    let versions = |route: &TopicRoute| {
-        let subscriptions = route.subscriptions.values();
-        Vec::from_iter(subscriptions.map(|it| it.settings.version))
+    let is_same_version = |[old, new]: [Option<&Arc<Subscription>>; 2]| {
+        old.zip(new)
+            .is_some_and(|(old, new)| old.settings.version == new.settings.version)
     };
-    one.topic.settings.version == other.topic.settings.version && versions(one) == versions(other)
+    one.topic.settings.version == other.topic.settings.version
+        && one.changed_subscriptions(other).all(is_same_version)
 }

@@ -90,6 +90,7 @@ impl Observe<'_> {
             self.examine_webhooks(scope),
             self.examine_admissions(scope),
             self.examine_filters(scope),
+            self.examine_selects(scope),
             self.examine_changes(scope),
             self.examine_keys(scope),
         ]) {

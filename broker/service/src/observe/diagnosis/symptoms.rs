@@ -82,6 +82,7 @@ fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
         C::StalledDisk => (Cause::DiskStalled, Severity::Bad),
         C::FullDisk => (Cause::DiskFull, Severity::Bad),
         C::SlowSyncs | C::SlowDisk | C::VerySlowDisk => (Cause::DiskSlow, Severity::Warn),
+        C::PluginRestarts => (Cause::PluginsRestart, Severity::Warn),
         C::Unrepaired => (Cause::DataDamaged, Severity::Bad),
         C::Damaged => (Cause::DataDamaged, Severity::Warn),
         C::Repaired => (Cause::DataDamaged, Severity::Info),
@@ -143,6 +144,11 @@ fn fix(status: &Status, node: u64, condition: Condition) -> Option<Advice> {
                           If none is, delete the messages that failing receives name, or follow \
                           \"Disaster recovery\" in the manual, with --salvage."
             .into(),
+        C::PluginRestarts => {
+            "Each start takes milliseconds. Raise --plugin-memory-bytes-max, and for \
+                              over 10,000 instances also the system's vm.max_map_count."
+                .into()
+        }
         C::Damaged => "Keep it running until the repair ends. Then check its disk.".into(),
         C::Repaired => {
             "Check the disk and the kernel log of that machine, and replace a failing disk.".into()

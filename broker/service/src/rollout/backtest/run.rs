@@ -176,7 +176,9 @@ impl Rollout<'_> {
         let (tenant, mut attempt) = (Tenant::of(&run.route.topic.name, task.id), 0);
         while !progress.is_done() {
             let page = Box::pin(self.compare_next(run, progress.clone()));
-            let (compared, pause) = self.state.backtest_turns.run(tenant, page).await;
+            let turns = &self.state.backtest_turns;
+            let (compared, mut pause) = turns.run(tenant, page).await;
+            turns.skip_if_idle(&mut pause, self.messaging().traffic());
             match compared {
                 Ok(more) => (progress, attempt) = (more, 0),
                 Err(

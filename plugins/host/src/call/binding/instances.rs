@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use millrace_lane::Turn;
 use millrace_model::router::PlanError;
 
 use super::{Binding, NotReady};
@@ -17,7 +18,7 @@ const RESTARTS_MAX: u32 = 12;
 impl Binding {
     /// An idle instance, or else a new one.
     pub(super) async fn instance(&self) -> Result<Configured, NotReady> {
-        let idle = self.shared.idle.take(self.number);
+        let idle = self.shared.idle.take(self.key);
         match idle.and_then(|idle| idle.resume(self.claim())) {
             Some(instance) => Ok(instance),
             None => self.fresh().await,
@@ -28,7 +29,7 @@ impl Binding {
     pub(super) fn keep(&self, instance: Configured) {
         let bytes = instance.memory_bytes();
         self.memory_bytes.store(bytes, Ordering::Relaxed);
-        self.shared.idle.put(self.number, instance);
+        self.shared.idle.put(self.key, instance);
     }
 
     /// Replaces an instance. It is dropped first, since its successor may wait for memory.
@@ -39,7 +40,8 @@ impl Binding {
 
     /// A new instance, configured. The caller must hold no other one.
     pub(super) async fn fresh(&self) -> Result<Configured, NotReady> {
-        self.configured().await?.map_err(|problems| {
+        // Boxed, to keep the future of a run that finds an idle instance small.
+        Box::pin(self.configured()).await?.map_err(|problems| {
             let first = problems.first().map_or_else(String::new, |one| {
                 format!("{}: {}", one.pointer, one.message)
             });
@@ -60,8 +62,11 @@ impl Binding {
                 }
             })
         })?;
+
+        let claim = self.claim();
+        let _turn = self.turn_to_start(claim).await?;
         let bytes = self.memory_bytes.load(Ordering::Relaxed);
-        let instance = shared.instance(&compiled, &self.log, self.tenant, bytes, self.claim());
+        let instance = shared.instance(&compiled, &self.log, self.tenant, bytes, claim);
         let instance = instance.await?;
         let instance = instance.ok_or_else(|| NotReady::Now(self.memory_spent()))?;
         let setup = Setup {
@@ -69,6 +74,17 @@ impl Binding {
             destinations: &self.destinations,
         };
         Ok(Configured::new(instance, setup).await?)
+    }
+
+    /// A further run takes none, since it may wait long for memory.
+    async fn turn_to_start(&self, claim: Claim) -> Result<Option<Turn>, NotReady> {
+        if matches!(claim, Claim::Further) {
+            return Ok(None);
+        }
+        let wait_max = self.shared.sandbox.limits.memory_wait_max;
+        let turn = tokio::time::timeout(wait_max, self.shared.start_turns.take(self.tenant)).await;
+        turn.map(Some)
+            .map_err(|_| NotReady::Now(PlanError::Overloaded))
     }
 
     /// Whether the budget stopped an attempt, which then continues with a larger reservation.

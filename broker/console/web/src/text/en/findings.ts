@@ -33,6 +33,8 @@ export const findings: Record<Cause, Words> = {
   node_rolled_back: (it) => ({ title: `Replace node ${names(it)}`, why: it.cause ?? '' }),
   data_damaged: (it) => ({ title: 'Data was damaged', why: it.cause ?? '' }),
   events_dropped_early: (it) => ({ title: 'Events were dropped', why: it.cause ?? '' }),
+  plugins_restart: (it) => ({ title: 'Plugins lack memory', why: it.cause ?? '' }),
+  filters_missing: (it) => ({ title: 'Filters would be faster', why: it.cause ?? '' }),
   disk_slow: (it) => ({ title: `The disk of node ${names(it)} is slow`, why: '' }),
   certificate_ends: (it) => ({
     title: `A certificate of node ${names(it)} ${it.seconds ? `expires in ${age(it)}` : 'has expired'}`,

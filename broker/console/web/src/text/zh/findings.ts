@@ -29,6 +29,8 @@ export const findings: Record<Cause, Words> = {
   node_rolled_back: (it) => ({ title: `请替换节点 ${names(it)}`, why: it.cause ?? '' }),
   data_damaged: (it) => ({ title: '发现数据损坏', why: it.cause ?? '' }),
   events_dropped_early: (it) => ({ title: '事件被提前删除', why: it.cause ?? '' }),
+  plugins_restart: (it) => ({ title: '插件内存不足', why: it.cause ?? '' }),
+  filters_missing: (it) => ({ title: '使用过滤器会更快', why: it.cause ?? '' }),
   disk_slow: (it) => ({ title: `节点 ${names(it)} 的磁盘很慢`, why: '' }),
   certificate_ends: (it) => ({
     title: `节点 ${names(it)} 的证书${it.seconds ? `将在 ${age(it)}后过期` : '已过期'}`,

@@ -140,9 +140,10 @@ async fn run_one(
     let mut size = StepSize::default();
     loop {
         let step = Box::pin(rollout.advance_redo(key, &mut retractions, &mut size, &task));
-        let (Some(has_moved), pause) = background.run(tenant, step).await else {
+        let (Some(has_moved), mut pause) = background.run(tenant, step).await else {
             return (key, retractions);
         };
+        background.skip_if_idle(&mut pause, rollout.messaging().traffic());
         tokio::select! {
             biased;
             () = task.stopped() => return (key, retractions),
