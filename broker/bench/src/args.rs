@@ -44,6 +44,10 @@ pub(crate) enum Scenario {
     Search,
     /// Deduplicate with event-counter, before and after --entries of its keys have expired
     Expiry,
+    /// Publish to --tenants in turn, each with its own filter, jq rule and queue
+    Tenants,
+    /// Push a prefilled queue to a local endpoint, with --connections as its max_in_flight
+    Push,
     /// Measure a bare HTTP echo server, as a baseline for the machine
     Floor,
 }
@@ -122,8 +126,15 @@ pub struct BenchArgs {
     /// Number of queues in fan-out
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     queues: u32,
+    /// Number of subscriptions in tenants
+    #[arg(long, value_name = "N", default_value_t = 1000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub(crate) tenants: u32,
+    /// In tenants, begin each jq rule with a `select` instead of using a filter
+    #[arg(long)]
+    pub(crate) no_filters: bool,
     /// Number of events to prefill [default: 1000000 for backlog and expiry, 200000 for receive,
-    /// backtest and search]
+    /// backtest, search and push]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     entries: Option<u64>,
     /// Maximum events per receive [default: 64, or --batch if larger]
@@ -210,10 +221,10 @@ impl BenchArgs {
 
     /// Returns the number of queues to subscribe to the topic.
     pub(crate) fn queues(&self) -> usize {
-        if self.scenario == Scenario::FanOut {
-            self.queues as usize
-        } else {
-            1
+        match self.scenario {
+            Scenario::FanOut => self.queues as usize,
+            Scenario::Tenants => self.tenants as usize,
+            _ => 1,
         }
     }
 

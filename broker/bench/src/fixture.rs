@@ -2,16 +2,20 @@
 
 use anyhow::{Context, Result, ensure};
 use hyper::Method;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::args::BenchArgs;
-use crate::request::Request;
+use crate::args::{BenchArgs, Scenario};
+use crate::request::{self, Request};
 use millrace_cli::client::{Client, Endpoint, Payload};
+use millrace_cli::response::decode;
 
 /// Longer than any run takes to acknowledge an event, so that no lease expires.
 const VISIBILITY_SECONDS: u64 = 600;
+
+/// The jq rule of each tenant.
+const TENANT_RULE: &str = "{id, total}";
 
 /// A topic with subscribed queues. The names are unique, so existing resources are not touched.
 #[derive(Debug, Clone)]
@@ -83,7 +87,10 @@ impl Fixture {
         let endpoint = Endpoint::of(["v1", "queues", &queue]);
         client.put(endpoint, &config, None).await?;
         let endpoint = Endpoint::of(["v1", "topics", &self.topic, "subscriptions", &queue]);
-        let subscription = self.subscription(&queue);
+        let subscription = match args.scenario {
+            Scenario::Tenants => tenant_subscription(args, number, &queue),
+            _ => self.subscription(&queue),
+        };
         client.put(endpoint, &subscription, None).await?;
         self.queues.push(queue);
         Ok(())
@@ -148,6 +155,36 @@ impl Fixture {
         }
         Ok(())
     }
+}
+
+/// Returns the subscription for the events that have the key with the number `tenant`.
+fn tenant_subscription(args: &BenchArgs, tenant: usize, queue: &str) -> Value {
+    let key = request::key(tenant);
+    let mut config = json!({ "to": { "queue": queue }, "on_failure": "reject" });
+
+    let expression = if args.no_filters {
+        format!(r#"select(attr("partitionkey") == "{key}") | {TENANT_RULE}"#)
+    } else {
+        config["filter"] = json!({ "match": { "partitionkey": [key] } });
+        TENANT_RULE.to_owned()
+    };
+    let rule = json!({ "expression": expression });
+    config["plugin"] = json!({ "name": "jq", "version": "1.1.0", "config": rule });
+    config
+}
+
+/// Returns the number of unacknowledged messages in a queue.
+pub(crate) async fn count_messages(client: &mut Client, queue: &str) -> Result<u64> {
+    #[derive(Deserialize)]
+    struct Counters {
+        ready: u64,
+        leased: u64,
+        delayed: u64,
+    }
+
+    let resource = client.get(Endpoint::of(["v1", "queues", queue])).await?;
+    let counters: Counters = decode(&resource["counters"])?;
+    Ok(counters.ready + counters.leased + counters.delayed)
 }
 
 /// Returns a configuration for the shipped content router, with one rule that matches every event.

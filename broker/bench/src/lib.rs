@@ -26,6 +26,7 @@ mod load;
 mod measure;
 mod probe;
 mod publish;
+mod push;
 mod receive;
 mod report;
 mod request;
@@ -33,6 +34,7 @@ mod response;
 mod search;
 mod tally;
 mod target;
+mod tenants;
 mod throttling;
 
 use anyhow::{Result, bail};
@@ -116,6 +118,8 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         Scenario::Backtest => backtest::run(args, &mut target).await,
         Scenario::Search => search::run(args, &mut target).await,
         Scenario::Expiry => expiry::run(args, &mut target).await,
+        Scenario::Tenants => tenants::run(args, &mut target).await,
+        Scenario::Push => push::run(args, &mut target).await,
         Scenario::Floor => unreachable!("handled above"),
     };
     if let Ok(report) = &mut report {

@@ -55,17 +55,19 @@ fn read_process(id: u32) -> Result<Usage> {
     })
 }
 
+/// Returns the value of the first series with exactly this name.
+pub(crate) fn metric(text: &str, name: &str) -> Option<f64> {
+    let line = text.lines().find(|line| {
+        line.strip_prefix(name)
+            .is_some_and(|rest| rest.starts_with([' ', '{']))
+    })?;
+    line.split_whitespace().last()?.parse().ok()
+}
+
 fn parse_metrics(text: &str) -> Usage {
-    let value = |name: &str| {
-        let line = text.lines().find(|line| {
-            line.strip_prefix(name)
-                .is_some_and(|rest| rest.starts_with([' ', '{']))
-        })?;
-        line.split_whitespace().last()?.parse().ok()
-    };
     Usage {
-        cpu_seconds: value("process_cpu_seconds_total"),
-        rss_bytes: value("process_resident_memory_bytes"),
+        cpu_seconds: metric(text, "process_cpu_seconds_total"),
+        rss_bytes: metric(text, "process_resident_memory_bytes"),
     }
 }
 

@@ -2,8 +2,8 @@
 //! overwritten before each send.
 
 use std::fmt::Write as _;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::UNIX_EPOCH;
 
 use memchr::memmem;
@@ -60,6 +60,8 @@ pub(crate) struct Request {
     /// The number of distinct keys. Events take them in turn.
     keys: u64,
     next_key: u64,
+    /// The number of events that this request and its clones have sent, if they share their turns.
+    shared_turn: Option<Arc<AtomicU64>>,
     idempotency_key_offset: Option<usize>,
 }
 
@@ -78,6 +80,7 @@ impl Request {
             key_offsets,
             keys: 1,
             next_key: 0,
+            shared_turn: None,
             idempotency_key_offset: None,
         }
     }
@@ -129,6 +132,20 @@ impl Request {
         }
     }
 
+    /// Makes all later clones take the keys in turn together, instead of each on its own. Returns
+    /// the count of their events.
+    pub(crate) fn share_turns(&mut self) -> Arc<AtomicU64> {
+        self.shared_turn.get_or_insert_default().clone()
+    }
+
+    /// Writes consecutive numbers in place of the timestamps, and the next keys. Returns the bytes.
+    pub(crate) fn with_numbers(&mut self, first: u64) -> &[u8] {
+        for (number, at) in (first..).zip(&self.stamp_offsets) {
+            write_digits(&mut self.bytes[*at..*at + STAMP_DIGITS], number);
+        }
+        self.with_next_keys()
+    }
+
     /// Writes the time and the next keys into the request, and returns its bytes.
     pub(crate) fn with_timestamp(&mut self, nanoseconds: u64) -> &[u8] {
         for at in &self.stamp_offsets {
@@ -139,6 +156,10 @@ impl Request {
 
     /// Writes the next keys into the request, and returns its bytes.
     pub(crate) fn with_next_keys(&mut self) -> &[u8] {
+        if let Some(turn) = &self.shared_turn {
+            let events = self.key_offsets.len() as u64;
+            self.next_key = turn.fetch_add(events, Ordering::Relaxed) % self.keys;
+        }
         for at in &self.key_offsets {
             write_digits(&mut self.bytes[*at..*at + KEY_DIGITS], self.next_key);
             self.next_key = (self.next_key + 1) % self.keys;
@@ -149,6 +170,11 @@ impl Request {
         }
         &self.bytes
     }
+}
+
+/// Returns the `partitionkey` with this number.
+pub(crate) fn key(number: usize) -> String {
+    format!("{number:0KEY_DIGITS$}")
 }
 
 fn write_digits(digits: &mut [u8], mut number: u64) {
@@ -241,6 +267,29 @@ mod tests {
                 assert_eq!(data["total"].is_number(), is_structured, "{data}");
             }
         }
+    }
+
+    #[test]
+    fn clones_that_share_turns_continue_with_the_next_key() {
+        let events = Events {
+            batch: 2,
+            bytes: 64,
+            keys: Some(3),
+            ..Events::default()
+        };
+        let mut first = Request::publish("h:1", "/p", events);
+        let sent = first.share_turns();
+        let mut second = first.clone();
+
+        first.with_next_keys();
+        let text = String::from_utf8_lossy(second.with_numbers(7));
+        let (_, body) = text.split_once("\r\n\r\n").expect("a head and a body");
+        let batch: Value = serde_json::from_str(body).expect("a batch");
+
+        assert_eq!(batch[0]["partitionkey"], key(2));
+        assert_eq!(batch[1]["partitionkey"], key(0));
+        assert_eq!(batch[1]["data"]["at"], "00000000000000000008");
+        assert_eq!(sent.load(Ordering::Relaxed), 4);
     }
 
     #[test]

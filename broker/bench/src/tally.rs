@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 
@@ -54,6 +54,14 @@ impl Tally {
         self.errors += 1;
         if self.first_error.is_none() {
             self.first_error = Some(message());
+        }
+    }
+
+    /// Fails with the first error, if there was one.
+    pub(crate) fn ensure_no_errors(&self) -> Result<()> {
+        match &self.first_error {
+            Some(error) => bail!("{error}"),
+            None => Ok(()),
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use tempfile::TempDir;
 
-use crate::args::BenchArgs;
+use crate::args::{BenchArgs, Scenario};
 use crate::credentials;
 use crate::fixture::Fixture;
 use crate::probe::Probe;
@@ -45,7 +45,11 @@ impl Target {
         let root = args.data.clone().unwrap_or_else(std::env::temp_dir);
         let data = TempDir::with_prefix_in("millrace-bench-", root)
             .context("cannot create a temporary data directory")?;
-        let process = Process::broker(data.path()).await?;
+        let flags: &[&str] = match args.scenario {
+            Scenario::Push => &["--push-allow", "127.0.0.1/32"],
+            _ => &[],
+        };
+        let process = Process::broker(data.path(), flags).await?;
         let mut target = Self {
             client: Client::new(process.url())?,
             probe: Probe::Process(process.id()?),
@@ -96,7 +100,7 @@ impl Target {
         };
         process.kill().await?;
         let began = Instant::now();
-        let process = Process::broker(data.path()).await?;
+        let process = Process::broker(data.path(), &[]).await?;
         self.client = Client::new(process.url())?;
         self.probe = Probe::Process(process.id()?);
         self.temporary = Some(TemporaryBroker { process, data });

@@ -38,12 +38,14 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts a broker with default settings on a free port, with its data in `data`.
+    /// Starts a broker on a free port, with its data in `data` and these further `flags`.
     ///
     /// # Errors
     /// When the broker exits, or is not ready in time.
-    pub async fn broker(data: &Path) -> Result<Self> {
-        Self::spawn(serve_command(data)?).await
+    pub async fn broker(data: &Path, flags: &[&str]) -> Result<Self> {
+        let mut command = serve_command(data)?;
+        command.args(flags);
+        Self::spawn(command).await
     }
 
     /// Starts a broker for a user's tests, which keeps compiled plugins for the next run. It has

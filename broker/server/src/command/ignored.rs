@@ -49,9 +49,13 @@ const RULES: &[(&str, &str, When)] = {
         (
             "bench publish,bench receive,bench backlog,bench idle,bench backtest,bench search,\
              bench expiry,bench floor",
-            "queues in-flight",
+            "queues in-flight tenants no-filters",
             SCENARIO,
         ),
+        ("bench end-to-end,bench fan-out,bench push", "tenants no-filters", SCENARIO),
+        ("bench tenants,bench push", "plugin max queues in-flight", SCENARIO),
+        ("bench tenants", "entries", SCENARIO),
+        ("bench push", "rate batch seconds", FLOOR),
     ]
 };
 
