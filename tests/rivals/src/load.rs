@@ -10,11 +10,11 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
-use crate::message;
 use crate::peer::{Consumer, Load, Peer, Producer};
 use crate::server::Servers;
+use crate::{message, order};
 
-pub static LOADS: [Load; 8] = [
+pub static LOADS: [Load; 9] = [
     load("single", (1, 1), (0, 0)),
     load("parallel", (64, 1), (0, 0)),
     Load {
@@ -33,6 +33,11 @@ pub static LOADS: [Load; 8] = [
         acks_separately: true,
         ..load("separate-acks", (8, 1), (1, 1))
     },
+    // Keep it last: its router and queues stay until the servers stop.
+    Load {
+        is_routed: true,
+        ..load("tenants", (64, 64), (1_000, 1))
+    },
 ];
 
 const fn load(
@@ -49,6 +54,7 @@ const fn load(
         is_paced: false,
         shares_client: false,
         acks_separately: false,
+        is_routed: false,
     }
 }
 
@@ -67,32 +73,41 @@ struct Run {
     sent: AtomicU64,
     confirmed: AtomicU64,
     received: AtomicU64,
-    /// The message numbers that each queue has delivered.
+    /// The message numbers that each queue has delivered. Tenants share one list.
     seen: Vec<Mutex<Vec<bool>>>,
     latencies: Mutex<Vec<u64>>,
 }
 
 pub async fn run(
     peer: &dyn Peer,
-    servers: &Servers,
+    servers: &mut Servers,
     load: &'static Load,
     time: Duration,
 ) -> Result<Sample> {
-    peer.create(load.name, load.queues).await?;
+    if !load.is_routed {
+        peer.create(load.name, load.queues).await?;
+    } else if let Some(mut router) = peer.create_routed(load).await? {
+        servers.spawn(&mut router)?;
+    }
+
     let window = if load.is_paced {
         1_000
     } else {
-        load.producers * load.depth * load.queues
+        load.producers * load.depth * load.copies()
     };
     let run = Arc::new(Run {
         load,
-        batch: if peer.pipelines() { 1 } else { load.depth },
+        batch: if peer.pipelines() && !load.is_routed {
+            1
+        } else {
+            load.depth
+        },
         is_over: false.into(),
         window: Semaphore::new(window),
         sent: 0.into(),
         confirmed: 0.into(),
         received: 0.into(),
-        seen: (0..load.queues).map(|_| Mutex::default()).collect(),
+        seen: (0..load.copies()).map(|_| Mutex::default()).collect(),
         latencies: Mutex::default(),
     });
     let (mut consumers, mut producers) = (JoinSet::new(), JoinSet::new());
@@ -106,7 +121,7 @@ pub async fn run(
     let connections = if load.shares_client {
         peer.shared(load.name, load.producers).await?
     } else {
-        try_join_all((0..load.producers).map(|it| peer.producer(load.name, it))).await?
+        try_join_all((0..load.producers).map(|index| peer.producer(load, index))).await?
     };
     for (index, producer) in (0..).zip(connections) {
         producers.spawn(run.clone().produce(index, producer));
@@ -117,9 +132,12 @@ pub async fn run(
     while let Some(failed) = consumers.try_join_next() {
         failed??;
     }
+    servers.check_running()?;
     drained.context("messages are missing")??;
     consumers.shutdown().await;
-    peer.delete(load.name, load.queues).await?;
+    if !load.is_routed {
+        peer.delete(load.name, load.queues).await?;
+    }
     sample
 }
 
@@ -130,6 +148,11 @@ impl Run {
         } else {
             &self.received
         };
+        if self.load.is_routed {
+            timeout(Duration::from_secs(60), self.warm_tenants())
+                .await
+                .context("the warm-up did not end")?;
+        }
         sleep(time / 4).await;
         self.latencies.lock().expect("no task panics").clear();
         let (began, count, cpu) = (
@@ -152,11 +175,19 @@ impl Run {
         })
     }
 
+    /// Waits until the first window of messages is through, which includes some of each tenant.
+    async fn warm_tenants(&self) {
+        let window = (self.load.producers * self.load.depth) as u64;
+        while self.received.load(Relaxed) < window {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     async fn drain(&self, mut producers: JoinSet<Result<()>>) -> Result<()> {
         while let Some(ended) = producers.join_next().await {
             ended??;
         }
-        while self.received.load(Relaxed) < self.sent.load(Relaxed) * self.load.queues as u64 {
+        while self.received.load(Relaxed) < self.sent.load(Relaxed) * self.load.copies() as u64 {
             sleep(Duration::from_millis(10)).await;
         }
         Ok(())
@@ -164,7 +195,7 @@ impl Run {
 
     async fn produce(self: Arc<Self>, index: u64, mut producer: Box<dyn Producer>) -> Result<()> {
         let (load, batch, mut open) = (self.load, self.batch as u64, FuturesUnordered::new());
-        let deliveries = (self.batch * load.queues) as u32;
+        let deliveries = (self.batch * load.copies()) as u32;
         let mut pace = interval_at(
             Instant::now() + Duration::from_millis(index),
             Duration::from_millis(load.producers as u64),
@@ -184,7 +215,14 @@ impl Run {
                 pace.tick().await;
             }
             let first = self.sent.fetch_add(batch, Relaxed);
-            let messages = (first..first + batch).map(message::encode).collect();
+            let numbers = first..first + batch;
+            let messages = if load.is_routed {
+                numbers
+                    .map(|number| order::encode(number, load.queues))
+                    .collect()
+            } else {
+                numbers.map(message::encode).collect()
+            };
             let confirm = producer.publish(messages).await?;
             open.push(confirm);
         }
@@ -206,11 +244,17 @@ impl Run {
     fn record(&self, queue: usize, bodies: &[bytes::Bytes]) -> Result<()> {
         let (now, mut seen) = (
             message::now(),
-            self.seen[queue].lock().expect("no task panics"),
+            self.seen[queue % self.load.copies()]
+                .lock()
+                .expect("no task panics"),
         );
         seen.resize(self.sent.load(Relaxed) as usize, false);
         for body in bodies {
-            let (number, sent) = message::decode(body)?;
+            let (number, sent) = if self.load.is_routed {
+                order::decode(body, queue)?
+            } else {
+                message::decode(body)?
+            };
             let is_seen = seen
                 .get_mut(number as usize)
                 .context("an unknown message arrived")?;

@@ -3,8 +3,10 @@
 mod http;
 mod load;
 mod message;
+mod order;
 mod peer;
 mod peers;
+mod router;
 mod server;
 
 use std::collections::BTreeMap;
@@ -13,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::load::{LOADS, Sample};
 use crate::peer::Peer;
@@ -24,7 +27,7 @@ struct Options {
     /// `redis-server`, `nats-server` or Millrace binaries. Ratios refer to the first
     #[arg(required = true)]
     binaries: Vec<PathBuf>,
-    /// Cluster sizes
+    /// Cluster sizes. The load `tenants` runs only on one node
     #[arg(long, value_delimiter = ',', default_value = "1,3", value_parser = 1..10)]
     nodes: Vec<i64>,
     /// Run only these loads
@@ -49,6 +52,18 @@ type Samples = BTreeMap<(i64, usize), BTreeMap<usize, Vec<Sample>>>;
 
 #[tokio::main]
 async fn main() -> Result<()> {
+    if let Some(router) = router::Router::from_arguments() {
+        return match router.broker {
+            router::Broker::Redis => peers::redis::route(&router).await,
+            router::Broker::Nats => peers::nats::route(&router).await,
+        };
+    }
+
+    // Each tenant has a connection.
+    let mut open_files = getrlimit(Resource::Nofile);
+    open_files.current = open_files.maximum;
+    setrlimit(Resource::Nofile, open_files)?;
+
     let options = Options::parse();
     tokio::select! {
         samples = measure(&options) => print(&options, &samples?),
@@ -79,9 +94,12 @@ async fn measure(options: &Options) -> Result<Samples> {
                 _ => Box::new(peers::millrace::start(binary, &mut servers).await?),
             };
             for (row, load) in LOADS.iter().enumerate() {
+                if load.is_routed && nodes > 1 {
+                    continue;
+                }
                 if options.loads.is_empty() || options.loads.iter().any(|it| it == load.name) {
                     let run = format!("{} x{nodes}, {}", binary.display(), load.name);
-                    let sample = load::run(&*peer, &servers, load, time)
+                    let sample = load::run(&*peer, &mut servers, load, time)
                         .await
                         .context(run.clone())?;
                     eprintln!(

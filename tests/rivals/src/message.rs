@@ -28,7 +28,7 @@ pub fn now() -> u64 {
     EPOCH.elapsed().as_micros() as u64
 }
 
-fn filler(number: u64) -> &'static [u8] {
+pub fn filler(number: u64) -> &'static [u8] {
     &NOISE[number as usize * SIZE % NOISE.len()..][..SIZE - HEADER]
 }
 

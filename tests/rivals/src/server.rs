@@ -60,7 +60,7 @@ impl Servers {
         self.dir.path().join(node.to_string())
     }
 
-    /// Starts the next node, in a process group that includes its forks.
+    /// Starts the next node or a router, in a process group that includes its forks.
     pub fn spawn(&mut self, command: &mut Command) -> Result<()> {
         let log = File::create(self.dir(self.children.len()).with_extension("log"))?;
         command
@@ -82,20 +82,26 @@ impl Servers {
         let began = Instant::now();
         loop {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            for node in 0..self.children.len() {
-                if let Some(status) = self.children[node].try_wait()? {
-                    self.children.remove(node).wait()?;
-                    bail!(
-                        "{status}: {}",
-                        fs::read_to_string(self.dir(node).with_extension("log"))?
-                    );
-                }
-            }
+            self.check_running()?;
             let result = ready().await;
             if result.is_ok() || began.elapsed().as_secs() > 60 {
                 return result;
             }
         }
+    }
+
+    /// Fails with the output of a process that has exited.
+    pub fn check_running(&mut self) -> Result<()> {
+        for node in 0..self.children.len() {
+            if let Some(status) = self.children[node].try_wait()? {
+                self.children.remove(node).wait()?;
+                bail!(
+                    "{status}: {}",
+                    fs::read_to_string(self.dir(node).with_extension("log"))?
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Includes forks that have ended.

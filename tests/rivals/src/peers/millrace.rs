@@ -1,8 +1,9 @@
-//! Millrace with its defaults, over HTTP/1.1. Batches and responses carry the bodies as base64.
+//! Millrace with its defaults, over HTTP/1.1. Batches and responses carry binary data as base64.
 
 use std::fmt::Write;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
@@ -11,13 +12,14 @@ use bytes::{Buf, Bytes};
 use hyper::Method;
 use millrace_client::{Client, Topic};
 use serde::{Deserialize, de::IgnoredAny};
-use serde_json::json;
+use serde_json::{json, value::RawValue};
 
 use crate::http::Connection;
 use crate::peer::{Confirm, Consumer, Load, PREFETCH, Peer, Producer};
 use crate::server::Servers;
 
 const JSON: &str = "application/json";
+const BATCH: &str = "application/cloudevents-batch+json";
 
 pub struct Millrace {
     addresses: Vec<String>,
@@ -110,6 +112,23 @@ impl Peer for Millrace {
         Ok(())
     }
 
+    async fn create_routed(&self, load: &Load) -> Result<Option<Command>> {
+        let topic = load.name;
+        self.create(topic, 0).await?;
+
+        for tenant in 0..load.queues {
+            let queue = format!("{topic}-{tenant}");
+            self.change(Method::PUT, format!("queues/{queue}"), "{}")
+                .await?;
+
+            let filter = json!({"scope": "data", "match": {"tenant": [tenant.to_string()]}});
+            let body = json!({"to": {"queue": queue}, "filter": filter}).to_string();
+            let path = format!("topics/{topic}/subscriptions/{queue}");
+            self.change(Method::PUT, path, &body).await?;
+        }
+        Ok(None)
+    }
+
     async fn delete(&self, topic: &str, queues: usize) -> Result<()> {
         self.change(Method::DELETE, format!("topics/{topic}?cascade=true"), "")
             .await?;
@@ -120,10 +139,11 @@ impl Peer for Millrace {
         Ok(())
     }
 
-    async fn producer(&self, topic: &str, index: usize) -> Result<Box<dyn Producer>> {
+    async fn producer(&self, load: &Load, index: usize) -> Result<Box<dyn Producer>> {
         Ok(Box::new(Publisher {
             connection: self.connect(index).await?,
-            path: format!("/v1/topics/{topic}/messages"),
+            path: format!("/v1/topics/{}/messages", load.name),
+            sends_json: load.is_routed,
         }))
     }
 
@@ -170,14 +190,16 @@ impl Producer for Library {
 struct Publisher {
     connection: Connection,
     path: String,
+    sends_json: bool,
 }
 
 #[async_trait]
 impl Producer for Publisher {
     async fn publish(&mut self, messages: Vec<Bytes>) -> Result<Confirm> {
         let (kind, body) = match &messages[..] {
+            orders if self.sends_json => (BATCH, encode_json_batch(orders)?),
             [one] => ("application/octet-stream", one.clone()),
-            many => ("application/cloudevents-batch+json", encode_batch(many)?),
+            many => (BATCH, encode_batch(many)?),
         };
         let (status, response) = self
             .connection
@@ -209,6 +231,22 @@ fn encode_batch(messages: &[Bytes]) -> Result<Bytes> {
     Ok(body.into())
 }
 
+fn encode_json_batch(messages: &[Bytes]) -> Result<Bytes> {
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+    let mut body = String::with_capacity(messages.iter().map(|data| data.len() + 160).sum());
+    for message in messages {
+        let id = NEXT_ID.fetch_add(1, Relaxed);
+        body.push(if body.is_empty() { '[' } else { ',' });
+        write!(body, r#"{{"specversion":"1.0","id":"{id:x}","#)?;
+        body.push_str(r#""source":"/rivals","type":"rivals.order","data":"#);
+        body.push_str(str::from_utf8(message)?);
+        body.push('}');
+    }
+    body.push(']');
+    Ok(body.into())
+}
+
 #[derive(Deserialize)]
 struct Response<'a> {
     #[serde(borrow, default)]
@@ -225,7 +263,10 @@ struct Message<'a> {
 
 #[derive(Deserialize)]
 struct Event<'a> {
+    #[serde(default)]
     data_base64: &'a str,
+    #[serde(borrow)]
+    data: Option<&'a RawValue>,
 }
 
 fn decode(text: &[u8]) -> Result<Vec<Message<'_>>> {
@@ -271,7 +312,10 @@ impl Consumer for Receiver {
         let response = self.post("receive", body).await?;
         let messages = decode(&response)?;
         for message in &messages {
-            out.push(STANDARD.decode(message.event.data_base64)?.into());
+            out.push(match message.event.data {
+                Some(json) => response.slice_ref(json.get().as_bytes()),
+                None => STANDARD.decode(message.event.data_base64)?.into(),
+            });
         }
         self.receipts =
             serde_json::to_string(&Vec::from_iter(messages.iter().map(|it| it.receipt)))?;

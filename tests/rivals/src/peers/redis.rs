@@ -9,9 +9,11 @@ use std::process::Command;
 use anyhow::{Result, bail, ensure};
 use async_trait::async_trait;
 use bytes::Bytes;
-use redis::{AsyncConnectionConfig, Client, Value, aio::MultiplexedConnection, cmd};
+use futures::future::try_join_all;
+use redis::{AsyncConnectionConfig, Client, Pipeline, Value, aio::MultiplexedConnection, cmd};
 
 use crate::peer::{Confirm, Consumer, Load, PREFETCH, Peer, Producer};
+use crate::router::{self, Router};
 use crate::server::Servers;
 
 pub struct Redis {
@@ -89,6 +91,11 @@ impl Peer for Redis {
         Ok(())
     }
 
+    async fn create_routed(&self, load: &Load) -> Result<Option<Command>> {
+        router::create_streams(self, load).await?;
+        router::command("redis", &self.port.to_string(), load).map(Some)
+    }
+
     async fn delete(&self, topic: &str, _queues: usize) -> Result<()> {
         let () = cmd("UNLINK")
             .arg(topic)
@@ -97,10 +104,10 @@ impl Peer for Redis {
         Ok(())
     }
 
-    async fn producer(&self, topic: &str, _index: usize) -> Result<Box<dyn Producer>> {
+    async fn producer(&self, load: &Load, _index: usize) -> Result<Box<dyn Producer>> {
         Ok(Box::new(RedisProducer {
             connection: connect(self.port).await?,
-            topic: topic.into(),
+            topic: load.name.into(),
             replicas: self.replicas,
         }))
     }
@@ -117,16 +124,16 @@ impl Peer for Redis {
     }
 
     async fn consumer(&self, load: &Load, queue: usize, index: usize) -> Result<Box<dyn Consumer>> {
-        let topic = load.name;
+        let (topic, queue) = router::source(load, queue);
         let mut connection = connect(self.port).await?;
         let groups: Vec<Value> = cmd("XINFO")
             .arg("GROUPS")
-            .arg(topic)
+            .arg(&topic)
             .query_async(&mut connection)
             .await?;
         Ok(Box::new(RedisConsumer {
             connection,
-            topic: topic.into(),
+            topic,
             group: format!("q{queue}"),
             name: format!("c{index}"),
             delete: groups.len() == 1,
@@ -227,10 +234,16 @@ impl Consumer for RedisConsumer {
     }
 
     async fn ack(&mut self) -> Result<()> {
+        self.ack_after(redis::pipe()).await
+    }
+}
+
+impl RedisConsumer {
+    /// Sends `pipeline` and the acks in one round trip.
+    async fn ack_after(&mut self, mut pipeline: Pipeline) -> Result<()> {
         if self.unacked.is_empty() {
             return Ok(());
         }
-        let mut pipeline = redis::pipe();
         pipeline
             .cmd("XACK")
             .arg(&self.topic)
@@ -247,5 +260,42 @@ impl Consumer for RedisConsumer {
         let () = pipeline.query_async(&mut self.connection).await?;
         self.unacked.clear();
         Ok(())
+    }
+}
+
+/// Runs the router until it fails.
+pub async fn route(router: &Router) -> Result<()> {
+    let workers = (0..router::WORKERS).map(|worker| route_batches(router, worker));
+    try_join_all(workers).await.map(drop)
+}
+
+async fn route_batches(router: &Router, worker: usize) -> Result<()> {
+    let mut consumer = RedisConsumer {
+        connection: connect(router.address.parse()?).await?,
+        topic: router.topic.clone(),
+        group: "q0".into(),
+        name: format!("c{worker}"),
+        delete: true,
+        unacked: Vec::new(),
+    };
+    let mut bodies = Vec::new();
+
+    loop {
+        consumer.receive(&mut bodies).await?;
+
+        // Redis reads a long pipeline in pieces, and syncs after each. A transaction has one sync.
+        let mut pipeline = redis::pipe();
+        pipeline.atomic();
+        for body in bodies.drain(..) {
+            let stream = router.destination(&body)?;
+            pipeline
+                .cmd("XADD")
+                .arg(stream)
+                .arg("*")
+                .arg("b")
+                .arg(&body[..])
+                .ignore();
+        }
+        consumer.ack_after(pipeline).await?;
     }
 }
