@@ -116,10 +116,7 @@ fn an_event_without_a_good_copy_is_named_and_its_files_stay_until_it_is_given_up
 
     let failed = client.post("/v1/queues/q/receive", &json!({"max": 10}));
     let detail = failed.fails(503, "storage_fault").text();
-    assert!(
-        detail.contains("queue purge QUEUE --sequence 2"),
-        "{detail}"
-    );
+    assert!(detail.contains("queue purge q --sequence 2"), "{detail}");
     cluster.wait("the lease to be returned", |_| {
         (client.delete("/v1/queues/q/messages/2").status == 204).then_some(())
     });
@@ -154,6 +151,38 @@ fn a_new_node_is_not_ready_while_its_snapshot_cannot_come() {
         refusal
             .contains("copy of group 1, which has 2 of 3 voters")
             .then_some(())
+    });
+}
+
+#[test]
+fn a_new_node_that_has_only_the_start_of_a_short_log_does_not_vote() {
+    let mut cluster = cluster_with_events();
+    for number in 0..8 {
+        let event = json!(format!("large event {number} {}", "x".repeat(900_000)));
+        send(&cluster.client(1), "q", &event);
+    }
+    assert!(cluster.node(3).stop().success());
+    cluster.command(1, &["remove", "3"]).ok();
+    std::fs::remove_dir_all(cluster.node(3).data()).expect("its data");
+
+    // After a restart, the leader reads the entries from its disk, and stops at the damage.
+    (1..=2).for_each(|node| assert!(cluster.node(node).stop().success()));
+    (1..=3).for_each(|node| cluster.node(node).spawn());
+    (1..=2).for_each(|node| cluster.node(node).get_ready());
+    for node in [1, 2] {
+        flip_bit(&cluster.node(node).data().join("log"), "large event 7").expect("the event");
+    }
+
+    cluster.node(3).try_listen().expect("it runs");
+    let addition = cluster.command(1, &["add", &cluster.member(3), "--wait", "0"]);
+    addition.ok();
+    cluster.wait("the repair to fail", |cluster| {
+        findings(cluster, "data_damaged", "bad").pop()
+    });
+    let client = cluster.node(3).client();
+    cluster.wait("it to be a learner still", |_| {
+        let refusal = client.get("/readyz").with(503).text();
+        refusal.contains("group 1, which has 2 of 3").then_some(())
     });
 }
 

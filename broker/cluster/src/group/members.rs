@@ -190,9 +190,17 @@ fn led_health(group: &Group) -> Health {
     health::assess(&group.records.facts(Instant::now()), &groups.into())
 }
 
-/// Whether a member responds, and lacks few entries.
+/// Whether a member responds, lacks few entries, and has all that were written before it joined.
+/// A count alone would not do: a few entries can be the whole log.
 pub(crate) fn has_caught_up(group: &Group, node: u64) -> bool {
-    group.hears(node) && led_status(group).lag(node).is_some_and(|it| it <= LAG_MAX)
+    let metrics = group.raft().server_metrics().borrow_watched().clone();
+    let last_change = metrics.membership_config.log_id().map(|id| id.index);
+
+    let status = led_status(group);
+    let member = status.members.iter().find(|member| member.node == node);
+    let has_older_entries = member.is_some_and(|member| member.match_index >= last_change);
+
+    group.hears(node) && has_older_entries && status.lag(node).is_some_and(|lag| lag <= LAG_MAX)
 }
 
 fn group_node(group: &Group) -> u64 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::log::outcome::Lease;
-use millrace_model::{Fault, GroupId, PayloadRef, Unavailable};
+use millrace_model::{Account, Fault, GroupId, PayloadRef, Unavailable};
 use millrace_store::spill::GoodCopies;
 use tokio::time::Instant;
 
@@ -83,9 +83,13 @@ impl Node {
                 .is_err_and(|fault| fault.is_damage())
             {
                 let sequence = lease.receipt.sequence;
+                let catalog = self.catalog();
+                let name = catalog.queue_names.get(&lease.receipt.queue);
+                let queue = name.map_or("QUEUE", |name| Account::split(name.as_str()).1);
                 let reason = format!(
-                    "message {sequence} is damaged, and no reachable node has a good copy. To give \
-                     it up, run `millrace queue purge QUEUE --sequence {sequence}`"
+                    "message {sequence} is damaged, and no reachable node has a good copy. Start \
+                     any stopped nodes. If that does not help, give it up with `millrace queue \
+                     purge {queue} --sequence {sequence}`"
                 );
                 return Err(Fault::damage("receive", reason));
             }
