@@ -122,25 +122,30 @@ pub(crate) fn expires(chain: &[CertificateDer<'_>]) -> Option<u64> {
     ends.min()
 }
 
-/// Refuses to replace a valid certificate by the expired one in `file`. The times are in seconds
-/// since 1970.
+/// Refuses to replace a valid certificate by one from `file` that is not valid now.
 pub(crate) fn check_replacement(
     file: &Path,
-    old_expires: Option<u64>,
-    new_expires: Option<u64>,
+    old: Option<&Certificate>,
+    new: Option<&Certificate>,
 ) -> Result<(), String> {
     let now = SystemTime::UNIX_EPOCH
         .elapsed()
         .unwrap_or_default()
         .as_secs();
-    let has_expired = |expires: Option<u64>| expires.is_some_and(|end| end < now);
-    if has_expired(new_expires) && !has_expired(old_expires) {
-        return Err(format!(
-            "{}: the certificate has expired: renew it",
-            file.display()
-        ));
+    let problem = |certificate: &Certificate| {
+        if certificate.expires < now {
+            Some("has expired: renew it")
+        } else if certificate.begins > now {
+            Some("is not valid yet: it will be used once it is")
+        } else {
+            None
+        }
+    };
+
+    match (old.and_then(problem), new.and_then(problem)) {
+        (None, Some(reason)) => Err(format!("{}: the certificate {reason}", file.display())),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// The name of a node in its certificate.
@@ -214,5 +219,30 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         GeneralName::IPAddress(bytes) => address(bytes).map(|it| it.to_string()),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn valid_in(first_year: i32, last_year: i32) -> Option<Certificate> {
+        let mut params = rcgen::CertificateParams::default();
+        params.not_before = rcgen::date_time_ymd(first_year, 1, 1);
+        params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+        let key = rcgen::KeyPair::generate().expect("a key");
+        read(params.self_signed(&key).expect("a certificate").der())
+    }
+
+    #[test]
+    fn only_a_valid_certificate_replaces_a_valid_one() {
+        let valid = valid_in(2000, 3000);
+        let replaces = |new: Option<Certificate>| {
+            check_replacement(Path::new("tls.pem"), valid.as_ref(), new.as_ref()).is_ok()
+        };
+
+        assert!(replaces(valid_in(2001, 3001)));
+        assert!(!replaces(valid_in(2000, 2001)));
+        assert!(!replaces(valid_in(3000, 3001)));
     }
 }

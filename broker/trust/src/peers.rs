@@ -58,7 +58,7 @@ struct Used {
     server: Arc<ServerConfig>,
     expires: Option<u64>,
     /// Ignores the rest of the chain, which the other side may not need.
-    leaf_expires: Option<u64>,
+    leaf: Option<crate::Certificate>,
 }
 
 impl PeerTls {
@@ -157,8 +157,8 @@ impl PeerTls {
         let mut used = self.lock();
         certificate::check_replacement(
             &self.files.certificate,
-            used.leaf_expires,
-            loaded.leaf_expires,
+            used.leaf.as_ref(),
+            loaded.leaf.as_ref(),
         )?;
         *used = Arc::new(loaded);
         Ok(())
@@ -233,7 +233,7 @@ fn read(node: u64, files: &PeerFiles) -> Result<Used, String> {
         client: Arc::new(client),
         server: Arc::new(server),
         expires: certificate::expires(&chain),
-        leaf_expires: certificate::expires(&chain[..1]),
+        leaf: certificate::read(&chain[0]),
     })
 }
 

@@ -47,7 +47,7 @@ struct Used {
     config: Arc<ServerConfig>,
     expires: Option<u64>,
     /// Ignores the rest of the chain, which the other side may not need.
-    leaf_expires: Option<u64>,
+    leaf: Option<crate::Certificate>,
     /// The certificates of clients that were revoked, by [`crate::Certificate::id`].
     revoked: HashSet<String>,
 }
@@ -107,8 +107,8 @@ impl ServerTls {
         let mut used = self.lock();
         certificate::check_replacement(
             &self.files.certificate,
-            used.leaf_expires,
-            loaded.leaf_expires,
+            used.leaf.as_ref(),
+            loaded.leaf.as_ref(),
         )?;
         *used = loaded;
         Ok(())
@@ -129,7 +129,7 @@ impl fmt::Debug for ServerTls {
 fn read(files: &ServerFiles) -> Result<Used, String> {
     let (chain, secret) = certificate::identity(&files.certificate, &files.key)?;
     let expires = certificate::expires(&chain);
-    let leaf_expires = certificate::expires(&chain[..1]);
+    let leaf = certificate::read(&chain[0]);
     let provider = Arc::new(aws_lc_rs::default_provider());
     let Revocations { lists, revoked } = match &files.client_revocations {
         Some(file) => Revocations::read(file)?,
@@ -166,7 +166,7 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
     Ok(Used {
         config: Arc::new(config),
         expires,
-        leaf_expires,
+        leaf,
         revoked,
     })
 }
