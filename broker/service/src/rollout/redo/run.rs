@@ -221,6 +221,11 @@ impl Rollout<'_> {
                 }
                 planned => planned?,
             }
+
+            // A topic that is moving has no events in its new group yet.
+            if done == 0 {
+                break;
+            }
         }
         Ok(step)
     }
