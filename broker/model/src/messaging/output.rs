@@ -221,6 +221,14 @@ mod tests {
     }
 
     #[test]
+    fn members_are_sorted_by_the_bytes_of_their_form() {
+        let data = r#"{"":0,"customer":0,"a":0,"customer_b":0,"ab":0,"customer_a":0}"#;
+        let form = b"\"/s\xff\"t\xffnnnn{}{\"ab\xff0\"a\xff0\
+            \"customer_a\xff0\"customer_b\xff0\"customer\xff0\"\xff0}";
+        assert_eq!(of_data(data), byte_hash(form));
+    }
+
+    #[test]
     fn outputs_are_a_multiset() {
         let event = event(r#""id":"1","data":1"#);
         let original = Original::new(&event);

@@ -4,6 +4,7 @@
 //! digits and an exponent, and members are sorted by name.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use crate::base::digest::{self, Digest};
@@ -16,8 +17,28 @@ const OBJECT_BYTES_MAX: usize = 2_048;
 
 /// Where a member of an open object is in the form.
 struct Member {
+    /// The first bytes of the name as a number, which decides most comparisons.
+    prefix: u64,
     name: Range<usize>,
     end: usize,
+}
+
+impl Member {
+    /// The member that has just been written.
+    fn last_of(form: &[u8], name: Range<usize>) -> Self {
+        let first_bytes = form[name.clone()].iter().take(8);
+        let prefix = first_bytes.fold(0, |prefix, byte| prefix << 8 | u64::from(*byte));
+        Self {
+            prefix: prefix << (8 * (8 - name.len().min(8))),
+            name,
+            end: form.len(),
+        }
+    }
+
+    fn compare_names(&self, other: &Self, form: &[u8]) -> Ordering {
+        let by_all_bytes = || form[self.name.clone()].cmp(&form[other.name.clone()]);
+        self.prefix.cmp(&other.prefix).then_with(by_all_bytes)
+    }
 }
 
 /// The form of a sequence of values.
@@ -31,7 +52,7 @@ impl Writer {
         Self {
             // Sorting needs a second copy of one object.
             form: Vec::with_capacity(bytes + bytes.min(OBJECT_BYTES_MAX)),
-            members: Vec::new(),
+            members: Vec::with_capacity(16),
         }
     }
 
@@ -60,8 +81,7 @@ impl Writer {
             self.text(name.as_bytes());
             let name = start..self.form.len();
             self.text(value.as_bytes());
-            let end = self.form.len();
-            self.members.push(Member { name, end });
+            self.members.push(Member::last_of(&self.form, name));
         }
         self.close(open);
     }
@@ -106,8 +126,7 @@ impl Writer {
             self.string(rest);
             let name = start..self.form.len();
             self.value(rest);
-            let end = self.form.len();
-            self.members.push(Member { name, end });
+            self.members.push(Member::last_of(&self.form, name));
         }
         skip(rest, 1);
         self.close(open);
@@ -123,12 +142,11 @@ impl Writer {
     fn close(&mut self, (start, first): (usize, usize)) {
         let Self { form, members } = self;
         let (own, end) = (&mut members[first..], form.len());
-        if !own.is_sorted_by(|one, next| form[one.name.clone()] < form[next.name.clone()]) {
-            own.sort_by(|one, other| form[one.name.clone()].cmp(&form[other.name.clone()]));
+        if !own.is_sorted_by(|one, next| one.compare_names(next, form).is_lt()) {
+            own.sort_by(|one, other| one.compare_names(other, form));
             for (at, member) in own.iter().enumerate() {
-                let name = &form[member.name.clone()];
                 let next = own.get(at + 1);
-                if next.is_none_or(|next| form[next.name.clone()] != *name) {
+                if next.is_none_or(|next| member.compare_names(next, form).is_ne()) {
                     form.extend_from_within(member.name.start..member.end);
                 }
             }
@@ -148,8 +166,9 @@ impl Writer {
         self.form.push(b'"');
         skip(rest, 1);
         loop {
-            let plain = take_while(rest, |byte| byte != b'"' && byte != b'\\');
-            self.form.extend_from_slice(plain);
+            let plain_bytes = memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len());
+            self.form.extend_from_slice(&rest[..plain_bytes]);
+            skip(rest, plain_bytes);
             if rest.first() != Some(&b'\\') {
                 break;
             }
