@@ -19,7 +19,7 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 const DATA_VARIABLE: &str = "ALLOCATIONS_DATA";
 const JSON: &str = "application/json";
-/// Background tasks add to some rounds, so the smallest count of all rounds is taken.
+/// Background tasks add to some requests, so each counts with its minimum over all rounds.
 const ROUNDS: usize = 30;
 
 /// Events in a request, queues that are consumed, and the most allocations for each event or
@@ -34,7 +34,8 @@ const LOADS: [(usize, usize, f64); 5] = [
 
 struct Client {
     stream: BufReader<TcpStream>,
-    allocations: usize,
+    /// The count of each request.
+    allocations: Vec<usize>,
 }
 
 impl Client {
@@ -68,7 +69,7 @@ impl Client {
             if let Ok(stream) = TcpStream::connect(&address) {
                 return Self {
                     stream: BufReader::new(stream),
-                    allocations: 0,
+                    allocations: Vec::new(),
                 };
             }
             thread::sleep(Duration::from_millis(20));
@@ -84,7 +85,8 @@ impl Client {
         self.stream.get_mut().write_all(request.as_bytes()).unwrap();
         self.stream.fill_buf().unwrap();
         let counts = region.change();
-        self.allocations += counts.allocations + counts.reallocations;
+        self.allocations
+            .push(counts.allocations + counts.reallocations);
 
         let head: Vec<_> = (&mut self.stream)
             .lines()
@@ -143,7 +145,14 @@ impl Client {
             counts.push(std::mem::take(&mut self.allocations));
         }
         // The first round has no acks.
-        *counts[1..].iter().min().unwrap() as f64 / (batch * queues.max(1)) as f64
+        let minimum = |request: usize| {
+            counts[1..]
+                .iter()
+                .map(|round| round[request])
+                .min()
+                .unwrap()
+        };
+        (0..=queues).map(minimum).sum::<usize>() as f64 / (batch * queues.max(1)) as f64
     }
 }
 
