@@ -38,8 +38,9 @@ impl Observe<'_> {
             let filter = json!({"scope": "data", "match": policy});
             let fix = format!(
                 "Keep the rules, and add filters, so that only the matching ones run. For \
-                 {example}: `filter: {filter}`. Events that no filter takes then count as \
-                 unmatched, even if a rule would have failed on them."
+                 {example}: `filter: {filter}`. Check each change with a plan or backtest: unlike \
+                 jq, a filter skips binary data without a JSON content type. Events that no filter \
+                 takes count as unmatched, even if a rule would have failed on them."
             );
             let evidence = Evidence {
                 cause: Some(text.clone()),

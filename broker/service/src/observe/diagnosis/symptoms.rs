@@ -145,8 +145,8 @@ fn fix(status: &Status, node: u64, condition: Condition) -> Option<Advice> {
                           \"Disaster recovery\" in the manual, with --salvage."
             .into(),
         C::PluginRestarts => {
-            "Each start takes milliseconds. Raise --plugin-memory-bytes-max, and for \
-                              over 10,000 instances also the system's vm.max_map_count."
+            "Each start takes milliseconds. Raise --plugin-memory-bytes-max: 1,000 small jq rules \
+             need about 400 MiB. For over 10,000, also raise the system's vm.max_map_count."
                 .into()
         }
         C::Damaged => "Keep it running until the repair ends. Then check its disk.".into(),
