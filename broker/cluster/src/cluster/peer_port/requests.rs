@@ -12,6 +12,7 @@ use millrace_model::{GroupId, Proposal, Query, Revision, Unavailable, base::row}
 use tokio::time::Instant;
 
 use super::PeerPort;
+use crate::group::members::GroupChange;
 use crate::node::Node;
 use crate::node::exchange;
 use crate::peer::message::{self, cut, length};
@@ -67,11 +68,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         }
         Request::ReadIndex { group } => bare(read_index(node, group).await?),
         Request::Status { group } => bare(Reply::Status(node.group(group)?.status())),
-        Request::Change { group, change } => {
-            let group = leads(node, group)?.group(group)?;
-            let changed = version::change_members(node, &group, change).await;
-            bare(Reply::Changed(changed))
-        }
+        Request::Change { group, change } => bare(change_group(node, group, change).await?),
         Request::Prepare { version } => {
             node.membership().formats.record(version)?;
             bare(Reply::Prepared)
@@ -118,6 +115,16 @@ async fn run_query(node: &Node, group: GroupId, query: Query) -> Result<Reply, U
     let answer = AnswerForm::of(leads(node, group)?.query(group, query).await?);
     let own = || Unavailable::NotReady("each node handles this query itself".to_owned());
     Ok(Reply::Answer(answer.ok_or_else(own)?))
+}
+
+async fn change_group(
+    node: &Node,
+    group: GroupId,
+    change: GroupChange,
+) -> Result<Reply, Unavailable> {
+    let group = leads(node, group)?.group(group)?;
+    let changed = version::change_members(node, &group, change).await;
+    Ok(Reply::Changed(changed))
 }
 
 async fn read_index(node: &Node, group: GroupId) -> Result<Reply, Unavailable> {
