@@ -179,11 +179,12 @@ fn a_new_node_that_has_only_the_start_of_a_short_log_does_not_vote() {
     cluster.wait("the repair to fail", |cluster| {
         findings(cluster, "data_damaged", "bad").pop()
     });
-    let client = cluster.node(3).client();
-    cluster.wait("it to be a learner still", |_| {
-        let refusal = client.get("/readyz").with(503).text();
-        refusal.contains("group 1, which has 2 of 3").then_some(())
+
+    let (role, _) = cluster.wait("its role", |cluster| {
+        cluster.view(1)?[1].members.get(&3).cloned()
     });
+    assert_eq!(role, "learner");
+    cluster.node(3).client().get("/readyz").expect(503);
 }
 
 #[test]
