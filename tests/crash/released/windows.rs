@@ -1,10 +1,15 @@
 //! A canary with open windows, which must outlast an upgrade and the switch of the format.
 
-use millrace_tests::Client;
-use millrace_tests::scene::{consume, get, numbered, post_all, queue, subscribe, topic};
+use std::time::Duration;
+
+use millrace_tests::scene::{consume, get, numbered, post_all, queue, ready, subscribe, topic};
+use millrace_tests::{Client, eventually};
 use serde_json::{Value, json};
 
 const KEYS: u64 = 16;
+
+/// The topic's leader may still be compiling the plugins, in competition with the load.
+const COMPILE_MAX: Duration = Duration::from_secs(300);
 
 /// Windows of three events, whose outputs name their version.
 fn stages(name: &str) -> Value {
@@ -24,6 +29,7 @@ pub(super) fn fill(client: &Client, rounds: std::ops::Range<u64>) {
 
 /// The version that has delivered the window of each key, which began in this round.
 fn delivered(client: &Client, round: u64) -> Vec<Value> {
+    eventually("a window", COMPILE_MAX, || ready(client, "windows") != 0);
     let mut outputs = consume(client, "windows", KEYS as usize);
     outputs.sort_by_key(|it| it["event"]["data"]["items"][0].as_u64());
     let versions = (round * KEYS..).zip(outputs).map(|(first, mut message)| {
