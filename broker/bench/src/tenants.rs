@@ -17,7 +17,7 @@ use crate::request::{Events, Request};
 use crate::target::Target;
 use millrace_cli::client::Client;
 
-/// How often each rule runs before the measurement. Its first runs start and check its instance.
+/// The number of warm-up runs per rule. They cover its instance start and the first audits.
 const WARM_UP_RUNS: u64 = 8;
 
 /// How long a delivery to a queue in another group may take.

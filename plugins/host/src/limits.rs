@@ -16,7 +16,7 @@ const SLOT_MAPPINGS: usize = 6;
 /// The mappings that are left for threads, compiled code and the allocator.
 const OTHER_MAPPINGS: usize = 4_096;
 
-/// Most concurrent calls of one binding, whatever the number of threads.
+/// The maximum number of concurrent calls per binding, regardless of the thread count.
 const BINDING_RUNS_MAX: usize = 32;
 
 /// Resource limits for each plugin, and for all plugins of the node. Every field has a safe

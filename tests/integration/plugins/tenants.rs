@@ -45,7 +45,10 @@ fn the_doctor_suggests_a_filter_that_delivers_the_same_events() {
     let client = Client::patient(broker.url(), Duration::from_secs(600));
     topic(&client, "t");
     queue(&client, "q");
-    let rule = |tenant| json!({"plugin": jq(&format!("select(.tenant.id == {tenant}) | .n")), "to": {"queue": "q"}});
+    let rule = |tenant| {
+        let plugin = jq(&format!("select(.tenant.id == {tenant}) | .n"));
+        json!({"plugin": plugin, "to": {"queue": "q"}})
+    };
     for tenant in 0..10 {
         subscribe(&client, "t", &format!("s{tenant}"), &rule(tenant));
     }

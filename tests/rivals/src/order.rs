@@ -1,4 +1,4 @@
-//! The messages of a routed load: about 1 KiB of JSON that names a tenant.
+//! Builds and checks the messages of the `tenants` load: 1 KiB of JSON with a tenant field.
 
 use anyhow::{Result, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};

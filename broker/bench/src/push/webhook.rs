@@ -1,4 +1,4 @@
-//! The HTTP endpoint on loopback that takes the pushes.
+//! A local HTTP server that receives the pushes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};

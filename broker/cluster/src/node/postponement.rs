@@ -17,7 +17,7 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 
 const RESPONSE_MAX: Duration = Duration::from_millis(200);
 
-/// The time before which the catalog's leader proposes no change.
+/// The deadline until which the catalog's leader delays changes.
 #[derive(Debug, Default)]
 pub(crate) struct Postponement(Mutex<Option<Instant>>);
 
@@ -27,7 +27,7 @@ impl Postponement {
         *end = (*end).max(Some(Instant::now() + time.min(WAIT_MAX)));
     }
 
-    /// Its end, unless that has passed.
+    /// Returns the deadline, unless it has passed.
     pub(super) fn end(&self) -> Option<Instant> {
         let end = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         end.filter(|end| *end > Instant::now())

@@ -32,7 +32,7 @@ pub struct Spiller {
     last_measurement: Option<(Instant, Duration)>,
 }
 
-/// Measurements read every row, and take one part in so many of the time.
+/// Measurements read every row, so their interval is at least this multiple of their duration.
 const MEASUREMENT_REST_FACTOR: u32 = 100;
 
 /// The segments of one measurement, and the payloads that it samples in a full one.

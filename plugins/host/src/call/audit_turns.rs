@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use millrace_lane::{Tenant, Turn, Turns};
 
-/// Most concurrent audits. Each account runs at most one.
+/// The maximum number of concurrent audits. Each account runs at most one.
 const CONCURRENT_MAX: usize = 4;
 
 /// After a burst, a plugin version gets one audit per interval, however many subscriptions it has.
@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct AuditTurns {
     running: Turns,
-    /// When each version has a whole burst again.
+    /// When each plugin version's burst allowance is full again.
     refilled_at: Mutex<BTreeMap<String, Instant>>,
 }
 

@@ -20,7 +20,7 @@ use crate::runtime::instance::Instance;
 use crate::runtime::memory_budget::{Claim, MemoryBudget};
 use crate::runtime::sandbox::Sandbox;
 
-/// Most concurrent starts of an account. A thousand at once would evict all idle instances.
+/// Limits concurrent starts per account, since a large burst would evict all idle instances.
 const ACCOUNT_STARTS_MAX: usize = 16;
 
 /// The sandbox, compiler, idle instances, counters and memory budgets.

@@ -19,7 +19,7 @@ use millrace_model::time::Timestamp;
 use crate::call::plan_budget::PlanBudget;
 use crate::runtime::instance::writes_bytes;
 
-/// A new form is compared with so many of the latest different ones.
+/// The number of recent outputs that are searched for a duplicate of a new one.
 const COMPARED_FORMS_MAX: usize = 16;
 
 /// The `deliverat` that a plugin gave an event; `None` if it removed the attribute.

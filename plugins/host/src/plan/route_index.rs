@@ -46,7 +46,7 @@ impl RouteIndex {
         }
     }
 
-    /// The index of the `subscriptions` that result from `edits`; `None` if it is time for a new one.
+    /// Applies `edits`, which resulted in `subscriptions`. Returns `None` if a rebuild is due.
     pub(super) fn edited(&self, edits: &[Edit], subscriptions: &[Arc<Ready>]) -> Option<Self> {
         let edit_count = edits.len() + self.patch.as_ref().map_or(0, |patch| patch.edits);
         if edit_count > EDITS_MAX {

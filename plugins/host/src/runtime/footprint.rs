@@ -39,7 +39,7 @@ impl Footprint {
         .await
     }
 
-    /// The bytes that an idle instance counts with. Memory that it has asked for counts as used.
+    /// The bytes charged for an idle instance. Memory that it has requested counts as used.
     pub(super) fn bytes(&self, linear_bytes: usize) -> usize {
         let used = self.faulted_bytes.max(linear_bytes - self.initial_bytes);
         used.saturating_add(OVERHEAD_BYTES).min(linear_bytes)

@@ -2,7 +2,7 @@
 //!
 //! When memory is short, the account with the most idle memory loses an instance of its least
 //! recently used binding. With bindings that are used in turn, that rule alone would always drop
-//! the one that is needed next. So most new instances then go first, unless they are used again.
+//! the one that is needed next. So most new instances are evicted first, until they are reused.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -370,7 +370,7 @@ async fn stored_bytes(node: &Node, route: &Arc<Route>) -> u64 {
             let spilled_bytes = tables.spilled_totals().bytes;
             bytes = bytes.max(tables.referred_bytes() + spilled_bytes);
 
-            // An event that waits in a thousand queues is stored once. The factor allows for rows.
+            // Queues share payloads, so cap the sum at the stored bytes, doubled for table rows.
             let log_bytes: u64 = log.segments().iter().map(|segment| segment.bytes).sum();
             bytes = bytes.min(2 * (log_bytes + spilled_bytes));
         }

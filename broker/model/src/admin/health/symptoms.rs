@@ -27,7 +27,7 @@ const STALL: Duration = Duration::from_secs(5);
 /// All nodes notice within this time that another one has stopped or started.
 const CONNECTIONS_SETTLE: Duration = Duration::from_secs(4);
 
-/// Fewer evictions of plugin instances a minute cost little.
+/// The evictions of plugin instances per minute at which a node is reported.
 const CONSTANT_EVICTIONS: u64 = 60;
 
 /// The facts about a cluster.

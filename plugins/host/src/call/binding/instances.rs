@@ -76,7 +76,7 @@ impl Binding {
         Ok(Configured::new(instance, setup).await?)
     }
 
-    /// A further run takes none, since it may wait long for memory.
+    /// Waits for a turn to start. Additional runs skip this, since they may wait long for memory.
     async fn turn_to_start(&self, claim: Claim) -> Result<Option<Turn>, NotReady> {
         if matches!(claim, Claim::Further) {
             return Ok(None);
