@@ -1,5 +1,6 @@
 <script lang="ts">
   import { language } from '../language.svelte'
+  import { accessText } from '../text/access'
   import { router } from '../route.svelte'
   import Tabs from '../ui/Tabs.svelte'
   import Accounts from './access/Accounts.svelte'
@@ -8,7 +9,7 @@
   import Teams from './access/Teams.svelte'
   import Users from './access/Users.svelte'
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const tab = $derived(router.now.query.get('tab') ?? 'users')
 </script>
 

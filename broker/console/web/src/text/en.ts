@@ -1,7 +1,7 @@
 // Every word of the console in English. `zh` has the same, or nothing compiles.
 import { alarms } from './en/alarms'
 import { findings } from './en/findings'
-import { access, cluster, find, schedules } from './en/operations'
+import { cluster, find, schedules } from './en/operations'
 import { example, overview, topology } from './en/overview'
 import { plugins } from './en/plugins'
 import { compose, queues } from './en/queues'
@@ -11,7 +11,6 @@ import { topics, verdicts } from './en/topics'
 
 export const en = {
   ...shell,
-  access,
   alarms,
   cluster,
   compose,

@@ -2,7 +2,7 @@
 import type { en } from './en'
 import { alarms } from './zh/alarms'
 import { findings } from './zh/findings'
-import { access, cluster, find, schedules } from './zh/operations'
+import { cluster, find, schedules } from './zh/operations'
 import { example, overview, topology } from './zh/overview'
 import { plugins } from './zh/plugins'
 import { compose, queues } from './zh/queues'
@@ -12,7 +12,6 @@ import { topics, verdicts } from './zh/topics'
 
 export const zh: typeof en = {
   ...shell,
-  access,
   alarms,
   cluster,
   compose,

@@ -2,6 +2,7 @@
   import { call, type Schemas } from '../../api/client'
   import { SHOWN_MAX } from '../../figures'
   import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import { DEFAULT_ACCOUNT, session } from '../../session.svelte'
@@ -10,7 +11,7 @@
 
   type Limits = NonNullable<Schemas['Account']['limits']>
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const query = { limit: SHOWN_MAX }
   const all = live((signal) => call('get', '/v1/accounts', { query, signal }), SELDOM)
   const me = live((signal) => call('get', '/v1/me', { signal }), SELDOM)

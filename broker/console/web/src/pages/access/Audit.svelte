@@ -1,13 +1,14 @@
 <script lang="ts">
   import { call, type Schemas } from '../../api/client'
   import { language, time } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { link, router } from '../../route.svelte'
   import State from '../../ui/State.svelte'
 
   const ROWS = 50
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const after = $derived(router.now.query.get('after') ?? '')
   const shown = live((signal) => {
     const query = { limit: ROWS, after: after ? Number(after) : undefined }

@@ -2,6 +2,7 @@
   // An account: its name, its limits, and whether its users are let in.
   import { call, type Schemas } from '../../api/client'
   import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { session } from '../../session.svelte'
   import Field from '../../ui/Field.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
@@ -10,7 +11,7 @@
 
   let { account, onclose }: { account?: Schemas['Account']; onclose: () => void } = $props()
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
 
   // The form begins with the account as it is, and then belongs to whoever types.
   // svelte-ignore state_referenced_locally

@@ -2,6 +2,7 @@
   import { call, indented, RawJson, type Schemas } from '../../api/client'
   import { configOf } from '../../api/merge'
   import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { isJson } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
@@ -12,7 +13,7 @@
     statements: [{ actions: ['queue:receive', 'queue:ack'], resources: ['queue/orders-*'] }],
   }
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
 
   // A refresh of the list must not overwrite the form.
   // svelte-ignore state_referenced_locally

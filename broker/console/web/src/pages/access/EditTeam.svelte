@@ -1,14 +1,14 @@
 <script lang="ts">
   import { call, type Schemas } from '../../api/client'
   import { SHOWN_MAX } from '../../figures'
-  import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, ONCE } from '../../live.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
   import Choice from './Choice.svelte'
 
   let { team, onclose }: { team?: Schemas['Team']; onclose: () => void } = $props()
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const query = { limit: SHOWN_MAX }
   const policies = live((signal) => call('get', '/v1/policies', { query, signal }), ONCE)
 

@@ -3,6 +3,7 @@
   import { call, type Schemas } from '../../api/client'
   import { SHOWN_MAX } from '../../figures'
   import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, ONCE } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import ResourceDialog from '../../ui/ResourceDialog.svelte'
@@ -14,7 +15,7 @@
 
   let { user, onclose }: { user?: Schemas['User']; onclose: () => void } = $props()
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const query = { limit: SHOWN_MAX }
   const policies = live((signal) => call('get', '/v1/policies', { query, signal }), ONCE)
   const teams = live((signal) => call('get', '/v1/teams', { query, signal }), ONCE)

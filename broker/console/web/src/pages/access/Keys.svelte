@@ -3,6 +3,7 @@
   import { call } from '../../api/client'
   import { Deed } from '../../deed.svelte'
   import { duration, language, time } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import Copy from '../../ui/Copy.svelte'
   import Refusal from '../../ui/Refusal.svelte'
@@ -13,7 +14,7 @@
   const DAY = 86_400
   const lives = [0, 30 * DAY, 90 * DAY, 365 * DAY]
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const path = $derived({ user })
   const deed = new Deed()
   const all = live((signal) => call('get', '/v1/users/{user}/keys', { path, signal }), SELDOM)

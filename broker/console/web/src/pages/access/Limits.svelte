@@ -1,6 +1,6 @@
 <script lang="ts" generics="Name extends LimitName">
   // The limits of a user or an account. An empty field is no limit.
-  import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import Field from '../../ui/Field.svelte'
   import { REQUEST_LIMITS, type LimitName } from './limits'
 
@@ -11,7 +11,7 @@
 
   let { names, limits = $bindable() }: Props = $props()
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const wasLimited = Object.values(limits).some((most) => typeof most === 'number')
   const least = (name: LimitName) => (REQUEST_LIMITS.some((one) => one === name) ? 1 : 0)
 </script>

@@ -1,13 +1,13 @@
 <script lang="ts">
   // Asks whether the policies of a user allow something.
   import { call } from '../../api/client'
-  import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { Preview } from '../../preview.svelte'
   import Refusal from '../../ui/Refusal.svelte'
 
   let { user }: { user: string } = $props()
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const check = new Preview<boolean>(() => [action, resource])
   let action = $state('queue:receive')
   let resource = $state('queue/orders')

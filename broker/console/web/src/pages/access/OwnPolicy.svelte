@@ -4,6 +4,7 @@
   import { configOf } from '../../api/merge'
   import { Deed } from '../../deed.svelte'
   import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { told } from '../../told.svelte'
   import { isJson } from '../../ui/Compose.svelte'
@@ -29,7 +30,7 @@
     topic: { statements: [{ principals: ['user/ann'], actions: ['topic:publish'] }] },
   }
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const queue = $derived({ queue: name })
   const topic = $derived({ topic: name })
   const found = live(async (signal): Promise<Schemas['ResourcePolicy'] | null> => {

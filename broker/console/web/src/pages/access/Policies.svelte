@@ -1,14 +1,14 @@
 <script lang="ts">
   import { call } from '../../api/client'
   import { SHOWN_MAX } from '../../figures'
-  import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import ResourceList from '../../ui/ResourceList.svelte'
   import EditPolicy from './EditPolicy.svelte'
   import Statements from './Statements.svelte'
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const query = { limit: SHOWN_MAX }
   const all = live((signal) => call('get', '/v1/policies', { query, signal }), SELDOM)
 </script>

@@ -1,6 +1,6 @@
 <script lang="ts">
   // What a policy allows and denies, one statement a line.
-  import { language } from '../../language.svelte'
+  import { accessText } from '../../text/access'
 
   interface Statement {
     effect?: string
@@ -17,7 +17,7 @@
 
   let { statements }: { statements: Statement[] } = $props()
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
 </script>
 
 <div>

@@ -2,12 +2,13 @@
   import { call } from '../../api/client'
   import { SHOWN_MAX } from '../../figures'
   import { language, time } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import ResourceList from '../../ui/ResourceList.svelte'
   import EditUser from './EditUser.svelte'
 
-  const text = $derived(language.text.access)
+  const text = $derived(accessText())
   const query = { limit: SHOWN_MAX }
   const all = live((signal) => call('get', '/v1/users', { query, signal }), SELDOM)
   const me = live((signal) => call('get', '/v1/me', { signal }), SELDOM)

@@ -2,6 +2,7 @@
   // What alarms have said, and who was told.
   import { call, type Schemas } from '../../api/client'
   import { language, time } from '../../language.svelte'
+  import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { router } from '../../route.svelte'
   import State from '../../ui/State.svelte'
@@ -32,7 +33,7 @@
         <table class="list">
           <thead>
             <tr>
-              <th>{language.text.access.at}</th>
+              <th>{accessText().at}</th>
               <th>{text.alarm}</th>
               <th class="mid">{text.object}</th>
               <th>{text.toldTo}</th>
