@@ -23,16 +23,6 @@ typedef uint8_t millrace_plugin_log_level_t;
 #define MILLRACE_PLUGIN_LOG_LEVEL_ERROR 4
 
 typedef struct {
-  bool is_some;
-  plugin_string_t val;
-} plugin_option_string_t;
-
-typedef struct {
-  plugin_option_string_t *ptr;
-  size_t len;
-} plugin_list_option_string_t;
-
-typedef struct {
   uint8_t *ptr;
   size_t len;
 } plugin_list_u8_t;
@@ -41,6 +31,16 @@ typedef struct {
   bool is_some;
   plugin_list_u8_t val;
 } plugin_option_list_u8_t;
+
+typedef struct {
+  bool is_some;
+  plugin_string_t val;
+} plugin_option_string_t;
+
+typedef struct {
+  plugin_option_string_t *ptr;
+  size_t len;
+} plugin_list_option_string_t;
 
 // The parts of an event that the plugin requested in its `wishes`.
 typedef struct millrace_plugin_types_event_t {
@@ -265,6 +265,18 @@ typedef struct {
 // Imported Functions from `millrace:plugin/log@0.1.0`
 extern void millrace_plugin_log_write(millrace_plugin_log_level_t level, plugin_string_t *message);
 
+// Imported Functions from `millrace:plugin/lookups@0.1.0`
+// Returns the value of the row with exactly this key, as JSON text.
+extern bool millrace_plugin_lookups_get(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *ret);
+// Returns the value of the greatest key up to `key`, as JSON text, for tables of ranges.
+// 
+// If all keys of the table are decimal numbers, such as `7`, `007` or `-1.5`, they are
+// compared by value, and a `key` that is not such a number finds nothing. Otherwise they are
+// compared by their bytes.
+extern bool millrace_plugin_lookups_floor(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *ret);
+// Returns the HMAC-SHA-256 of `data` under the secret `key` of the secret lookup `name`.
+extern void millrace_plugin_lookups_hmac(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *data, plugin_list_u8_t *ret);
+
 // Exported Functions from `admission`
 void exports_plugin_describe(plugin_description_t *ret);
 bool exports_plugin_configure(plugin_setup_t *setup, plugin_wishes_t *ret, plugin_list_problem_t *err);
@@ -272,13 +284,13 @@ void exports_plugin_admit(plugin_list_event_t *batch, plugin_list_result_option_
 
 // Helper Functions
 
-void plugin_option_string_free(plugin_option_string_t *ptr);
-
-void plugin_list_option_string_free(plugin_list_option_string_t *ptr);
-
 void plugin_list_u8_free(plugin_list_u8_t *ptr);
 
 void plugin_option_list_u8_free(plugin_option_list_u8_t *ptr);
+
+void plugin_option_string_free(plugin_option_string_t *ptr);
+
+void plugin_list_option_string_free(plugin_list_option_string_t *ptr);
 
 void millrace_plugin_types_event_free(millrace_plugin_types_event_t *ptr);
 

@@ -8,6 +8,17 @@
 __attribute__((__import_module__("millrace:plugin/log@0.1.0"), __import_name__("write")))
 extern void __wasm_import_millrace_plugin_log_write(int32_t, uint8_t *, size_t);
 
+// Imported Functions from `millrace:plugin/lookups@0.1.0`
+
+__attribute__((__import_module__("millrace:plugin/lookups@0.1.0"), __import_name__("get")))
+extern void __wasm_import_millrace_plugin_lookups_get(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("millrace:plugin/lookups@0.1.0"), __import_name__("floor")))
+extern void __wasm_import_millrace_plugin_lookups_floor(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("millrace:plugin/lookups@0.1.0"), __import_name__("hmac")))
+extern void __wasm_import_millrace_plugin_lookups_hmac(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
+
 // Exported Functions from `router`
 
 __attribute__((__weak__, __export_name__("cabi_post_describe")))
@@ -149,6 +160,22 @@ static uint8_t RET_AREA[(10*sizeof(void*))];
 
 // Helper Functions
 
+void plugin_list_u8_free(plugin_list_u8_t *ptr) {
+  size_t list_len = ptr->len;
+  if (list_len > 0) {
+    uint8_t *list_ptr = ptr->ptr;
+    for (size_t i = 0; i < list_len; i++) {
+    }
+    free(list_ptr);
+  }
+}
+
+void plugin_option_list_u8_free(plugin_option_list_u8_t *ptr) {
+  if (ptr->is_some) {
+    plugin_list_u8_free(&ptr->val);
+  }
+}
+
 void plugin_option_string_free(plugin_option_string_t *ptr) {
   if (ptr->is_some) {
     plugin_string_free(&ptr->val);
@@ -163,22 +190,6 @@ void plugin_list_option_string_free(plugin_list_option_string_t *ptr) {
       plugin_option_string_free(&list_ptr[i]);
     }
     free(list_ptr);
-  }
-}
-
-void plugin_list_u8_free(plugin_list_u8_t *ptr) {
-  size_t list_len = ptr->len;
-  if (list_len > 0) {
-    uint8_t *list_ptr = ptr->ptr;
-    for (size_t i = 0; i < list_len; i++) {
-    }
-    free(list_ptr);
-  }
-}
-
-void plugin_option_list_u8_free(plugin_option_list_u8_t *ptr) {
-  if (ptr->is_some) {
-    plugin_list_u8_free(&ptr->val);
   }
 }
 
@@ -410,6 +421,56 @@ void plugin_string_free(plugin_string_t *ret) {
 
 void millrace_plugin_log_write(millrace_plugin_log_level_t level, plugin_string_t *message) {
   __wasm_import_millrace_plugin_log_write((int32_t) level, (uint8_t *) (*message).ptr, (*message).len);
+}
+
+bool millrace_plugin_lookups_get(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *ret) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_millrace_plugin_lookups_get((uint8_t *) (*name).ptr, (*name).len, (uint8_t *) (*key).ptr, (*key).len, ptr);
+  plugin_option_list_u8_t option;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      option.is_some = false;
+      break;
+    }
+    case 1: {
+      option.is_some = true;
+      option.val = (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+  }
+  *ret = option.val;
+  return option.is_some;
+}
+
+bool millrace_plugin_lookups_floor(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *ret) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_millrace_plugin_lookups_floor((uint8_t *) (*name).ptr, (*name).len, (uint8_t *) (*key).ptr, (*key).len, ptr);
+  plugin_option_list_u8_t option;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      option.is_some = false;
+      break;
+    }
+    case 1: {
+      option.is_some = true;
+      option.val = (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+  }
+  *ret = option.val;
+  return option.is_some;
+}
+
+void millrace_plugin_lookups_hmac(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *data, plugin_list_u8_t *ret) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(2*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_millrace_plugin_lookups_hmac((uint8_t *) (*name).ptr, (*name).len, (uint8_t *) (*key).ptr, (*key).len, (uint8_t *) (*data).ptr, (*data).len, ptr);
+  *ret = (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + 0))), (*((size_t*) (ptr + sizeof(void*)))) };
 }
 
 __attribute__((__export_name__("describe")))

@@ -22,6 +22,16 @@ typedef uint8_t millrace_plugin_log_level_t;
 #define MILLRACE_PLUGIN_LOG_LEVEL_WARN 3
 #define MILLRACE_PLUGIN_LOG_LEVEL_ERROR 4
 
+typedef struct {
+  uint8_t *ptr;
+  size_t len;
+} plugin_list_u8_t;
+
+typedef struct {
+  bool is_some;
+  plugin_list_u8_t val;
+} plugin_option_list_u8_t;
+
 // Why a write is refused.
 typedef uint8_t millrace_plugin_state_refusal_t;
 
@@ -34,21 +44,11 @@ typedef uint8_t millrace_plugin_state_refusal_t;
 // `add` found a value that is not a 64-bit decimal integer.
 #define MILLRACE_PLUGIN_STATE_REFUSAL_NO_NUMBER 3
 
-typedef struct {
-  uint8_t *ptr;
-  size_t len;
-} plugin_list_u8_t;
-
 // A key and its value, as returned by `scan`.
 typedef struct millrace_plugin_state_entry_t {
   plugin_string_t   key;
   plugin_list_u8_t   value;
 } millrace_plugin_state_entry_t;
-
-typedef struct {
-  bool is_some;
-  plugin_list_u8_t val;
-} plugin_option_list_u8_t;
 
 typedef struct {
   plugin_string_t *ptr;
@@ -318,6 +318,18 @@ typedef struct {
 // Imported Functions from `millrace:plugin/log@0.1.0`
 extern void millrace_plugin_log_write(millrace_plugin_log_level_t level, plugin_string_t *message);
 
+// Imported Functions from `millrace:plugin/lookups@0.1.0`
+// Returns the value of the row with exactly this key, as JSON text.
+extern bool millrace_plugin_lookups_get(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *ret);
+// Returns the value of the greatest key up to `key`, as JSON text, for tables of ranges.
+// 
+// If all keys of the table are decimal numbers, such as `7`, `007` or `-1.5`, they are
+// compared by value, and a `key` that is not such a number finds nothing. Otherwise they are
+// compared by their bytes.
+extern bool millrace_plugin_lookups_floor(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *ret);
+// Returns the HMAC-SHA-256 of `data` under the secret `key` of the secret lookup `name`.
+extern void millrace_plugin_lookups_hmac(plugin_string_t *name, plugin_string_t *key, plugin_list_u8_t *data, plugin_list_u8_t *ret);
+
 // Imported Functions from `millrace:plugin/state@0.1.0`
 // Returns the value of a key, or `none` if the key is missing or has expired.
 extern bool millrace_plugin_state_get(plugin_string_t *key, plugin_list_u8_t *ret);
@@ -353,9 +365,9 @@ bool exports_plugin_handle(plugin_event_t *event, plugin_list_output_t *ret, plu
 
 void plugin_list_u8_free(plugin_list_u8_t *ptr);
 
-void millrace_plugin_state_entry_free(millrace_plugin_state_entry_t *ptr);
-
 void plugin_option_list_u8_free(plugin_option_list_u8_t *ptr);
+
+void millrace_plugin_state_entry_free(millrace_plugin_state_entry_t *ptr);
 
 void plugin_list_string_free(plugin_list_string_t *ptr);
 
