@@ -29,6 +29,7 @@ pub mod router {
         with: {
             "millrace:plugin/types@0.1.0": super::filter::millrace::plugin::types,
             "millrace:plugin/log@0.1.0": super::filter::millrace::plugin::log,
+            "millrace:plugin/lookups@0.1.0": super::filter::millrace::plugin::lookups,
         },
     });
 }
@@ -45,6 +46,7 @@ pub mod transform {
         with: {
             "millrace:plugin/types@0.1.0": super::filter::millrace::plugin::types,
             "millrace:plugin/log@0.1.0": super::filter::millrace::plugin::log,
+            "millrace:plugin/lookups@0.1.0": super::filter::millrace::plugin::lookups,
         },
     });
 }
@@ -61,6 +63,7 @@ pub mod admission {
         with: {
             "millrace:plugin/types@0.1.0": super::filter::millrace::plugin::types,
             "millrace:plugin/log@0.1.0": super::filter::millrace::plugin::log,
+            "millrace:plugin/lookups@0.1.0": super::filter::millrace::plugin::lookups,
         },
     });
 }
@@ -78,6 +81,7 @@ pub mod stateful {
         with: {
             "millrace:plugin/types@0.1.0": super::filter::millrace::plugin::types,
             "millrace:plugin/log@0.1.0": super::filter::millrace::plugin::log,
+            "millrace:plugin/lookups@0.1.0": super::filter::millrace::plugin::lookups,
         },
     });
 }
@@ -94,6 +98,7 @@ pub mod migrating {
         with: {
             "millrace:plugin/types@0.1.0": super::filter::millrace::plugin::types,
             "millrace:plugin/log@0.1.0": super::filter::millrace::plugin::log,
+            "millrace:plugin/lookups@0.1.0": super::filter::millrace::plugin::lookups,
             "millrace:plugin/state@0.1.0": super::stateful::millrace::plugin::state,
             "millrace:plugin/timers@0.1.0": super::stateful::millrace::plugin::timers,
         },

@@ -45,6 +45,7 @@
 //! A plugin has no access to files or the network. Only `wasm32-wasip2` has a clock and random
 //! numbers, which are derived from the event. The broker reuses instances and may discard one at
 //! any time, so only the [`state`] and [`timers`] of a [`Stateful`](trait@Stateful) plugin persist.
+//! Every plugin can read the tables and use the secret keys of [`lookups`].
 
 mod admission;
 pub mod bindings;
@@ -56,6 +57,7 @@ pub mod export;
 mod failure;
 mod filter;
 pub mod log;
+pub mod lookups;
 mod migrating;
 mod output;
 mod problem;

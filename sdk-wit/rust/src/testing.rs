@@ -28,10 +28,13 @@
 
 mod event;
 mod harness;
+#[cfg_attr(target_family = "wasm", allow(dead_code))]
+pub(crate) mod lookups;
 mod stateful;
 #[cfg_attr(target_family = "wasm", allow(dead_code))]
 pub(crate) mod store;
 
 pub use event::TestEvent;
 pub use harness::{AdmissionHarness, FilterHarness, RouterHarness, TransformHarness};
+pub use lookups::Lookups;
 pub use stateful::StatefulHarness;

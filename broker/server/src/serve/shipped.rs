@@ -30,7 +30,8 @@ static COMPONENTS: &[(&str, &[u8])] = &components!(
     "event-counter@1.0.0" in "dist" as "event-counter",
     "field-redactor@1.0.0" in "dist" as "field-redactor",
     "jq@1.0.0" in "released" as "jq@1.0.0",
-    "jq@1.1.0" in "dist" as "jq",
+    "jq@1.1.0" in "released" as "jq@1.1.0",
+    "jq@1.2.0" in "dist" as "jq",
     "window@1.0.0" in "dist" as "window",
 );
 

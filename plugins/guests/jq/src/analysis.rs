@@ -106,7 +106,7 @@ impl<'a> Analysis<'a, '_> {
                 literal(attribute).map_or(Ok(()), |attribute| check_edit(name, attribute))?;
             }
             ("to", [names]) => self.check_destinations(names)?,
-            ("delay", [_]) => {}
+            ("delay" | "set_bytes", [_]) => {}
             _ => {
                 let checked = self.check_literals(name, arguments);
                 return checked.map(|()| None).map_err(|it| Mistake::new(name, it));

@@ -1,14 +1,14 @@
 //! [`Context`]: the state of one run of an expression.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use jaq_core::data::HasLut;
 use jaq_core::{DataT, Lut, ValXs};
-use millrace_plugin::{AttributeEdit, Event, Output};
+use millrace_plugin::{AttributeEdit, Event, Output, Payload};
 
 use crate::regex::Regexes;
-use crate::value::Value;
+use crate::value::{Text, Value};
 
 /// The types with which jaq runs.
 pub(crate) struct Types;
@@ -18,10 +18,11 @@ impl DataT for Types {
     type Data<'a> = &'a Context<'a>;
 }
 
-/// The effect of a call of `to`, `set_attr` or `delay`.
+/// The effect of a call of `to`, `set_attr`, `set_bytes` or `delay`.
 pub(crate) enum Directive {
     To(Vec<String>),
     Edit(AttributeEdit),
+    Bytes(Vec<u8>),
     DelayMs(u64),
 }
 
@@ -29,6 +30,10 @@ pub(crate) enum Directive {
 pub(crate) struct Context<'a> {
     pub(crate) lut: &'a Lut<Types>,
     pub(crate) event: Event<'a>,
+    /// The string that stands for the event's data, if that is not UTF-8.
+    pub(crate) binary_input: Option<&'a Text>,
+    /// Whether the expression has read the exact bytes of the event's data.
+    pub(crate) has_read_bytes: Cell<bool>,
     pub(crate) regexes: &'a Regexes,
     /// The directives of the branch that is being evaluated, oldest first.
     pub(crate) directives: RefCell<Vec<Rc<Directive>>>,
@@ -45,6 +50,12 @@ impl<'a> HasLut<'a, Types> for &'a Context<'a> {
 }
 
 impl Context<'_> {
+    /// Returns the exact bytes of the event's data, which lets the expression replace binary data.
+    pub(crate) fn read_bytes(&self) -> &[u8] {
+        self.has_read_bytes.set(true);
+        self.event.body().unwrap_or_default()
+    }
+
     /// Yields `value` once, with `directive` in effect until the next value is requested.
     ///
     /// jaq evaluates lazily and depth first, so by then the rest of the expression has produced all
@@ -74,6 +85,7 @@ impl Context<'_> {
                     output.attributes.retain(|older| older.name != edit.name);
                     output.attributes.push(edit.clone());
                 }
+                Directive::Bytes(bytes) => output.payload = Payload::Replaced(bytes.clone()),
                 Directive::DelayMs(ms) => output.delay_ms = Some(*ms),
             }
         }

@@ -1,6 +1,6 @@
 //! Converts an event's data to the input of an expression, and outputs back to data.
 
-use millrace_plugin::{Event, Failure, Output, Payload};
+use millrace_plugin::{AttributeEdit, Event, Failure, Output, Payload};
 
 use crate::value::{LEVELS_MAX, Overflow, Text, Value};
 
@@ -8,7 +8,7 @@ use crate::value::{LEVELS_MAX, Overflow, Text, Value};
 pub(crate) const MEDIA_TYPE: &str = "datacontenttype";
 
 /// Most data that the broker accepts in an event, in bytes.
-const DATA_BYTES_MAX: usize = 1 << 20;
+pub(crate) const DATA_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
@@ -62,9 +62,27 @@ impl<'a> Input<'a> {
         })
     }
 
-    /// Gives `output` the data `value`, in the form that its media type requires.
-    pub(crate) fn write(&self, value: &Value, mut output: Output) -> Result<Output, Failure> {
-        let edit = output.attributes.iter().find(|it| it.name == MEDIA_TYPE);
+    /// The approximation of the data, if that is binary.
+    pub(crate) fn binary_text(&self) -> Option<&Text> {
+        match &self.value {
+            Value::String(text) if self.form == Form::Binary => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Gives `output` the data `value`, in the form that its media type requires. Binary data can
+    /// be replaced only by an expression that `has_read_bytes`, since `.` has lost some of them.
+    pub(crate) fn write(
+        &self,
+        value: &Value,
+        mut output: Output,
+        has_read_bytes: bool,
+    ) -> Result<Output, Failure> {
+        if matches!(output.payload, Payload::Replaced(_)) {
+            return finish_binary(output);
+        }
+
+        let edit = media_type_edit(&output);
         let media_type = edit.map_or(self.media_type, |edit| edit.value.as_deref());
         let declares_json = media_type.map(is_json);
         let raw = match value {
@@ -80,21 +98,44 @@ impl<'a> Input<'a> {
         if keeps_form && value.is_identical(&self.value) {
             return Ok(output);
         }
-        if self.form == Form::Binary {
-            let detail = "the data is binary: an expression can route it, but not change it";
+        if self.form == Form::Binary && !has_read_bytes {
+            let detail = "the data is binary: to change it, read it with data_bytes, or decode it";
             return Err(Failure::reject("invalid_data", detail));
         }
+
         let data = match raw {
             Some(text) if text.as_bytes().len() > DATA_BYTES_MAX => Err(Overflow::Bytes),
             Some(text) => Ok(text.as_str().to_owned()),
             None => value.to_data(DATA_BYTES_MAX),
         };
-        if raw.is_none() && declares_json == Some(false) && edit.is_none() {
-            output = output.set(MEDIA_TYPE, "application/json");
+        if declares_json == Some(false) && edit.is_none() {
+            if raw.is_none() {
+                output = output.set(MEDIA_TYPE, "application/json");
+            } else if self.form == Form::Binary {
+                output = output.set(MEDIA_TYPE, "text/plain");
+            }
         }
         output.payload = Payload::Replaced(data.map_err(overflow)?.into_bytes());
         Ok(output)
     }
+}
+
+fn media_type_edit(output: &Output) -> Option<&AttributeEdit> {
+    output
+        .attributes
+        .iter()
+        .find(|edit| edit.name == MEDIA_TYPE)
+}
+
+/// Checks an output of `set_bytes`, and gives it a media type unless the expression chose one.
+fn finish_binary(output: Output) -> Result<Output, Failure> {
+    if matches!(&output.payload, Payload::Replaced(bytes) if bytes.len() > DATA_BYTES_MAX) {
+        return Err(overflow(Overflow::Bytes));
+    }
+    if media_type_edit(&output).is_some() {
+        return Ok(output);
+    }
+    Ok(output.set(MEDIA_TYPE, "application/octet-stream"))
 }
 
 fn overflow(limit: Overflow) -> Failure {

@@ -1,6 +1,6 @@
 //! [`Jq`]: the plugin.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use jaq_core::{Ctx, Exn};
 use millrace_plugin::{Description, Event, Failure, Output, Payload, Problem, Transform, Wishes};
@@ -38,7 +38,7 @@ impl Transform for Jq {
 
     fn describe() -> Description {
         let summary = "Reshapes, splits, drops and routes events with a jq expression.";
-        Description::new("jq", "1.1.0", summary)
+        Description::new("jq", "1.2.0", summary)
             .config_schema(include_str!("../config.schema.json"))
     }
 
@@ -61,11 +61,13 @@ impl Transform for Jq {
             None => input.value.clone(),
         };
         let Some(filter) = &self.program.filter else {
-            return Ok(vec![input.write(&value, Output::same())?]);
+            return Ok(vec![input.write(&value, Output::same(), false)?]);
         };
         let context = Context {
             lut: &filter.lut,
             event: *event,
+            binary_input: input.binary_text(),
+            has_read_bytes: Cell::new(false),
             regexes: &self.program.regexes,
             directives: RefCell::default(),
             states: RefCell::default(),
@@ -86,7 +88,8 @@ impl Transform for Jq {
                     }
                 },
             };
-            let output = input.write(&value, context.directed_output())?;
+            let output = context.directed_output();
+            let output = input.write(&value, output, context.has_read_bytes.get())?;
             if let Payload::Replaced(data) = &output.payload {
                 bytes += data.len();
             }

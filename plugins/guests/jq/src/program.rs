@@ -1,5 +1,7 @@
 //! Compiles an expression, and locates its errors.
 
+use std::collections::BTreeSet;
+
 use jaq_core::compile::Undefined;
 use jaq_core::load::parse::{Def, Term};
 use jaq_core::load::{Arena, File, Loader};
@@ -10,7 +12,7 @@ use crate::parser::Source;
 use crate::projection::Projection;
 use crate::regex::Regexes;
 use crate::rewrite::rewrite;
-use crate::syntax::Mistake;
+use crate::syntax::{Mistake, children};
 use crate::value::Value;
 use crate::{analysis, builtins, constants};
 
@@ -58,13 +60,13 @@ impl Program {
 /// Resolves the names in `body`, which is a part of `source`.
 fn link<'a>(
     source: &Source<'a>,
-    body: Term<&'a str>,
+    mut body: Term<&'a str>,
     globals: Vec<&'a str>,
 ) -> Result<Filter<Types>, Mistake<'a>> {
     let (library, natives) = builtins::library();
+    let mut definitions = used_definitions(library, &mut body);
     // The loader takes a parsed term only as a definition.
     let (name, args) = ("_expression", Vec::new());
-    let mut definitions: Vec<Def<&str>> = library;
     definitions.push(Def { name, args, body });
     let (arena, main) = (
         Arena::default(),
@@ -88,6 +90,36 @@ fn link<'a>(
             let at = &source.code[source.offset(name).unwrap_or(0)..];
             Mistake::new(at, undefined(name, kind))
         })
+}
+
+/// Keeps the definitions that `body` can reach. Compiling the others would slow down every start.
+fn used_definitions<'a>(library: Vec<Def<&'a str>>, body: &mut Term<&'a str>) -> Vec<Def<&'a str>> {
+    let mut calls = BTreeSet::new();
+    add_calls(body, &mut calls);
+
+    // A definition can call only itself and earlier ones, so one pass backwards finds them all.
+    let mut used = Vec::new();
+    for mut definition in library.into_iter().rev() {
+        if calls.contains(&(definition.name, definition.args.len())) {
+            add_calls(&mut definition.body, &mut calls);
+            used.push(definition);
+        }
+    }
+    used.reverse();
+    used
+}
+
+/// Adds the name and arity of each function that `term` calls.
+fn add_calls<'a>(term: &mut Term<&'a str>, calls: &mut BTreeSet<(&'a str, usize)>) {
+    let mut pending = vec![term];
+    while let Some(term) = pending.pop() {
+        match term {
+            Term::Call(name, arguments) => _ = calls.insert((*name, arguments.len())),
+            Term::Str(Some(format), _) => _ = calls.insert((*format, 0)),
+            _ => {}
+        }
+        pending.extend(children(term).all());
+    }
 }
 
 fn undefined(name: &str, kind: &Undefined) -> String {

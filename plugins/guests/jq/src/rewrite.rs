@@ -21,6 +21,9 @@ const SINGLE: [&str; 8] = [
     "null", "true", "false", "not", "length", "type", "tostring", "tonumber",
 ];
 
+/// The same for functions with two arguments, if each argument has one output.
+const SINGLE_BINARY: [&str; 3] = ["lookup", "lookup_floor", "hmac"];
+
 /// What is known of a term's outputs. The order of evaluation matters only for `Any`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outputs {
@@ -59,6 +62,9 @@ impl<'a> Rewriter<'a> {
                     true => Outputs::One,
                     false => Outputs::Any,
                 }
+            }
+            Term::Call(name, _) if SINGLE_BINARY.contains(name) && !self.defined.contains(name) => {
+                self.children(term).max(Outputs::One)
             }
             Term::Call("del" | "path" | "pick", arguments) => {
                 arguments.iter_mut().for_each(variables_as_paths);

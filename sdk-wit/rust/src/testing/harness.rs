@@ -1,26 +1,30 @@
 //! The harnesses of the stateless worlds, and the core that all harnesses share.
 
 use std::fmt;
+use std::rc::Rc;
 
 use serde_json::Value;
 
-use super::TestEvent;
+use super::lookups::run_with;
+use super::{Lookups, TestEvent};
 use crate::export::{Instance, Setup};
 use crate::{
     Admission, Change, Failure, Filter, Output, Problem, Refusal, Router, Transform, Wishes,
 };
 
-/// A configured plugin, with its subscription's destinations.
+/// A configured plugin, with its subscription's destinations and lookups.
 pub(super) struct Harness<P> {
-    pub(super) instance: Instance<P>,
+    instance: Instance<P>,
     pub(super) wishes: Wishes,
     destinations: Vec<String>,
+    lookups: Rc<Lookups>,
 }
 
 impl<P> Harness<P> {
     pub(super) fn new<C: serde::de::DeserializeOwned>(
         config: &Value,
         destinations: &[&str],
+        lookups: Lookups,
         configure: fn(C, &[String]) -> Result<P, Vec<Problem>>,
         wishes: fn(&P) -> Wishes,
     ) -> Result<Self, Vec<Problem>> {
@@ -30,13 +34,26 @@ impl<P> Harness<P> {
             config: config.to_string(),
             destinations: destinations.clone(),
         };
+
         let instance = Instance::new();
-        let wishes = instance.configure(&setup, configure, wishes)?;
+        let lookups = Rc::new(lookups);
+        let wishes = run_with(&lookups, || instance.configure(&setup, configure, wishes))
+            .map_err(|denial| vec![Problem::from(denial)])??;
+
         Ok(Self {
             instance,
             wishes,
             destinations,
+            lookups,
         })
+    }
+
+    /// Calls the plugin with its lookups. A denied use of one fails the call, as in the broker.
+    pub(super) fn call<T, E: From<Failure>>(
+        &self,
+        call: impl FnOnce(&Instance<P>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        run_with(&self.lookups, || call(&self.instance)).map_err(Failure::from)?
     }
 
     fn run<T, E: From<Failure>>(
@@ -44,11 +61,11 @@ impl<P> Harness<P> {
         batch: &[TestEvent],
         handler: fn(&P, &crate::Event<'_>) -> Result<T, E>,
     ) -> Vec<Result<T, E>> {
-        let events: Vec<_> = batch
+        batch
             .iter()
             .map(|event| event.to_raw(&self.wishes))
-            .collect();
-        self.instance.run(&events, handler)
+            .map(|event| self.call(|instance| instance.run_one(&event, handler)))
+            .collect()
     }
 
     /// Fails if a destination is not declared, as the broker does.
@@ -96,7 +113,15 @@ impl<P: Filter> FilterHarness<P> {
     /// # Errors
     /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value) -> Result<Self, Vec<Problem>> {
-        Harness::new(config, &["default"], P::configure, P::wishes).map(Self)
+        Self::with_lookups(config, Lookups::new())
+    }
+
+    /// Like [`Self::new`], for a stage that pins `lookups`.
+    ///
+    /// # Errors
+    /// The problems that the plugin finds in the configuration.
+    pub fn with_lookups(config: &Value, lookups: Lookups) -> Result<Self, Vec<Problem>> {
+        Harness::new(config, &["default"], lookups, P::configure, P::wishes).map(Self)
     }
 
     /// Returns the parts of each event that the plugin requested.
@@ -127,7 +152,19 @@ impl<P: Router> RouterHarness<P> {
     /// # Errors
     /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value, destinations: &[&str]) -> Result<Self, Vec<Problem>> {
-        Harness::new(config, destinations, P::configure, P::wishes).map(Self)
+        Self::with_lookups(config, destinations, Lookups::new())
+    }
+
+    /// Like [`Self::new`], for a stage that pins `lookups`.
+    ///
+    /// # Errors
+    /// The problems that the plugin finds in the configuration.
+    pub fn with_lookups(
+        config: &Value,
+        destinations: &[&str],
+        lookups: Lookups,
+    ) -> Result<Self, Vec<Problem>> {
+        Harness::new(config, destinations, lookups, P::configure, P::wishes).map(Self)
     }
 
     /// Returns the parts of each event that the plugin requested.
@@ -161,7 +198,19 @@ impl<P: Transform> TransformHarness<P> {
     /// # Errors
     /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value, destinations: &[&str]) -> Result<Self, Vec<Problem>> {
-        Harness::new(config, destinations, P::configure, P::wishes).map(Self)
+        Self::with_lookups(config, destinations, Lookups::new())
+    }
+
+    /// Like [`Self::new`], for a stage that pins `lookups`.
+    ///
+    /// # Errors
+    /// The problems that the plugin finds in the configuration.
+    pub fn with_lookups(
+        config: &Value,
+        destinations: &[&str],
+        lookups: Lookups,
+    ) -> Result<Self, Vec<Problem>> {
+        Harness::new(config, destinations, lookups, P::configure, P::wishes).map(Self)
     }
 
     /// Returns the parts of each event that the plugin requested.
@@ -195,7 +244,16 @@ impl<P: Admission> AdmissionHarness<P> {
     /// # Errors
     /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value) -> Result<Self, Vec<Problem>> {
-        Harness::new(config, &[], |config, _| P::configure(config), P::wishes).map(Self)
+        Self::with_lookups(config, Lookups::new())
+    }
+
+    /// Like [`Self::new`], for a stage that pins `lookups`.
+    ///
+    /// # Errors
+    /// The problems that the plugin finds in the configuration.
+    pub fn with_lookups(config: &Value, lookups: Lookups) -> Result<Self, Vec<Problem>> {
+        let configure = |config, _: &[String]| P::configure(config);
+        Harness::new(config, &[], lookups, configure, P::wishes).map(Self)
     }
 
     /// Returns the parts of each event that the plugin requested.

@@ -6,9 +6,9 @@ use std::fmt;
 
 use serde_json::Value;
 
-use super::TestEvent;
 use super::harness::Harness;
 use super::store::{self, Store};
+use super::{Lookups, TestEvent};
 use crate::bindings::filter::millrace::plugin::types::OldEntry;
 use crate::event::TIMER_TYPE;
 use crate::{Failure, Migrating, Output, Problem, Stateful, Wishes};
@@ -31,7 +31,19 @@ impl<P: Stateful> StatefulHarness<P> {
     /// # Errors
     /// The problems that the plugin finds in the configuration.
     pub fn new(config: &Value, destinations: &[&str]) -> Result<Self, Vec<Problem>> {
-        let harness = Harness::new(config, destinations, P::configure, P::wishes)?;
+        Self::with_lookups(config, destinations, Lookups::new())
+    }
+
+    /// Like [`Self::new`], for a stage that pins `lookups`.
+    ///
+    /// # Errors
+    /// The problems that the plugin finds in the configuration.
+    pub fn with_lookups(
+        config: &Value,
+        destinations: &[&str],
+        lookups: Lookups,
+    ) -> Result<Self, Vec<Problem>> {
+        let harness = Harness::new(config, destinations, lookups, P::configure, P::wishes)?;
         Ok(Self {
             harness,
             store: RefCell::default(),
@@ -84,7 +96,9 @@ impl<P: Stateful> StatefulHarness<P> {
     fn handle_one(&self, event: &TestEvent) -> Result<Vec<Output>, Failure> {
         let event = event.to_raw(&self.harness.wishes);
         store::set_current(self.store.borrow().snapshot_at(event.accepted_at_ms));
-        let outputs = self.harness.instance.run_one(&event, P::handle)?;
+        let outputs = self
+            .harness
+            .call(|instance| instance.run_one(&event, P::handle))?;
         let outputs = self.harness.check_outputs(outputs)?;
         self.store.replace(store::take_current());
         Ok(outputs)
@@ -99,7 +113,8 @@ impl<P: Stateful> StatefulHarness<P> {
         P: Migrating,
     {
         store::set_current(Store::default());
-        self.harness.instance.migrate(old, P::migrate)?;
+        self.harness
+            .call(|instance| instance.migrate(old, P::migrate))?;
         let previous = self.store.replace(store::take_current());
         self.store.borrow_mut().timers = previous.timers;
         Ok(())

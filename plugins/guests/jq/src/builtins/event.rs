@@ -5,6 +5,7 @@ use jaq_core::native::bome;
 use jaq_core::{Exn, ValT, ValX};
 use millrace_plugin::{AttributeEdit, log};
 
+use super::bytes::bytes_of;
 use super::native::{Call, Function, Outputs};
 use crate::context::Directive;
 use crate::value::{Value, ValueResult};
@@ -23,6 +24,14 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("set_attr", 2, |mut call| {
         let (value, name) = (call.0.pop_var(), call.0.pop_var());
         direct(call, edit(&name, value))
+    }),
+    ("set_bytes", 1, |mut call| {
+        let data = call.0.pop_var();
+        let bytes = bytes_of(&data, call.0.data());
+        direct(
+            call,
+            bytes.map(|bytes| Directive::Bytes(bytes.into_owned())),
+        )
     }),
     ("delay", 1, |mut call| {
         let seconds = call.0.pop_var();

@@ -22,7 +22,7 @@ const HTML: Escapes = &[
     ('"', "&quot;"),
 ];
 
-const DECODER: GeneralPurpose = GeneralPurpose::new(
+pub(super) const DECODER: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     NO_PAD.with_decode_allow_trailing_bits(true),
 );

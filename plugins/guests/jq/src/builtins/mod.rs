@@ -1,9 +1,14 @@
 //! The functions that an expression can call: jaq's, and those that this crate adds or replaces.
 
+mod bytes;
 mod collections;
 mod control;
+mod csv;
+mod decoders;
 mod event;
 mod formats;
+mod hashes;
+mod lookups;
 mod math;
 mod native;
 mod paths;
@@ -35,10 +40,15 @@ const OMITTED: [&str; 10] = [
 /// Returns the functions that are written in jq, and the native ones.
 pub(crate) fn library() -> (Vec<Def>, Vec<Fun<Types>>) {
     let own = [
+        bytes::FUNCTIONS,
         collections::FUNCTIONS,
         control::FUNCTIONS,
+        csv::FUNCTIONS,
+        decoders::FUNCTIONS,
         event::FUNCTIONS,
         formats::FUNCTIONS,
+        hashes::FUNCTIONS,
+        lookups::FUNCTIONS,
         paths::FUNCTIONS,
         math::FUNCTIONS,
         regex::FUNCTIONS,

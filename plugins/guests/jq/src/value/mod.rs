@@ -13,6 +13,7 @@ mod tree;
 mod write;
 
 pub(crate) use access::{bounds, clamp, position};
+pub(crate) use number::Number;
 pub(crate) use scan::{LEVELS_MAX, unescape};
 pub(crate) use text::Text;
 pub(crate) use tree::{Error, Map, Value, ValueResult};

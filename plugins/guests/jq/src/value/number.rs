@@ -9,6 +9,9 @@ use super::text::Text;
 /// Below this magnitude, an `f64` holds every integer.
 const EXACT_MAX: f64 = (1_u64 << 53) as f64;
 
+/// The exponent of the smallest `f64`, without its sign.
+const EXPONENT_MAX: usize = 324;
+
 /// A JSON number. Arithmetic on integers is exact within 128 bits, and otherwise uses `f64`.
 #[derive(Clone)]
 pub(crate) enum Number {
@@ -63,6 +66,41 @@ impl Number {
             Self::Float(_) => false,
             Self::Literal(text) => !text.as_bytes().iter().any(|byte| b".eE".contains(byte)),
         }
+    }
+
+    /// The digits without an exponent and needless zeros, so that equal numbers have the same text.
+    /// `None` for NaN, and for an exponent beyond those of `f64`.
+    pub(crate) fn to_plain_decimal(&self) -> Option<String> {
+        let json = self.to_string();
+        if matches!(self, Self::Integer(_)) {
+            return Some(json);
+        }
+        if self.as_f64().is_nan() {
+            return None;
+        }
+
+        let unsigned = json.trim_start_matches('-');
+        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let exponent: isize = exponent.parse().ok()?;
+        if exponent.unsigned_abs() > EXPONENT_MAX {
+            return None;
+        }
+
+        // With this padding, the point stays within the digits when the exponent moves it.
+        let zeros = "0".repeat(exponent.unsigned_abs());
+        let digits = [&zeros, whole, fraction, &zeros].concat();
+        let point = (zeros.len() + whole.len()).checked_add_signed(exponent)?;
+        let whole = digits[..point].trim_start_matches('0');
+        let fraction = digits[point..].trim_end_matches('0');
+
+        let sign = if json.starts_with('-') { "-" } else { "" };
+        Some(match (whole, fraction) {
+            ("", "") => "0".to_owned(),
+            ("", _) => format!("{sign}0.{fraction}"),
+            (_, "") => format!("{sign}{whole}"),
+            _ => format!("{sign}{whole}.{fraction}"),
+        })
     }
 
     /// Applies `exact` if both are integers and it has a result, and `float` otherwise.

@@ -29,6 +29,11 @@ impl Text {
         self.range.end - self.range.start == bytes.len() && self.as_bytes() == bytes
     }
 
+    /// Whether both are slices of the same string, rather than equal by coincidence.
+    pub(crate) fn shares_owner(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.owner, &other.owner)
+    }
+
     /// The bytes in `range`, which must lie on character boundaries.
     #[inline(always)]
     pub(crate) fn slice(&self, range: Range<usize>) -> Self {

@@ -134,7 +134,11 @@ fn read(json: &Text, at: usize) -> Option<(Value, usize)> {
 impl Value {
     /// Parses a JSON document; `None` if it is invalid.
     pub(crate) fn parse(json: &str) -> Option<Self> {
-        let json = Text::from(json.trim_ascii());
+        Self::parse_trimmed(json.trim_ascii().into())
+    }
+
+    /// Parses a JSON document that has no whitespace around it, without copying it.
+    pub(crate) fn parse_trimmed(json: Text) -> Option<Self> {
         match json.as_bytes().first()? {
             b'[' => Lazy::parse(json).map(Self::Array),
             b'{' => Lazy::parse(json).map(Self::Object),
@@ -214,6 +218,12 @@ impl From<isize> for Value {
 impl From<usize> for Value {
     fn from(integer: usize) -> Self {
         Self::Number((integer as i128).into())
+    }
+}
+
+impl From<i128> for Value {
+    fn from(integer: i128) -> Self {
+        Self::Number(integer.into())
     }
 }
 
