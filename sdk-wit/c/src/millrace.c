@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "millrace_rows.h"
 #include "plugin.h"
 
 struct mr_answer {
@@ -147,7 +148,8 @@ bool exports_plugin_configure(plugin_setup_t *raw, plugin_wishes_t *ret,
 {
     mr_setup setup = {0};
     destinations = raw->destinations;
-    mr_configure(cJSON_Parse(to_c_string(&raw->config)), &setup);
+    mr_configure(mr_parse_json(to_c_string(&raw->config), raw->config.len), &setup);
+    mr_take_rows(); /* never freed, like the configuration */
     plugin_string_free(&raw->config);
     *ret = setup.wishes;
     *err = setup.problems;
@@ -206,8 +208,7 @@ cJSON *mr_json(const mr_event *event, mr_answer *answer)
     if (event->body == NULL)
         mr_refuse(answer, "/data", "no_data", "the event carries no data");
     else if (answer->json == NULL)
-        /* The length includes the NUL, so that cJSON rejects trailing characters. */
-        answer->json = cJSON_ParseWithLengthOpts(event->body, event->body_length + 1, NULL, true);
+        answer->json = mr_parse_json(event->body, event->body_length);
     if (event->body != NULL && answer->json == NULL)
         mr_refuse(answer, "/data", "invalid_data", "the data is not JSON");
     return answer->json;
@@ -252,7 +253,7 @@ void mr_set_json(mr_output *output, const cJSON *data)
 {
     if (data == NULL) /* `mr_json` has rejected the event */
         return;
-    char *text = cJSON_PrintUnformatted(data);
+    char *text = mr_print_json(data);
     if (text == NULL)
         abort();
     mr_set_body(output, text, strlen(text));
@@ -348,6 +349,7 @@ static void free_allocations(mr_answer *answer)
     for (size_t i = 0; i < answer->allocations.len; i++)
         free(answer->allocations.ptr[i]);
     free(answer->allocations.ptr);
+    cJSON_Delete(mr_take_rows());
 }
 
 /* Calls the plugin's handler for one event, and returns the result. */

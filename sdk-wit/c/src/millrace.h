@@ -185,6 +185,41 @@ void mr_migrate(const mr_old_entry *old, mr_answer *answer);
 /* Frees `memory` after the handler has returned. Returns `memory`. */
 void *mr_free_later(mr_answer *answer, void *memory);
 
+/* ---- Lookups ---- */
+
+/* These functions use the lookups that the plugin's stage pins, from `mr_configure` on. The event
+ * fails with `plugin_denied` if the stage does not pin `name`, if a secret lookup is read, or if
+ * `mr_hmac` names a table or a secret that does not exist. */
+
+/* Returns the value of the row with this key, or NULL if there is none or `key` is NULL. To put it
+ * into other JSON, copy it with `cJSON_Duplicate`. A row read in `mr_configure` is never freed. */
+const cJSON *mr_lookup(const char *name, const char *key);
+
+/* Like `mr_lookup`, for the greatest key up to `key`. If all keys of the table are decimal numbers,
+ * they are compared by value, and otherwise by their bytes. */
+const cJSON *mr_lookup_floor(const char *name, const char *key);
+
+typedef struct mr_digest {
+    uint8_t bytes[32];
+    char hex[65]; /* the same in lowercase hexadecimal, NUL-terminated */
+} mr_digest;
+
+/* Returns the HMAC-SHA-256 of `data` under the secret `key` of the secret lookup `name`. */
+mr_digest mr_hmac(const char *name, const char *key, const void *data, size_t length);
+
+/* ---- JSON ---- */
+
+/* Unlike cJSON's own functions, these two keep the digits of each number whose value the plugin
+ * does not change. The SDK uses them for all JSON. A number that cJSON would print differently,
+ * such as `0.10` or a 64-bit id, has its text in `valuestring`. */
+
+/* Parses `length` bytes, which a NUL must follow. Returns NULL if they are not JSON. The caller
+ * frees the result with `cJSON_Delete`. */
+cJSON *mr_parse_json(const char *text, size_t length);
+
+/* Returns compact JSON, or NULL on failure. The caller frees it, or calls `mr_free_later`. */
+char *mr_print_json(const cJSON *data);
+
 /* ---- Log ---- */
 
 typedef enum mr_level { MR_TRACE, MR_DEBUG, MR_INFO, MR_WARN, MR_ERROR } mr_level;
