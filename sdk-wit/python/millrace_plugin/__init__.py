@@ -5,6 +5,7 @@ give it a `description` and the one method of its base. `python3 -m millrace_plu
 component of it, and `millrace_plugin.testing` runs it in tests.
 """
 
+from . import lookups
 from .answer import SAME, Change, Output
 from .event import Event
 from .failure import Problem, Reject, Retry
@@ -40,4 +41,5 @@ __all__ = [
     "Stateful",
     "Transform",
     "Wishes",
+    "lookups",
 ]

@@ -9,6 +9,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from .digest import INPUTS_FILE, custom_section, source_digest
 from .instance import METHODS, has_timers, kind_of
 from .plugin import Migrating, Plugin
 
@@ -16,9 +17,16 @@ SDK = Path(__file__).resolve().parents[1]
 WIT = SDK.parent / "wit"
 
 APP = """\
+import os
+import sys
+
+# Cached bytecode can be older than its source, and would then not match the source digest.
+sys.dont_write_bytecode = True
+sys.pycache_prefix = "/no-cache"
+
 from millrace_plugin.snapshot import load
 
-WitWorld = load({module!r}, {name!r})
+WitWorld = load({module!r}, {name!r}, os.path.join(os.path.dirname(__file__), {inputs!r}))
 """
 
 WORLD = """\
@@ -68,27 +76,41 @@ def explained(output: str) -> str:
     )
 
 
+def write_wit(wit: Path, plugin: type[Plugin]) -> None:
+    """Writes the plugin's world and the contract into the new folder `wit`."""
+    shutil.copytree(WIT, wit / "deps/plugin")
+    kind = Migrating if issubclass(plugin, Migrating) else kind_of(plugin)
+    (wit / "world.wit").write_text(WORLD % kind.__name__.lower())
+
+    # A component imports all of its world, and an older broker refuses even unused imports.
+    contract_file = wit / "deps/plugin/plugin.wit"
+    contract = contract_file.read_bytes()
+    if not has_timers(plugin):
+        contract = contract.replace(b"import timers;", b"")
+    if not plugin.uses_lookups:
+        contract = contract.replace(b"import lookups;", b"")
+    contract_file.write_bytes(contract)
+
+
 def main(module: str = "plugin", target: str = "plugin.wasm") -> None:
     if not (find_spec("componentize_py") and find_spec("tzdata")):
         sys.exit("a build tool is missing:\n  pip install componentize-py==0.25.1 tzdata")
     plugin = plugin_in(module.removesuffix(".py"))
-    kind = Migrating if issubclass(plugin, Migrating) else kind_of(plugin)
     with TemporaryDirectory() as folder:
-        app = APP.format(module=plugin.__module__, name=plugin.__name__)
+        app = APP.format(module=plugin.__module__, name=plugin.__name__, inputs=INPUTS_FILE)
         Path(folder, "millrace_app.py").write_text(app)
         wit = Path(folder, "wit")
-        shutil.copytree(WIT, wit / "deps/plugin")
-        if not has_timers(plugin):
-            # A component imports all of its world, and unused timers would still need format 3.
-            contract = wit / "deps/plugin/plugin.wit"
-            contract.write_bytes(contract.read_bytes().replace(b"import timers;", b""))
-        (wit / "world.wit").write_text(WORLD % kind.__name__.lower())
+        write_wit(wit, plugin)
         paths = ["-p", ".", "-p", str(SDK), "-p", folder]
         command = ["-q", "-d", str(wit), "-w", "plugin", "componentize", "millrace_app"]
         line = [sys.executable, "-c", COMPONENTIZE, *command, *paths, "-o", target]
         built = subprocess.run(line, stderr=subprocess.PIPE, text=True)
-    if built.returncode != 0:
-        sys.exit(explained(built.stderr))
+        if built.returncode != 0:
+            sys.exit(explained(built.stderr))
+
+        section = custom_section(source_digest(Path(folder)))
+        with open(target, "ab") as component:
+            component.write(section)
 
 
 if __name__ == "__main__":

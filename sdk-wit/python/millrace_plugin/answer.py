@@ -1,17 +1,22 @@
 """What plugins answer that change events."""
 
-import json
 import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
-from typing import Any
+from datetime import date, time
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+from . import jsontext
+
+if TYPE_CHECKING:
+    from uuid import UUID
 
 SAME: Any = object()
 """In place of data: the event keeps its own."""
 
-AttributeValue = str | int | float | bool | datetime | None
+AttributeValue = str | int | float | bool | date | time | Decimal | None
 
 JSON_TYPE = re.compile(r"[^;]*[/+]json\s*(;|$)", re.IGNORECASE)
 
@@ -24,7 +29,7 @@ class Change:
     """Other data. Bytes are sent as they are, and so is a string if the media type is not JSON.
     Other values are written as JSON, and change another media type of the event to
     `application/json`."""
-    attributes: Mapping[str, AttributeValue] = field(default_factory=dict)
+    attributes: Mapping[str, "AttributeValue | UUID"] = field(default_factory=dict)
     """Attributes to set, as text, or to remove (`None`)."""
 
 
@@ -42,7 +47,7 @@ def written(data: Any) -> bytes:
     """Data as bytes."""
     if isinstance(data, bytes):
         return data
-    return json.dumps(data, ensure_ascii=False, separators=(",", ":")).encode()
+    return jsontext.write(data)
 
 
 def encoded(change: Change, media_type: str | None) -> Change:
@@ -82,10 +87,10 @@ def attribute(name: str, value: object) -> str | None:
         return None
     if isinstance(value, bool):
         return str(value).lower()
-    if isinstance(value, datetime):
-        return value.isoformat()
     if isinstance(value, str | int | float):
         return text(value)
+    if (usual := jsontext.usual_text(value)) is not None:
+        return usual
     raise TypeError(f"the attribute {name} must be a string, number, bool, datetime or None")
 
 

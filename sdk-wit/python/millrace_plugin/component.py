@@ -27,6 +27,7 @@ def component(plugin: type[Plugin]) -> type:
     # Other kinds have no state, and their components not this module.
     store = import_module("wit_world.imports.state") if kind is Stateful else None
     timers = import_module("wit_world.imports.timers") if has_timers(plugin) else None
+    lookups: Any = import_module("wit_world.imports.lookups") if plugin.uses_lookups else None
 
     def describe(_: object) -> Any:
         said = plugin.description
@@ -39,7 +40,9 @@ def component(plugin: type[Plugin]) -> type:
         # Unlike the usual source, this one lets the broker reuse the instance.
         entropy.draw_from(insecure.get_insecure_random_bytes)
         try:
-            instance = Instance(plugin, setup.config, setup.destinations, FORMS, store, timers)
+            instance = Instance(
+                plugin, setup.config, setup.destinations, FORMS, store, timers, lookups
+            )
         except Problem as problem:
             raise Err([wit.Problem(problem.pointer, problem.message)]) from problem
         return wit.Wishes(list(instance.wishes.attributes), instance.wishes.body)

@@ -1,9 +1,9 @@
 """What a plugin sees of an event."""
 
-import json
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, Protocol
 
+from . import jsontext
 from .failure import Reject
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class Event:
     def json(self) -> Any:
         """The data, read as JSON. Rejects other data (`invalid_data`)."""
         try:
-            return json.loads(self.text())
+            return jsontext.parse(self.text())
         except ValueError as error:
             raise Reject("invalid_data", str(error), "/data") from error
 

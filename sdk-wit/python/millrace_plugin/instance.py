@@ -1,11 +1,11 @@
 """A plugin that decides about events: what components and tests have in common."""
 
-import json
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
+from . import jsontext, lookups
 from .answer import Change, destinations, encoded, encoded_output
 from .event import Event, Handed
 from .failure import Reject, Retry
@@ -45,7 +45,7 @@ def has_timers(plugin: type[Plugin]) -> bool:
 class Instance:
     """A configured plugin, which tells its answers in the form of whoever asks.
 
-    `store` and `timers` are the imports of a plugin that has them.
+    `store`, `timers` and `lookup_source` are the imports of a plugin that has them.
     """
 
     def __init__(
@@ -56,8 +56,11 @@ class Instance:
         forms: Forms,
         store: Any = None,
         timers: Any = None,
+        lookup_source: lookups.Source | None = None,
     ) -> None:
-        made = plugin(json.loads(config), destinations)
+        self._lookup_source = lookup_source
+        self._begin_call()
+        made = plugin(jsontext.parse(config), destinations)
         kind = kind_of(plugin)
         names = list(made.wishes.attributes)
         self._timer_at = None
@@ -75,6 +78,7 @@ class Instance:
 
     def decide(self, handed: Handed) -> Any:
         """The answer for one event. Raises `Reject` or `Retry`."""
+        self._begin_call()
         with failures():
             event, key = Event(self._plugin.wishes, handed), self._timer_key(handed)
             if key is not None and isinstance(self._plugin, Stateful):
@@ -83,6 +87,11 @@ class Instance:
                 result = self._decide(event, *self._state)
             at = self._media_type_at
             return self._form(self._encoded(result, None if at is None else handed.attributes[at]))
+
+    def _begin_call(self) -> None:
+        # A test can have several instances, each with its own lookups.
+        lookups.source = self._lookup_source
+        jsontext.forget_unused_numbers()
 
     def _timer_key(self, handed: Handed) -> str | None:
         if self._timer_at is None:
@@ -109,9 +118,10 @@ class Instance:
     def migrate(self, old: Iterable[Any]) -> None:
         """Makes the state of what another version remembers. Raises `Reject` or `Retry`."""
         assert isinstance(self._plugin, Migrating), "it has no `migrate`"
+        self._begin_call()
         with failures():
             for entry in old:
-                value = json.loads(entry.value)
+                value = jsontext.parse(entry.value)
                 self._plugin.migrate(OldEntry(entry.key, value, entry.ttl_ms), *self._state)
 
 

@@ -43,6 +43,8 @@ class Plugin(ABC):
 
     description: ClassVar[Description]
     wishes: Wishes = Wishes()
+    uses_lookups: ClassVar[bool] = False
+    """Set it to call `millrace_plugin.lookups`. Only then does the component import lookups."""
 
     def __init__(self, config: Any, destinations: Sequence[str]) -> None:
         self.config, self.destinations = config, destinations

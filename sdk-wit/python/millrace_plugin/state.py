@@ -1,11 +1,11 @@
 """What a plugin remembers."""
 
-import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, TypeVar
 
+from . import jsontext
 from .answer import written
 from .failure import Reject
 
@@ -50,7 +50,7 @@ class State:
     def get(self, key: str, default: Any = None) -> Any:
         """The value of a key, or `default` when there is none."""
         value = self._store.get(_key(key))
-        return default if value is None else json.loads(value)
+        return default if value is None else jsontext.parse(value)
 
     def put(self, key: str, value: Any, ttl_ms: int | None = None) -> None:
         """Keeps a value; with `ttl_ms`, for so long."""
@@ -68,7 +68,7 @@ class State:
         """All keys with this beginning in their order, with their values."""
         page = self._store.scan(_key(prefix), None, 1000)
         while page:
-            yield from ((entry.key, json.loads(entry.value)) for entry in page)
+            yield from ((entry.key, jsontext.parse(entry.value)) for entry in page)
             page = self._store.scan(prefix, page[-1].key, 1000)
 
     def set_timer(self, key: str, at: datetime, data: Any = None) -> None:

@@ -10,9 +10,11 @@ from types import SimpleNamespace
 from typing import Any
 from unittest import TestCase
 
+from . import jsontext
 from .answer import SAME, Change, Output, written
 from .event import Handed
 from .failure import Reject, Retry
+from .inline_lookups import InlineLookups, denials
 from .instance import TIMER_TYPE, Forms, Instance, has_timers
 from .plugin import Admission, Filter, Plugin, Router, Stateful, Transform, Wishes
 from .store import Store, Timers
@@ -28,15 +30,26 @@ class Harness:
 
     Events are given as CloudEvents JSON, where `specversion`, `id`, `source` and `type` may be left
     out. The answers have the form that files with cases have, such as `{"to": ["eu"]}`.
+
+    `lookups` has the form that case files have, too:
+    `{"customers": {"rows": {"007": {"plan": "pro"}}}, "keys": {"secrets": {"email": "dummy"}}}`.
     """
 
     def __init__(
-        self, plugin: type[Plugin], config: Any = None, destinations: Sequence[str] = ()
+        self,
+        plugin: type[Plugin],
+        config: Any = None,
+        destinations: Sequence[str] = (),
+        lookups: Mapping[str, Mapping[str, Any]] | None = None,
     ) -> None:
         self._store, self._timers = Store(), Timers(ACCEPTED_AT_MS)
-        config = json.dumps(config or {})
+        config = jsontext.write(config or {}).decode()
         timers = self._timers if has_timers(plugin) else None
-        self._instance = Instance(plugin, config, destinations, FORMS, self._store, timers)
+        source = InlineLookups(lookups or {}) if plugin.uses_lookups else None
+        with denials():
+            self._instance = Instance(
+                plugin, config, destinations, FORMS, self._store, timers, source
+            )
         self._destinations = destinations
 
     def run(self, event: dict[str, Any]) -> dict[str, Any]:
@@ -45,7 +58,8 @@ class Harness:
         given = handed(event, self._instance.wishes)
         given.accepted_at_ms = self._timers.now_ms
         try:
-            answer: dict[str, Any] = self._instance.decide(given)
+            with denials():
+                answer: dict[str, Any] = self._instance.decide(given)
             self._check(answer)
         except (Reject, Retry) as failure:
             # Nothing that a failed event has changed is kept.
@@ -57,7 +71,7 @@ class Harness:
         """Advances the clock, which otherwise stands still. Returns the result of each timer."""
         until_ms, answers = self._timers.now_ms + ms, []
         while timer := self._timers.take(until_ms):
-            body = {"data": json.loads(timer[1])} if timer[1] else {}
+            body = {"data": jsontext.parse(timer[1])} if timer[1] else {}
             answers.append(self.run({"type": TIMER_TYPE, "subject": timer[0]} | body))
         return answers
 
@@ -71,7 +85,8 @@ class Harness:
             SimpleNamespace(key=key, value=written(old[key]), ttl_ms=None) for key in sorted(old)
         ]
         try:
-            self._instance.migrate(entries)
+            with denials():
+                self._instance.migrate(entries)
         except (Reject, Retry) as failure:
             self._store.values = before
             return {"reject": vars(failure)}
@@ -86,9 +101,10 @@ class Harness:
 
 def case_tests(plugin: type[Plugin], file: str | Path) -> type[TestCase]:
     """A test for each case in a file, the same that `millrace plugin test` runs in the sandbox."""
-    cases = json.loads(Path(file).read_text())
-    harness = Harness(plugin, cases.get("config"), cases.get("destinations", ()))
-    old = {key: json.loads(text) for key, text in cases.get("old_state", {}).items()}
+    cases = jsontext.parse(Path(file).read_text())
+    destinations = cases.get("destinations", ())
+    harness = Harness(plugin, cases.get("config"), destinations, cases.get("lookups"))
+    old = {key: jsontext.parse(text) for key, text in cases.get("old_state", {}).items()}
     migrated = harness.migrate(old) if old else {}
 
     def test(case: dict[str, Any]) -> Any:
@@ -130,7 +146,7 @@ def changed(change: Change) -> dict[str, Any]:
     answer: dict[str, Any] = {"to": [], "attributes": dict(change.attributes)}
     if change.data is not SAME:
         try:
-            answer["data"] = json.loads(change.data)
+            answer["data"] = jsontext.parse(change.data)
         except ValueError:
             answer["data"] = change.data.decode(errors="replace")
     return answer
