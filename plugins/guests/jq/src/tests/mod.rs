@@ -1,10 +1,13 @@
 //! Runs the plugin natively, as the broker would.
 
+mod bytes;
 mod data;
+mod decoders;
 mod differential;
 mod directives;
 mod errors;
 mod language;
+mod lookups;
 mod projection;
 
 use millrace_plugin::testing::{TestEvent, TransformHarness};
@@ -53,6 +56,22 @@ fn check(rows: &[(&str, &str, &str)]) {
             *expected,
             "{expression} on {input}"
         );
+    }
+}
+
+/// The code and the detail of a failure.
+#[track_caller]
+fn reason(result: Result<Vec<Output>, Failure>) -> String {
+    let (Failure::Reject(reason) | Failure::Retry(reason)) = result.expect_err("it fails");
+    format!("{}: {}", reason.code, reason.detail)
+}
+
+/// Checks rows of an expression and a part of its error.
+#[track_caller]
+fn check_errors(rows: &[(&str, &str)]) {
+    for (expression, expected) in rows {
+        let error = reason(run(expression, event("null")));
+        assert!(error.contains(expected), "{expression}: {error}");
     }
 }
 
