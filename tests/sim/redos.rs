@@ -105,6 +105,7 @@ impl Client {
             subscription: route.subscriptions[&name(CORRECTED)].id,
             topic: route.topic.id,
             pipeline: PluginBinding {
+                lookups: Default::default(),
                 name: name(PLUGIN),
                 version: RIGHT.to_owned(),
                 config: JsonDocument(serde_json::json!({})),

@@ -19,8 +19,12 @@ impl NamedRules for AccountConfig {
         let topic = ("topic", first_in(&catalog.topics, name));
         let queue = ("queue", first_in(&catalog.queues, name));
         let named = for_each_named!(C => (C::KIND, first_blocking::<C>(catalog, name)));
-        let plugin = ("plugin", first_plugin(catalog, name));
-        let mut first_by_kind = [topic, queue].into_iter().chain(named).chain([plugin]);
+        let plugin = ("plugin", first_versioned(&catalog.plugins, name));
+        let lookup = ("lookup", first_versioned(&catalog.lookups, name));
+        let mut first_by_kind = [topic, queue]
+            .into_iter()
+            .chain(named)
+            .chain([plugin, lookup]);
         match first_by_kind.find_map(|(kind, resource)| Some((kind, resource?))) {
             Some((kind, resource)) => Err(Refusal::InUse(format!(
                 "account {name} has {kind} {resource:?}: delete its topics, queues, schedules and \
@@ -60,8 +64,8 @@ fn first_blocking<C: NamedConfig>(catalog: &Catalog, account: &Name) -> Option<N
     }
 }
 
-fn first_plugin(catalog: &Catalog, account: &Name) -> Option<Name> {
-    let mut names = catalog.plugins.keys().map(|(name, _)| name);
+fn first_versioned<V>(versions: &SharedMap<(Name, String), V>, account: &Name) -> Option<Name> {
+    let mut names = versions.keys().map(|(name, _)| name);
     names.find(|name| belongs_to(name, account)).cloned()
 }
 

@@ -117,10 +117,10 @@ fn audit_schedules(catalog: &Catalog, violations: &mut Vec<String>) {
 
 /// Checks the references, versions and deployments of each admission and subscription.
 fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
-    let plugin_exists = |it: &PluginBinding| catalog.plugin(&it.name, &it.version).is_some();
+    let plugin_exists = |stage: &PluginBinding| catalog.check_stage_exists(stage).is_ok();
     for (topic, route) in &catalog.topics {
         let config = &route.topic.settings.config;
-        if !config.all_plugins().all(plugin_exists) {
+        if !route.topic.plugins_in_use().all(plugin_exists) {
             violations.push(format!("topic {topic} has a missing admission plugin"));
         }
         if !deployment::matches_last(&route.topic.history(), config) {

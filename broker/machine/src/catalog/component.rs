@@ -1,17 +1,17 @@
-//! Stores the WebAssembly components of plugins. A large component is uploaded in parts, so that it
-//! does not block other commands in the log.
+//! Stores the WebAssembly components of plugins, and in the same way the rows of lookups. A large
+//! component is uploaded in parts, so that it does not block other commands in the log.
 
 use std::collections::BTreeMap;
 
 use millrace_model::base::row;
-use millrace_model::{Catalog, Fault, Outcome, PluginVersion, Refusal, Tables, limit};
+use millrace_model::{Catalog, Fault, Outcome, Refusal, Tables, limit};
 use serde::{Deserialize, Serialize};
 
 use super::{CatalogEdit, CatalogState, ChangeResult};
 use crate::storage::keys;
 use crate::storage::scan::{damaged, each_large_row};
 
-/// A partly uploaded component. No plugin version refers to it yet.
+/// A partly uploaded component. No version refers to it yet.
 #[derive(Serialize, Deserialize)]
 struct Upload {
     digest: String,
@@ -72,15 +72,27 @@ fn each_chunk(
     })
 }
 
+/// The digest and the size of each version of a plugin or lookup.
+fn stored_components(catalog: &Catalog) -> impl Iterator<Item = (&str, u64)> {
+    let plugins = catalog.plugins.values();
+    let lookups = catalog.lookups.values();
+    plugins
+        .map(|plugin| (plugin.digest.as_str(), plugin.bytes))
+        .chain(lookups.map(|lookup| (lookup.digest.as_str(), lookup.bytes)))
+}
+
+fn is_stored(catalog: &Catalog, digest: &str) -> bool {
+    stored_components(catalog).any(|(stored, _)| stored == digest)
+}
+
 impl CatalogState {
-    /// Reads a component, if a plugin version has this digest.
+    /// Reads a component, if a version of a plugin or lookup has this digest.
     pub(crate) fn component(
         &self,
         tables: &dyn Tables,
         digest: &str,
     ) -> Result<Option<Vec<u8>>, Fault> {
-        let mut plugins = self.catalog.plugins.values();
-        if !plugins.any(|plugin| plugin.digest == digest) {
+        if !is_stored(&self.catalog, digest) {
             return Ok(None);
         }
         let mut bytes = Vec::new();
@@ -99,7 +111,7 @@ impl CatalogEdit<'_> {
         part: &[u8],
     ) -> Result<ChangeResult, Fault> {
         let accepted = Ok(Ok(Outcome::Adopted(self.state.revision)));
-        if self.has_component(digest) {
+        if is_stored(self.catalog, digest) {
             return accepted;
         }
         let mut uploads = load_uploads(self.tables)?;
@@ -119,15 +131,16 @@ impl CatalogEdit<'_> {
     /// Stores the last or only part of a component. Returns `false` if earlier bytes are missing.
     pub(super) fn complete_upload(
         &mut self,
-        version: &PluginVersion,
+        digest: &str,
+        bytes: u64,
         last_part: &[u8],
     ) -> Result<bool, Fault> {
-        if self.has_component(&version.digest) {
+        if is_stored(self.catalog, digest) {
             return Ok(true);
         }
         let mut uploads = load_uploads(self.tables)?;
-        let offset = version.bytes.saturating_sub(last_part.len() as u64);
-        let mut upload = take_upload(&mut uploads, &version.digest);
+        let offset = bytes.saturating_sub(last_part.len() as u64);
+        let mut upload = take_upload(&mut uploads, digest);
         let came_in_parts = upload.bytes > 0;
         let is_whole = upload.add(self.tables, offset, last_part);
         if is_whole && came_in_parts {
@@ -136,12 +149,15 @@ impl CatalogEdit<'_> {
         Ok(is_whole)
     }
 
-    pub(super) fn has_component(&self, digest: &str) -> bool {
-        let mut plugins = self.catalog.plugins.values();
-        plugins.any(|plugin| plugin.digest == digest)
+    /// Removes a component, unless another version has the same bytes.
+    pub(super) fn remove_unused_component(&mut self, digest: &str) -> Result<(), Fault> {
+        if is_stored(self.catalog, digest) {
+            return Ok(());
+        }
+        self.remove_component(digest)
     }
 
-    pub(super) fn remove_component(&mut self, digest: &str) -> Result<(), Fault> {
+    fn remove_component(&mut self, digest: &str) -> Result<(), Fault> {
         let mut row_keys = Vec::new();
         each_chunk(self.tables, digest, |key, _| row_keys.push(key.to_vec()))?;
         row_keys.iter().for_each(|key| self.tables.remove(key));
@@ -149,15 +165,15 @@ impl CatalogEdit<'_> {
     }
 }
 
-/// Checks that the component rows hold exactly the plugin versions and the incomplete uploads.
+/// Checks that the component rows hold exactly the stored versions and the incomplete uploads.
 pub(super) fn audit(
     catalog: &Catalog,
     tables: &dyn Tables,
     violations: &mut Vec<String>,
 ) -> Result<(), Fault> {
-    let plugins = catalog.plugins.values();
-    let mut expected_sizes: BTreeMap<_, _> =
-        plugins.map(|it| (it.digest.clone(), it.bytes)).collect();
+    let mut expected_sizes: BTreeMap<_, _> = stored_components(catalog)
+        .map(|(digest, bytes)| (digest.to_owned(), bytes))
+        .collect();
     for upload in load_uploads(tables)? {
         if expected_sizes.insert(upload.digest, upload.bytes).is_some() {
             violations.push("the component of a plugin version is incomplete".to_owned());

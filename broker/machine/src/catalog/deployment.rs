@@ -111,7 +111,7 @@ pub(super) fn matches_last(history: &[Deployment], config: &impl HasPlugins) -> 
 fn config_bytes(deployment: &Deployment) -> usize {
     let canary_plugins = deployment.canary.iter().flat_map(Canary::stages);
     let plugins = deployment.pipeline.iter().chain(canary_plugins);
-    let plugin_bytes: usize = plugins.map(|it| it.config.0.to_string().len()).sum();
+    let plugin_bytes: usize = plugins.map(|stage| stage.settings_text().len()).sum();
     let canary_destinations = deployment.canary.iter().flat_map(|it| &it.to);
     let destinations = deployment.to.iter().chain(&deployment.previous_to);
     let destinations = destinations.chain(canary_destinations);

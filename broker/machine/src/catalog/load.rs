@@ -9,6 +9,7 @@ use millrace_model::catalog::{
     FormerSubscription, Placement, Queue, SharedMap, Sizes, Stamp, Subscription, Topic, TopicRoute,
     Uses,
 };
+use millrace_model::config::lookup::LookupVersion;
 use millrace_model::observe::alarm::Record;
 use millrace_model::{Catalog, Fault, Name, PluginVersion, Revision, Tables, TopicId};
 
@@ -27,6 +28,8 @@ impl CatalogState {
         let topics = load_topics(tables)?;
         let name = |plugin: &PluginVersion| (plugin.name.clone(), plugin.version.clone());
         let plugins = json_rows(tables, keys::PLUGIN, "a plugin version", name)?;
+        let name = |lookup: &LookupVersion| (lookup.name.clone(), lookup.version.clone());
+        let lookups = json_rows(tables, keys::LOOKUP, "a version of a lookup", name)?;
         let accounts = named::open(tables)?;
         let number = |record: &Record| record.number;
         let mut catalog = Catalog {
@@ -39,6 +42,7 @@ impl CatalogState {
             topics,
             queues: SharedMap::new(),
             plugins,
+            lookups,
             schedules: named::open(tables)?,
             alarms: alarm::open(tables, &accounts, format::open(tables)?)?,
             links: named::open(tables)?,
@@ -105,11 +109,11 @@ fn add_queue(catalog: &mut Catalog, queue: Queue) {
     catalog.queues.insert(queue.name.clone(), Arc::new(queue));
 }
 
-/// Builds the index of which topics use each queue, topic and plugin version.
+/// Builds the index of which topics use each queue, topic, plugin version and lookup.
 fn index_uses(topics: &ByName<TopicRoute>) -> Uses {
     let mut uses = Uses::default();
     for (topic, route) in topics {
-        uses.add_topic(&route.topic.settings.config);
+        uses.add_topic(&route.topic);
         for subscription in route.subscriptions.values() {
             uses.add_subscription(topic, subscription);
         }

@@ -17,8 +17,10 @@ mod hold;
 pub(crate) mod layout;
 mod link;
 mod load;
+mod lookup;
 mod named;
 mod partitions;
+mod pins;
 mod placement;
 mod plugin;
 mod queue;
@@ -214,6 +216,11 @@ impl CatalogEdit<'_> {
                 return self.put_plugin(version, component_bytes(payloads, body)?);
             }
             C::DeletePlugin { name, version } => return self.delete_plugin(&name, version),
+            C::PutLookup { version, reseals } => {
+                let last_part = component_bytes(payloads, body)?;
+                return self.put_lookup(version, reseals.as_deref(), last_part);
+            }
+            C::DeleteLookup { name, version } => return self.delete_lookup(name, version),
             C::Forget { upto } => return self.delete_updates(upto).map(Ok),
             C::RaiseVersion { to } => return self.raise_version(to).map(Ok),
             C::StartAtVersion { to } => return self.start_at_version(to).map(Ok),

@@ -38,7 +38,7 @@ impl CatalogEdit<'_> {
             return Ok(Err(refusal));
         }
         // Newer uploads may have evicted the earlier parts. The caller must then start again.
-        if !self.complete_upload(&version, last_part)? {
+        if !self.complete_upload(&version.digest, version.bytes, last_part)? {
             return Ok(Err(Refusal::StalePlan(self.state.revision)));
         }
         self.start_revision();
@@ -67,8 +67,10 @@ impl CatalogEdit<'_> {
         let Some(plugin) = self.catalog.plugins.get(&key).cloned() else {
             return Ok(Err(Refusal::PluginNotFound(label)));
         };
+        let is_this_plugin =
+            |stage: &PluginBinding| stage.name == plugin.name && stage.version == plugin.version;
         if self.catalog.uses.has_plugin(&key)
-            && let Some(user) = self.describe_plugin_user(&plugin)
+            && let Some(user) = self.describe_stage_user(is_this_plugin)
         {
             let reason = format!("plugin {label:?} is used by {user}");
             return Ok(Err(Refusal::InUse(reason)));
@@ -79,27 +81,24 @@ impl CatalogEdit<'_> {
         let catalog = Arc::make_mut(self.catalog);
         catalog.plugins.remove(&key);
         catalog.sizes.change(name, |size| size.plugins -= 1);
-        if !self.has_component(&plugin.digest) {
-            self.remove_component(&plugin.digest)?;
-        }
+        self.remove_unused_component(&plugin.digest)?;
         Ok(Ok(Outcome::Deleted))
     }
 
-    /// Names a topic or subscription that uses the plugin version, for an error message.
-    fn describe_plugin_user(&self, plugin: &PluginVersion) -> Option<String> {
-        let is_this_plugin = |binding: &PluginBinding| {
-            binding.name == plugin.name && binding.version == plugin.version
-        };
+    /// Names a topic or subscription that has a matching stage, for an error message.
+    pub(super) fn describe_stage_user(
+        &self,
+        is_match: impl Fn(&PluginBinding) -> bool + Copy,
+    ) -> Option<String> {
         let mut topics = self.catalog.topics.values().map(|route| &route.topic);
-        let admitting_topic =
-            topics.find(|topic| topic.settings.config.all_plugins().any(is_this_plugin));
-        if let Some(topic) = admitting_topic {
+        if let Some(topic) = topics.find(|topic| topic.plugins_in_use().any(is_match)) {
             return Some(format!("topic {:?}", topic.name));
         }
+
         for (topic, route) in &self.catalog.topics {
             let mut subscriptions = route.subscriptions.values();
-            if let Some(user) = subscriptions.find(|it| it.plugins_in_use().any(is_this_plugin)) {
-                let is_current = user.settings.config.all_plugins().any(is_this_plugin);
+            if let Some(user) = subscriptions.find(|user| user.plugins_in_use().any(is_match)) {
+                let is_current = user.settings.config.all_plugins().any(is_match);
                 return Some(super::topic::describe_user(topic, user, is_current));
             }
         }

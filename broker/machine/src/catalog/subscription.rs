@@ -18,6 +18,7 @@ use millrace_model::{
 
 use super::account::LimitedKind;
 use super::deployment::{self, DestinationChange};
+use super::pins::OldStages;
 use super::{CatalogEdit, ChangeResult, check_precondition, qualified_name};
 use crate::storage::keys;
 
@@ -98,11 +99,13 @@ impl CatalogEdit<'_> {
         config: &SubscriptionConfig,
         is_member: bool,
     ) -> Result<(), Refusal> {
+        self.check_secret_switches(config.stages(), config.canary.as_ref())?;
         if self.member_put.as_ref().is_some_and(|put| put.is_checked) {
             return Ok(());
         }
         self.check_destinations(route, config)?;
         self.check_plugins(config.all_plugins())?;
+        self.check_pinned_bytes(config.all_plugins(), before.map(OldStages::of_subscription))?;
         self.check_run(route, before, config)?;
 
         // Only a member of a change can use a dormant topic, on the side that has it.
@@ -280,14 +283,9 @@ impl CatalogEdit<'_> {
 
     pub(super) fn check_plugins<'p>(
         &self,
-        plugins: impl Iterator<Item = &'p PluginBinding>,
+        mut plugins: impl Iterator<Item = &'p PluginBinding>,
     ) -> Result<(), Refusal> {
-        for PluginBinding { name, version, .. } in plugins {
-            if self.catalog.plugin(name, version).is_none() {
-                return Err(Refusal::PluginNotFound(format!("{name}@{version}")));
-            }
-        }
-        Ok(())
+        plugins.try_for_each(|stage| self.catalog.check_stage_exists(stage))
     }
 }
 

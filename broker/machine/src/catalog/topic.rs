@@ -18,6 +18,7 @@ use millrace_model::{
 
 use super::account::LimitedKind;
 use super::deployment::{self, HasPlugins as _};
+use super::pins::OldStages;
 use super::placement::choose_group;
 use super::{CatalogEdit, ChangeResult, check_precondition, qualified_name};
 use crate::storage::keys;
@@ -47,6 +48,9 @@ impl CatalogEdit<'_> {
             });
         }
         self.check_plugins(config.all_plugins())?;
+        self.check_secret_switches(config.stages(), config.admission_canary.as_ref())?;
+        let old_stages = old_topic.map(|topic| OldStages::of_topic(topic));
+        self.check_pinned_bytes(config.all_plugins(), old_stages)?;
         if let Some(route) = &before {
             self.check_retention(route, config.retention_bytes)?;
         }
@@ -113,9 +117,9 @@ impl CatalogEdit<'_> {
             },
         });
         let catalog = Arc::make_mut(self.catalog);
-        catalog.uses.add_topic(&topic.settings.config);
+        catalog.uses.add_topic(topic);
         if let Some(before) = before {
-            catalog.uses.remove_topic(&before.topic.settings.config);
+            catalog.uses.remove_topic(&before.topic);
         } else {
             catalog.placement.add_topic(topic.group);
             catalog.sizes.change(&topic.name, |size| size.topics += 1);
@@ -190,7 +194,7 @@ impl CatalogEdit<'_> {
         let catalog = Arc::make_mut(self.catalog);
         catalog.topics.remove(name);
         catalog.placement.replace_topic(Some(topic), None);
-        catalog.uses.remove_topic(&topic.settings.config);
+        catalog.uses.remove_topic(topic);
         catalog.sizes.change(name, |size| {
             size.topics -= 1;
             size.subscriptions -= count;

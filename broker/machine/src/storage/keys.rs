@@ -157,6 +157,10 @@ pub(crate) fn plugin(name: &str, version: &str) -> Vec<u8> {
     [&[PLUGIN], name.as_bytes(), &[0], version.as_bytes()].concat()
 }
 
+pub(crate) fn lookup(name: &str, version: &str) -> Vec<u8> {
+    [&[LOOKUP], name.as_bytes(), &[0], version.as_bytes()].concat()
+}
+
 pub(crate) fn component(digest: &str, ordinal: u32) -> Vec<u8> {
     [
         &[COMPONENT],

@@ -149,6 +149,7 @@ fn proposal(command: &Op) -> Option<Proposal> {
 
 fn binding(version: u8) -> PluginBinding {
     PluginBinding {
+        lookups: Default::default(),
         name: name('p', 0),
         version: version.to_string(),
         config: JsonDocument(serde_json::json!({"a": 1})),

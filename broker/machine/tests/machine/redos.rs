@@ -33,6 +33,7 @@ pub(crate) fn command(
             subscription: subscription(),
             topic: TopicId(line.id(1)),
             pipeline: PluginBinding {
+                lookups: Default::default(),
                 name: Name::new("router").unwrap(),
                 version: "2".to_owned(),
                 config: JsonDocument(serde_json::json!({})),

@@ -78,6 +78,9 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
                 created_word(*created)
             )
         }
+        Outcome::Lookup { version, created } => {
+            format!("lookup {} {}", created_word(*created), version.digest)
+        }
         Outcome::Schedule { schedule, created } => named(schedule, *created),
         Outcome::Link { link, created } => format!("link {} {}", link.name, created_word(*created)),
         Outcome::Alarm { alarm, created } => named(alarm, *created),

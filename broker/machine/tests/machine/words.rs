@@ -6,6 +6,7 @@ mod links;
 mod wrappers;
 
 use bytes::Bytes;
+use millrace_model::config::lookup::LookupVersion;
 use millrace_model::config::plugin::{Description, World};
 use millrace_model::document::JsonDocument;
 use millrace_model::log::command::{
@@ -330,6 +331,17 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
             name: line.name(0),
             version: line.word(1).to_owned(),
         },
+        "put-lookup" => {
+            payloads.push(line.word(2).to_owned().into());
+            CatalogCommand::PutLookup {
+                version: lookup(line),
+                reseals: line.option("reseals").map(str::to_owned),
+            }
+        }
+        "delete-lookup" => CatalogCommand::DeleteLookup {
+            name: line.name(0),
+            version: line.word(1).to_owned(),
+        },
         "forget" => CatalogCommand::Forget {
             upto: Revision(line.word(0).parse().unwrap()),
         },
@@ -352,6 +364,22 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
     };
     let command = Command::from(wrappers::wrap(line, command));
     Some(Proposal { command, payloads })
+}
+
+/// Parses `NAME VERSION BYTES`. `sealed=KEY` makes it a secret.
+fn lookup(line: &Line<'_>) -> LookupVersion {
+    let bytes = line.word(2);
+    LookupVersion {
+        name: line.name(0),
+        version: line.word(1).to_owned(),
+        digest: match line.option("sealed") {
+            Some(key) => format!("sealed:{key}:{bytes}"),
+            None => format!("sha256:{bytes}"),
+        },
+        bytes: bytes.len() as u64,
+        rows: 1,
+        uploaded_at: Timestamp(0),
+    }
 }
 
 fn plugin(line: &Line<'_>) -> PluginVersion {

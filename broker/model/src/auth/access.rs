@@ -84,7 +84,7 @@ words! {
         CreateKey = "create_key",
         /// Delete a key of a user.
         DeleteKey = "delete_key",
-        /// Bind a plugin version to a subscription, or a notifier to an alarm.
+        /// Bind a plugin or lookup to a subscription, or a notifier to an alarm.
         Use = "use",
         /// Check a component without storing it, or test a notifier.
         Check = "check",
@@ -112,6 +112,8 @@ words! {
         Queue = "queue",
         /// A plugin.
         Plugin = "plugin",
+        /// A lookup.
+        Lookup = "lookup",
         /// A schedule.
         Schedule = "schedule",
         /// A link.
@@ -192,6 +194,7 @@ impl Kind {
                 A::PutPolicy,
             ],
             Self::Plugin => &[A::List, A::Get, A::Put, A::Delete, A::Use, A::Check],
+            Self::Lookup => &[A::List, A::Get, A::Put, A::Delete, A::Use],
             Self::Schedule
             | Self::Link
             | Self::Alarm
@@ -233,6 +236,8 @@ pub enum Resource<'a> {
     Queue(&'a str),
     /// A plugin; for a list the prefix of its names.
     Plugin(&'a str),
+    /// A lookup; for a list the prefix of its names.
+    Lookup(&'a str),
     /// A schedule; for a list the prefix of its names.
     Schedule(&'a str),
     /// A link; for a list the prefix of its names.
@@ -298,6 +303,7 @@ impl<'a> AccessRequest<'a> {
             }
             Resource::Queue(name) => (Kind::Queue, name),
             Resource::Plugin(name) => (Kind::Plugin, name),
+            Resource::Lookup(name) => (Kind::Lookup, name),
             Resource::Schedule(name) => (Kind::Schedule, name),
             Resource::Link(name) => (Kind::Link, name),
             Resource::Alarm(name) => (Kind::Alarm, name),

@@ -184,6 +184,9 @@ pub enum Refusal {
     /// The earlier parts of an import are gone.
     #[error("the earlier parts of the import are missing, and the state is unchanged")]
     ImportNotFound,
+    /// No such lookup, or version of it.
+    #[error("there is no lookup {0:?}")]
+    LookupNotFound(String),
 }
 
 /// The queue that a refusal refers to.
@@ -320,6 +323,7 @@ impl Refusal {
             Self::EventsNotStored(_) => "events_not_stored",
             Self::RedoRunning(_) => "redo_running",
             Self::LinkNotFound(_) => "link_not_found",
+            Self::LookupNotFound(_) => "lookup_not_found",
             Self::StateNotEmpty => "state_not_empty",
             Self::ImportNotFound => "import_not_found",
             Self::LinkMoved => "precondition_failed",

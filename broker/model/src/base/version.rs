@@ -186,6 +186,8 @@ pub enum Feature {
     Health,
     /// A node can ask the catalog's leader to postpone changes.
     PostponedChanges,
+    /// Lookups, with their commands, the pins of stages, their import and their kind in policies.
+    Lookups,
 }
 
 impl Feature {
@@ -194,7 +196,9 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::Changes | Self::Health | Self::PostponedChanges => FormatVersion(6),
+            Self::Changes | Self::Health | Self::PostponedChanges | Self::Lookups => {
+                FormatVersion(6)
+            }
             // This list is final since release 0.4.0.
             Self::AbsenceSetting
             | Self::DroppingLinks

@@ -5,6 +5,7 @@
 
 mod changes;
 mod links;
+mod lookups;
 mod movable;
 mod moves;
 mod named;
@@ -18,6 +19,7 @@ mod uses;
 mod versions;
 
 pub use changes::{ChangeCursor, ChangeMember, Changes, RoutingChange};
+pub use lookups::{LookupUse, PinRole};
 pub use movable::Movable;
 pub use moves::{MoveCause, MoveRequest};
 pub use named::*;
@@ -45,6 +47,7 @@ use crate::base::encoding::json_text;
 use crate::base::id::{GroupId, KeyId, QueueId, Revision, SubscriptionId, TopicId};
 use crate::base::name::Name;
 use crate::base::version::{Feature, FormatVersion};
+use crate::config::lookup::LookupVersion;
 use crate::config::plugin::PluginVersion;
 use crate::config::subscription::SubscriptionConfig;
 use crate::config::topic::TopicConfig;
@@ -337,6 +340,8 @@ pub struct Catalog {
     pub queue_names: SharedMap<QueueId, Name>,
     /// Plugin versions by name and version.
     pub plugins: SharedMap<(Name, String), Arc<PluginVersion>>,
+    /// Lookup versions by name and version.
+    pub lookups: SharedMap<(Name, String), Arc<LookupVersion>>,
     /// Links by name.
     pub links: SharedMap<Name, Arc<Link>>,
     /// Schedules by name.

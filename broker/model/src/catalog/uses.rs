@@ -1,11 +1,10 @@
 //! [`Uses`]: the index of references to queues and topics.
 
-use super::{SharedMap, Subscription};
+use super::{SharedMap, Subscription, Topic};
 use crate::base::account::Account;
 use crate::base::name::Name;
 use crate::config::queue::QueueConfig;
 use crate::config::subscription::{DestinationRef, PluginBinding, SubscriptionConfig};
-use crate::config::topic::TopicConfig;
 
 /// An index from queues and topics to the resources that refer to them. It is derived from the
 /// catalog, and finds the users of a resource without a full scan.
@@ -22,6 +21,8 @@ pub struct Uses {
     topics: Ties,
     /// The number of subscriptions and topics that use each plugin version.
     plugins: SharedMap<(Name, String), u64>,
+    /// The number of stages that pin each lookup version.
+    lookups: SharedMap<(Name, String), u64>,
     /// The queues that need background work.
     tended: SharedMap<Name, u64>,
     /// The queues with capital letters in their names, by the lower-case name.
@@ -54,16 +55,16 @@ impl Ties {
 
 impl Uses {
     /// Adds the references of a topic.
-    pub fn add_topic(&mut self, config: &TopicConfig) {
-        for plugin in config.all_plugins() {
-            add(&mut self.plugins, version(plugin));
+    pub fn add_topic(&mut self, topic: &Topic) {
+        for plugin in topic.plugins_in_use() {
+            self.add_stage(plugin);
         }
     }
 
     /// Removes the references of a topic that is deleted or about to change.
-    pub fn remove_topic(&mut self, config: &TopicConfig) {
-        for plugin in config.all_plugins() {
-            remove(&mut self.plugins, &version(plugin));
+    pub fn remove_topic(&mut self, topic: &Topic) {
+        for plugin in topic.plugins_in_use() {
+            self.remove_stage(plugin);
         }
     }
 
@@ -71,7 +72,7 @@ impl Uses {
     pub fn add_subscription(&mut self, topic: &Name, subscription: &Subscription) {
         self.each_tie(topic, subscription, |ties, to| ties.add(to, topic));
         for plugin in subscription.plugins_in_use() {
-            add(&mut self.plugins, version(plugin));
+            self.add_stage(plugin);
         }
     }
 
@@ -79,7 +80,21 @@ impl Uses {
     pub fn remove_subscription(&mut self, topic: &Name, subscription: &Subscription) {
         self.each_tie(topic, subscription, |ties, to| ties.remove(to, topic));
         for plugin in subscription.plugins_in_use() {
-            remove(&mut self.plugins, &version(plugin));
+            self.remove_stage(plugin);
+        }
+    }
+
+    fn add_stage(&mut self, stage: &PluginBinding) {
+        add(&mut self.plugins, version(stage));
+        for pin in stage.pins() {
+            add(&mut self.lookups, pin);
+        }
+    }
+
+    fn remove_stage(&mut self, stage: &PluginBinding) {
+        remove(&mut self.plugins, &version(stage));
+        for pin in stage.pins() {
+            remove(&mut self.lookups, &pin);
         }
     }
 
@@ -186,6 +201,17 @@ impl Uses {
     #[must_use]
     pub fn has_plugin(&self, plugin: &(Name, String)) -> bool {
         self.plugins.contains_key(plugin)
+    }
+
+    /// Whether a stage pins a version of a lookup.
+    #[must_use]
+    pub fn has_lookup(&self, lookup: &(Name, String)) -> bool {
+        self.lookups.contains_key(lookup)
+    }
+
+    /// The pinned versions of lookups.
+    pub fn lookups(&self) -> impl Iterator<Item = &(Name, String)> {
+        self.lookups.keys()
     }
 }
 

@@ -55,6 +55,18 @@ impl Catalog {
     }
 }
 
+impl Topic {
+    /// The admission plugins of all versions that can run, possibly with duplicates.
+    pub fn plugins_in_use(&self) -> impl Iterator<Item = &PluginBinding> {
+        let other_rules = self
+            .membership
+            .iter()
+            .filter_map(|member| member.other_rules());
+        let other_side = other_rules.flat_map(|rules| rules.version.stages.iter());
+        self.settings.config.all_plugins().chain(other_side)
+    }
+}
+
 impl Subscription {
     /// The plugins of all versions that can run, possibly with duplicates.
     pub fn plugins_in_use(&self) -> impl Iterator<Item = &PluginBinding> {

@@ -3,6 +3,7 @@
 //!
 //! The API has two fields for it: `plugin` for one stage, and `plugins` for a list.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
@@ -11,9 +12,11 @@ use serde::de::{self, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
+use crate::auth::access::Resource;
 use crate::base::account::Account;
 use crate::base::encoding::json_text;
 use crate::base::name::Name;
+use crate::config::lookup::{Pins, pins_problem};
 use crate::document::JsonDocument;
 use crate::limit;
 use crate::problem::Problem;
@@ -35,12 +38,48 @@ pub struct PluginBinding {
     /// The plugin's configuration document; `{}` when absent.
     #[serde(default = "empty_object")]
     pub config: JsonDocument,
+    /// The version of each lookup that the plugin may use, by the lookup's name. At most 8.
+    #[serde(default, skip_serializing_if = "Pins::is_empty")]
+    #[schema(value_type = std::collections::BTreeMap<String, String>, required = false)]
+    pub lookups: Pins,
 }
 
 impl PluginBinding {
+    /// The keys of its lookups in the catalog. They have an account number if the plugin has one.
+    pub fn pins(&self) -> impl Iterator<Item = (Name, String)> {
+        let account = self.name.account().unwrap_or_default();
+        self.lookups
+            .iter()
+            .map(move |(name, version)| (name.full(account), version.clone()))
+    }
+
+    /// The resources whose `use` it needs: the plugin and each lookup.
+    pub fn resources(&self) -> impl Iterator<Item = Resource<'_>> {
+        let lookups = self
+            .lookups
+            .keys()
+            .map(|name| Resource::Lookup(name.as_str()));
+        std::iter::once(Resource::Plugin(self.name.as_str())).chain(lookups)
+    }
+
+    /// Its configuration and its pins as text, for digests and sizes. Without pins this is the
+    /// configuration alone, as in the digests that earlier releases have stored.
+    #[must_use]
+    pub fn settings_text(&self) -> String {
+        let mut text = self.config.0.to_string();
+        for (name, version) in &self.lookups {
+            text.extend([" ", name.as_str(), "@", version]);
+        }
+        text
+    }
+
     /// Validates the binding at `pointer`, without calling the plugin.
     #[must_use]
     pub fn problem(&self, pointer: &str) -> Option<Problem> {
+        if let Some(problem) = pins_problem(&self.lookups, &format!("{pointer}/lookups")) {
+            return Some(problem);
+        }
+
         let most = limit::PLUGIN_CONFIG_BYTES_MAX;
         let pointer = format!("{pointer}/config");
         if self.config.0.to_string().len() > most {
@@ -162,6 +201,15 @@ pub fn label(stages: &[PluginBinding]) -> String {
         label.extend([SEPARATOR, name, "@", &stage.version]);
     }
     label
+}
+
+/// The distinct pins of these stages, as `name@version`.
+#[must_use]
+pub fn pin_labels(stages: &[PluginBinding]) -> Vec<String> {
+    let pins = BTreeSet::from_iter(stages.iter().flat_map(|stage| &stage.lookups));
+    pins.into_iter()
+        .map(|(name, version)| format!("{name}@{version}"))
+        .collect()
 }
 
 /// The fields `plugin` and `plugins` of a document. They hold bindings or candidates.

@@ -29,7 +29,7 @@ impl Routing {
     /// An upper estimate of its size as JSON, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let configs = self.stages.iter().map(|it| it.config.0.to_string().len());
+        let configs = self.stages.iter().map(|stage| stage.settings_text().len());
         let filter = serde_json::to_vec(&self.filter).map_or(0, |it| it.len());
         let destinations = self.to.iter().flat_map(Destinations::iter).count();
         configs.sum::<usize>() + filter + destinations * 2 * limit::NAME_BYTES_MAX

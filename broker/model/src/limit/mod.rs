@@ -3,12 +3,14 @@
 //! Compile-time assertions check the relations between limits. This folder uses no other.
 
 mod link;
+mod lookup;
 mod push;
 mod queue;
 mod version;
 mod work;
 
 pub use link::*;
+pub use lookup::*;
 pub use millrace_event::limit::*;
 pub use push::*;
 pub use queue::*;

@@ -13,6 +13,7 @@ use crate::catalog::{
     Account, Alarm, Collaborator, Link, Notifier, Policy, Queue, ResourcePolicy, Schedule, Silence,
     Subscription, Team, Topic, User,
 };
+use crate::config::lookup::LookupVersion;
 use crate::config::plugin::PluginVersion;
 use crate::jobs::cursor::Cursor;
 use crate::jobs::redrive::{RedriveProgress, RedriveTask};
@@ -208,6 +209,14 @@ pub enum Outcome {
     /// The topic and the sequences of the events that were dropped for disk space, if any were.
     /// Only a leader proposes that, so this is never sent to another node.
     GaveWay(Option<(crate::TopicId, std::ops::RangeInclusive<u64>)>),
+    /// A version of a lookup was stored, sealed again or confirmed.
+    Lookup {
+        /// The version as it is now.
+        #[serde(with = "json_text")]
+        version: Arc<LookupVersion>,
+        /// It is new.
+        created: bool,
+    },
 }
 
 /// The result of the correction of one event.

@@ -43,7 +43,8 @@ pub struct Summary {
 /// A finding with the resource that it is about.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 pub struct ResourceFinding {
-    /// `queue`, `topic`, `subscription`, `plugin`, `link`, `user`, `group`, `node` or `account`.
+    /// `queue`, `topic`, `subscription`, `plugin`, `lookup`, `link`, `user`, `group`, `node` or
+    /// `account`.
     pub kind: &'static str,
     /// The name of the resource, as in `GET /v1/history`.
     pub name: String,
@@ -121,6 +122,8 @@ pub enum Cause {
     AccountFull,
     /// The cluster is on hold after a restore.
     OnHold,
+    /// A node cannot unseal a secret lookup that is in use.
+    LookupUnreadable,
     /// All pushes to the queue's endpoint fail.
     PushFails,
     /// The queue rejects new events.
@@ -219,6 +222,8 @@ pub enum Cause {
     VersionsDiffer,
     /// `--format-version-max` keeps the cluster from using the newest format.
     FormatHeld,
+    /// Several versions of a lookup are in force.
+    LookupVersionsDiffer,
     /// A filter may match fewer events than when it was set.
     FilterMayHaveChanged,
     /// Many jq rules of a topic begin with a test that a filter does faster.

@@ -18,7 +18,8 @@ pub type ByNode<T> = BTreeMap<u64, Option<T>>;
 
 /// The compiled plugins of this node. Implemented by `plugins/host`, and read by `cluster`.
 pub trait LocalPlugins: Send + Sync {
-    /// Whether the component with this digest is still to be compiled here.
+    /// Whether the component with this digest is still to be compiled here. For the digest of a
+    /// secret lookup, whether this node lacks its sealing key.
     fn lacks(&self, digest: &str) -> bool;
 
     /// Whether [`crate::Router::loading`] names a plugin. `catalog` must be current.

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::base::name::Name;
+use crate::config::lookup::Pins;
 use crate::config::pipeline::{Fields, Pipeline, PluginBinding, empty_object};
 use crate::config::routing::{Destinations, OwnFilter};
 use crate::document::JsonDocument;
@@ -22,6 +23,11 @@ pub struct Candidate {
     /// plugin, else `{}`.
     #[serde(default)]
     pub config: Option<JsonDocument>,
+    /// The version of each lookup that it may use, by name. When absent, they are inherited like
+    /// the configuration; `{}` removes them.
+    #[serde(default)]
+    #[schema(value_type = Option<std::collections::BTreeMap<String, String>>, nullable = false)]
+    pub lookups: Option<Pins>,
 }
 
 /// The fields `plugin` and `plugins` of a request.
@@ -85,48 +91,82 @@ impl<'c> Candidates<'c> {
         }
     }
 
-    /// The version for a subscription that has `present` now. A stage without a configuration
-    /// inherits that of the present stage of the same plugin. Stages of a repeated plugin are
-    /// matched in order.
+    /// The version for a subscription that has `present` now. A stage without a configuration or
+    /// without `lookups` inherits those of the present stage of the same plugin. Stages of a
+    /// repeated plugin are matched in order.
     ///
     /// # Errors
-    /// As [`Fields::problem`], and when it is ambiguous which configuration a stage inherits.
+    /// As [`Fields::problem`], and when it is ambiguous from which stage one inherits.
     pub fn resolve(&self, present: &[PluginBinding]) -> Result<Pipeline, Problem> {
         if let Some(problem) = self.problem(true) {
             return Err(problem);
         }
-        let stages = self.stages().iter().enumerate().map(|(index, stage)| {
+
+        let mut stages = Vec::new();
+        for (index, stage) in self.stages().iter().enumerate() {
             let config = match &stage.config {
                 Some(config) => config.clone(),
-                None => self.inherited(index, present)?,
+                None => self
+                    .predecessor(index, present, "config")?
+                    .map_or_else(empty_object, |old| old.config.clone()),
             };
-            Ok(PluginBinding {
+            let lookups = match &stage.lookups {
+                Some(lookups) => lookups.clone(),
+                None => self.inherited_pins(index, present)?,
+            };
+            stages.push(PluginBinding {
                 name: stage.name.clone(),
                 version: stage.version.clone(),
                 config,
-            })
-        });
-        stages.collect::<Result<_, _>>().map(Pipeline)
+                lookups,
+            });
+        }
+        Ok(Pipeline(stages))
     }
 
-    fn inherited(&self, index: usize, present: &[PluginBinding]) -> Result<JsonDocument, Problem> {
+    fn inherited_pins(&self, index: usize, present: &[PluginBinding]) -> Result<Pins, Problem> {
+        // Where there is nothing to inherit, it does not matter which stage precedes this one.
+        let name = &self.stages()[index].name;
+        let mut same_plugin = present.iter().filter(|old| old.name == *name);
+        if same_plugin.all(|old| old.lookups.is_empty()) {
+            return Ok(Pins::new());
+        }
+
+        let predecessor = self.predecessor(index, present, "lookups")?;
+        Ok(predecessor
+            .map(|old| old.lookups.clone())
+            .unwrap_or_default())
+    }
+
+    /// Finds the present stage from which the one at `index` inherits `field`.
+    fn predecessor<'p>(
+        &self,
+        index: usize,
+        present: &'p [PluginBinding],
+        field: &str,
+    ) -> Result<Option<&'p PluginBinding>, Problem> {
         let stages = self.stages();
         let name = &stages[index].name;
-        let count = |stages: &[Candidate]| stages.iter().filter(|it| it.name == *name).count();
-        let same: Vec<_> = present.iter().filter(|it| it.name == *name).collect();
-        match same[..] {
-            [] => Ok(empty_object()),
-            [only] => Ok(only.config.clone()),
-            _ if same.len() == count(stages) => Ok(same[count(&stages[..index])].config.clone()),
-            _ => {
-                let detail = format!(
-                    "the current version has {} stages of {name}: specify this stage's \
-                     configuration",
-                    same.len()
-                );
-                let pointer = format!("{}/config", self.pointer(index));
-                Err(Problem::new(pointer, "missing_field", detail))
-            }
+        let count = |stages: &[Candidate]| stages.iter().filter(|new| new.name == *name).count();
+        let same_plugin = Vec::from_iter(present.iter().filter(|old| old.name == *name));
+
+        if same_plugin.len() <= 1 {
+            return Ok(same_plugin.first().copied());
         }
+        if same_plugin.len() == count(stages) {
+            return Ok(Some(same_plugin[count(&stages[..index])]));
+        }
+
+        let what = if field == "config" {
+            "configuration"
+        } else {
+            field
+        };
+        let detail = format!(
+            "the current version has {} stages of {name}: specify this stage's {what}",
+            same_plugin.len()
+        );
+        let pointer = format!("{}/{field}", self.pointer(index));
+        Err(Problem::new(pointer, "missing_field", detail))
     }
 }

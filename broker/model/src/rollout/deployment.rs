@@ -359,6 +359,7 @@ mod tests {
     /// A history of plugins, by version, and canaries.
     fn history(all: &[(&str, Option<&str>)]) -> Vec<Deployment> {
         let binding = |version: &str| PluginBinding {
+            lookups: Default::default(),
             name: "router".parse().expect("a name"),
             version: version.to_owned(),
             config: JsonDocument(Value::Null),

@@ -7,6 +7,7 @@ pub(crate) mod candidate;
 pub mod change;
 pub mod deployment;
 pub mod impact;
+pub mod lookup_change;
 pub mod redo;
 pub mod review;
 pub mod score;

@@ -174,6 +174,8 @@ pub struct ChosenRollout {
 pub enum RolloutReason {
     /// A switch: there are only additions, only removals or only settings.
     Simple,
+    /// A switch: a secret lookup changes, and a canary would give one person two pseudonyms.
+    Secret,
     /// As the request asks.
     Requested,
     /// A switch: `run` changes.

@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::base::name::Name;
+use crate::config::lookup::Pins;
 use crate::config::plugin::PluginVersion;
 use crate::document::{self, JsonDocument};
 use crate::event::Event;
@@ -21,6 +22,10 @@ use crate::time::Timestamp;
 pub struct Trial {
     /// The configuration of the plugin; `{}` when absent.
     pub config: Option<JsonDocument>,
+    /// The version of each lookup that the plugin may use, by the lookup's name.
+    #[schema(value_type = BTreeMap<String, String>)]
+    #[serde(skip_serializing_if = "Pins::is_empty")]
+    pub lookups: Pins,
     /// The destinations that a subscription would declare. Without any, the plugin may name all.
     #[schema(value_type = Vec<String>)]
     pub destinations: Vec<Name>,
@@ -78,6 +83,8 @@ pub struct TrialRequest {
     pub version: Arc<PluginVersion>,
     /// Its configuration.
     pub config: JsonDocument,
+    /// The lookups that it may use.
+    pub lookups: Pins,
     /// Destinations that it may name; empty for all.
     pub destinations: Vec<String>,
     /// The events.

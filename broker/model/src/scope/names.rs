@@ -11,6 +11,7 @@ use crate::catalog::{
 };
 use crate::config::admission::Admission;
 use crate::config::link::LinkConfig;
+use crate::config::lookup::LookupVersion;
 use crate::config::plugin::PluginVersion;
 use crate::config::queue::QueueConfig;
 use crate::config::routing::Routing;
@@ -374,6 +375,12 @@ impl Names for PluginVersion {
     }
 }
 
+impl Names for LookupVersion {
+    fn names(&mut self, change: Change<'_>) {
+        change(Role::Own, &mut self.name);
+    }
+}
+
 impl Names for Key {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Own, &mut self.user);
@@ -401,6 +408,7 @@ impl Names for CatalogCommand {
             | C::DeleteQueue { name, .. }
             | C::MoveQueue { name, .. }
             | C::DeletePlugin { name, .. }
+            | C::DeleteLookup { name, .. }
             | C::DeleteSchedule { name, .. }
             | C::DeleteLink { name, .. }
             | C::DeleteAlarm { name, .. }
@@ -441,6 +449,7 @@ impl Names for CatalogCommand {
             }
             C::OpenChange(open) => open.names(change),
             C::PutPlugin { version } => version.names(change),
+            C::PutLookup { version, .. } => version.names(change),
             C::PutResourcePolicy { of, .. } | C::DeleteResourcePolicy { of, .. } => {
                 of.names(change);
             }
@@ -480,6 +489,7 @@ impl Names for Outcome {
             Self::Subscription { subscription, .. } => show!(subscription),
             Self::Queue { queue, .. } => show!(queue),
             Self::Plugin { version, .. } => show!(version),
+            Self::Lookup { version, .. } => show!(version),
             Self::Key { key } => show!(key),
             Self::ResourcePolicy { policy, .. } => {
                 change(Role::Own, &mut Arc::make_mut(policy).name);

@@ -30,6 +30,10 @@ impl Catalog {
         view.follow(&mut seen.plugins, plugins, |(name, version), _| {
             Some((view.key(name)?, version.clone()))
         });
+        let lookups = (&past.lookups, &whole.lookups);
+        view.follow(&mut seen.lookups, lookups, |(name, version), _| {
+            Some((view.key(name)?, version.clone()))
+        });
         view.follow(&mut seen.keys, (&past.keys, &whole.keys), |id, key| {
             view.key(&key.user).map(|_| *id)
         });

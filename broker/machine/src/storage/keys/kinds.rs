@@ -56,8 +56,10 @@ macro_rules! row_kinds {
                 CATALOG_QUEUE = b'Q', NoPayload;
                 /// `name 0 version`: a plugin version (JSON).
                 PLUGIN = b'P', NoPayload;
-                /// `digest 0 ordinal`: bytes of a component. The tag alone is the key of the list
-                /// of incomplete uploads (JSON).
+                /// `name 0 version`: a version of a lookup (JSON).
+                LOOKUP = b'}', NoPayload;
+                /// `digest 0 ordinal`: bytes of a component or a lookup. The tag alone is the key
+                /// of the list of incomplete uploads (JSON).
                 COMPONENT = b'B', NoPayload;
                 /// `revision ordinal`: a catalog change for the data groups (JSON).
                 UPDATE = b'N', NoPayload;

@@ -30,6 +30,11 @@ impl ActionPattern {
         self.kind.is_none_or(|it| kinds.contains(&it))
     }
 
+    /// The kind that it names; `None` for a wildcard.
+    pub(super) fn kind(self) -> Option<Kind> {
+        self.kind
+    }
+
     /// The actions of `kind` that it matches.
     pub(super) fn actions_of(self, kind: Kind) -> impl Iterator<Item = Action> {
         let all = kind.actions().iter().copied();

@@ -51,6 +51,18 @@ pub enum Effect {
 }
 
 impl PolicyConfig {
+    /// Whether an action or a resource has the word of this kind.
+    #[must_use]
+    pub fn names_kind(&self, kind: super::Kind) -> bool {
+        self.statements.iter().any(|statement| {
+            let of_actions = statement.actions.iter().map(|action| action.kind());
+            let of_resources = statement.resources.iter().map(ResourcePattern::kind);
+            of_actions
+                .chain(of_resources)
+                .any(|named| named == Some(kind))
+        })
+    }
+
     /// Validates the policy.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {

@@ -12,6 +12,7 @@ const fn managers(kind: Kind) -> &'static [&'static str] {
         | Kind::Subscription
         | Kind::Queue
         | Kind::Plugin
+        | Kind::Lookup
         | Kind::Schedule
         | Kind::Link => &["developer"],
         Kind::Alarm | Kind::Notifier | Kind::Silence => &["developer", "operator"],

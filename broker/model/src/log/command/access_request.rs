@@ -24,6 +24,8 @@ impl CatalogCommand {
             C::DeleteQueue { name, .. } => (Action::Delete, Resource::Queue(name.as_str())),
             C::PutPlugin { version } => (Action::Put, Resource::Plugin(version.name.as_str())),
             C::DeletePlugin { name, .. } => (Action::Delete, Resource::Plugin(name.as_str())),
+            C::PutLookup { version, .. } => (Action::Put, Resource::Lookup(version.name.as_str())),
+            C::DeleteLookup { name, .. } => (Action::Delete, Resource::Lookup(name.as_str())),
             C::MoveQueue { name, .. } => (Action::MoveQueue, Resource::Queue(name.as_str())),
             C::Move { resources, .. } => (Action::MoveQueue, resources.first()?.resource()),
             C::PutSchedule { name, .. } => (Action::Put, Resource::Schedule(name.as_str())),

@@ -445,4 +445,19 @@ pub enum CatalogCommand {
     OpenChange(Box<OpenChange>),
     /// Steps, promotes, rolls back or closes one.
     UpdateChange(Box<UpdateChange>),
+    /// Adds a version of a lookup. The command's only payload is its bytes, or the last part of
+    /// them after [`CatalogCommand::PutPart`].
+    PutLookup {
+        /// The version.
+        version: crate::config::lookup::LookupVersion,
+        /// The digest of a stored secret that these bytes replace, sealed with another key.
+        reseals: Option<String>,
+    },
+    /// Deletes a version of a lookup that no stage pins.
+    DeleteLookup {
+        /// The lookup.
+        name: Name,
+        /// Its version.
+        version: String,
+    },
 }

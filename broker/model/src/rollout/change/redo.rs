@@ -1,10 +1,13 @@
 //! The redo of a change, which a client advances step by step.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::base::unknown::Unknowns;
 use crate::jobs::cursor::Start;
+use crate::rollout::lookup_change::LookupChange;
 
 /// Asks for the next step of a redo.
 #[derive(Clone, Debug, Default, Deserialize, ToSchema)]
@@ -50,6 +53,10 @@ pub struct ChangeRedoStep {
     /// Events left, at least in some queue, because their right outcome or their messages are not
     /// known.
     pub unknown: Unknowns,
+    /// The lookups of which some events had another version. Only the first step has them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[schema(required = false)]
+    pub lookup_changes: BTreeSet<LookupChange>,
     /// Why the next event must wait, as for a full queue. Repeat the request after a pause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,

@@ -48,7 +48,7 @@ impl Version {
             for stage in part {
                 digester.row(
                     stage.to_string().as_bytes(),
-                    stage.config.0.to_string().as_bytes(),
+                    stage.settings_text().as_bytes(),
                 );
             }
             digester.finish().to_string()[..8].to_owned()
