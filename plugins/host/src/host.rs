@@ -25,6 +25,7 @@ use crate::call::shared::Shared;
 use crate::compile::compiler::{Compiler, digest};
 use crate::compile::components::Components;
 use crate::compile::jobs::CompileError;
+use crate::compile::lookups::LoadedLookups;
 use crate::compile::prepared::Prepared;
 use crate::compile::process::Compilation;
 use crate::limits::Limits;
@@ -64,10 +65,11 @@ impl Host {
         let fault = |error: String| Fault::new("starting the plugin host", error);
         let sandbox = Sandbox::new(limits, log).map_err(|error| fault(format!("{error:#}")))?;
         let sandbox = Arc::new(sandbox);
+        let lookups = LoadedLookups::new(Arc::clone(&components));
         let compiler = Compiler::new(Arc::clone(&sandbox), components, compilation)
             .map_err(|error| fault(format!("{}: {error}", compilation.folder.display())))?;
         Ok(Self {
-            shared: Arc::new(Shared::new(sandbox, compiler, scores)),
+            shared: Arc::new(Shared::new(sandbox, compiler, lookups, scores)),
             routes: Routes::default(),
             prepared: Prepared::default(),
             cleaned_at: AtomicU64::new(0),
@@ -81,22 +83,27 @@ impl Host {
         self.shared.compiler.stats.register(registry);
     }
 
-    /// Compiles and loads the catalog's plugins ahead of use: all bound versions, then one unbound
-    /// version. If the catalog `is_whole` (complete), also removes the compiled components that it
-    /// does not list.
+    /// Loads the catalog's pinned lookups and its plugins ahead of use: all bound versions, then
+    /// one unbound version. If the catalog `is_whole` (complete), also removes the compiled
+    /// components that it does not list.
     ///
     /// Returns whether there is more to do. If so, call this again.
     pub fn prepare<'h>(&'h self, catalog: &'h Catalog, is_whole: bool) -> BoxFuture<'h, bool> {
-        let compiler = &self.shared.compiler;
-        Box::pin(self.prepared.prepare(compiler, catalog, is_whole))
+        Box::pin(async move {
+            let compiler = &self.shared.compiler;
+            let lacks_lookups = self.shared.lookups.prepare(catalog).await;
+            let lacks_plugins = self.prepared.prepare(compiler, catalog, is_whole).await;
+            lacks_lookups || lacks_plugins
+        })
     }
 
-    /// Drops the instances that have been idle too long, and stops the background work of
-    /// deployments and subscriptions that are not in `catalog`. Call this periodically.
+    /// Drops the instances and lookups that have been idle too long, and stops the background work
+    /// of deployments and subscriptions that are not in `catalog`. Call this periodically.
     pub fn clean_up<'h>(&'h self, catalog: &'h Arc<Catalog>) -> BoxFuture<'h, ()> {
         Box::pin(async move {
             let (shared, revision) = (&self.shared, catalog.revision.0);
             shared.idle.expire(shared.sandbox.limits.idle_time_max);
+            shared.lookups.expire();
             if self.cleaned_at.swap(revision, Ordering::Relaxed) != revision {
                 self.routes.refresh(shared, catalog).await;
             }
@@ -145,7 +152,14 @@ impl Host {
             return Err(ConfigureError::Unavailable(why));
         }
         let config = binding.config.0.to_string();
-        let binding = Binding::new(&self.shared, version, config, destinations, None);
+        let binding = Binding::new(
+            &self.shared,
+            version,
+            config,
+            binding.lookups,
+            destinations,
+            None,
+        );
         match binding.try_out().await {
             Ok(Ok(Ok(wishes))) => Ok(wishes),
             Ok(Ok(Err(problems))) => Err(ConfigureError::Refused(
@@ -171,7 +185,8 @@ fn refused(error: CompileError) -> InvalidComponent {
 
 impl LocalPlugins for Host {
     fn lacks(&self, digest: &str) -> bool {
-        self.prepared.lacks(&self.shared.compiler, digest)
+        let lacks_key = self.shared.lookups.lacks_sealing_key(digest);
+        lacks_key.unwrap_or_else(|| self.prepared.lacks(&self.shared.compiler, digest))
     }
 
     fn is_loading(&self, catalog: &Catalog) -> bool {
@@ -257,6 +272,7 @@ impl Router for Host {
     }
 
     fn loading(&self, catalog: &Catalog) -> Vec<String> {
-        self.prepared.loading(&self.shared.compiler, catalog)
+        self.prepared
+            .loading(&self.shared.compiler, &self.shared.lookups, catalog)
     }
 }

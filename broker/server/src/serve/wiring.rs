@@ -24,7 +24,7 @@ use prometheus_client::registry::Registry;
 use crate::config::Config;
 use crate::serve::apply::Startup;
 use crate::serve::certificates::Certificates;
-use crate::serve::components::Catalog;
+use crate::serve::components::StoredComponents;
 use crate::serve::filesystem::Filesystem;
 use crate::serve::lifecycle::{Lifecycle, Signals};
 use crate::serve::listeners::{Listeners, resolve};
@@ -70,7 +70,8 @@ pub(super) async fn run(
     };
     let cluster = Arc::new(cluster.map_err(|fault| damage::at_start(&config, &fault))?);
     let ledger = Arc::clone(&cluster) as Arc<dyn ReplicatedLog>;
-    let host = Arc::new(sandbox(Arc::clone(&ledger), &config, (log, scores))?);
+    let components = Arc::new(StoredComponents::new(Arc::clone(&ledger)));
+    let host = Arc::new(sandbox(Arc::clone(&components), &config, (log, scores))?);
     plugins.get_or_init(|| Arc::<Host>::downgrade(&host));
     let nodes = Arc::new(Board::default());
     let watcher = history::open(&config, &cluster, &nodes);
@@ -90,7 +91,8 @@ pub(super) async fn run(
         let reload = |(file, service)| shared::follow(file, service);
         supervisor.spawn("shared_secrets", (file, service.clone()), reload);
     }
-    // After the shared secrets, which decrypt the keys of pushes and notifiers.
+    // After the shared secrets, which decrypt lookups and the keys of pushes and notifiers.
+    components.use_keys(service.auth().sealing_key_source());
     run_jobs(&supervisor, &service, nodes, senders);
     run_reloads(&supervisor, &service, (certificates, tokens, providers));
     plugins::run(&supervisor, ledger, host);
@@ -181,7 +183,7 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
 /// The plugins of this node. They are compiled by this very program, and kept beside the log and
 /// the tables.
 fn sandbox(
-    ledger: Arc<dyn ReplicatedLog>,
+    components: Arc<StoredComponents>,
     config: &Config,
     (log, scores): (Arc<LogRing>, Arc<ScoreBoard>),
 ) -> anyhow::Result<Host> {
@@ -192,7 +194,6 @@ fn sandbox(
         shared_folder: std::env::var_os(plugin_cache::VARIABLE).map(PathBuf::from),
         cores: crate::runtime::cores(),
     };
-    let components = Arc::new(Catalog(ledger));
     let threads = crate::runtime::workers(config.threads);
     let limits = Limits::for_node(threads, config.plugin_memory_bytes_max);
     Ok(Host::new(limits, components, &compilation, log, scores)?)

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use millrace_lane::Tenant;
 use millrace_model::PluginVersion;
+use millrace_model::config::lookup::Pins;
 use millrace_model::config::plugin::Wishes;
 use millrace_model::event::Event;
 use millrace_model::observe::plugin_log::Level;
@@ -75,6 +76,7 @@ pub(crate) struct Binding {
     pub(crate) plugin: String,
     log: Arc<LogWriter>,
     config: String,
+    lookups: Pins,
     destinations: Vec<String>,
     /// Calls that may run.
     turns: Semaphore,
@@ -119,6 +121,7 @@ impl Binding {
         shared: &Arc<Shared>,
         version: Arc<PluginVersion>,
         config: String,
+        lookups: Pins,
         destinations: Vec<String>,
         owner: Option<Owner>,
     ) -> Self {
@@ -160,6 +163,7 @@ impl Binding {
             plugin,
             version,
             config,
+            lookups,
             destinations,
         }
     }
@@ -402,9 +406,14 @@ impl Binding {
 
     /// A copy of the binding with separate instances, no metrics and no log.
     pub(crate) fn for_audit(&self) -> Self {
-        let (version, config) = (Arc::clone(&self.version), self.config.clone());
-        let destinations = self.destinations.clone();
-        let mut other = Self::new(&self.shared, version, config, destinations, None);
+        let mut other = Self::new(
+            &self.shared,
+            Arc::clone(&self.version),
+            self.config.clone(),
+            self.lookups.clone(),
+            self.destinations.clone(),
+            None,
+        );
         // The plugin's log lines were already written in the original run.
         if let Some(log) = Arc::get_mut(&mut other.log) {
             log.mute();

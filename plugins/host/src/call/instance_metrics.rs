@@ -63,6 +63,11 @@ impl Collector for Instances {
         let counter = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         ConstCounter::new(budget.waits()).encode(counter)?;
 
+        let name = "millrace_lookup_memory_bytes";
+        let help = "Lookups in memory, of which all plugin instances share one copy.";
+        let mut gauge = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        gauge.encode_gauge(&i64::try_from(self.0.lookups.bytes()).unwrap_or(i64::MAX))?;
+
         let name = "millrace_plugin_instance_starts";
         let help = "Plugin instances that were started.";
         let counter = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;

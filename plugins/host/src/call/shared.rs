@@ -10,6 +10,7 @@ use crate::call::audit_turns::AuditTurns;
 use crate::call::plan_budget::{NodePlanBudget, PlanBudget};
 use crate::call::side_lane::SideLane;
 use crate::compile::compiler::Compiler;
+use crate::compile::lookups::LoadedLookups;
 use crate::observe::log_writer::LogWriter;
 use crate::observe::score::ScoreBoard;
 use crate::observe::stats::AllStats;
@@ -23,13 +24,14 @@ use crate::runtime::sandbox::Sandbox;
 /// Limits concurrent starts per account, since a large burst would evict all idle instances.
 const ACCOUNT_STARTS_MAX: usize = 16;
 
-/// The sandbox, compiler, idle instances, counters and memory budgets.
+/// The sandbox, compiler, lookups, idle instances, counters and memory budgets.
 pub(crate) struct Shared {
     pub(crate) sandbox: Arc<Sandbox>,
     pub(crate) idle: Arc<Idle>,
     pub(crate) budget: Arc<MemoryBudget>,
     pub(crate) stats: Arc<AllStats>,
     pub(crate) compiler: Arc<Compiler>,
+    pub(crate) lookups: LoadedLookups,
     pub(crate) scores: Arc<ScoreBoard>,
     pub(crate) side_lane: SideLane,
     pub(crate) audits: AuditTurns,
@@ -41,7 +43,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(sandbox: Arc<Sandbox>, compiler: Compiler, scores: Arc<ScoreBoard>) -> Self {
+    pub(crate) fn new(
+        sandbox: Arc<Sandbox>,
+        compiler: Compiler,
+        lookups: LoadedLookups,
+        scores: Arc<ScoreBoard>,
+    ) -> Self {
         let idle = Arc::new(Idle::default());
         let evictable = Arc::downgrade(&idle);
         let evict = move || evictable.upgrade().is_some_and(|idle| idle.evict_one());
@@ -49,6 +56,7 @@ impl Shared {
             idle,
             budget: Arc::new(MemoryBudget::new(&sandbox.limits, evict)),
             compiler: Arc::new(compiler),
+            lookups,
             plan_budget: NodePlanBudget::new(sandbox.limits.node_plans_bytes_max),
             sandbox,
             stats: Arc::clone(&scores.plugins),

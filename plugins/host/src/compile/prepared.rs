@@ -9,6 +9,7 @@ use millrace_model::config::plugin::PluginVersion;
 
 use crate::compile::compiler::Compiler;
 use crate::compile::jobs::CompileError;
+use crate::compile::lookups::LoadedLookups;
 
 /// The compilation status of the catalog's versions.
 #[derive(Default)]
@@ -56,8 +57,14 @@ impl Prepared {
         is_left | self.bring_one(compiler, loose).await
     }
 
-    /// Bound versions that are still being loaded. Once the list was empty, it stays empty.
-    pub(crate) fn loading(&self, compiler: &Compiler, catalog: &Catalog) -> Vec<String> {
+    /// Bound versions and pinned lookups that are still being loaded. Once the list was empty, it
+    /// stays empty.
+    pub(crate) fn loading(
+        &self,
+        compiler: &Compiler,
+        lookups: &LoadedLookups,
+        catalog: &Catalog,
+    ) -> Vec<String> {
         if self.was_ready.load(Ordering::Relaxed) {
             return Vec::new();
         }
@@ -72,6 +79,7 @@ impl Prepared {
                     version.name, version.version
                 )
             })
+            .chain(lookups.loading(catalog))
             .collect();
         self.was_ready
             .fetch_or(loading.is_empty(), Ordering::Relaxed);
@@ -183,7 +191,7 @@ fn bound(catalog: &Catalog) -> Versions<'_> {
     let bound = catalog.topics.values().flat_map(|route| {
         let subscriptions = route.subscriptions.values();
         let plugins = subscriptions.flat_map(|one| one.plugins_in_use());
-        plugins.chain(route.topic.settings.config.all_plugins())
+        plugins.chain(route.topic.plugins_in_use())
     });
     bound
         .filter_map(|binding| catalog.plugin(&binding.name, &binding.version))

@@ -67,8 +67,14 @@ impl Chain {
             let missing = || PlanError::Unavailable(format!("{stage} is not in the catalog"));
             let version = catalog.plugin(&stage.name, &stage.version);
             let version = Arc::clone(version.ok_or_else(missing)?);
-            let (config, destinations) = (stage.config.0.to_string(), site.destinations.clone());
-            let mut binding = Binding::new(shared, version, config, destinations, owner.cloned());
+            let mut binding = Binding::new(
+                shared,
+                version,
+                stage.config.0.to_string(),
+                stage.lookups.clone(),
+                site.destinations.clone(),
+                owner.cloned(),
+            );
             binding.waits_for_fuel = index == 0;
             Ok(Arc::new(binding))
         });

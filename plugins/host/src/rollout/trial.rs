@@ -88,6 +88,7 @@ fn binding(shared: &Arc<Shared>, request: &TrialRequest) -> Binding {
         shared,
         Arc::clone(&request.version),
         request.config.0.to_string(),
+        request.lookups.clone(),
         request.destinations.clone(),
         None,
     )

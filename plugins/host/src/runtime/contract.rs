@@ -4,16 +4,18 @@
 //! export functions, and would allocate for each event. wasmtime checks each type against the
 //! component when it is loaded, so the two cannot drift apart unnoticed.
 
+use millrace_model::config::lookup;
 use millrace_model::config::plugin::World;
 use millrace_model::messaging::timer;
 use wasmtime::component::{ComponentType, Lift, Lower};
 
 /// Interfaces that a plugin may import; everything else is refused at upload.
-pub(crate) const IMPORTS: [&str; 4] = [
+pub(crate) const IMPORTS: [&str; 5] = [
     "millrace:plugin/types@0.1.",
     "millrace:plugin/log@0.1.",
     STATE_PREFIX,
     timer::IMPORT,
+    lookup::IMPORT,
 ];
 
 /// The interface of stateful plugins.
@@ -21,6 +23,7 @@ const STATE_PREFIX: &str = "millrace:plugin/state@0.1.";
 
 /// The interfaces that are linked. `types` holds nothing but types.
 pub(crate) const LOG: &str = "millrace:plugin/log@0.1.0";
+pub(crate) const LOOKUPS: &str = "millrace:plugin/lookups@0.1.0";
 pub(crate) const STATE: &str = "millrace:plugin/state@0.1.0";
 pub(crate) const TIMERS: &str = "millrace:plugin/timers@0.1.0";
 

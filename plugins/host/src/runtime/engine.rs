@@ -7,9 +7,9 @@ use wasmtime::component::Linker;
 use wasmtime::{Config, Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 use crate::limits::Limits;
-use crate::runtime::contract::{LOG, STATE, TIMERS};
+use crate::runtime::contract::{LOG, LOOKUPS, STATE, TIMERS};
 use crate::runtime::guest::Guest;
-use crate::runtime::{state, timers};
+use crate::runtime::{lookups, state, timers};
 
 /// Guard region of each memory without a pool, in bytes. It is small, so that a host with little
 /// address space (`ulimit -v`) can still run plugins.
@@ -57,10 +57,11 @@ pub(crate) fn compiling(form: &Form) -> wasmtime::Result<Engine> {
     Engine::new(base(form).parallel_compilation(true))
 }
 
-/// Links the host interfaces of plugins: `log`, `state` and `timers`.
+/// Links the host interfaces of plugins: `log`, `lookups`, `state` and `timers`.
 pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<Guest>> {
     let mut linker = Linker::new(engine);
     linker.instance(LOG)?.func_wrap("write", Guest::log)?;
+    lookups::link(&mut linker.instance(LOOKUPS)?)?;
     state::link(&mut linker.instance(STATE)?)?;
     timers::link(&mut linker.instance(TIMERS)?)?;
     Ok(linker)

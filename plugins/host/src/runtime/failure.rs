@@ -5,6 +5,7 @@ use wasmtime::{Error, FrameInfo, PoolConcurrencyLimitError, Trap, WasmBacktrace}
 
 use crate::runtime::contract;
 use crate::runtime::guest::{TimedOut, cut};
+use crate::runtime::lookups::Denied;
 use crate::runtime::state::has_moved;
 
 /// Longest code of a failure, in bytes.
@@ -187,6 +188,9 @@ impl CallError {
         let failed = |code, detail: String| Self::Failed(Failure::new(code, detail));
         if error.is::<TimedOut>() {
             return failed("plugin_timeout", TimedOut.to_string());
+        }
+        if let Some(denied) = error.downcast_ref::<Denied>() {
+            return failed("plugin_denied", denied.to_string());
         }
         let trap = error.downcast_ref::<Trap>();
         if trap == Some(&Trap::OutOfFuel) {

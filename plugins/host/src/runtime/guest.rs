@@ -15,6 +15,7 @@ use crate::observe::log_writer::LogWriter;
 use crate::runtime::clock::FIRST_SLICE;
 use crate::runtime::contract;
 use crate::runtime::line_buffer::LineBuffer;
+use crate::runtime::lookups::PinnedLookup;
 use crate::runtime::memory_budget::Lease;
 use crate::runtime::output_tail::OutputTail;
 use crate::runtime::random::Random;
@@ -55,6 +56,7 @@ pub(crate) struct Guest {
     memory: Option<Arc<dyn Memory>>,
     /// The attributes that timers inherit from the present event.
     timer_attributes: Option<Attributes>,
+    lookups: Vec<PinnedLookup>,
 }
 
 /// The call exceeded its time limit.
@@ -100,7 +102,18 @@ impl Guest {
             random: Random::default(),
             memory: None,
             timer_attributes: None,
+            lookups: Vec::new(),
         }
+    }
+
+    /// Gives the plugin the lookups of its stage.
+    pub(crate) fn set_lookups(&mut self, lookups: Vec<PinnedLookup>) {
+        self.lookups = lookups;
+    }
+
+    /// The lookups that the plugin may use.
+    pub(crate) fn lookups(&self) -> &[PinnedLookup] {
+        &self.lookups
     }
 
     /// Gives the plugin access to its state; `None` takes the access away.

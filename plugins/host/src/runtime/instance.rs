@@ -22,6 +22,7 @@ use crate::runtime::contract::{
 use crate::runtime::failure::{CallError, Failure, problem};
 use crate::runtime::footprint::Footprint;
 use crate::runtime::guest::Guest;
+use crate::runtime::lookups::PinnedLookup;
 use crate::runtime::memory_budget::{Claim, Lease};
 use crate::runtime::sandbox::Sandbox;
 use crate::runtime::slow_lane::Permit;
@@ -163,6 +164,11 @@ impl Instance {
         let described = self.call(describe, time, ()).await;
         self.write_lines(&[]);
         described.map(|(description,)| description)
+    }
+
+    /// Gives the plugin the lookups of its stage. Call this before [`Self::configure`].
+    pub(crate) fn set_lookups(&mut self, lookups: Vec<PinnedLookup>) {
+        self.store.data_mut().set_lookups(lookups);
     }
 
     /// Passes the configuration to the plugin. The inner error is the plugin's rejection.

@@ -34,6 +34,19 @@ impl Components for Store {
             .ok_or_else(|| format!("no component {digest}"));
         Box::pin(async { found })
     }
+
+    // Lookups are tested with the whole broker.
+    fn catalog(&self) -> Arc<Catalog> {
+        Arc::default()
+    }
+
+    fn can_unseal(&self, _: &str) -> bool {
+        false
+    }
+
+    fn unseal(&self, _: &str, _: &[u8]) -> Option<Bytes> {
+        None
+    }
 }
 
 /// A host with a catalog.

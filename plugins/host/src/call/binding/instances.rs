@@ -63,12 +63,17 @@ impl Binding {
             })
         })?;
 
+        let lookups = shared.lookups.of_stage(self.tenant.account, &self.lookups);
+        let lookups = lookups.await.map_err(NotReady::Now)?;
+
         let claim = self.claim();
         let _turn = self.turn_to_start(claim).await?;
         let bytes = self.memory_bytes.load(Ordering::Relaxed);
         let instance = shared.instance(&compiled, &self.log, self.tenant, bytes, claim);
         let instance = instance.await?;
-        let instance = instance.ok_or_else(|| NotReady::Now(self.memory_spent()))?;
+        let mut instance = instance.ok_or_else(|| NotReady::Now(self.memory_spent()))?;
+
+        instance.set_lookups(lookups);
         let setup = Setup {
             config: &self.config,
             destinations: &self.destinations,
