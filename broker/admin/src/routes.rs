@@ -23,6 +23,7 @@ use crate::api::auth::resource_policy::{self, ResourcePolicyView};
 use crate::api::auth::session::{self, SessionView};
 use crate::api::auth::user::{self, AccessAnswer, KeyBody, KeyView, MeView, NewKeyView};
 use crate::api::catalog::dry_run::{self, DryRunBody, DryRunResponse};
+use crate::api::catalog::lookup::{self, LookupVersionView, LookupView};
 use crate::api::catalog::plugin::{self, CheckView, PluginView, StoredView, VersionView};
 use crate::api::catalog::resource::{CHANGE, DELETE, READ, routes};
 use crate::api::catalog::subscription::{self, SubscriptionView};
@@ -120,6 +121,12 @@ fn table() -> Vec<Route> {
         put("/v1/plugins/{plugin}/versions/{version}", "put_plugin_version", plugin::put_version).takes_component().returns::<StoredView<'_>>(200).returns::<StoredView<'_>>(201).errors(CHANGE),
         delete("/v1/plugins/{plugin}/versions/{version}", "delete_plugin_version", plugin::delete).returns_nothing(204).errors(DELETE),
         post("/v1/plugins/check", "check_plugin", plugin::check).takes_component().returns::<CheckView<'_>>(200).errors(CHECK),
+
+        get("/v1/lookups", "list_lookups", lookup::list).query(PAGE).returns::<Page<LookupView<'_>>>(200).errors(READ),
+        get("/v1/lookups/{lookup}", "get_lookup", lookup::show).returns::<LookupView<'_>>(200).errors(READ),
+        get("/v1/lookups/{lookup}/versions/{version}", "get_lookup_version", lookup::show_version).query(lookup::SHOW).returns::<LookupVersionView<'_>>(200).or_returns_rows().errors(READ_ERRORS),
+        put("/v1/lookups/{lookup}/versions/{version}", "put_lookup_version", lookup::put_version).query(lookup::PUT).takes_rows().returns::<LookupVersionView<'_>>(200).returns::<LookupVersionView<'_>>(201).errors(CHANGE),
+        delete("/v1/lookups/{lookup}/versions/{version}", "delete_lookup_version", lookup::delete).returns_nothing(204).errors(DELETE),
     ]
 }
 

@@ -88,5 +88,8 @@ pub const EVENTS: &str = "text/event-stream";
 /// The media type of a backup.
 pub const BYTES: &str = "application/octet-stream";
 
+/// The media type of the rows of a lookup.
+pub const JSON_LINES: &str = "application/x-ndjson";
+
 /// The media type of components.
 pub const WASM: &str = "application/wasm";

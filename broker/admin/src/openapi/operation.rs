@@ -5,7 +5,7 @@ use millrace_gateway::http::query::{Kind, Param, SEQUENCE_MAX};
 use millrace_gateway::http::route::Route;
 use millrace_gateway::http::shape::{BodyKind, CloudEvent, ResponseKind};
 use millrace_gateway::problem::{PROBLEM_JSON, ProblemDocument, codes};
-use millrace_gateway::response::{BYTES, EVENTS, JSON, WASM};
+use millrace_gateway::response::{BYTES, EVENTS, JSON, JSON_LINES, WASM};
 use millrace_model::limit;
 use utoipa::openapi::path::{
     Operation, OperationBuilder, Parameter, ParameterBuilder, ParameterIn,
@@ -213,6 +213,12 @@ fn body(kind: BodyKind) -> Option<RequestBody> {
             .content(JSON, content(anything()))
             .content("application/octet-stream", bytes())
             .build(),
+        BodyKind::Rows => builder
+            .description(Some(r#"One {"key": "TEXT", "value": JSON} on each line."#))
+            .content(JSON_LINES, bytes())
+            .content(BYTES, bytes())
+            .required(Some(Required::True))
+            .build(),
         BodyKind::Component => builder
             .content(WASM, bytes())
             .content("application/octet-stream", bytes())
@@ -242,7 +248,7 @@ fn given(route: &Route, kind: ResponseKind) -> Option<(u16, ResponseBuilder)> {
     let json = |about: &str, body: Content| described(about).content(JSON, body);
     let (status, mut response) = match kind {
         // These are further media types of the route's JSON answer, and are added to it below.
-        ResponseKind::Component | ResponseKind::Stream => return None,
+        ResponseKind::Component | ResponseKind::Rows | ResponseKind::Stream => return None,
         ResponseKind::Nothing(status) => (status, described("Done.")),
         ResponseKind::Object(status) => (status, json("The document.", content(object()))),
         ResponseKind::Text(media_types) => (200, text_in(media_types)),
@@ -258,6 +264,9 @@ fn given(route: &Route, kind: ResponseKind) -> Option<(u16, ResponseBuilder)> {
     let kinds = || route.responses.iter();
     if kinds().any(|it| matches!(it, ResponseKind::Component)) {
         response = response.content(WASM, content(anything()));
+    }
+    if kinds().any(|kind| matches!(kind, ResponseKind::Rows)) {
+        response = response.content(JSON_LINES, content(anything()));
     }
     if kinds().any(|it| matches!(it, ResponseKind::Stream)) {
         response = response.content(EVENTS, content(of_stream()));

@@ -175,6 +175,7 @@ pub(super) fn path(route: &Route) -> String {
         ("{collaborator}", "123456789012:ann"),
         ("{policy}", "own"),
         ("{plugin}", "p"),
+        ("{lookup}", "k"),
         ("{version}", "1"),
         ("{schedule}", "s"),
         ("{link}", "l"),

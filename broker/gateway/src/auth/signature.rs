@@ -147,7 +147,9 @@ impl Call {
             // `home` is the account that the key's owner belongs to.
             let account = self.service().auth().home(Principal::new(signer.who, None));
             self.permit = match body_kind {
-                BodyKind::Component => self.service().context().admit_component(account)?,
+                BodyKind::Component | BodyKind::Rows => {
+                    self.service().context().admit_component(account)?
+                }
                 _ => self.service().context().admit(account)?,
             };
         }
@@ -165,6 +167,7 @@ impl Call {
             timeout: self.gateway.config().body_read_max,
             limit: match body_kind {
                 BodyKind::Component => limit::COMPONENT_BYTES_MAX,
+                BodyKind::Rows => limit::LOOKUP_BYTES_MAX,
                 _ => self.gateway.config().request_bytes_max,
             },
             code: "body_too_large",

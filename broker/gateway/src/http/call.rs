@@ -154,6 +154,19 @@ impl Call {
         }
     }
 
+    /// Whether the body has one of these media types, or none.
+    #[must_use]
+    pub fn has_media_type(&self, accepted: &[&str]) -> bool {
+        let Some(value) = self.head.headers.get(http::header::CONTENT_TYPE) else {
+            return true;
+        };
+        let text = value.to_str().unwrap_or_default();
+        let essence = text.split(';').next().unwrap_or_default().trim();
+        accepted
+            .iter()
+            .any(|media_type| essence.eq_ignore_ascii_case(media_type))
+    }
+
     /// Reads and decompresses the body, which may have at most `limit` bytes.
     ///
     /// # Errors

@@ -166,6 +166,12 @@ impl Route {
         self
     }
 
+    /// Takes the rows of a lookup.
+    pub fn takes_rows(mut self) -> Self {
+        self.body_kind = BodyKind::Rows;
+        self
+    }
+
     /// Adds a JSON response.
     pub fn returns<T: utoipa::ToSchema>(mut self, status: u16) -> Self {
         self.responses
@@ -200,6 +206,12 @@ impl Route {
     /// Offers a WebAssembly component as an alternative to JSON.
     pub fn or_returns_component(mut self) -> Self {
         self.responses.push(ResponseKind::Component);
+        self
+    }
+
+    /// Offers the rows of a lookup as an alternative to JSON.
+    pub fn or_returns_rows(mut self) -> Self {
+        self.responses.push(ResponseKind::Rows);
         self
     }
 

@@ -53,6 +53,8 @@ pub enum BodyKind {
     Events,
     /// A WebAssembly component.
     Component,
+    /// The rows of a lookup, as JSON lines.
+    Rows,
     /// A body whose signature is the request's only credential. The handler verifies it.
     Webhook,
 }
@@ -70,6 +72,8 @@ pub enum ResponseKind {
     Text(&'static [&'static str]),
     /// A WebAssembly component, as an alternative to the JSON response.
     Component,
+    /// The rows of a lookup, as an alternative to the JSON response.
+    Rows,
     /// Opaque bytes, such as a backup.
     Bytes,
     /// Server-Sent Events, as an alternative to the JSON response.

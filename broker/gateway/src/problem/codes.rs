@@ -146,6 +146,8 @@ pub const CODES: &[Code] = &[
         .fix("`millrace key list USER` shows the keys of the user."),
     code(404, "link_not_found", "The link does not exist.")
         .fix("`millrace link list` shows the links; `millrace link create NAME` creates one."),
+    code(404, "lookup_not_found", "The lookup, or this version of it, does not exist.")
+        .fix("`millrace lookup list` shows the lookups; `millrace lookup push NAME FILE` stores one."),
     code(404, "message_not_found", "The queue has no such message.")
         .fix("The message was acknowledged, expired, purged or moved. If it came through a topic, `millrace explain TOPIC ID` shows more."),
     code(404, "node_not_found", "The node is not a member of the cluster.")
@@ -236,6 +238,8 @@ pub const CODES: &[Code] = &[
         .fix("Wait for the redrive to finish, or cancel it."),
     code(409, "rewind_off", "The queue does not retain acked messages.")
         .fix("Set `rewind_seconds` on the queue. Messages acked after that can be restored."),
+    code(409, "secret_unreadable", "A node lacks the shared secret that seals a secret lookup.")
+        .fix("Give all nodes the same `--shared-secrets` file. If that secret is lost, push the lookup again under the same version."),
     code(409, "single_group", "The cluster has one data group, so nothing can move.")
         .fix("Add groups with `millrace cluster balance --groups N`."),
     code(409, "state_not_empty", "An import would replace the keys and timers of a plugin.")
@@ -254,6 +258,8 @@ pub const CODES: &[Code] = &[
         .fix("Send smaller requests; the limit is 4 MiB."),
     code(413, "component_too_large", "The WebAssembly component is larger than allowed.")
         .fix("Build the plugin without debug information; the limit is 64 MiB."),
+    code(413, "lookup_too_large", "The lookup is larger than allowed.")
+        .fix("Remove the columns or rows that no plugin needs. The limit is 64 MiB of JSON lines, or 64 KiB for a secret lookup."),
     code(413, "message_too_large", "An event is larger than allowed.")
         .fix("Send less data, or store the data elsewhere and send a reference. The `max_message_bytes` of the topic or queue may be lower than the broker's limit of 1 MiB."),
     code(413, "plans_too_large", "An event would produce more deliveries and edited events than a request may hold, or the request has exhausted its filter budget.")
@@ -280,6 +286,8 @@ pub const CODES: &[Code] = &[
         .fix("`errors` lists the problems. `millrace plugin build` compiles a plugin crate to a valid component."),
     code(422, "invalid_filter", "A subscription filter has invalid syntax.")
         .fix("`pointer` gives the position in the filter, and `detail` what is allowed there."),
+    code(422, "invalid_lookup", "The uploaded lines are not a lookup.")
+        .fix("`detail` names the line and the cause. `millrace lookup push` converts CSV and JSON files."),
     code(422, "invalid_schedule", "A schedule has an invalid `cron` or `time_zone`, or is never due.")
         .fix("Write `cron` as in `0 9 * * MON-FRI`, and `time_zone` as in `Europe/Berlin`."),
     code(422, "invalid_schema", "A JSON Schema cannot be compiled.")
@@ -346,13 +354,13 @@ pub const CODES: &[Code] = &[
         .fix("Check `millrace cluster status`: more than half of the nodes that hold a group must be running and able to reach each other. If a majority is lost for good, the manual's page Disaster recovery saves the data with `millrace backup --data`."),
     code(503, "not_ready", "The node is starting, stopping, or behind the others.")
         .fix("Retry shortly; `GET /readyz` gives the reasons."),
-    code(503, "plugin_unavailable", "A plugin cannot be loaded now.")
+    code(503, "plugin_unavailable", "A plugin, or one of its lookups, cannot be loaded now.")
         .fix("Retry shortly: the node may still be compiling the plugin. If compilation fails, the node logs the reason."),
     code(503, "provider_unavailable", "The keys of the identity provider that signed the token cannot be fetched.")
         .fix("Check that the nodes can reach the provider's `jwks_url`."),
     code(503, "queue_moving", "The queue is being moved to another group.")
         .fix("Retry immediately: a move makes the queue unavailable for a few milliseconds."),
-    code(503, "secrets_missing", "The node has no shared secret, which access keys and sessions require.")
+    code(503, "secrets_missing", "The node has no shared secret, which access keys, sessions and secret lookups require.")
         .fix("Give all nodes the same file with `serve --shared-secrets`."),
     code(503, "storage_fault", "The disk failed, or no replica has a good copy of damaged data.")
         .fix("Check the node's log and disk. `millrace check DIR` audits the data of a stopped node."),
@@ -378,8 +386,8 @@ pub const REASONS: &[Code] = &[
         .fix("The previous version stays active. `millrace plugin logs NAME@VERSION` shows the new version's log: make it faster, and deploy it again."),
     code(0, "plugin_contract", "The plugin's output violates its contract.")
         .fix("`detail` describes the output. Fix the plugin, and redrive the event. For example, the data must be UTF-8 JSON if `datacontenttype` says so."),
-    code(0, "plugin_denied", "The plugin tried to access the network or a file.")
-        .fix("Plugins cannot do I/O: pass the data in the event or in the plugin's configuration."),
+    code(0, "plugin_denied", "The plugin tried to access the network, a file, or a lookup that it may not use.")
+        .fix("Plugins cannot do I/O: pass the data in the event, the configuration or a lookup. A stage can use only the lookups that it pins, and a secret one only through `hmac`."),
     code(0, "plugin_exit", "The plugin exited.")
         .fix("Make the plugin return an error for the event instead of exiting."),
     code(0, "plugin_out_of_memory", "The plugin tried to use more than 64 MiB of memory.")

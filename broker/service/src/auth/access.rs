@@ -23,7 +23,7 @@ pub(crate) use millrace_model::auth::access::{Action, Resource};
 pub(crate) use evaluation::{ForeignDecision, enabled, may, may_by, may_user};
 pub(crate) use lease::AuthLease;
 pub(crate) use signer::SharedSecrets;
-pub use signer::Signer;
+pub use signer::{SealingKeys, Signer};
 
 /// What the tokens of users begin with; the number of the key follows.
 const TOKEN: &str = "mrt_";

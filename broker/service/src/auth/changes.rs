@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::auth::user::Key;
 use millrace_model::catalog::{Queue, ResourcePolicy, RoutingChange, Subscription, Topic};
+use millrace_model::config::lookup::LookupVersion;
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::jobs::cursor::Run;
 use millrace_model::log::command::CatalogCommand;
@@ -279,4 +280,5 @@ catalog_entries! {
     Queue => Queue.queue,
     ResourcePolicy => ResourcePolicy.policy,
     PluginVersion => Plugin.version,
+    LookupVersion => Lookup.version,
 }

@@ -9,7 +9,7 @@ use millrace_model::config::plugin::World;
 use millrace_model::config::subscription::{Destinations, PluginBinding};
 use millrace_model::rollout::deployment::{Candidates, Permissions, Wanted};
 use millrace_model::rollout::trial::{PluginAnswer, TrialRequest};
-use millrace_model::{Catalog, Event, Name, PluginVersion, SubscriptionConfig};
+use millrace_model::{Catalog, Event, Name, PluginVersion, SubscriptionConfig, config};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
@@ -82,6 +82,9 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, resource)
             .await
             .ok()?;
+        self.authorize_pins(principal, std::slice::from_ref(present))
+            .await
+            .ok()?;
         let plugin = PluginBinding {
             version: version.version.clone(),
             ..present.clone()
@@ -125,6 +128,7 @@ impl CatalogApi<'_> {
         self.authorize_version(principal, &wanted).await?;
         let current = self.deployable(principal, target).await?;
         let wanted = current.propose(&self.context.log().catalog(), &wanted)?;
+        self.authorize_pins(principal, &wanted.pipeline).await?;
         let permissions =
             self.compare_permissions(current.stages(), current.destinations(), &wanted);
         permissions.await?.ok_or_else(|| {
@@ -150,7 +154,8 @@ impl CatalogApi<'_> {
         };
         let stages = wanted.pipeline.iter().zip(&each);
         let new = stages.filter(|(stage, _)| is_new(stage));
-        let new = new.map(|(_, own)| own.clone()).reduce(Permissions::union);
+        let new = new.map(|(stage, own)| self.needing_consent(&catalog, stage, own.clone()));
+        let new = new.reduce(Permissions::union);
         let all = each.into_iter().reduce(Permissions::union);
         let Some(new) = new else {
             return Ok(all);
@@ -167,6 +172,22 @@ impl CatalogApi<'_> {
         let added = granted.map(|granted| new.compared_with(&granted).added);
         let added = added.unwrap_or_default();
         Ok(all.map(|all| Permissions { added, ..all }))
+    }
+
+    /// Leaves out a shipped plugin's import of `lookups`. It reads only what its stage pins, so
+    /// writing those pins is the consent.
+    fn needing_consent(
+        self,
+        catalog: &Catalog,
+        stage: &PluginBinding,
+        mut permissions: Permissions,
+    ) -> Permissions {
+        let plugin = self.context.plugin(catalog, &stage.name, &stage.version);
+        if plugin.is_ok_and(|plugin| self.context.is_shipped(&plugin)) {
+            let imports = &mut permissions.imports;
+            imports.retain(|import| !import.starts_with(config::lookup::IMPORT));
+        }
+        permissions
     }
 
     /// Returns the permissions of a version, `None` if it has no plugin. Fails if it adds any that
@@ -266,6 +287,7 @@ impl CatalogApi<'_> {
         let request = TrialRequest {
             version: own,
             config: plugin.config.clone(),
+            lookups: plugin.lookups.clone(),
             destinations: to.map(Destinations::names).unwrap_or_default(),
             events,
             accepted_at,

@@ -3,6 +3,7 @@
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Link;
 use millrace_model::config::link::{Direction, LinkConfig, Parts};
+use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Catalog, Feature, Name};
 
@@ -46,10 +47,8 @@ impl NamedResource for Link {
                 }
             }
         }
-        for plugin in &config.plugins {
-            change
-                .authorize(Action::Use, Resource::Plugin(plugin.name.as_str()))
-                .await?;
+        for used in Vec::from_iter(config.plugins.iter().flat_map(PluginBinding::resources)) {
+            change.authorize(Action::Use, used).await?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Configuration: named resources (see [`resource`]), subscriptions and plugins.
+//! Configuration: named resources (see [`resource`]), subscriptions, plugins and lookups.
 //!
 //! A change is validated and authorized here against a fresh catalog, and is then committed as a
 //! command. The state machine checks the command's precondition again, so a conditional change
@@ -10,7 +10,9 @@ pub(crate) mod close;
 pub(crate) mod deployable;
 pub(crate) mod detach;
 pub(crate) mod effects;
+pub(crate) mod jq;
 mod links;
+pub(crate) mod lookups;
 pub(crate) mod moves;
 pub(crate) mod phase;
 pub(crate) mod pipeline;

@@ -93,6 +93,7 @@ impl Proposed {
 
 impl CatalogApi<'_> {
     /// Validates a request for a version, and authorizes the use of each plugin that it names.
+    /// Its lookups may be inherited, so the resolved version needs [`Self::authorize_stages`].
     pub(crate) async fn authorize_version(
         self,
         principal: Principal,
@@ -103,14 +104,15 @@ impl CatalogApi<'_> {
         self.authorize_plugins(principal, names.collect()).await
     }
 
-    /// Authorizes the use of the plugins of a version.
+    /// Authorizes the use of the plugins and lookups of a version.
     pub(crate) async fn authorize_stages(
         self,
         principal: Principal,
         stages: &[PluginBinding],
     ) -> Result<(), ServiceError> {
         let names = stages.iter().map(|it| &it.name);
-        self.authorize_plugins(principal, names.collect()).await
+        self.authorize_plugins(principal, names.collect()).await?;
+        self.authorize_pins(principal, stages).await
     }
 
     async fn authorize_plugins(

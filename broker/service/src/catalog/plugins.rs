@@ -9,7 +9,7 @@ use millrace_model::document::JsonDocument;
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::router::{Inspection, InvalidComponent};
 use millrace_model::{
-    Command, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query, limit,
+    Command, Feature, GroupId, Name, Outcome, PluginVersion, Problem, Proposal, Query, limit,
 };
 
 use crate::auth::access::{Action, Resource};
@@ -69,7 +69,9 @@ impl CatalogApi<'_> {
             plugin.versions.push(Arc::clone(version));
         }
         let shipped = self.context.shipped().iter().map(|it| &it.version);
+        // Clients choose the newest version in the list, so it omits those that cannot run yet.
         let shipped = shipped
+            .filter(|version| catalog.has(Feature::Lookups) || !version.description.has_lookups())
             .filter(|it| span.after.is_empty() && it.name.as_str().starts_with(span.prefix))
             .filter_map(|it| {
                 let used = catalog.plugin(&it.name, &it.version).unwrap_or(it);
@@ -179,9 +181,13 @@ impl CatalogApi<'_> {
         self.auth().put_with(principal, command, vec![rest]).await
     }
 
-    /// Commits all parts of a component but the last, and returns that one. It is committed
-    /// together with the version.
-    async fn put_parts(self, digest: &str, mut component: Bytes) -> Result<Bytes, ServiceError> {
+    /// Commits all parts of a component or lookup but the last, and returns that one. It is
+    /// committed together with the version.
+    pub(super) async fn put_parts(
+        self,
+        digest: &str,
+        mut component: Bytes,
+    ) -> Result<Bytes, ServiceError> {
         let mut offset = 0;
         while component.len() > limit::COMPONENT_PART_BYTES {
             let part = component.split_to(limit::COMPONENT_PART_BYTES);

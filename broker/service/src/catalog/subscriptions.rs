@@ -15,6 +15,7 @@ use crate::base::error::in_plugin_config;
 use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::catalog::deployable::check_guard;
+use crate::catalog::jq;
 use crate::catalog::pipeline::{self, Proposed};
 use crate::catalog::{phase, timers};
 use crate::messaging::plugin_state::is_stateful;
@@ -151,11 +152,8 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize_destinations(principal, topic.as_str(), config)
             .await?;
-        for binding in config.all_plugins() {
-            let plugin = Resource::Plugin(binding.name.as_str());
-            self.auth()
-                .authorize(principal, Action::Use, plugin)
-                .await?;
+        for used in Vec::from_iter(config.all_plugins().flat_map(PluginBinding::resources)) {
+            self.auth().authorize(principal, Action::Use, used).await?;
         }
         ServiceError::check(config.problems())?;
         let catalog = self.context.fresh_with_shipped().await?;
@@ -285,10 +283,20 @@ impl CatalogApi<'_> {
         ServiceError::check(binding.problem("/plugin").into_iter().collect())?;
         let problems = self.config_problems(version, &binding.config).await?;
         ServiceError::check(in_plugin_config(problems))?;
-        let (own, binding) = (Arc::clone(version), binding.clone());
+        self.check_pins(catalog, version, binding, "/plugin")?;
+
+        // The author of a plan may lack `use`, and a user's plugin could quote rows in an error.
+        let has_pins = !binding.lookups.is_empty();
+        if has_pins && self.auth().is_plan() && !self.context.is_shipped(version) {
+            return Ok(Permissions::new(&version.description, None));
+        }
+
         let destinations = to.map(Destinations::names).unwrap_or_default();
-        let configured = self.context.router().configure(own, binding, destinations);
-        let wishes = configured.await?;
+        let router = self.context.router();
+        let wishes = router
+            .configure(Arc::clone(version), binding.clone(), destinations)
+            .await
+            .map_err(|error| jq::explain_version(binding, error))?;
         self.context.check_not_replaced(version)?;
         Ok(Permissions::new(&version.description, Some(wishes)))
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::Topic;
+use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::config::plugin::World;
 use millrace_model::config::webhook::{IncomingWebhook, SECRETS};
 use millrace_model::log::command::{CatalogCommand, Expect};
@@ -194,17 +195,14 @@ impl CatalogApi<'_> {
         ServiceError::check(problem::below("/schema", found.into_iter().collect()))
     }
 
-    /// Authorizes the use of a topic's plugins, and checks its configuration.
+    /// Authorizes the use of a topic's plugins and lookups, and checks its configuration.
     pub(super) async fn validate_topic(
         self,
         principal: Principal,
         config: &TopicConfig,
     ) -> Result<(), ServiceError> {
-        let names: Vec<_> = config.all_plugins().map(|it| it.name.as_str()).collect();
-        for name in names {
-            self.auth()
-                .authorize(principal, Action::Use, Resource::Plugin(name))
-                .await?;
+        for used in Vec::from_iter(config.all_plugins().flat_map(PluginBinding::resources)) {
+            self.auth().authorize(principal, Action::Use, used).await?;
         }
         ServiceError::check(config.problems())
     }

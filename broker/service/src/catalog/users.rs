@@ -1,11 +1,12 @@
 //! Users, teams and policies as named resources.
 
-use millrace_model::auth::access::{Effect, PolicyConfig, shipped};
+use millrace_model::auth::access::{Effect, Kind, PolicyConfig, shipped};
 use millrace_model::auth::user::{TeamConfig, UserConfig};
 use millrace_model::catalog::{Policy, Team, User};
-use millrace_model::{Catalog, Name, Refusal};
+use millrace_model::{Catalog, Feature, Name, Refusal};
 
 use crate::ServiceError;
+use crate::base::feature::check_feature;
 use crate::catalog::resource::{Change, NamedResource};
 
 impl NamedResource for User {
@@ -40,6 +41,11 @@ impl NamedResource for Policy {
         catalog: &Catalog,
         config: &PolicyConfig,
     ) -> Result<(), ServiceError> {
+        // An older node could not read the policy.
+        if config.names_kind(Kind::Lookup) {
+            check_feature(catalog, Feature::Lookups, "a policy on lookups")?;
+        }
+
         let stored = catalog.policies.get(change.name);
         if stored.is_none_or(|it| it.settings.config != *config) {
             ServiceError::check(config.void_denies())?;

@@ -53,6 +53,12 @@ impl Context {
         found.ok_or_else(|| self.plugin_not_found(name, format!("{name}@{version}")))
     }
 
+    /// Whether a version has the bytes of a shipped plugin.
+    pub(crate) fn is_shipped(&self, version: &PluginVersion) -> bool {
+        let mut shipped = self.shipped().iter();
+        shipped.any(|plugin| plugin.version.digest == version.digest)
+    }
+
     /// Builds the error for a missing plugin or version, and suggests a similar shipped version.
     pub(crate) fn plugin_not_found(&self, name: &Name, wanted: String) -> ServiceError {
         let error = ServiceError::from(Refusal::PluginNotFound(wanted));

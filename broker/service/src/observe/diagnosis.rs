@@ -11,6 +11,7 @@ mod findings;
 mod keys;
 mod letter_origins;
 mod links;
+mod lookups;
 mod most_received;
 mod nodes;
 mod placement;

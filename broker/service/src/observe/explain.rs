@@ -359,6 +359,7 @@ impl Explainer<'_> {
             outcome,
             plugin: None,
             config_digest: None,
+            lookups: Vec::new(),
             fuel: 0,
             edited_bytes: 0,
             reason,
@@ -443,6 +444,10 @@ impl Explainer<'_> {
                 Some(_) => self.redo_digest.clone(),
                 None if let Some(routing) = named => digest::of(routing.stages.iter()),
                 None => subscription.and_then(|one| self.config_digest(stop, one)),
+            },
+            lookups: match self.redone_by {
+                Some(_) => Vec::new(),
+                None => pipeline::pin_labels(stages.unwrap_or_default()),
             },
             fuel: u64::from(made.fuel) * Decision::FUEL_UNIT,
             edited_bytes: made.edited.map_or(0, |edited| edited.bytes),

@@ -37,6 +37,8 @@ pub struct SubscriptionDecision {
     pub plugin: Option<String>,
     /// The digest of its configuration.
     pub config_digest: Option<String>,
+    /// The lookups that its stages pinned, as `name@version`.
+    pub lookups: Vec<String>,
     /// Instructions that the plugin used, to the next [`millrace_model::Decision::FUEL_UNIT`].
     pub fuel: u64,
     /// Bytes of the changed forms that the plugin made of the event.
@@ -54,7 +56,11 @@ impl SubscriptionDecision {
     pub(crate) fn bytes(&self) -> usize {
         let reason = self.reason.as_ref().map_or(0, String::len);
         let log = self.log.iter().map(|(_, line)| line.bytes());
-        size_of::<Self>() + reason + size_of_val(&*self.to) + log.sum::<usize>()
+        size_of::<Self>()
+            + reason
+            + self.lookups.iter().map(String::len).sum::<usize>()
+            + size_of_val(&*self.to)
+            + log.sum::<usize>()
     }
 }
 

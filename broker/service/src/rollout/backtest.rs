@@ -135,9 +135,7 @@ impl Rollout<'_> {
         let current = Deployable::find(&catalog, target)?;
         let proposed = current.propose(&catalog, &named)?;
         let stages = &proposed.pipeline;
-        if !named.names_stages() {
-            self.catalog().authorize_stages(principal, stages).await?;
-        }
+        self.catalog().authorize_stages(principal, stages).await?;
         self.catalog()
             .check_stages(&catalog, &proposed, current.destinations())
             .await?;

@@ -213,6 +213,7 @@ impl Rollout<'_> {
             let span = self.span(scope, route).await?;
             sources += u32::from(retained.first <= retained.last);
             step.total += span.read.end.saturating_sub(span.read.start);
+            self.note_lookup_changes(scope, route, &span, step).await?;
 
             if span.first <= retained.first {
                 let dropped = retained
@@ -232,6 +233,27 @@ impl Rollout<'_> {
             let detail =
                 "several topics lead to this change, each with its own sequences: give a time";
             return Err(ServiceError::problem("/from", "invalid_value", detail));
+        }
+        Ok(())
+    }
+
+    /// Names the updates of lookups that the redo would apply to the events of one entry topic.
+    async fn note_lookup_changes(
+        self,
+        scope: &Scope,
+        route: &TopicRoute,
+        span: &Span,
+        step: &mut ChangeRedoStep,
+    ) -> Result<(), ServiceError> {
+        let sequences = span.first..=span.read.end.saturating_sub(1);
+        let subscriptions = scope.affected.keys().filter_map(|id| scope.stored(*id));
+        let subscriptions = Vec::from_iter(subscriptions.filter(|stored| !stored.is_dormant()));
+
+        for subscription in subscriptions {
+            let stages = subscription.settings.config.stages();
+            let changes =
+                self.lookup_changes(&route.topic, sequences.clone(), subscription, stages);
+            step.lookup_changes.extend(changes.await?);
         }
         Ok(())
     }

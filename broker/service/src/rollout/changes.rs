@@ -236,6 +236,15 @@ impl Rollout<'_> {
             score = Some(self.change_score(change).await.overall().figures());
         }
 
+        // The shared secret of an old key may have been retired since the promotion.
+        if change.state == ChangeState::Promoted && action == ChangeAction::RollBack {
+            let catalog = self.context.full_catalog();
+            let old_rules = change.members.values().flat_map(|member| &member.old);
+            for stage in old_rules.flat_map(|rules| rules.version.stages.iter()) {
+                self.catalog().check_secrets_readable(&catalog, stage)?;
+            }
+        }
+
         let command = CatalogCommand::UpdateChange(Box::new(UpdateChange {
             account: change.account,
             number: change.number,

@@ -90,10 +90,8 @@ impl Rollout<'_> {
         let current = self.changeable(principal, target).await?;
         let catalog = self.context.log().catalog();
         let proposed = current.propose_deployment(&catalog, &named)?;
-        if !named.names_stages() {
-            let stages = &proposed.pipeline;
-            self.catalog().authorize_stages(principal, stages).await?;
-        }
+        let stages = &proposed.pipeline;
+        self.catalog().authorize_stages(principal, stages).await?;
         let routing = proposed.routing();
         check_format(&catalog, &current, &routing)?;
         check_can_replace(&catalog, &current, &routing, &request)?;

@@ -161,11 +161,12 @@ impl Rollout<'_> {
             .filter_map(|name| sides.catalogs[1].member(name));
         members.all(|member| {
             member.config.rules().version.stages.iter().all(|stage| {
-                let plugin = stage.name.short(sides.account);
-                self.auth().may_do(
-                    principal,
-                    AccessRequest::new(Action::Use, Resource::Plugin(plugin.as_str())),
-                )
+                let mut stage = stage.clone();
+                sides.account.shorten(&mut stage);
+                stage.resources().all(|used| {
+                    self.auth()
+                        .may_do(principal, AccessRequest::new(Action::Use, used))
+                })
             })
         })
     }

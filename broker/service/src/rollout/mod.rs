@@ -9,6 +9,7 @@ mod change_redo;
 pub(crate) mod changes;
 pub(crate) mod deployments;
 mod impact;
+mod lookup_changes;
 pub(crate) mod redo;
 mod rehearsal;
 mod review;

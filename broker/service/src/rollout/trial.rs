@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_model::config::lookup::pins_problem;
 use millrace_model::config::plugin::{Description, World};
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::document::JsonDocument;
@@ -12,11 +13,12 @@ use millrace_model::exact::lossless;
 use millrace_model::messaging::state::{self, Entry};
 use millrace_model::rollout::trial::{StoredEvents, Trial, TrialCase, TrialOutcome, TrialRequest};
 use millrace_model::router::ConfigureError;
-use millrace_model::{Event, Name, Problem, Timestamp, limit, problem};
+use millrace_model::{Event, Name, PluginVersion, Problem, Timestamp, limit, problem};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
 
 use crate::auth::access::{Action, Resource};
+use crate::catalog::jq;
 use crate::messaging::plugin_state::StepMemory;
 use crate::{Charge, EventSelection, Principal, Rollout, ServiceError};
 
@@ -74,10 +76,15 @@ impl Rollout<'_> {
             name: name.clone(),
             version: version.version.clone(),
             config: config.clone(),
+            lookups: trial.lookups.clone(),
         };
+        self.check_trial_pins(principal, &version, &binding).await?;
+
         let router = self.context.router();
-        let configured = router.configure(version.clone(), binding, destinations.clone());
-        configured.await.map_err(refused)?;
+        router
+            .configure(version.clone(), binding.clone(), destinations.clone())
+            .await
+            .map_err(|error| refused(jq::explain_version(&binding, error)))?;
         let old_state = old_state(&version.description, &trial)?;
         let now = self.context.clock().now();
         let input = self.trial_events(principal, trial, now).await?;
@@ -87,6 +94,7 @@ impl Rollout<'_> {
             memory: is_stateful.then(|| Arc::new(StepMemory::empty()) as _),
             version,
             config,
+            lookups: binding.lookups,
             destinations,
             events: events.clone(),
             accepted_at: input.accepted_at,
@@ -100,6 +108,25 @@ impl Rollout<'_> {
         Ok(results
             .map(|((tried, event), case)| to_result(tried, event, case))
             .collect())
+    }
+
+    /// Checks the lookups of a trial. Without any, the plugin runs at every format, since it runs
+    /// only on this node.
+    async fn check_trial_pins(
+        self,
+        principal: Principal,
+        version: &PluginVersion,
+        stage: &PluginBinding,
+    ) -> Result<(), ServiceError> {
+        if stage.lookups.is_empty() {
+            return Ok(());
+        }
+        ServiceError::check(Vec::from_iter(pins_problem(&stage.lookups, "/lookups")))?;
+
+        let api = self.catalog();
+        api.authorize_pins(principal, std::slice::from_ref(stage))
+            .await?;
+        api.check_pins(&*self.context.fresh().await?, version, stage, "")
     }
 
     /// Reads the events of a trial, from its cases or from a topic.

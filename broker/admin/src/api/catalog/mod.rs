@@ -3,6 +3,7 @@
 pub(crate) mod dry_run;
 mod impact;
 mod link;
+pub(crate) mod lookup;
 mod membership;
 pub(crate) mod plugin;
 pub(crate) mod project;

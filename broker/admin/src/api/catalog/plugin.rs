@@ -7,7 +7,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::query::{Kind, Param};
 use millrace_gateway::http::{json, page, rfc3339};
 use millrace_gateway::problem::Failure;
-use millrace_gateway::response::WASM;
+use millrace_gateway::response::{BYTES, WASM};
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::config::plugin::{Description, PluginDestination, World};
 use millrace_model::rollout::deployment::Permissions;
@@ -336,15 +336,7 @@ pub(crate) async fn delete(call: Call) -> Reply {
 }
 
 async fn upload(call: &mut Call) -> Result<Bytes, Failure> {
-    let content_type = call.head.headers.get(CONTENT_TYPE);
-    let is_wasm = content_type.is_none_or(|value| {
-        let text = value.to_str().unwrap_or("");
-        let essence = text.split(';').next().unwrap_or("").trim();
-        [WASM, "application/octet-stream"]
-            .iter()
-            .any(|known| essence.eq_ignore_ascii_case(known))
-    });
-    if !is_wasm {
+    if !call.has_media_type(&[WASM, BYTES]) {
         return Err(Failure::new(
             "unsupported_media_type",
             "the body must be a WebAssembly component: send it with Content-Type: application/wasm",

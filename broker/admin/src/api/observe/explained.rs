@@ -26,6 +26,10 @@ pub(crate) struct DecisionView<'a> {
     /// Eight hex digits that identify its configuration, as in the deployment history.
     #[serde(skip_serializing_if = "Option::is_none")]
     config_digest: Option<&'a str>,
+    /// The lookups that its stages pinned, as `name@version`.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[schema(required = false)]
+    lookups: &'a [String],
     /// WebAssembly instructions that the plugin used for the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     fuel: Option<u64>,
@@ -87,6 +91,7 @@ impl<'a> From<&'a SubscriptionDecision> for DecisionView<'a> {
             outcome: told.outcome.as_str(),
             plugin: told.plugin.as_deref(),
             config_digest: told.config_digest.as_deref(),
+            lookups: &told.lookups,
             fuel: Some(told.fuel).filter(|fuel| *fuel > 0),
             edited_bytes: Some(told.edited_bytes).filter(|bytes| *bytes > 0),
             reason: told.reason.as_deref(),

@@ -8,6 +8,7 @@ use millrace_gateway::http::{json, rfc3339};
 use millrace_model::jobs::cursor::Start;
 use millrace_model::jobs::job::JobState;
 use millrace_model::rollout::deployment::Candidate;
+use millrace_model::rollout::lookup_change::LookupChange;
 use millrace_model::rollout::redo::{Consumed, Corrected};
 use millrace_model::{Name, Timestamp};
 use millrace_service::{ConsumedPage, RedoRequest, RedoStatus};
@@ -127,6 +128,10 @@ pub(crate) struct RedoView<'a> {
     passed_over: u64,
     /// Number of events that the topic dropped before they were processed.
     gone: u64,
+    /// For a dry run, the lookups of which some of its events had another version.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<LookupChange>, required = false)]
+    lookup_changes: Vec<&'a LookupChange>,
     /// Why the next event could not be processed, or why the redo failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     obstacle: Option<ObstacleView<'a>>,
@@ -170,6 +175,7 @@ impl<'a> From<&'a RedoStatus> for RedoView<'a> {
         Self {
             id: task.id,
             kind: "redo",
+            lookup_changes: redone.lookup_changes.iter().collect(),
             state: task.state,
             dry_run: task.mode.is_dry(),
             ids: if task.mode.has_new_ids() {

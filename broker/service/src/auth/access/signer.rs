@@ -26,6 +26,20 @@ struct Secrets {
     fallbacks: Vec<[u8; 32]>,
 }
 
+/// The node's sealing keys, for a component that the service holds, and that so cannot hold it.
+#[derive(Clone)]
+pub struct SealingKeys(Arc<SharedSecrets>);
+
+impl SealingKeys {
+    /// As [`Auth::sealing_keys`].
+    #[must_use]
+    pub fn all(&self) -> Vec<[u8; 32]> {
+        let secrets = self.0.with_fallbacks();
+        let key = |secret: &[u8; 32]| digest::keyed(secret, b"sealing").0;
+        secrets.iter().map(key).collect()
+    }
+}
+
 /// Whoever has an access key.
 #[derive(Clone)]
 pub struct Signer {
@@ -103,9 +117,13 @@ impl Auth<'_> {
     /// encrypts, and all may decrypt. None without shared secrets.
     #[must_use]
     pub fn sealing_keys(self) -> Vec<[u8; 32]> {
-        let all = self.state.shared_secrets.with_fallbacks();
-        let key = |secret: &[u8; 32]| digest::keyed(secret, b"sealing").0;
-        all.iter().map(key).collect()
+        self.sealing_key_source().all()
+    }
+
+    /// A handle on [`Self::sealing_keys`] that follows changes of the shared secrets.
+    #[must_use]
+    pub fn sealing_key_source(self) -> SealingKeys {
+        SealingKeys(Arc::clone(&self.state.shared_secrets))
     }
 
     /// The first of [`Self::sealing_keys`].

@@ -82,9 +82,10 @@ impl Observe<'_> {
             self.examine_subscriptions(scope),
             self.examine_links(scope),
             self.examine_deliveries(scope),
+            self.examine_lookups(scope),
         );
         let mut unexamined = 0;
-        for (found, left) in <[ExaminedFindings; 4]>::from(parts).into_iter().chain([
+        for (found, left) in <[ExaminedFindings; 5]>::from(parts).into_iter().chain([
             self.examine_topics(scope),
             self.examine_early_drops(scope),
             self.examine_webhooks(scope),

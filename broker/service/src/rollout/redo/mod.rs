@@ -4,6 +4,8 @@ mod compare;
 mod remote;
 mod run;
 
+use std::collections::BTreeSet;
+
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::Canary;
@@ -12,6 +14,7 @@ use millrace_model::log::command::{StartRedo, StopRedo};
 use millrace_model::log::query::EventsWanted;
 use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::rollout::deployment::{Candidate, Candidates, Wanted};
+use millrace_model::rollout::lookup_change::LookupChange;
 use millrace_model::rollout::redo::{Corrected, RedoMode, RedoOptions, RedoTask, RedoVersion};
 use millrace_model::{Catalog, Feature, Name, Proposal, Query, Refusal, SubscriptionId, Timestamp};
 
@@ -101,6 +104,8 @@ pub struct RedoStatus {
     pub task: RedoTask,
     /// The counts of each queue. A queue that was deleted, or is in another account, has no name.
     pub queues: Vec<(Option<Name>, Corrected)>,
+    /// For a dry run, the lookups of which some of its events had another version.
+    pub lookup_changes: BTreeSet<LookupChange>,
 }
 
 impl RedoStatus {
@@ -194,7 +199,7 @@ impl Rollout<'_> {
             .context
             .commit_keyed(target, &[], Proposal::bare(start));
         match started.await?? {
-            Execution::First(task) => Ok(self.to_status(&catalog, *task)),
+            Execution::First(task) => self.with_lookup_changes(resolved, *task).await,
             Execution::Repeat(_) => self.last_redo(Principal::BROKER, names).await,
         }
     }
@@ -222,7 +227,34 @@ impl Rollout<'_> {
         let (_, mut last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
         self.auth()
             .conceal(principal, names, &mut last.found.failure);
-        Ok(self.to_status(&catalog, last))
+        let resolved = ResolvedSubscription {
+            catalog: &catalog,
+            route,
+            subscription,
+        };
+        self.with_lookup_changes(resolved, last).await
+    }
+
+    /// Returns the status of a redo. That of a dry run names the updates of lookups in its range.
+    async fn with_lookup_changes(
+        self,
+        resolved: ResolvedSubscription<'_>,
+        task: RedoTask,
+    ) -> Result<RedoStatus, ServiceError> {
+        let mut status = self.to_status(resolved.catalog, task);
+        let task = &status.task;
+        if task.mode.is_dry() {
+            let topic = &resolved.route.topic;
+            status.lookup_changes = self
+                .lookup_changes(
+                    topic,
+                    task.from..=task.to,
+                    resolved.subscription,
+                    &task.pipeline,
+                )
+                .await?;
+        }
+        Ok(status)
     }
 
     /// Cancels the redo of a subscription. The corrections made so far remain.
@@ -370,6 +402,12 @@ impl Rollout<'_> {
             Some(number) => self.redo_numbered(principal, resolved, number).await?,
             None => Self::redo_plugins(subscription, request)?,
         };
+        // The subscription's own version may be redone by whoever may redrive it.
+        if request.wanted().is_some() {
+            self.catalog()
+                .authorize_pins(principal, &version.pipeline)
+                .await?;
+        }
         check_version_format(catalog, &version.pipeline)?;
         self.catalog()
             .check_stages(catalog, &version, Some(&config.to))
@@ -467,6 +505,7 @@ impl Rollout<'_> {
             (queue.map(|queue| queue.name.clone()), *corrected)
         });
         RedoStatus {
+            lookup_changes: BTreeSet::new(),
             queues: queues.collect(),
             task,
         }

@@ -210,14 +210,14 @@ impl Sides {
         needed
     }
 
-    /// Returns whether a side refers to a queue, topic or plugin that no longer exists.
+    /// Returns whether a side refers to a queue, topic, plugin or lookup that no longer exists.
     pub(in crate::rollout) fn lacks_resource(&self) -> bool {
         let lacks = |catalog: &Catalog, name: &MemberName| {
             let Some(rules) = catalog.member(name).map(|stored| stored.config.rules()) else {
                 return false;
             };
             let mut stages = rules.version.stages.iter();
-            stages.any(|stage| catalog.plugin(&stage.name, &stage.version).is_none())
+            stages.any(|stage| catalog.check_stage_exists(stage).is_err())
                 || rules.destinations().any(|destination| match destination {
                     DestinationRef::Queue(name) => {
                         self.is_own(name) && !catalog.queues.contains_key(name)

@@ -24,6 +24,9 @@ pub(super) fn for_change(subject: &Subject<'_>) -> ChosenRollout {
     if subject.is_simple() {
         return switch(subject, RolloutReason::Simple);
     }
+    if subject.replaces_secret() {
+        return switch(subject, RolloutReason::Secret);
+    }
 
     let reversible = subject
         .members
@@ -63,6 +66,8 @@ pub(super) fn for_deployment(subject: &Subject<'_>, member: &Member<'_>) -> Chos
     let wish = &member.wish.rollout;
     let reason = if subject.request.now {
         Some(RolloutReason::Requested)
+    } else if subject.replaces_secret() {
+        Some(RolloutReason::Secret)
     } else if wish.describes_trial() {
         None
     } else {
@@ -122,6 +127,7 @@ fn reason_to_switch(subject: &Subject<'_>) -> Option<RolloutReason> {
 
 fn switch(subject: &Subject<'_>, reason: RolloutReason) -> ChosenRollout {
     let why = match reason {
+        RolloutReason::Secret => ", because a trial would mix two versions of a secret lookup",
         RolloutReason::Run => ", together with `run`",
         RolloutReason::State => ", because the version takes over the state or the timers",
         RolloutReason::Revert => ", because it restores the previous version",

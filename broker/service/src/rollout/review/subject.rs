@@ -181,6 +181,18 @@ impl<'s> Member<'s> {
 }
 
 impl Subject<'_> {
+    /// Returns whether a member gets another version of a secret lookup.
+    pub(super) fn replaces_secret(&self) -> bool {
+        self.members.iter().any(|member| {
+            let Some((old, new)) = member.old.as_ref().zip(member.new.as_ref()) else {
+                return false;
+            };
+            self.current
+                .replaced_secret(&old.version.stages, &new.version.stages)
+                .is_some()
+        })
+    }
+
     /// Returns whether there are only additions, only removals or only settings.
     pub(super) fn is_simple(&self) -> bool {
         let effect = |member: &Member<'_>| (member.old.is_some(), member.new.is_some());

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use millrace_model::Revision;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::rollout::deployment::{Deployment, State};
 use millrace_model::rollout::redo::{RedoTask, RedoVersion};
-use millrace_model::{Refusal, Revision};
 
 use super::obstacle;
 use crate::ServiceError;
@@ -43,11 +43,10 @@ pub(super) fn redo_subscription(
     Ok(one)
 }
 
-/// Returns the failure of a redo whose plugin was deleted.
+/// Returns the failure of a redo whose plugin or lookup was deleted.
 pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
     let mut stages = task.pipeline.iter();
-    let missing = stages.find(|it| catalog.plugin(&it.name, &it.version).is_none())?;
-    let missing = Refusal::PluginNotFound(missing.to_string());
+    let missing = stages.find_map(|stage| catalog.check_stage_exists(stage).err())?;
     Some(obstacle(&missing.into()))
 }
 

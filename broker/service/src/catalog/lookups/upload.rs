@@ -1,0 +1,184 @@
+//! Stores a version of a lookup.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_model::config::lookup::{LookupTable, LookupVersion, find_sealing_key, sealed_digest};
+use millrace_model::log::command::CatalogCommand;
+use millrace_model::{Feature, Name, Refusal};
+use sha2::{Digest, Sha256};
+
+use super::{LANE, LookupVersionStatus};
+use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
+use crate::catalog::plugins::check_version;
+use crate::{CatalogApi, Principal, ServiceError};
+
+/// Encrypts bytes with a sealing key, so that equal bytes give an equal result.
+pub type Seal = fn(&[u8; 32], &[u8]) -> Vec<u8>;
+
+/// A version of a lookup as a client sends it.
+pub struct LookupUpload {
+    /// The name of the lookup.
+    pub name: Name,
+    /// The version.
+    pub version: String,
+    /// JSON lines, within the limit for their kind.
+    pub lines: Bytes,
+    /// For a secret lookup, the function that seals it.
+    pub seal: Option<Seal>,
+}
+
+/// The bytes to store.
+struct Encoded {
+    bytes: Bytes,
+    digest: String,
+    row_count: u64,
+}
+
+impl CatalogApi<'_> {
+    /// Makes the checks of an upload that do not need its rows. Call it before they are read.
+    ///
+    /// # Errors
+    /// `forbidden`, `invalid_version`, `upgrade_first`, or an availability error.
+    pub async fn check_lookup_upload(
+        self,
+        principal: Principal,
+        name: &Name,
+        version: &str,
+    ) -> Result<(), ServiceError> {
+        self.auth()
+            .authorize(principal, Action::Put, Resource::Lookup(name.as_str()))
+            .await?;
+        check_version(version)?;
+        check_feature(&*self.context.fresh().await?, Feature::Lookups, "a lookup")
+    }
+
+    /// Stores a version, and returns it with whether it is new. The same secret again is sealed
+    /// with the newest sealing key.
+    ///
+    /// # Errors
+    /// As [`Self::check_lookup_upload`]; `invalid_lookup`, `already_exists`, `limit_reached`,
+    /// `secrets_missing` or `secret_unreadable`.
+    pub async fn put_lookup(
+        self,
+        principal: Principal,
+        upload: LookupUpload,
+    ) -> Result<(LookupVersionStatus, bool), ServiceError> {
+        let LookupUpload {
+            name,
+            version,
+            lines,
+            seal,
+        } = upload;
+        self.check_lookup_upload(principal, &name, &version).await?;
+
+        let mut encoded = self.encode_rows(lines, seal.is_some()).await?;
+        let existing = self.context.fresh().await?.lookup(&name, &version).cloned();
+        let mut reseals = None;
+        if let Some(seal) = seal {
+            if let Some(existing) = &existing
+                && self.may_reseal(existing, &encoded.bytes, seal).await?
+            {
+                reseals = Some(existing.digest.clone());
+            }
+            encoded = self.seal_rows(&encoded, seal).await?;
+        }
+
+        let version = LookupVersion {
+            name,
+            version,
+            digest: encoded.digest,
+            bytes: encoded.bytes.len() as u64,
+            rows: encoded.row_count,
+            uploaded_at: self.context.clock().now(),
+        };
+        // The digest alone confirms or refuses a table that exists, so a repeat adds no parts.
+        let last_part = if existing.is_some() && seal.is_none() {
+            Bytes::new()
+        } else {
+            self.put_parts(&version.digest, encoded.bytes).await?
+        };
+
+        let command = CatalogCommand::PutLookup { version, reseals };
+        let put = self.auth().put_with(principal, command, vec![last_part]);
+        let put = put.await?;
+        Ok((self.version_status(put.thing), put.is_new))
+    }
+
+    async fn encode_rows(self, lines: Bytes, is_secret: bool) -> Result<Encoded, ServiceError> {
+        let encode = move || {
+            let table = LookupTable::from_lines(&lines, is_secret)
+                .map_err(|why| ServiceError::problem("", "invalid_lookup", why.to_string()))?;
+            let row_count = table.row_count() as u64;
+            let bytes = table.into_bytes();
+
+            let hash = Sha256::digest(&bytes);
+            let hex = String::from_iter(hash.iter().map(|byte| format!("{byte:02x}")));
+            Ok(Encoded {
+                bytes,
+                digest: format!("sha256:{hex}"),
+                row_count,
+            })
+        };
+        let encoded = LANE.run(self.context.account(), encode).await;
+        encoded.map_err(|_| ServiceError::bug("reading the rows of a lookup was aborted"))?
+    }
+
+    /// Seals with the newest key. A node that lacks it would refuse the events of every user.
+    async fn seal_rows(self, plain: &Encoded, seal: Seal) -> Result<Encoded, ServiceError> {
+        let key = self.auth().sealing_key()?;
+        let sealed = seal(&key, &plain.bytes);
+        let digest = sealed_digest(&key, &sealed);
+
+        if let Some(node) = self.nodes_by_key(&digest, false).await.first() {
+            let detail = format!(
+                "node {node} lacks the first shared secret of this node, and could not unseal the \
+                 lookup: give all nodes the same `--shared-secrets` file"
+            );
+            return Err(Refusal::with_code("secret_unreadable", detail).into());
+        }
+        Ok(Encoded {
+            bytes: sealed.into(),
+            digest,
+            row_count: plain.row_count,
+        })
+    }
+
+    /// Whether `plain` may replace a stored version: it is the same secret, or the stored one is
+    /// lost with its sealing key, and cannot be compared.
+    async fn may_reseal(
+        self,
+        existing: &Arc<LookupVersion>,
+        plain: &[u8],
+        seal: Seal,
+    ) -> Result<bool, ServiceError> {
+        if !existing.is_secret() {
+            return Ok(false);
+        }
+        if let Some(key) = find_sealing_key(&existing.digest, &self.auth().sealing_keys()) {
+            return Ok(sealed_digest(&key, &seal(&key, plain)) == existing.digest);
+        }
+
+        let Some(node) = self.nodes_by_key(&existing.digest, true).await.pop() else {
+            return Ok(true);
+        };
+        let detail = format!(
+            "this node lacks the shared secret that has sealed lookup {}, but node {node} has it: \
+             give all nodes the same `--shared-secrets` file",
+            existing.label()
+        );
+        Err(Refusal::with_code("secret_unreadable", detail).into())
+    }
+
+    /// The reachable nodes that have, or lack, the sealing key of a secret lookup.
+    pub(crate) async fn nodes_by_key(self, digest: &str, has_key: bool) -> Vec<u64> {
+        let reports = self.state.reports.lacks_plugins(vec![digest.to_owned()]);
+        reports
+            .await
+            .into_iter()
+            .filter(|(_, lacks_key)| *lacks_key == Some(!has_key))
+            .map(|(node, _)| node)
+            .collect()
+    }
+}
