@@ -7,7 +7,11 @@ import { dirname, join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { componentize } from 'componentize-qjs';
 import { bundle, polyfillsFor } from './bundle.js';
-import { functionsOf, hasTimers, methodOf, worldOf } from './component.js';
+import { functionsOf, hasLookups, hasTimers, methodOf, worldOf } from './component.js';
+import { appendSourceDigest, readText } from './digest.js';
+import { linkNative } from './link.js';
+import { LINE_TABLE, embedLineTable, lineTableOf } from './sourcemap.js';
+import { logLines, setLineTable } from './stack.js';
 
 /** The directory above a file that has the package.json, and so the `node_modules`. */
 function packageOf(file) {
@@ -21,23 +25,26 @@ function packageOf(file) {
 function entry(Plugin, file, polyfills) {
   const state = "import * as store from 'millrace:plugin/state@0.1.0';";
   const timers = "import * as timers from 'millrace:plugin/timers@0.1.0';";
+  const tables = "import * as tables from 'millrace:plugin/lookups@0.1.0';";
   return `
     import { finishBuild } from './quickjs.js';
     ${polyfills.map((name) => `import '${name}';`).join('\n')}
     ${methodOf(Plugin) === 'handle' ? state : 'const store = undefined;'}
     ${hasTimers(Plugin) ? timers : 'const timers = undefined;'}
+    ${hasLookups(Plugin) ? tables : 'const tables = undefined;'}
     import { component } from './component.js';
     import Plugin from ${JSON.stringify(file)};
-    export const { ${functionsOf(Plugin).join(', ')} } = component(Plugin, store, timers);
-    finishBuild();`;
+    export const { ${functionsOf(Plugin).join(', ')} } = component(Plugin, store, timers, tables);
+    finishBuild(${LINE_TABLE});`;
 }
 
-/** A world of the contract, with the random numbers that `quickjs.js` imports. */
+/** A world of the contract, with the random numbers and native code of `quickjs.js`. */
 const wit = (world) => `
   package millrace:javascript;
   world plugin {
     include millrace:plugin/${world}@0.1.0;
     import wasi:random/insecure@0.2.0;
+    import local:init/module-loader;
   }
   package wasi:random@0.2.0 {
     interface insecure {
@@ -46,24 +53,46 @@ const wit = (world) => `
     }
   }`;
 
+/** The WIT files of a plugin's component, by their paths. */
+async function witFiles(Plugin) {
+  // The engine imports all of a world. An unused interface would still need consent, and a broker
+  // that knows it.
+  let contract = await readText(new URL('../../wit/plugin.wit', import.meta.url));
+  if (!hasTimers(Plugin)) contract = contract.replaceAll('import timers;', '');
+  if (!hasLookups(Plugin)) contract = contract.replaceAll('import lookups;', '');
+
+  return {
+    'world.wit': wit(worldOf(Plugin)),
+    'deps/plugin/plugin.wit': contract,
+    'deps/native/native.wit': await readText(new URL('native.wit', import.meta.url)),
+  };
+}
+
 async function build(source, target, witPath) {
   const file = resolve(source);
   const root = packageOf(file);
-  // Stack traces refer to this file, so it stays.
   const jsPath = join(root, 'node_modules/.cache/millrace-plugin/bundle.mjs');
   const plugin = await bundle(`export { default } from ${JSON.stringify(file)};`, root, jsPath);
   globalThis.self ??= globalThis;
   const { default: Plugin } = await import(pathToFileURL(jsPath));
-  const jsSource = await bundle(entry(Plugin, file, polyfillsFor(plugin)), root, jsPath);
-  const contract = await readFile(new URL('../../wit/plugin.wit', import.meta.url), 'utf8');
-  // The engine imports all of a world, and unused timers would still need consent and format 3.
-  const used = hasTimers(Plugin) ? contract : contract.replaceAll('import timers;', '');
-  await mkdir(join(witPath, 'deps/plugin'), { recursive: true });
-  await writeFile(join(witPath, 'deps/plugin/plugin.wit'), used);
-  await writeFile(join(witPath, 'world.wit'), wit(worldOf(Plugin)));
-  const options = { jsSource, jsPath, moduleRoot: root, witPath, world: 'plugin', sync: true };
-  const { component } = await componentize(options);
-  await writeFile(target, component);
+
+  const { code, map } = await bundle(entry(Plugin, file, polyfillsFor(plugin.code)), root, jsPath);
+  const lineTable = lineTableOf(map);
+  const jsSource = embedLineTable(code, lineTable);
+  // For the stack trace of a module that throws while the engine loads it.
+  setLineTable(lineTable);
+
+  const wits = await witFiles(Plugin);
+  for (const [path, text] of Object.entries(wits)) {
+    await mkdir(dirname(join(witPath, path)), { recursive: true });
+    await writeFile(join(witPath, path), text);
+  }
+
+  const options = { jsSource, world: 'plugin', sync: true };
+  const { component } = await componentize({ ...options, jsPath, moduleRoot: root, witPath });
+  const native = await readFile(new URL('native.wasm', import.meta.url));
+  const inputs = { options, wits, native: native.toString('base64') };
+  await writeFile(target, await appendSourceDigest(linkNative(component, native), inputs));
 }
 
 const [source = 'index.js', target = 'plugin.wasm'] = process.argv.slice(2);
@@ -71,7 +100,7 @@ const witPath = await mkdtemp(join(tmpdir(), 'millrace-plugin-'));
 try {
   await build(source, target, witPath);
 } catch (error) {
-  console.error(`millrace-plugin: ${error.message}`);
+  console.error(`millrace-plugin: ${logLines(String(error.message)).join('\n')}`);
   process.exitCode = 1;
 } finally {
   await rm(witPath, { recursive: true });

@@ -1,6 +1,8 @@
 // Makes the functions of the contract (`../../wit/plugin.wit`) of a plugin's class.
+import { beginConfiguration, beginEvent } from './digits.js';
 import { Event } from './event.js';
 import { read } from './json.js';
+import { Lookups } from './lookups.js';
 import { change, destinations, fields, outputs, wellFormed } from './output.js';
 import { State } from './state.js';
 
@@ -34,6 +36,9 @@ const migrates = (Plugin) =>
 export const hasTimers = (Plugin) =>
   methodOf(Plugin) === 'handle' && typeof Plugin.prototype.onTimer === 'function';
 
+/** Whether a plugin declares lookups. Only then does its component import them. */
+export const hasLookups = (Plugin) => Boolean(Plugin.lookups);
+
 export const worldOf = (Plugin) =>
   migrates(Plugin) ? 'migrating' : METHODS[methodOf(Plugin)].world;
 
@@ -43,50 +48,68 @@ export const functionsOf = (Plugin) => {
   return migrates(Plugin) ? [...all, 'migrate'] : all;
 };
 
-/** The functions that a component exports. `store` and `timers` are its imports, if it has them. */
-export function component(Plugin, store, timers) {
+/** The functions that a component exports. The other arguments are its imports, if it has them. */
+export function component(Plugin, store, timers, tables) {
   const method = methodOf(Plugin);
   const { answer, failure } = METHODS[method];
   if (!Plugin.description) {
     throw new Error('a plugin says what it is: `static description = { name, version, summary }`');
   }
   const state = store && new State(store, timers);
+  const lookups = new Lookups(tables);
   let plugin;
   let wishes;
-  let names;
+  let positions;
 
   function decide(event) {
+    lookups.activate();
+    beginEvent();
     try {
-      const attribute = (name) => event.attributes[names.indexOf(name)];
+      const { attributes } = event;
       const returned =
-        timers && attribute('type') === 'millrace.timer'
-          ? plugin.onTimer(attribute('subject'), new Event(wishes, event), state)
+        timers && attributes[positions.type] === 'millrace.timer'
+          ? plugin.onTimer(attributes[positions.subject], new Event(wishes, event), state)
           : plugin[method](new Event(wishes, event), state);
       if (returned instanceof Promise) throw new TypeError(`${method} must not be async`);
-      return { tag: 'ok', val: answer(returned, attribute('datacontenttype')) };
+      return { tag: 'ok', val: answer(returned, attributes[positions.datacontenttype]) };
     } catch (error) {
       return { tag: 'err', val: failure(expected(error)) };
     }
   }
 
+  // `map` would cost more fuel than this loop.
+  function decideAll(batch) {
+    const results = [];
+    for (let index = 0; index < batch.length; index++) results[index] = decide(batch[index]);
+    return results;
+  }
+
   return {
     describe: () => description(Plugin.description),
     configure({ config, destinations }) {
+      lookups.activate();
+      beginConfiguration();
       try {
-        plugin = new Plugin(JSON.parse(config), destinations);
+        plugin = new Plugin(read(new TextEncoder().encode(config)), destinations);
       } catch (error) {
         if (error?.name !== 'Problem') throw error;
         throw [{ pointer: error.pointer, message: error.message }];
       }
       wishes = { attributes: [], body: false, ...plugin.wishes };
       const missing = ['type', 'subject'].filter((name) => !wishes.attributes.includes(name));
-      names = requested(method, timers ? [...wishes.attributes, ...missing] : wishes.attributes);
+      const wished = timers ? [...wishes.attributes, ...missing] : wishes.attributes;
+      const names = requested(method, wished);
+      positions = Object.fromEntries(names.map((name, position) => [name, position]));
       return { attributes: names, body: Boolean(wishes.body) };
     },
-    [method]: store ? (event) => result(decide(event)) : (batch) => batch.map(decide),
+    [method]: store ? (event) => result(decide(event)) : decideAll,
     migrate(old) {
+      lookups.activate();
       try {
-        for (const entry of old) plugin.migrate(oldEntry(entry), state);
+        for (const entry of old) {
+          beginEvent();
+          plugin.migrate(oldEntry(entry), state);
+        }
       } catch (error) {
         throw failure(expected(error));
       }

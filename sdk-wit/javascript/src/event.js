@@ -1,10 +1,13 @@
 import { Reject } from './index.js';
-import { decoder } from './json.js';
+import { decoder, read as readJson } from './json.js';
+
+const readText = (bytes) => decoder.decode(bytes);
 
 /** What is read of the data. An error says that the data is not what was expected. */
-function valid(read) {
+function valid(read, body) {
+  if (!body) throw new Reject('no_data', 'the event carries no data', '/data');
   try {
-    return read();
+    return read(body);
   } catch (error) {
     throw new Reject('invalid_data', error.message, '/data');
   }
@@ -37,14 +40,11 @@ export class Event {
   }
 
   text() {
-    const { body } = this;
-    if (!body) throw new Reject('no_data', 'the event carries no data', '/data');
-    return valid(() => decoder.decode(body));
+    return valid(readText, this.body);
   }
 
   json() {
-    const text = this.text();
-    return valid(() => JSON.parse(text));
+    return valid(readJson, this.body);
   }
 
   object() {

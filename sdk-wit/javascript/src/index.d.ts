@@ -74,6 +74,37 @@ export interface State {
   cancelTimer(key: string): void;
 }
 
+/** A number stands for its text. `null` and `undefined` find nothing. */
+export type LookupKey = string | number | bigint | null | undefined;
+
+/**
+ * The tables and secret keys that the plugin's stage pins. They are available from the constructor
+ * on, if the class has `static lookups = true`.
+ *
+ * The event fails with `plugin_denied`, which cannot be caught, if the stage does not pin `name`,
+ * if `get` or `floor` names a secret lookup, or if `hmac` names a table or a missing secret.
+ */
+export interface Lookups {
+  /** The parsed value of the row with exactly this key, or `undefined`. */
+  get<Row = any>(name: string, key: LookupKey): Row | undefined;
+  /**
+   * The parsed value of the greatest key up to `key`, or `undefined`. If all keys of the table are
+   * decimal numbers, they are compared by value, and otherwise by their bytes.
+   */
+  floor<Row = any>(name: string, key: LookupKey): Row | undefined;
+  /** The 32 bytes of the HMAC-SHA-256 of `data` under the secret `key`. Text counts as UTF-8. */
+  hmac(name: string, key: string, data: string | ArrayBuffer | ArrayBufferView): Uint8Array;
+  /** The same as 64 lowercase hexadecimal digits. */
+  hmac(
+    name: string,
+    key: string,
+    data: string | ArrayBuffer | ArrayBufferView,
+    encoding: 'hex',
+  ): string;
+}
+
+export const lookups: Lookups;
+
 /** What another version of the plugin remembers under a key. */
 export interface OldEntry {
   readonly key: string;
@@ -126,6 +157,8 @@ export interface Admission extends Plugin {
 /** What a module of a plugin exports as `default`. */
 export interface PluginClass {
   readonly description: Description;
+  /** Whether the plugin uses `lookups`. */
+  readonly lookups?: boolean;
   /**
    * Called with the configuration, and with the names of the destinations that the subscription
    * declares: `default` alone when it has a single one, and none when they are not known yet.

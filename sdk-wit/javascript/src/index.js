@@ -1,4 +1,20 @@
-// What a plugin throws. `index.d.ts` describes the classes that plugins are.
+// What a plugin imports. `index.d.ts` describes the classes that plugins are.
+
+/** Where the running plugin's lookups are. A bundle may have several copies of this module. */
+const ACTIVE_LOOKUPS = Symbol.for('millrace-plugin.lookups');
+
+function activeLookups() {
+  const active = globalThis[ACTIVE_LOOKUPS];
+  if (active) return active;
+  throw new Error("lookups are not available while a module loads; use the plugin's constructor");
+}
+
+/** The tables and secret keys that the plugin's stage pins. */
+export const lookups = {
+  get: (name, key) => activeLookups().get(name, key),
+  floor: (name, key) => activeLookups().floor(name, key),
+  hmac: (name, key, data, encoding) => activeLookups().hmac(name, key, data, encoding),
+};
 
 /** Fails the event for good. */
 export class Reject extends Error {

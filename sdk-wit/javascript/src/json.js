@@ -1,7 +1,7 @@
 // Values as the bytes that the contract has.
+import { decodeJson, encodeJson } from './digits.js';
 
-const encoder = new TextEncoder();
 export const decoder = new TextDecoder('utf-8', { fatal: true });
 
-export const written = (value) => encoder.encode(JSON.stringify(value));
-export const read = (bytes) => JSON.parse(decoder.decode(bytes));
+export const written = (value) => encodeJson(JSON.stringify(value) ?? '');
+export const read = (bytes) => JSON.parse(decodeJson(bytes) ?? decoder.decode(bytes));

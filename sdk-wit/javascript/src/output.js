@@ -1,12 +1,16 @@
 // Converts a plugin's results to the WIT types. A value of the wrong type must throw here, since it
 // would crash the engine later.
 /// <reference lib="es2024.string" />
+import { numberText } from './digits.js';
 import { written } from './json.js';
 
 /** @import { Change, Output } from './index.js' */
 /** @typedef {string | null | undefined} MediaType */
 
 const encoder = new TextEncoder();
+
+const JSON_TYPE = /^[^;]*[/+]json\s*(;|$)/i;
+const OUTPUT_FIELDS = ['data', 'attributes', 'to', 'delayMs'];
 
 /** @param {unknown} value */
 export const wellFormed = (value) => String(value).toWellFormed();
@@ -21,8 +25,12 @@ function checkArray(value, label) {
   throw new TypeError(`${label} must be an array, not of type ${typeof value}`);
 }
 
-/** @param {unknown} value */
-const typeName = (value) => Object.prototype.toString.call(value).slice('[object '.length, -1);
+/** @param {any} value */
+function typeName(value) {
+  // Most values are plain objects, and building a name costs much fuel.
+  if (value?.constructor === Object && value[Symbol.toStringTag] === undefined) return 'Object';
+  return Object.prototype.toString.call(value).slice('[object '.length, -1);
+}
 
 /**
  * Throws unless `value` is an object whose fields are all in `names`. Otherwise a misspelled field,
@@ -33,15 +41,27 @@ const typeName = (value) => Object.prototype.toString.call(value).slice('[object
  * @param {string} label
  */
 export function fields(value, names, label) {
-  const expected = `${label} must be an object with any of ${names.join(', ')}`;
   if (typeName(value) !== 'Object') {
     const found = typeof value === 'object' ? `of type ${typeName(value)}` : String(value);
-    throw new TypeError(`${expected}, but is ${found}`);
+    throw fieldsError(names, label, `is ${found}`);
   }
-  const unknown = Object.keys(/** @type {object} */ (value)).find((name) => !names.includes(name));
-  if (unknown !== undefined) throw new TypeError(`${expected}, but has ${unknown}`);
+  for (const name in value) {
+    // The first name is the usual one, and comparing it saves a call.
+    if (name === names[0] || names.includes(name)) continue;
+    if (Object.hasOwn(/** @type {object} */ (value), name)) {
+      throw fieldsError(names, label, `has ${name}`);
+    }
+  }
   return value;
 }
+
+/**
+ * @param {string[]} names
+ * @param {string} label
+ * @param {string} fault
+ */
+const fieldsError = (names, label, fault) =>
+  new TypeError(`${label} must be an object with any of ${names.join(', ')}, but ${fault}`);
 
 /** @param {string[]} names */
 export const destinations = (names) => checkArray(names, 'the destinations').map(wellFormed);
@@ -52,13 +72,18 @@ export const destinations = (names) => checkArray(names, 'the destinations').map
  * @param {MediaType} mediaType The input event's `datacontenttype`.
  */
 export function outputs(results, mediaType) {
-  const names = ['data', 'attributes', 'to', 'delayMs'];
-  const checked = checkArray(results, 'the outputs').map((it) => fields(it, names, 'an output'));
-  return checked.map(({ to, delayMs, ...result }) => ({
-    to: destinations(to ?? []),
-    delayMs: delayMs == null ? null : toDelay(delayMs),
-    ...change(result, mediaType),
-  }));
+  checkArray(results, 'the outputs');
+
+  // Iterators, callbacks and spreads would each cost the engine more than the work itself.
+  const records = [];
+  for (let index = 0; index < results.length; index++) {
+    const result = fields(results[index], OUTPUT_FIELDS, 'an output');
+    const to = result.to == null ? [] : destinations(result.to);
+    const delayMs = result.delayMs == null ? null : toDelay(result.delayMs);
+    const { payload, attributes } = change(result, mediaType);
+    records[index] = { to, delayMs, payload, attributes };
+  }
+  return records;
 }
 
 /** @param {number} ms */
@@ -76,16 +101,21 @@ function toDelay(ms) {
  * @param {MediaType} mediaType The input event's `datacontenttype`.
  */
 export function change({ data, attributes }, mediaType) {
-  if (['Promise', 'Map', 'Set'].includes(typeName(data))) {
-    throw new TypeError(`data must have a JSON form, but is of type ${typeName(data)}`);
+  const dataType = data === undefined ? 'Undefined' : typeName(data);
+  if (dataType === 'Promise' || dataType === 'Map' || dataType === 'Set') {
+    throw new TypeError(`data must have a JSON form, but is of type ${dataType}`);
   }
-  if (typeName(attributes ?? {}) !== 'Object') throw new TypeError('attributes must be an object');
-  const edits = Object.entries(attributes ?? {}).map(toAttributeEdit);
+
+  const edits = attributes == null ? [] : toAttributeEdits(attributes);
   if (data === undefined) return { payload: { tag: 'same' }, attributes: edits };
-  const typeEdit = edits.find(({ name }) => name === 'datacontenttype');
+
+  const typeEdit = attributes && edits.find(({ name }) => name === 'datacontenttype');
   const type = typeEdit ? typeEdit.value : mediaType;
-  const isJson = type == null || /^[^;]*[/+]json\s*(;|$)/i.test(type);
-  let val = typeof data === 'string' && !isJson ? encoder.encode(data) : asBytes(data);
+  const isJson = type == null || type === 'application/json' || JSON_TYPE.test(type);
+
+  let val;
+  if (typeof data === 'string' && !isJson) val = encoder.encode(data);
+  else if (dataType !== 'Object') val = asBytes(data);
   if (!val) {
     val = written(data);
     if (!isJson && !typeEdit) edits.push({ name: 'datacontenttype', value: 'application/json' });
@@ -99,11 +129,18 @@ function asBytes(data) {
   return data instanceof Uint8Array ? data : undefined;
 }
 
+/** @param {object} attributes */
+function toAttributeEdits(attributes) {
+  if (typeName(attributes) !== 'Object') throw new TypeError('attributes must be an object');
+  return Object.entries(attributes).map(toAttributeEdit);
+}
+
 /** @param {[string, unknown]} entry */
 function toAttributeEdit([key, value]) {
   const name = wellFormed(key);
   if (value == null) return { name, value: null };
   if (value instanceof Date) return { name, value: value.toISOString() };
+  if (typeof value === 'number') return { name, value: numberText(value) };
   if (typeof value !== 'object' && typeof value !== 'function') {
     return { name, value: wellFormed(value) };
   }

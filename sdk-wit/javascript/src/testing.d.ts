@@ -13,10 +13,16 @@ export type Answer =
   | { outputs: { to: string[]; attributes: object; data?: unknown; delay_ms?: number }[] }
   | { reject: Reason };
 
+/** A table's rows by key, or a secret lookup's dummy keys by name, as in files with cases. */
+export type TestLookup = { rows: Record<string, unknown> } | { secrets: Record<string, string> };
+
 /** A configured plugin, called as the broker calls it. */
 export class Harness {
   /** Throws what is wrong with the configuration, as a list. */
-  constructor(Plugin: PluginClass, setup?: { config?: unknown; destinations?: string[] });
+  constructor(
+    Plugin: PluginClass,
+    setup?: { config?: unknown; destinations?: string[]; lookups?: Record<string, TestLookup> },
+  );
   run(event: TestEvent): Answer;
   /** Advances the clock, which otherwise stands still, and returns the result of each timer. */
   advance(ms: number): Answer[];

@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { component, hasTimers, methodOf } from './component.js';
+import { component, hasLookups, hasTimers, methodOf } from './component.js';
 import { read, written } from './json.js';
 import { Store, Timers } from './store.js';
+import { Tables } from './tables.js';
 
 /** The answers, in the form that the files with cases have. */
 const ANSWERS = {
@@ -22,16 +23,22 @@ export class Harness {
   #method;
   #wishes;
   #destinations;
+  #tables;
   #store = new Store();
   #timers = new Timers();
   #now = BigInt(Date.UTC(2026, 0));
 
-  constructor(Plugin, { config = {}, destinations = [] } = {}) {
+  constructor(Plugin, { config = {}, destinations = [], lookups = {} } = {}) {
     this.#method = methodOf(Plugin);
     const store = this.#method === 'handle' ? this.#store : undefined;
-    this.#plugin = component(Plugin, store, hasTimers(Plugin) ? this.#timers : undefined);
+    const timers = hasTimers(Plugin) ? this.#timers : undefined;
+    this.#tables = new Tables(lookups);
+    this.#plugin = component(Plugin, store, timers, hasLookups(Plugin) ? this.#tables : undefined);
     this.#destinations = destinations;
     this.#wishes = this.#plugin.configure({ config: JSON.stringify(config), destinations });
+
+    const denial = this.#tables.takeDenial();
+    if (denial) throw Object.assign(new Error(denial.detail), { code: denial.code });
   }
 
   run(event) {
@@ -60,11 +67,16 @@ export class Harness {
     const before = this.#store.values;
     const entries = Object.entries(old).map(([key, value]) => ({ key, value: written(value) }));
     this.#store.values = new Map();
+    let failure;
     try {
       this.#plugin.migrate(entries);
     } catch ({ val }) {
+      failure = val;
+    }
+    failure = this.#tables.takeDenial() ?? failure;
+    if (failure) {
       this.#store.values = before;
-      return { reject: val };
+      return { reject: failure };
     }
     const state = [...this.#store.values].map(([key, value]) => [key, read(value)]);
     return { state: Object.fromEntries(state) };
@@ -81,6 +93,8 @@ export class Harness {
 
   /** The answer in the form of the cases. A destination that is not declared fails the event. */
   #checked({ tag, val }) {
+    const denial = this.#tables.takeDenial();
+    if (denial) return { reject: denial };
     if (tag === 'err') return { reject: val.val ?? val };
     const answer = ANSWERS[this.#method](val);
     const named = answer.to ?? answer.outputs?.flatMap(({ to }) => to) ?? [];

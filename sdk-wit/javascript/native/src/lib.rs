@@ -1,0 +1,58 @@
+//! The byte loops of the JavaScript SDK, which are too slow in its interpreter.
+//!
+//! `../src/native.wit` documents the functions.
+
+mod digits;
+mod document;
+mod matching;
+mod tokens;
+
+use std::cell::RefCell;
+
+use digits::Digits;
+
+wit_bindgen::generate!({ path: "../src/native.wit" });
+
+thread_local! {
+    static DIGITS: RefCell<Digits> = RefCell::default();
+}
+
+struct Native;
+
+export!(Native);
+
+impl exports::local::init::module_loader::Guest for Native {
+    fn resolve(_referrer: String, specifier: String) -> Result<String, String> {
+        Self::load(specifier)
+    }
+
+    fn load(path: String) -> Result<String, String> {
+        Err(format!("{path} is not part of the plugin's bundle"))
+    }
+
+    fn decode(bytes: Vec<u8>, is_fatal: bool) -> Option<String> {
+        match String::from_utf8(bytes) {
+            Ok(text) => Some(text),
+            Err(_) if is_fatal => None,
+            Err(invalid) => Some(String::from_utf8_lossy(invalid.as_bytes()).into_owned()),
+        }
+    }
+
+    fn encode(text: String) -> Vec<u8> {
+        text.into_bytes()
+    }
+
+    fn decode_json(bytes: Vec<u8>, event: u32) -> Option<String> {
+        let text = String::from_utf8(bytes).ok()?;
+        DIGITS.with_borrow_mut(|digits| digits.remember(text.as_bytes(), event));
+        Some(text)
+    }
+
+    fn encode_json(text: String, event: u32) -> Vec<u8> {
+        DIGITS.with_borrow_mut(|digits| digits.restore(text.into_bytes(), event))
+    }
+
+    fn forget_json() {
+        DIGITS.take();
+    }
+}

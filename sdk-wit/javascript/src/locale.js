@@ -1,0 +1,79 @@
+// The engine has no Intl, and its `toLocale…` functions and `localeCompare` ignore their
+// arguments. These give the results of Node.js with the locale en-US and the time zone UTC, and
+// throw where they cannot. A polyfill of Intl would add its code and data to every instance.
+import { compare } from './collation.js';
+import { formatDate } from './dates.js';
+import { formatNumber } from './numbers.js';
+import { unsupported } from './options.js';
+
+/** @typedef {(this: any, ...parameters: any[]) => unknown} Method */
+
+/** `default` and `und` name no language, so they select the default locale. */
+const AMERICAN_ENGLISH = /^(en|en-US|default|und)$/i;
+
+/** These languages sort by Unicode's default order, except for Canadian French. */
+const DEFAULT_ORDER = /^(?!fr-CA)(en|de|fr|it|nl|pt|default|und)(-[a-z]{2})?$/i;
+
+/** Azerbaijani, Greek, Armenian, Lithuanian and Turkish have their own rules of case. */
+const DEFAULT_CASE = /^(?!(az|el|hy|lt|tr)\b)[a-z]{2,8}(-\w+)*$/i;
+
+/**
+ * Throws unless the preferred locale is absent or supported.
+ * @param {unknown} locales
+ * @param {RegExp} supported
+ */
+function checkLocale(locales, supported) {
+  const preferred = Array.isArray(locales) ? locales[0] : locales;
+  if (preferred === undefined || supported.test(String(preferred))) return;
+  throw unsupported(`the locale '${preferred}'`, "use 'en-US', or a package with its own locales");
+}
+
+/**
+ * Replaces a built-in method. An assignment would make a new one enumerable.
+ * @param {object} prototype
+ * @param {string} name
+ * @param {Method} method
+ */
+function define(prototype, name, method) {
+  Object.defineProperty(prototype, name, { value: method, writable: true, configurable: true });
+}
+
+for (const { prototype } of [Number, BigInt]) {
+  define(prototype, 'toLocaleString', function (locales, options = {}) {
+    checkLocale(locales, AMERICAN_ENGLISH);
+    return formatNumber(this.valueOf(), options);
+  });
+}
+
+for (const [name, parts] of /** @type {const} */ ([
+  ['toLocaleString', 'both'],
+  ['toLocaleDateString', 'date'],
+  ['toLocaleTimeString', 'time'],
+])) {
+  define(Date.prototype, name, function (locales, options = {}) {
+    if (Number.isNaN(this.getTime())) return 'Invalid Date';
+    checkLocale(locales, AMERICAN_ENGLISH);
+    return formatDate(this, options, parts);
+  });
+}
+
+for (const prototype of [Array.prototype, Object.getPrototypeOf(Uint8Array.prototype)]) {
+  define(prototype, 'toLocaleString', function (locales, options) {
+    return Array.from(this, (element) => element?.toLocaleString(locales, options)).join(',');
+  });
+}
+
+define(String.prototype, 'toLocaleLowerCase', function (locales) {
+  checkLocale(locales, DEFAULT_CASE);
+  return String(this).toLowerCase();
+});
+
+define(String.prototype, 'toLocaleUpperCase', function (locales) {
+  checkLocale(locales, DEFAULT_CASE);
+  return String(this).toUpperCase();
+});
+
+define(String.prototype, 'localeCompare', function (other, locales, options) {
+  if (locales !== undefined) checkLocale(locales, DEFAULT_ORDER);
+  return compare(String(this), String(other), options);
+});
