@@ -6,6 +6,7 @@
 
 mod cloud;
 mod item;
+mod lookups;
 mod plan;
 mod report;
 mod request;
@@ -307,6 +308,13 @@ async fn copy(accounts: &mut [Account], report: &mut Report) -> Result<()> {
         for account in &mut *accounts {
             if !is_retry {
                 account.copy_plugins(report).await?;
+                let lookups = lookups::LookupTransfer {
+                    source: &mut account.source,
+                    target: &mut account.target,
+                    plan: &mut account.plan,
+                    prefix: &account.prefix,
+                };
+                lookups.run(report).await?;
             }
             let mut refused = account.target.create(&account.plan.changes).await?;
             let changes = std::mem::take(&mut account.plan.changes);

@@ -15,6 +15,7 @@ pub mod failure;
 mod import;
 mod input;
 mod jobs;
+mod lookup;
 mod messaging;
 mod observe;
 pub mod output;
@@ -113,6 +114,8 @@ pub enum Command {
     Top(top::TopArgs),
     /// Build, deploy and manage WebAssembly plugins
     Plugin(Group<plugin::PluginVerb>),
+    /// Manage lookups: the tables and secret keys that stages use
+    Lookup(Group<lookup::LookupVerb>),
     /// Inspect, redrive or discard events that a plugin failed on
     Parked(Group<parked::ParkedVerb>),
     /// Save a broker address and token as a profile
@@ -184,6 +187,7 @@ impl Command {
             Self::Explain(args) => explain::run(args).await,
             Self::Top(args) => top::run(args).await,
             Self::Plugin(args) => plugin::run(args).await,
+            Self::Lookup(args) => lookup::run(args).await,
             Self::Parked(args) => parked::run(args).await,
             Self::Login(args) => login::login(args).await,
             Self::Logout(args) => login::logout(&args),

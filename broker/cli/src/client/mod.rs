@@ -15,6 +15,7 @@ pub(crate) mod hints;
 mod http_response;
 pub mod job;
 mod local;
+pub(crate) mod lookups;
 mod payload;
 pub mod plugin_cache;
 pub mod process;

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{Client, Endpoint};
 use crate::failure::Problem;
-use crate::output::log_line::LogLine;
+use crate::output::{self, log_line::LogLine};
 
 /// The largest page that the API returns.
 const PAGE_ITEMS: u32 = 1_000;
@@ -170,6 +170,21 @@ pub(crate) struct Binding {
     pub(crate) version: String,
     #[serde(default)]
     pub(crate) config: Value,
+    /// The version of each lookup that it pins.
+    #[serde(default)]
+    pub(crate) lookups: BTreeMap<String, String>,
+}
+
+impl Binding {
+    /// Formats the plugin and its pins, as in `jq@1.2.0 with customers@7`.
+    pub(crate) fn label(&self) -> String {
+        let plugin = format!("{}@{}", self.name, self.version);
+        let pins = self
+            .lookups
+            .iter()
+            .map(|(name, version)| (name.as_str(), version.as_str()));
+        output::with_pins(plugin, pins)
+    }
 }
 
 #[derive(Deserialize)]
@@ -253,6 +268,9 @@ pub(crate) struct Decision<T> {
     pub(crate) to: Vec<T>,
     pub(crate) plugin: Option<String>,
     pub(crate) config_digest: Option<String>,
+    /// The lookups that its stages pinned, as `NAME@VERSION`.
+    #[serde(default)]
+    pub(crate) lookups: Vec<String>,
     pub(crate) reason: Option<String>,
     #[serde(default)]
     pub(crate) log: Vec<LogLine>,

@@ -9,6 +9,13 @@ use crate::failure;
 
 const MANIFEST: &str = include_str!("../../../../plugins/shipped.json");
 
+/// The latest jq that a command selects unasked. Later versions add functions, and existing
+/// commands must keep their results.
+const JQ_DEFAULT: &str = "1.1.0";
+
+/// The first version of jq that can use lookups.
+pub(crate) const JQ_WITH_LOOKUPS: &str = "1.2.0";
+
 #[derive(Deserialize)]
 pub(crate) struct ShippedPlugin {
     pub(crate) name: String,
@@ -35,18 +42,34 @@ pub(crate) fn listed(page: &Value) -> Vec<ShippedPlugin> {
     decode::<PluginPage>(page).unwrap_or_default().shipped
 }
 
-/// Returns the newest shipped version that the broker has. If it has none, returns this binary's
-/// newest, so that the request that uses it fails with the broker's own error.
-pub(crate) async fn newest(client: &mut Client, name: &str) -> String {
+/// Returns whether this binary ships a version that only an option or a lookup selects.
+pub(crate) fn is_opt_in(name: &str, version: &str) -> bool {
+    is_beyond_default(name, version) && versions(name).iter().any(|shipped| shipped == version)
+}
+
+fn is_beyond_default(name: &str, version: &str) -> bool {
+    name == "jq" && numbers(version) > numbers(JQ_DEFAULT)
+}
+
+fn numbers(version: &str) -> Vec<Option<u64>> {
+    version.split('.').map(|part| part.parse().ok()).collect()
+}
+
+/// Returns the version that a bare name selects: the newest that the broker ships, but at most
+/// [`JQ_DEFAULT`] of jq. If the broker has none, returns this binary's, so that the request that
+/// uses it fails with the broker's own error.
+pub(crate) async fn default_version(client: &mut Client, name: &str) -> String {
     let plugins = Endpoint::of(["v1", "plugins"]);
     let search = plugins.clone().query("prefix", Some(name));
     let shipped = listed(&client.get(search).await.unwrap_or_default());
     let same_name = shipped.into_iter().filter(|it| it.name == name);
     let listed_versions = Vec::from_iter(same_name.map(|it| it.version));
-    let built_in = versions(name);
+    let mut built_in = versions(name);
+    built_in.retain(|version| !is_beyond_default(name, version));
 
     let mut candidates = Vec::from_iter(built_in.iter().chain(&listed_versions));
-    candidates.sort_by_key(|it| Vec::from_iter(it.split('.').map(|part| part.parse::<u64>().ok())));
+    candidates.retain(|version| !is_beyond_default(name, version));
+    candidates.sort_by_key(|version| numbers(version));
     for version in candidates.into_iter().rev() {
         // An unlisted version may still exist: the list needs a permission, and omits versions that
         // the account has uploaded itself.

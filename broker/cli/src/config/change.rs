@@ -179,6 +179,12 @@ impl Change {
         used.any(|it| it == plugin)
     }
 
+    /// Returns whether the resource would pin this lookup, written `NAME@VERSION`.
+    pub(crate) fn pins(&self, lookup: &str) -> bool {
+        let mut pinned = self.config().into_iter().flat_map(stages::pinned);
+        pinned.any(|pin| pin == lookup)
+    }
+
     /// Returns the configuration to put; `None` for other requests.
     pub(super) fn config(&self) -> Option<&Value> {
         match &self.verb {

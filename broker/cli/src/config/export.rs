@@ -165,6 +165,9 @@ impl Omissions {
             for plugin in resources[kind].values().flat_map(stages::used) {
                 add(PLUGINS, &plugin);
             }
+            for lookup in resources[kind].values().flat_map(stages::pinned) {
+                add("the rows and secrets of these lookups", &lookup);
+            }
         }
     }
 

@@ -37,6 +37,7 @@ use overwrite::Source;
 use pause::KeptPause;
 use prepared::Prepared;
 pub(crate) use project::{ApplyArgs, ChangesArgs, EndChangeArgs, PlanArgs, RedoArgs, TestArgs};
+pub(crate) use project::{Push, PushOptions};
 use rounds::Refusals;
 pub use startup::{AppliedConfig, ApplyError, StartupConfig};
 
@@ -51,7 +52,7 @@ pub enum ConfigVerb {
     /// Print topics, queues, schedules, alarms, users and policies as JSON
     ///
     /// Exports every account that you can read, or only the one given with --account. Plugins,
-    /// messages, user keys, and webhook secrets and headers are not exported; the affected
+    /// lookups, messages, user keys, and webhook secrets and headers are not exported; the affected
     /// resources are listed on standard error.
     Export {
         /// Which broker.

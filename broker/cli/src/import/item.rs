@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::client::Endpoint;
+use crate::client::lookups::Lookup;
 use crate::config::Resources;
 use crate::input::values::Subscription;
 
@@ -27,6 +28,7 @@ pub(super) struct Inventory {
     pub(super) created: BTreeMap<(String, String), String>,
     /// The digest of each plugin version.
     pub(super) plugins: BTreeMap<PluginId, String>,
+    pub(super) lookups: BTreeMap<String, Lookup>,
     /// The queues and parked lists, in the order in which they are copied.
     pub(super) lists: Vec<List>,
     /// Data of the source that an import does not copy.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::item::{self, Gap, Inventory, List, Place, PluginId};
+use crate::client::lookups::LookupVersion;
 use crate::config::{self, Change, Resources};
 use crate::input::trial::{self, Trial};
 use crate::resource::has;
@@ -13,6 +14,8 @@ use crate::resource::has;
 pub(super) struct Plan {
     /// The plugin versions to upload.
     pub(super) plugins: Vec<PluginId>,
+    /// The versions of lookups that the target lacks.
+    pub(super) lookups: Vec<LookupVersion>,
     /// The resources to create. Nothing is changed or deleted.
     pub(super) changes: Vec<Change>,
     pub(super) conflicts: Vec<Conflict>,
@@ -43,6 +46,7 @@ impl Plan {
     pub(super) fn new(source: &Inventory, target: &Inventory) -> Self {
         let mut plan = Self {
             plugins: Vec::new(),
+            lookups: Vec::new(),
             changes: Vec::new(),
             conflicts: Vec::new(),
             gaps: Vec::new(),
@@ -60,6 +64,7 @@ impl Plan {
                 }),
             }
         }
+        plan.compare_lookups(source, target);
         let mut missing = Resources::new();
         for (kind, configs) in &source.configs {
             for (name, config) in configs {
@@ -76,6 +81,25 @@ impl Plan {
         }
         plan.changes = config::changes(&Resources::new(), &missing, false);
         plan
+    }
+
+    /// Finds the versions of lookups that the target lacks, or has with other rows.
+    fn compare_lookups(&mut self, source: &Inventory, target: &Inventory) {
+        for (name, lookup) in &source.lookups {
+            let in_target = target.lookups.get(name);
+            // The oldest is copied first, so that both brokers agree on the newest.
+            for stored in lookup.versions.iter().rev() {
+                match in_target.and_then(|lookup| lookup.version(&stored.version)) {
+                    None => self.lookups.push(stored.clone()),
+                    Some(current) if current.digest == stored.digest => {}
+                    Some(_) => self.conflicts.push(Conflict {
+                        kind: "lookups".to_owned(),
+                        name: format!("{name}@{}", stored.version),
+                        difference: "rows".to_owned(),
+                    }),
+                }
+            }
+        }
     }
 
     /// Notes a conflict unless the target has the source's settings. It may have more, such as a

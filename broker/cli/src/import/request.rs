@@ -69,7 +69,7 @@ struct Version {
 
 /// The result of [`list_all`].
 pub(super) struct Listing {
-    /// The configurations and plugin versions.
+    /// The configurations, plugin versions and lookups.
     pub(super) inventory: Inventory,
     /// The configurations with the read-only fields that the broker adds.
     pub(super) raw_resources: Resources,
@@ -97,6 +97,15 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
     match list_plugin_digests(client).await {
         Ok(plugins) => inventory.plugins = plugins,
         Err(error) if record_and_tolerate("plugins", &error) => {}
+        Err(error) => return Err(error),
+    }
+    match config::list(client, &Endpoint::of(["v1", "lookups"])).await {
+        Ok(listed) => {
+            for (name, lookup) in listed {
+                inventory.lookups.insert(name, decode(&lookup)?);
+            }
+        }
+        Err(error) if record_and_tolerate("lookups", &error) => {}
         Err(error) => return Err(error),
     }
     for kind in ["queues", "topics"] {

@@ -16,9 +16,9 @@ use super::item::{DeadLetter, Gap, Inventory, Item, List, Page, Place, State};
 use super::request::{self, CreationTime, Listing};
 use crate::client::profile::Profile;
 use crate::client::response::{Page as Listed, decode};
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, lookups};
 use crate::config::Resources;
-use crate::failure::{Problem, Usage};
+use crate::failure::{self, Problem, Usage};
 use crate::input::values::Subscription;
 
 /// The number of items in one page.
@@ -127,6 +127,19 @@ impl Source {
         let endpoint = endpoint.query("format", Some("wasm"));
         let response = request::get(&mut self.client, &endpoint).await;
         Ok(response.map_err(source_error)?.body)
+    }
+
+    /// Downloads the JSON Lines of a lookup's version.
+    pub(super) async fn table(&mut self, name: &str, version: &str) -> Result<Bytes> {
+        let endpoint = lookups::endpoint(name, version).query("format", Some("rows"));
+        let response = request::get(&mut self.client, &endpoint).await;
+        let advice = "Provide credentials for the source that have lookup:use.";
+        let error = match response {
+            Ok(response) => return Ok(response.body),
+            Err(error) if failure::has_code(&error, "forbidden") => error,
+            Err(error) => return Err(source_error(error)),
+        };
+        Err(failure::with_advice(error, "forbidden", advice).context("cannot read the source"))
     }
 
     /// Begins to read a list.

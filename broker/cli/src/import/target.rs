@@ -11,7 +11,7 @@ use super::item::{Inventory, Item, List, Place};
 use super::request;
 use crate::client::profile::Profile;
 use crate::client::response::decode;
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, Endpoint, lookups};
 use crate::config::{self, Change};
 use crate::failure::{self, Usage};
 
@@ -82,6 +82,26 @@ impl Target {
         let content_type = Some("application/wasm");
         request::send_with_retries(&mut self.client, Method::PUT, &endpoint, content_type, wasm)
             .await?;
+        Ok(())
+    }
+
+    pub(super) async fn put_table(
+        &mut self,
+        name: &str,
+        version: &str,
+        lines: Bytes,
+    ) -> Result<()> {
+        let endpoint = lookups::endpoint(name, version);
+        let content_type = Some("application/x-ndjson");
+        request::send_with_retries(
+            &mut self.client,
+            Method::PUT,
+            &endpoint,
+            content_type,
+            lines,
+        )
+        .await
+        .map_err(lookups::explain_older_broker)?;
         Ok(())
     }
 

@@ -8,5 +8,6 @@ pub(crate) mod destination;
 pub(crate) mod json_error;
 pub(crate) mod json_file;
 pub(crate) mod stages;
+pub(crate) mod table;
 pub(crate) mod trial;
 pub(crate) mod values;

@@ -5,15 +5,18 @@
 
 pub(crate) mod bypass;
 mod options;
+pub(crate) mod pins;
 pub(crate) mod shorthand;
 pub(crate) mod timers;
 
 use serde_json::{Map, Value, json};
 
 use super::values::{PluginChoice, Subscription};
+use crate::client::response::{Binding, decode};
 use crate::client::{Client, Endpoint};
 use crate::failure::Usage;
 pub(crate) use options::{read_expression, typed_expression};
+use pins::{Pin, PinOptions};
 use shorthand::Purpose;
 
 const POSITIONAL: &str = "stages";
@@ -23,6 +26,9 @@ const JQ_FILE: &str = "jq-file";
 const USE_VERSION: &str = "use-version";
 pub(crate) const JQ: &str = "jq";
 const NO_PLUGIN: &str = "no-plugin";
+const LOOKUP: &str = "lookup";
+const NO_LOOKUPS: &str = "no-lookups";
+const JQ_VERSION: &str = "jq-version";
 
 /// The version that a `plugin` command names, also in positional arguments.
 pub(crate) type VersionArgs = Stages<IN_COMMAND>;
@@ -63,15 +69,41 @@ pub(crate) struct Stages<const PLACE: usize> {
     config: Option<Value>,
     /// The number of a version that the broker keeps.
     number: Option<u64>,
+    pins: PinOptions,
 }
 
 #[derive(Debug)]
 struct Stage {
     plugin: PluginChoice,
     config: Option<Value>,
+    /// The lookups that follow it on the command line.
+    lookups: Vec<Pin>,
+    /// The field `lookups` of a deployment, backtest or redo. Without it, the broker inherits.
+    resolved_lookups: Option<Value>,
 }
 
 impl Stage {
+    fn new(plugin: PluginChoice, config: Option<Value>) -> Self {
+        Self {
+            plugin,
+            config,
+            lookups: Vec::new(),
+            resolved_lookups: None,
+        }
+    }
+
+    /// Names a stage that is in the API's form.
+    fn from_binding(binding: &Value) -> anyhow::Result<Self> {
+        let Binding {
+            name,
+            version,
+            config,
+            ..
+        } = decode(binding)?;
+        let version = Some(version);
+        Ok(Self::new(PluginChoice { name, version }, Some(config)))
+    }
+
     /// Returns the version, or a placeholder. `is_existing` means that the stage replaces a stage
     /// of the same plugin.
     fn version(&self, is_existing: bool) -> &str {
@@ -85,7 +117,12 @@ impl Stage {
     /// Builds the stage for a deployment, backtest or redo, where the broker inherits the
     /// configuration.
     fn to_rollout_json(&self) -> Value {
-        json!({"name": self.plugin.name, "version": self.version(true), "config": self.config})
+        let mut stage =
+            json!({"name": self.plugin.name, "version": self.version(true), "config": self.config});
+        if let Some(lookups) = &self.resolved_lookups {
+            stage["lookups"] = lookups.clone();
+        }
+        stage
     }
 }
 
@@ -96,7 +133,17 @@ pub(crate) fn jq_config(expression: &str) -> Value {
 
 impl VersionArgs {
     /// The ids of the arguments that name a version.
-    pub(crate) const IDS: [&str; 6] = [POSITIONAL, PLUGIN, JQ, JQ_FILE, NO_PLUGIN, USE_VERSION];
+    pub(crate) const IDS: [&str; 9] = [
+        POSITIONAL,
+        PLUGIN,
+        JQ,
+        JQ_FILE,
+        NO_PLUGIN,
+        USE_VERSION,
+        LOOKUP,
+        NO_LOOKUPS,
+        JQ_VERSION,
+    ];
 
     /// Chooses the versions that were not named. It must precede [`Self::add_to`].
     pub(crate) async fn resolve(
@@ -104,21 +151,63 @@ impl VersionArgs {
         client: &mut Client,
         on: &Subscription,
     ) -> anyhow::Result<()> {
-        let stages = self.stages.iter_mut().flatten().enumerate();
-        let unversioned = Vec::from_iter(stages.filter(|(_, it)| it.plugin.version.is_none()));
-        if unversioned.is_empty() {
+        let stages = self.stages.as_deref().unwrap_or_default();
+        let sets_pins =
+            self.pins.is_given() || stages.iter().any(|stage| !stage.lookups.is_empty());
+        if !sets_pins && stages.iter().all(|stage| stage.plugin.version.is_some()) {
             return Ok(());
         }
+
         let owner = if on.is_admission() {
             Endpoint::of(["v1", "topics", &on.topic])
         } else {
             on.path()
         };
-        let current = shorthand::fetch_current(client, owner).await?;
-        for (index, stage) in unversioned {
-            let wanted = stage.to_rollout_json();
-            let version = shorthand::version(client, &wanted, index, &current, Purpose::Rollout);
-            stage.plugin.version = Some(version.await);
+        // Without the current pins, those that are not named would be lost.
+        let current = if sets_pins {
+            client.get(owner).await?
+        } else {
+            shorthand::fetch_current(client, owner).await?
+        };
+
+        let current_stages = in_force(&current);
+        if sets_pins || current_stages.iter().any(pins::is_beyond_defaults) {
+            self.resolve_pins(client, &current_stages, sets_pins)
+                .await?;
+        }
+
+        for (index, stage) in self.stages.iter_mut().flatten().enumerate() {
+            if stage.plugin.version.is_none() {
+                let wanted = stage.to_rollout_json();
+                let version =
+                    shorthand::version(client, &wanted, index, &current, Purpose::Rollout);
+                stage.plugin.version = Some(version.await);
+            }
+        }
+        Ok(())
+    }
+
+    /// Chooses the pins, and the versions of jq that follow from them, as an update would.
+    async fn resolve_pins(
+        &mut self,
+        client: &mut Client,
+        current_stages: &[Value],
+        sets_pins: bool,
+    ) -> anyhow::Result<()> {
+        let mut bindings = self.bindings(current_stages)?.unwrap_or_default();
+        if self.stages.is_none() {
+            let stages = bindings.iter().map(Stage::from_binding);
+            self.stages = Some(stages.collect::<anyhow::Result<_>>()?);
+        }
+
+        for (stage, binding) in self.stages.iter_mut().flatten().zip(&mut bindings) {
+            pins::resolve(client, binding, &Value::Null).await?;
+            if !shorthand::has_placeholder(binding) {
+                stage.plugin.version = binding["version"].as_str().map(str::to_owned);
+            }
+            if sets_pins {
+                stage.resolved_lookups = Some(binding.get("lookups").cloned().unwrap_or(json!({})));
+            }
         }
         Ok(())
     }
@@ -138,6 +227,15 @@ impl VersionArgs {
     }
 }
 
+/// Returns the stages of a subscription or topic from which a deployment, backtest or redo
+/// inherits. During a guarded switch, they are those of the canary.
+fn in_force(current: &Value) -> Vec<Value> {
+    let mut trials = [&current["canary"], &current["admission_canary"]].into_iter();
+    let switched = trials.find(|trial| trial["share_percent"] == 100 && trial["migrates"] != true);
+    let holder = switched.or(current.get("admission")).unwrap_or(current);
+    with_later(holder).cloned().collect()
+}
+
 impl<const PLACE: usize> Stages<PLACE> {
     /// Returns whether the options name stages.
     pub(crate) fn is_given(&self) -> bool {
@@ -147,15 +245,26 @@ impl<const PLACE: usize> Stages<PLACE> {
     /// Builds the API's form of the stages, if the options name or configure any.
     fn bindings(&self, current_stages: &[Value]) -> Result<Option<Vec<Value>>, Usage> {
         let flags = &FLAGS[PLACE];
-        match (&self.stages, &self.config) {
-            (Some(stages), _) => {
-                let bindings =
-                    (0..stages.len()).map(|at| binding(flags, stages, at, current_stages));
-                bindings.collect::<Result<_, _>>().map(Some)
+        if let Some(stages) = &self.stages {
+            let mut bindings = Vec::new();
+            for index in 0..stages.len() {
+                bindings.push(binding(flags, stages, index, current_stages, &self.pins)?);
             }
-            (None, Some(config)) => Ok(Some(vec![reconfigure(flags, current_stages, config)?])),
-            (None, None) => Ok(None),
+            if !self.pins.clears {
+                pins::warn_of_dropped(current_stages, &bindings);
+            }
+            return Ok(Some(bindings));
         }
+
+        let mut bindings = match &self.config {
+            Some(config) => vec![reconfigure(flags, current_stages, config)?],
+            None if self.pins.is_given() => current_stages.to_vec(),
+            None => return Ok(None),
+        };
+        if self.pins.is_given() {
+            self.pins.edit(&mut bindings, flags.owner)?;
+        }
+        Ok(Some(bindings))
     }
 }
 
@@ -221,8 +330,14 @@ fn binding(
     stages: &[Stage],
     index: usize,
     current_stages: &[Value],
+    options: &PinOptions,
 ) -> Result<Value, Usage> {
-    let Stage { plugin, config } = &stages[index];
+    let Stage {
+        plugin,
+        config,
+        lookups,
+        ..
+    } = &stages[index];
     let name = &plugin.name;
     let count = |stages: &[Stage]| stages.iter().filter(|it| it.plugin.name == *name).count();
     let same_plugin = Vec::from_iter(current_stages.iter().filter(|it| it["name"] == *name));
@@ -249,6 +364,11 @@ fn binding(
     binding["version"] = json!(stages[index].version(inherited.is_some()));
     if let Some(config) = config {
         binding["config"] = config.clone();
+    }
+
+    options.pin(&mut binding, lookups);
+    if plugin.version.is_none() {
+        options.choose_jq_version(&mut binding, inherited);
     }
     Ok(binding)
 }
@@ -278,21 +398,29 @@ pub(crate) fn listed_in(holder: &Value) -> &[Value] {
     }
 }
 
-/// Returns the plugin versions that a topic or subscription uses.
-pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
+/// Returns the stages of a topic, subscription or link, including those on trial.
+fn all_stages(config: &Value) -> impl Iterator<Item = &Value> {
     let holders = [
         config,
         &config["canary"],
         &config["admission"],
         &config["admission_canary"],
     ];
-    holders
-        .into_iter()
-        .flat_map(with_later)
-        .filter_map(|plugin| {
-            let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
-            Some(format!("{name}@{version}"))
-        })
+    holders.into_iter().flat_map(with_later)
+}
+
+/// Returns the plugin versions that a topic or subscription uses.
+pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
+    all_stages(config).filter_map(|plugin| {
+        let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
+        Some(format!("{name}@{version}"))
+    })
+}
+
+/// Returns the lookups that a topic, subscription or link pins, each as `NAME@VERSION`.
+pub(crate) fn pinned(config: &Value) -> impl Iterator<Item = String> {
+    let pins = all_stages(config).flat_map(pins::of);
+    pins.map(|(name, version)| format!("{name}@{version}"))
 }
 
 /// Converts a subscription or topic to the form that the broker stores, which uses `plugins` only

@@ -25,7 +25,15 @@ pub struct ExplainArgs {
     client: ClientArgs,
 }
 
-const COLUMNS: [&str; 6] = ["name", "outcome", "to", "plugin", "config_digest", "reason"];
+const COLUMNS: [&str; 7] = [
+    "name",
+    "outcome",
+    "to",
+    "plugin",
+    "lookups",
+    "config_digest",
+    "reason",
+];
 
 #[derive(Deserialize)]
 struct Explanation {
@@ -145,12 +153,20 @@ fn print_explanation(
         json!({
             "name": name, "outcome": decision.outcome, "to": to, "plugin": decision.plugin,
             "reason": decision.reason, "config_digest": decision.config_digest,
+            "lookups": decision.lookups,
         })
     });
     let mut columns = COLUMNS.to_vec();
     let mut decisions = explanation.subscriptions.iter();
     if decisions.all(|it| it.config_digest.is_none()) {
         columns.retain(|column| *column != "config_digest");
+    }
+    if explanation
+        .subscriptions
+        .iter()
+        .all(|decision| decision.lookups.is_empty())
+    {
+        columns.retain(|column| *column != "lookups");
     }
     out.items(
         &json!({ "items": Value::from_iter(rows) }),
@@ -225,16 +241,21 @@ pub(crate) fn print(out: Output, response: &Value) -> Result<()> {
     }
     let mut items = Vec::new();
     let mut lacks_reasons = false;
+    let mut has_lookups = false;
     for message in decode::<Published>(response)?.messages {
         for decision in message.subscriptions {
             lacks_reasons |= decision.outcome == "filtered" && decision.reason.is_none();
+            has_lookups |= !decision.lookups.is_empty();
             items.push(json!({
                 "event": message.id, "name": decision.name, "outcome": decision.outcome,
                 "to": decision.to, "plugin": decision.plugin, "reason": decision.reason,
+                "lookups": decision.lookups,
             }));
         }
     }
-    let columns = ["event", "name", "outcome", "to", "plugin", "reason"];
+    let mut columns = vec!["event", "name", "outcome", "to", "plugin"];
+    columns.extend(has_lookups.then_some("lookups"));
+    columns.push("reason");
     out.items(&json!({ "items": items }), &columns, NO_SUBSCRIPTIONS)?;
     if lacks_reasons {
         out.done(WHY_FILTERED, response)?;

@@ -171,10 +171,24 @@ fn statement(value: &Value) -> Option<String> {
     ))
 }
 
-/// Formats a plugin as `NAME@VERSION`, without its configuration.
+/// Formats a plugin as `NAME@VERSION` with its pins, but without its configuration.
 fn plugin(value: &Value) -> Option<String> {
     let (name, version) = (value["name"].as_str()?, value["version"].as_str()?);
-    Some(format!("{name}@{version}"))
+    let pins = value["lookups"].as_object().into_iter().flatten();
+    let pins = pins.filter_map(|(name, version)| Some((name.as_str(), version.as_str()?)));
+    Some(with_pins(format!("{name}@{version}"), pins))
+}
+
+/// Appends the versions of lookups to a plugin's label, as in `jq@1.2.0 with customers@7, keys@1`.
+pub(crate) fn with_pins<'a>(
+    plugin: String,
+    pins: impl Iterator<Item = (&'a str, &'a str)>,
+) -> String {
+    let pins = Vec::from_iter(pins.map(|(name, version)| format!("{name}@{version}")));
+    if pins.is_empty() {
+        return plugin;
+    }
+    format!("{plugin} with {}", pins.join(", "))
 }
 
 /// Formats destinations as `QUEUE`, `topic:TOPIC`, or `NAME=QUEUE` for each one of a router.

@@ -19,6 +19,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use serde_json::Value;
 
+pub(crate) use cells::with_pins;
 pub(crate) use escape::sanitize_text;
 pub use escape::{one_line, safe_json};
 pub(crate) use verbatim::{Verbatim, compact, indented, inexact_number};

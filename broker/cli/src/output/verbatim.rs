@@ -140,8 +140,28 @@ fn characters(json: &str) -> impl Iterator<Item = (char, bool)> {
 
 /// Removes the white space between the tokens of `json`.
 pub(crate) fn compact(json: &str) -> String {
-    let kept = characters(json).filter(|(it, in_string)| *in_string || !it.is_ascii_whitespace());
-    kept.map(|(character, _)| character).collect()
+    // Tables of many megabytes pass through here, and iterators are slow without optimization.
+    let bytes = json.as_bytes();
+    let mut compacted = String::with_capacity(json.len());
+    let mut in_string = false;
+    let mut token_start = 0;
+    let mut position = 0;
+    while position < bytes.len() {
+        match bytes[position] {
+            b'"' => in_string = !in_string,
+            b'\\' if in_string => position += 1,
+            b' ' | b'\t' | b'\n' | b'\r' if !in_string => {
+                if token_start < position {
+                    compacted.push_str(&json[token_start..position]);
+                }
+                token_start = position + 1;
+            }
+            _ => {}
+        }
+        position += 1;
+    }
+    compacted.push_str(&json[token_start..]);
+    compacted
 }
 
 /// Indents `json`, with each member and item on its own line.

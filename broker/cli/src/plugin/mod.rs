@@ -3,9 +3,11 @@
 //!
 //! The other subcommands are in `authoring` and `rollout`, which it may use.
 
+mod inline_lookups;
 mod logs;
 mod remote;
 mod state;
+mod temporary;
 mod testing;
 mod trial;
 

@@ -10,12 +10,12 @@ use clap::Args;
 use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
-use tempfile::TempDir;
 
+use super::inline_lookups::Cases;
+use super::temporary::TemporaryBroker;
 use super::{remote, trial};
 use crate::authoring::project;
 use crate::client::Client;
-use crate::client::process::{self, Process};
 use crate::client::response::decode;
 use crate::failure::Usage;
 use crate::input::values::{PluginChoice, PluginVersion};
@@ -31,6 +31,11 @@ as one batch and then one at a time. No running broker is needed.
 
   {\"config\": {}, \"destinations\": [\"eu\", \"us\"], \"cases\": [
     {\"name\": \"France\", \"event\": {\"data\": {\"country\": \"fr\"}}, \"expect\": {\"to\": [\"eu\"]}}]}
+
+A file gives its lookups inline, with dummy secrets:
+
+  \"lookups\": {\"customers\": {\"rows\": {\"007\": {\"plan\": \"pro\"}}},
+              \"keys\": {\"secrets\": {\"email\": \"dummy\"}}}
 
 Examples:
   millrace plugin test
@@ -121,22 +126,26 @@ struct PluginSize {
 
 /// Starts a temporary broker, and runs the component there on the cases of all files.
 async fn run_cases(component: &Path, files: &[PathBuf], updates: bool) -> Result<TestRun> {
-    let trials = files.iter().map(|file| trial::read(file));
-    let trials = trials.collect::<Result<Vec<_>>>()?;
-    let data = TempDir::with_prefix("millrace-test-")
-        .context("cannot create a temporary data directory")?;
-    let broker = Process::test_broker(data.path(), None).await?;
-    let mut client = Client::new(broker.url())?;
-    process::wait_until_ready(&mut client).await?;
-    let plugin = upload_or_resolve(&mut client, component).await?;
+    let mut trials = Vec::new();
+    for file in files {
+        let text = trial::read(file)?;
+        let cases = Cases::parse(&text).with_context(|| file.display().to_string())?;
+        trials.push((text, cases));
+    }
+    let has_lookups = trials.iter().any(|(_, cases)| cases.has_lookups);
+
+    let mut broker = TemporaryBroker::start().await?;
+    let client = &mut broker.client;
+    let plugin = upload_or_resolve(client, component, has_lookups).await?;
     let PluginSize { bytes } = client.get_as(plugin.endpoint()).await?;
+
     let mut all_results = Vec::new();
-    for (file, cases) in files.iter().zip(trials) {
-        let response = trial::run(&mut client, &plugin, &cases).await;
+    for (file, (text, cases)) in files.iter().zip(trials) {
+        let response = trial::run_with_inline_lookups(client, &plugin, &cases).await;
         let response = response.with_context(|| format!("cannot run {}", file.display()))?;
         let results = response.into_items("results");
         if updates {
-            trial::update(file, &cases, &results)?;
+            trial::update(file, &text, &results)?;
         }
         for mut result in results {
             if let Verbatim::Object(members) = &mut result {
@@ -146,7 +155,7 @@ async fn run_cases(component: &Path, files: &[PathBuf], updates: bool) -> Result
             all_results.push(result);
         }
     }
-    broker.kill().await?;
+    broker.stop().await?;
     Ok(TestRun {
         component_bytes: bytes,
         results: all_results,
@@ -155,14 +164,18 @@ async fn run_cases(component: &Path, files: &[PathBuf], updates: bool) -> Result
 
 /// Uploads the file `component`, or resolves it as the name of a shipped plugin if no such file
 /// exists.
-async fn upload_or_resolve(client: &mut Client, component: &Path) -> Result<PluginVersion> {
+async fn upload_or_resolve(
+    client: &mut Client,
+    component: &Path,
+    has_lookups: bool,
+) -> Result<PluginVersion> {
     if !component.exists()
         && let Some(name) = component.to_str()
         && !name.contains('/')
         && !name.ends_with(".wasm")
         && let Ok(shipped) = name.parse::<PluginChoice>()
     {
-        return Ok(shipped.resolve(client).await);
+        return Ok(shipped.for_lookups(has_lookups).resolve(client).await);
     }
     let plugin = PluginVersion::exact("test@0.0.0").map_err(Usage::new)?;
     remote::upload(client, Method::PUT, plugin.endpoint(), component, None).await?;

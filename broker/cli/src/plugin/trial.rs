@@ -15,9 +15,12 @@ use serde::de::IgnoredAny;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
+use super::inline_lookups::Cases;
+use super::temporary::TemporaryBroker;
 use crate::client::response::decode;
 use crate::client::{Client, Payload, shipped};
 use crate::failure::Usage;
+use crate::input::stages::pins::{self, Pin};
 use crate::input::values::{JsonArg, PluginChoice, PluginVersion};
 use crate::input::{json_error, stages};
 use crate::output::{self, Output, Verbatim};
@@ -28,10 +31,13 @@ Examples:
   millrace plugin try order-router@1.1.0 tests/orders.json
   millrace plugin try order-router@1.1.0 --topic orders --destination eu --destination us
   millrace plugin try --jq '{id, total}' --topic orders
+  millrace plugin try --jq 'lookup(\"customers\"; .customer)' --lookup customers --topic orders
 
 Format of a test file:
   {\"config\": {}, \"destinations\": [\"eu\", \"us\"], \"cases\": [
-    {\"name\": \"France\", \"event\": {\"data\": {\"country\": \"fr\"}}, \"expect\": {\"to\": [\"eu\"]}}]}")]
+    {\"name\": \"France\", \"event\": {\"data\": {\"country\": \"fr\"}}, \"expect\": {\"to\": [\"eu\"]}}]}
+
+A file with inline lookups, as for `plugin test`, runs in a temporary broker.")]
 pub(crate) struct TryArgs {
     /// Name and version
     #[arg(required_unless_present_any = ["jq", "jq_file"])]
@@ -65,6 +71,12 @@ pub(crate) struct TryArgs {
     /// Destination that the plugin may choose; repeatable [default: any]
     #[arg(long, value_name = "NAME")]
     destination: Vec<String>,
+    /// Lookup of the broker that the plugin may use; repeatable [default version: the one in force]
+    #[arg(long, value_name = "NAME[@VERSION]")]
+    lookup: Vec<Pin>,
+    /// Version of jq for --jq [default: 1.1.0, or 1.2.0 with lookups]
+    #[arg(long, value_name = "VERSION", conflicts_with = "plugin")]
+    jq_version: Option<String>,
 }
 
 /// The flags of a trial on retained events. A file has its own settings.
@@ -86,20 +98,25 @@ pub(super) struct CaseResult {
 impl TryArgs {
     /// Prints the plugin's results. Fails if one of them differs from the expected result.
     pub(super) async fn run(self, client: &mut Client, out: Output) -> Result<()> {
-        let (plugin, config) = match (&self.plugin, self.jq.as_ref().or(self.jq_file.as_ref())) {
-            (Some(plugin), _) => (plugin.resolve(client).await, json!(self.config)),
-            (None, expression) => {
-                let name = stages::JQ.to_owned();
-                let version = shipped::newest(client, &name).await;
-                let config = stages::jq_config(expression.map_or("", String::as_str));
-                (PluginVersion { name, version }, config)
-            }
-        };
         let trial = match &self.file {
             Some(file) => read(file)?,
-            None => self.retained_trial(&config).to_string(),
+            None => self.retained_trial().to_string(),
         };
-        let response = run(client, &plugin, &trial).await?;
+        let mut cases = Cases::parse(&trial)?;
+        if !self.lookup.is_empty() {
+            if cases.has_lookups {
+                bail!(Usage::new("the file has `lookups`, so omit --lookup"));
+            }
+            cases.pin(&pins::resolve_new(client, &self.lookup).await?)?;
+        }
+
+        let plugin = self.plugin(client, cases.has_lookups).await;
+        let response = if cases.has_inline_lookups() {
+            run_in_temporary_broker(client, &plugin, &cases).await?
+        } else {
+            run(client, &plugin, &cases.request).await?
+        };
+
         out.event_rows(&response, "results", &COLUMNS, "there are no events")?;
         let results = response.into_items("results");
         if self.update
@@ -111,20 +128,70 @@ impl TryArgs {
         check_results(&decode::<Vec<_>>(&results)?)
     }
 
+    async fn plugin(&self, client: &mut Client, has_lookups: bool) -> PluginVersion {
+        if let Some(plugin) = self.plugin.clone() {
+            return plugin.for_lookups(has_lookups).resolve(client).await;
+        }
+
+        let name = stages::JQ.to_owned();
+        let version = match &self.jq_version {
+            Some(version) => version.clone(),
+            None if has_lookups => shipped::JQ_WITH_LOOKUPS.to_owned(),
+            None => shipped::default_version(client, &name).await,
+        };
+        PluginVersion { name, version }
+    }
+
     /// Builds the request for a trial on retained events.
-    fn retained_trial(&self, config: &Value) -> Value {
+    fn retained_trial(&self) -> Value {
+        let config = match self.jq.as_ref().or(self.jq_file.as_ref()) {
+            Some(expression) => stages::jq_config(expression),
+            None => json!(self.config),
+        };
         let stored =
             json!({"topic": self.topic, "from_sequence": self.from_sequence, "limit": self.limit});
         json!({"config": config, "destinations": self.destination, "stored": stored})
     }
 }
 
-/// Runs a version that the broker has on the events of a trial.
-pub(super) async fn run(
+/// Copies the plugin to a temporary broker, so that the inline lookups never reach the user's.
+async fn run_in_temporary_broker(
     client: &mut Client,
     plugin: &PluginVersion,
-    trial: &str,
+    cases: &Cases,
 ) -> Result<Verbatim> {
+    let download = client
+        .fetch(plugin.endpoint().query("format", Some("wasm")))
+        .await;
+    let component = download.context("cannot download the plugin to run it with inline lookups")?;
+
+    let mut broker = TemporaryBroker::start().await?;
+    let headers = [("content-type", "application/wasm")];
+    let body = Payload::bytes(component.body);
+    broker
+        .client
+        .send(Method::PUT, plugin.endpoint(), &headers, body)
+        .await?;
+
+    let response = run_with_inline_lookups(&mut broker.client, plugin, cases).await?;
+    broker.stop().await?;
+    Ok(response)
+}
+
+/// Runs the cases of a file in a temporary broker that has the plugin.
+pub(super) async fn run_with_inline_lookups(
+    temporary: &mut Client,
+    plugin: &PluginVersion,
+    cases: &Cases,
+) -> Result<Verbatim> {
+    cases.upload(temporary).await?;
+    let response = run(temporary, plugin, &cases.request).await?;
+    cases.delete(temporary).await?;
+    Ok(response)
+}
+
+/// Runs a version that the broker has on the events of a trial.
+async fn run(client: &mut Client, plugin: &PluginVersion, trial: &str) -> Result<Verbatim> {
     let headers = [("content-type", "application/json")];
     let body = Payload::bytes(output::compact(trial));
     let response = client.send(Method::POST, plugin.endpoint().then("try"), &headers, body);

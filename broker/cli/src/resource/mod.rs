@@ -221,7 +221,7 @@ impl Collection {
         if shorthand::is_used(&wanted) {
             let endpoint = self.item(name);
             let current = shorthand::fetch_current(&mut self.client, endpoint).await?;
-            shorthand::resolve(&mut self.client, &mut wanted, &current, Purpose::Create).await;
+            shorthand::resolve(&mut self.client, &mut wanted, &current, Purpose::Create).await?;
         }
         if let Some(created) = self.client.create(self.item(name), &wanted).await? {
             return out.done(&format!("{noun} {name} created"), &created.json()?);
@@ -294,7 +294,7 @@ impl Collection {
         let changes_version = changed_names.any(crate::input::trial::is_version_field);
         config.extend(new_fields);
         let mut config = Value::Object(config);
-        shorthand::resolve(client, &mut config, &current, Purpose::Update).await;
+        shorthand::resolve(client, &mut config, &current, Purpose::Update).await?;
         if changes_version {
             crate::input::trial::check_update(&config)?;
         }

@@ -1,5 +1,6 @@
 //! `plugin deploy`, `promote`, `rollback` and `progress`: start, end and follow deployments.
 
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use anyhow::Result;
@@ -15,8 +16,9 @@ use super::progress::{self, Status};
 use super::whole_change;
 use crate::client::response::{Binding, decode, numbered_name};
 use crate::client::{Client, Endpoint};
+use crate::failure;
 use crate::input::destination;
-use crate::input::stages::timers;
+use crate::input::stages::{pins, timers};
 use crate::input::values::Subscription;
 use crate::output::Output;
 use crate::resource::Fields;
@@ -36,6 +38,7 @@ Examples:
     --destination eu=orders-eu --destination us=orders-us
   millrace plugin deploy --jq-file route.jq --on orders/route --steps 10,50,100 --fallback
   millrace plugin deploy --match '{\"type\": [\"order.paid\"]}' --on orders/route --mode shadow
+  millrace plugin deploy --lookup customers@2027-01 --on orders/route
   millrace plugin deploy --no-plugin --on orders/route --guard drift=0%
 
 With --fail-if, the version is first backtested against the current one, and is deployed only if no
@@ -272,22 +275,25 @@ impl ProgressArgs {
 
 impl EndArgs {
     pub(crate) async fn promote(self, client: &mut Client, out: Output) -> Result<()> {
-        self.end(client, out, "promote", Fields::default()).await
+        self.end(client, out, "promote", Fields::default()).await?;
+        Ok(())
     }
 
+    /// Promotes or rolls back, and returns the resulting deployment.
     async fn end(
         &self,
         client: &mut Client,
         out: Output,
         verb: &str,
         fields: Fields,
-    ) -> Result<()> {
+    ) -> Result<Value> {
         let request = fields.with("reason", self.reason.as_ref());
         let request = request.with("adopt_timers", self.adopt_timers.then_some(true));
         let endpoint = self.selected.endpoint().then(verb);
-        print_deployment(out, &client.post(endpoint, &request).await?)?;
+        let deployment = client.post(endpoint, &request).await?;
+        print_deployment(out, &deployment)?;
         timers::warn(client, &self.selected.on).await;
-        Ok(())
+        Ok(deployment)
     }
 }
 
@@ -299,10 +305,38 @@ impl RollbackArgs {
         }
 
         let fields = Fields::default().with("use_version", self.use_version);
-        self.end.end(client, out, "rollback", fields).await?;
+        // After the rollback of a trial, `from` is not the version that was on trial.
+        let latest = self.end.selected.endpoint_by_id("latest");
+        let undone = client.get(latest).await.unwrap_or_default();
+        let restored = self.end.end(client, out, "rollback", fields).await?;
+        note_restored_lookups(&undone, &restored);
         crate::messaging::parked::note_remaining(client, &self.end.selected.on).await;
         Ok(())
     }
+}
+
+/// Notes the lookups that a rollback has moved, since their rows may be older than expected.
+fn note_restored_lookups(undone: &Value, restored: &Value) {
+    let undone_pins = deployed_pins(undone);
+    let restored_pins = deployed_pins(restored);
+    for (name, version) in restored_pins.difference(&undone_pins) {
+        if undone_pins
+            .iter()
+            .any(|(undone_name, _)| undone_name == name)
+        {
+            failure::note(&format!(
+                "the lookup {name} goes back too, to version {version}"
+            ));
+        }
+    }
+}
+
+fn deployed_pins(deployment: &Value) -> BTreeSet<(&str, &str)> {
+    let pipeline = deployment["plugins"].as_array().into_iter().flatten();
+    pipeline
+        .chain([&deployment["to"]])
+        .flat_map(pins::of)
+        .collect()
 }
 
 #[derive(Deserialize)]
@@ -335,7 +369,7 @@ struct Permissions {
 fn print_deployment(out: Output, json: &Value) -> Result<()> {
     let deployment: Deployment = decode(json)?;
     let stages = deployment.to.iter().chain(&deployment.plugins);
-    let stages = Vec::from_iter(stages.map(|it| format!("{}@{}", it.name, it.version)));
+    let stages = Vec::from_iter(stages.map(Binding::label));
     let had_plugins = deployment.from.is_some() || deployment.from_plugins.is_some();
     let name = |label: &str| numbered_name(label, deployment.version);
     let mut sentence = match &stages[..] {

@@ -58,7 +58,7 @@ fn row(version: &Version) -> Value {
 
 /// Formats a stage with its jq expression or its configuration.
 fn format_stage(stage: &Binding) -> String {
-    let name = format!("{}@{}", stage.name, stage.version);
+    let name = stage.label();
     let config = &stage.config;
     let field_count = config.as_object().map(serde_json::Map::len);
     match (config["expression"].as_str(), field_count) {

@@ -2,18 +2,20 @@
 
 use std::path::Path;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use millrace_trust::text;
 
+use super::pins::{self, Pin, PinOptions};
 use super::{
-    CONFIG, FLAGS, IN_COMMAND, IN_SUBSCRIPTION, IN_TOPIC, JQ, JQ_FILE, NO_PLUGIN, PLUGIN,
-    POSITIONAL, Stage, Stages, USE_VERSION, jq_config,
+    CONFIG, FLAGS, IN_COMMAND, IN_SUBSCRIPTION, IN_TOPIC, JQ, JQ_FILE, JQ_VERSION, LOOKUP,
+    NO_LOOKUPS, NO_PLUGIN, PLUGIN, POSITIONAL, Stage, Stages, USE_VERSION, jq_config,
 };
 use crate::input::values::{JsonArg, PluginChoice};
 
-const JQ_HELP: &str = "repeatable. An unchanged expression keeps its version of jq, and a new one \
-                       gets the broker's newest";
+const JQ_HELP: &str = "repeatable. An unchanged expression keeps its version of jq. A new one gets \
+                       1.1.0, or 1.2.0 with lookups";
 
 /// Reads a jq expression from a file. Line endings are normalized, because they differ between
 /// checkouts and must not create a new version.
@@ -41,6 +43,70 @@ fn values_with_positions<T: Clone + Send + Sync + 'static>(
     positions.zip(values.cloned()).collect()
 }
 
+/// Gives each `--lookup` to its stage. `stages` are sorted by their positions.
+fn read_pins(matches: &ArgMatches, stages: &mut [(usize, Stage)]) -> Result<PinOptions, String> {
+    let mut options = PinOptions {
+        unattached: Vec::new(),
+        clears: matches.get_flag(NO_LOOKUPS),
+        jq_version: matches.get_one(JQ_VERSION).cloned(),
+    };
+
+    for (position, pin) in values_with_positions::<Pin>(matches, LOOKUP) {
+        let pins = match &mut *stages {
+            [] => &mut options.unattached,
+            [(_, only)] => &mut only.lookups,
+            pipeline => {
+                let preceding = pipeline.iter_mut().rfind(|(start, _)| *start < position);
+                let (_, stage) =
+                    preceding.ok_or("each lookup must follow the stage that uses it")?;
+                &mut stage.lookups
+            }
+        };
+        pins.push(pin);
+        pins::check_distinct(pins)?;
+    }
+
+    let mut plugins = stages.iter().map(|(_, stage)| &stage.plugin);
+    let has_unversioned_jq = plugins.any(|plugin| plugin.name == JQ && plugin.version.is_none());
+    if options.jq_version.is_some() && !stages.is_empty() && !has_unversioned_jq {
+        return Err("--jq-version needs a jq stage that does not name its version".to_owned());
+    }
+    Ok(options)
+}
+
+/// Declares the options of [`PinOptions`].
+fn pin_args(place: usize) -> [Arg; 3] {
+    let lookup = Arg::new(LOOKUP)
+        .value_name("NAME[@VERSION]")
+        .action(ArgAction::Append)
+        .value_parser(value_parser!(Pin))
+        .help(
+            "Lookup for the preceding stage; repeatable. Other pins are kept [default version: the \
+             stage's, or else the one in force]",
+        );
+    let no_lookups = Arg::new(NO_LOOKUPS)
+        .action(ArgAction::SetTrue)
+        .help("Remove the pins of all lookups that this command does not name");
+    let jq_version = Arg::new(JQ_VERSION)
+        .value_name("VERSION")
+        .value_parser(NonEmptyStringValueParser::new())
+        .help("Version of the jq stages, such as 1.2.0; later edits keep it");
+
+    if place == IN_TOPIC {
+        return [
+            lookup.long("admission-lookup").alias(LOOKUP),
+            no_lookups.long("no-admission-lookups").alias(NO_LOOKUPS),
+            jq_version.long("admission-jq-version").alias(JQ_VERSION),
+        ];
+    }
+    let options = [
+        lookup.long(LOOKUP),
+        no_lookups.long(NO_LOOKUPS),
+        jq_version.long(JQ_VERSION),
+    ];
+    options.map(|option| option.conflicts_with(NO_PLUGIN))
+}
+
 impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut plugins = values_with_positions::<PluginChoice>(matches, PLUGIN);
@@ -56,7 +122,7 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
         let mut stages = Vec::new();
         for (position, plugin) in plugins {
             let config = config.take();
-            stages.push((position, Stage { plugin, config }));
+            stages.push((position, Stage::new(plugin, config)));
         }
         let expressions = [JQ, JQ_FILE].map(|id| values_with_positions::<String>(matches, id));
         for (position, expression) in expressions.into_iter().flatten() {
@@ -66,7 +132,7 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
                 version: None,
             };
             let config = Some(jq_config(&expression));
-            stages.push((position, Stage { plugin, config }));
+            stages.push((position, Stage::new(plugin, config)));
         }
         stages.sort_by_key(|(position, _)| *position);
         let misplaced = || {
@@ -85,6 +151,8 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
         if config.is_some() && (is_named || PLACE == IN_COMMAND) {
             return Err(misplaced());
         }
+        let pins = read_pins(matches, &mut stages)
+            .map_err(|why| clap::Error::raw(ErrorKind::ArgumentConflict, format!("{why}\n")))?;
         let stages = is_named.then(|| stages.into_iter().map(|(_, stage)| stage).collect());
         let number = match PLACE {
             IN_COMMAND => matches.get_one(USE_VERSION).copied(),
@@ -94,6 +162,7 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
             stages,
             config,
             number,
+            pins,
         })
     }
 
@@ -135,7 +204,9 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
             let help = format!(
                 "jq expression that changes or refuses each event before it is stored; {JQ_HELP}"
             );
-            let options = [plugin, config, jq.help(help), jq_file];
+            let options = [plugin, config, jq.help(help), jq_file]
+                .into_iter()
+                .chain(pin_args(PLACE));
             return command.args(options.map(|option| option.help_heading("Admission")));
         }
         let jq = jq.help(format!(
@@ -146,7 +217,8 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
             .action(ArgAction::SetTrue)
             .conflicts_with_all([PLUGIN, JQ, JQ_FILE])
             .help("Run no plugin");
-        let options = [plugin, config, jq, jq_file, no_plugin];
+        let options = [plugin, config, jq, jq_file].into_iter();
+        let options = options.chain(pin_args(PLACE)).chain([no_plugin]);
         if PLACE == IN_SUBSCRIPTION {
             return command.args(options.map(|option| option.help_heading("Plugin")));
         }
@@ -159,6 +231,7 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
             .value_name("N")
             .value_parser(value_parser!(u64).range(1..))
             .conflicts_with_all([POSITIONAL, PLUGIN, JQ, JQ_FILE, NO_PLUGIN])
+            .conflicts_with_all([LOOKUP, NO_LOOKUPS, JQ_VERSION])
             .help("Use this version from `plugin versions`");
         command.arg(positional).args(options).arg(number)
     }

@@ -5,15 +5,15 @@
 use anyhow::Result;
 use serde_json::Value;
 
-use super::{JQ, with_later};
+use super::{JQ, pins, with_later};
 use crate::client::{Client, Endpoint, shipped};
 use crate::failure;
 
-/// The placeholder for the version of an equal existing stage, or else the newest. No real version
+/// The placeholder for the version of an equal existing stage, or else the default. No real version
 /// contains `@`.
 pub(super) const MATCHING: &str = "@matching";
 
-/// The placeholder for the newest version. It is used when an existing plugin is named without a
+/// The placeholder for the default version. It is used when an existing plugin is named without a
 /// configuration.
 pub(super) const NEWEST: &str = "@newest";
 
@@ -34,10 +34,13 @@ pub(crate) enum Purpose {
     Rollout,
 }
 
-/// Returns whether the body of a `PUT` has a stage without a version.
+/// Returns whether the body of a `PUT` has a stage or a pin without a version.
 pub(crate) fn is_used(body: &Value) -> bool {
-    let lacks_version = |pointer: &String| body.pointer(pointer).is_some_and(has_placeholder);
-    pointers(body).iter().any(lacks_version)
+    let pointers = pointers(body);
+    let mut stages = pointers.iter().filter_map(|pointer| body.pointer(pointer));
+    stages.any(|stage| {
+        has_placeholder(stage) || pins::of(stage).any(|(_, version)| version == pins::DEFAULT)
+    })
 }
 
 /// Chooses the missing versions in the body of a `PUT`. `current` is the resource, if it exists.
@@ -46,12 +49,24 @@ pub(crate) async fn resolve(
     body: &mut Value,
     current: &Value,
     purpose: Purpose,
-) {
+) -> Result<()> {
     for (index, pointer) in pointers(body).iter().enumerate() {
-        if let Some(stage) = body.pointer_mut(pointer).filter(|it| has_placeholder(it)) {
+        let Some(stage) = body.pointer_mut(pointer) else {
+            continue;
+        };
+        if has_placeholder(stage) {
             stage["version"] = version(client, stage, index, current, purpose).await.into();
         }
+
+        // A repeated `create` must find the resource unchanged, even if the lookup has moved on.
+        let mut current_stages = with_later(current).chain(with_later(&current["admission"]));
+        let existing = match (purpose, current_stages.nth(index)) {
+            (Purpose::Create, Some(existing)) => existing,
+            _ => &Value::Null,
+        };
+        pins::resolve(client, stage, existing).await?;
     }
+    Ok(())
 }
 
 /// Fetches the resource whose stages may match. Returns `null` if it is missing or forbidden.
@@ -84,8 +99,9 @@ pub(super) async fn version(
     if let (Some(existing), Purpose::Create) = (existing, purpose) {
         return existing.to_owned();
     }
-    let newest = shipped::newest(client, name).await;
+    let newest = shipped::default_version(client, name).await;
     match existing {
+        Some(existing) if shipped::is_opt_in(name, existing) => {}
         Some(existing) if existing != newest => failure::note(&format!(
             "keeping {name}@{existing}, since its configuration is unchanged; the broker also has \
              {name}@{newest}"
@@ -123,7 +139,7 @@ fn matching_version<'p>(
     same_plugin.find(|it| config.is_null() || it["config"] == *config)?["version"].as_str()
 }
 
-fn has_placeholder(stage: &Value) -> bool {
+pub(super) fn has_placeholder(stage: &Value) -> bool {
     stage["version"] == MATCHING || stage["version"] == NEWEST
 }
 

@@ -1,0 +1,170 @@
+//! The requests and responses of lookups.
+
+use anyhow::Result;
+use bytes::Bytes;
+use hyper::Method;
+use serde::{Deserialize, Serialize};
+
+use super::response::decode;
+use super::{Client, Endpoint, Payload};
+use crate::failure::{self, Problem};
+use crate::output;
+
+/// [`prune`] keeps this many of the newest versions, for rollbacks.
+const KEPT_VERSIONS: usize = 10;
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Lookup {
+    pub(crate) name: String,
+    pub(crate) is_secret: bool,
+    /// The version that a new stage should pin.
+    pub(crate) default_version: String,
+    /// The newest upload first.
+    pub(crate) versions: Vec<LookupVersion>,
+    #[serde(default)]
+    pub(crate) users: Vec<LookupUser>,
+    /// The number of users that are not listed.
+    #[serde(default)]
+    pub(crate) hidden_users: u64,
+}
+
+impl Lookup {
+    pub(crate) fn version(&self, version: &str) -> Option<&LookupVersion> {
+        self.versions
+            .iter()
+            .find(|stored| stored.version == version)
+    }
+}
+
+#[derive(Debug, Clone, Deserialize, Serialize)]
+pub(crate) struct LookupVersion {
+    pub(crate) name: String,
+    pub(crate) version: String,
+    pub(crate) is_secret: bool,
+    /// A secret has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) digest: Option<String>,
+    pub(crate) bytes: u64,
+    pub(crate) rows: u64,
+    pub(crate) uploaded_at: String,
+    pub(crate) is_pinned: bool,
+    /// `false` for a secret that the node cannot unseal.
+    pub(crate) is_readable: bool,
+}
+
+/// A subscription or admission that pins a version.
+#[derive(Debug, Clone, Deserialize, Serialize)]
+pub(crate) struct LookupUser {
+    pub(crate) topic: String,
+    /// `None` for the topic's admission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) subscription: Option<String>,
+    /// The link that owns the subscription.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) link: Option<String>,
+    pub(crate) version: String,
+    /// `current`, `trial` or `kept`.
+    pub(crate) role: String,
+}
+
+impl LookupUser {
+    /// Returns `TOPIC/SUBSCRIPTION`, `TOPIC/@admission` or `link NAME`.
+    pub(crate) fn label(&self) -> String {
+        match (&self.link, &self.subscription) {
+            (Some(link), _) => format!("link {link}"),
+            (None, Some(subscription)) => format!("{}/{subscription}", self.topic),
+            (None, None) => format!("{}/@admission", self.topic),
+        }
+    }
+}
+
+pub(crate) fn endpoint(name: &str, version: &str) -> Endpoint {
+    Endpoint::of(["v1", "lookups", name, "versions", version])
+}
+
+/// Fetches a lookup. Returns `None` if it does not exist.
+///
+/// # Errors
+/// `upgrade_first` if the broker's release has no lookups.
+pub(crate) async fn show(client: &mut Client, name: &str) -> Result<Option<Lookup>> {
+    match client.get_as(Endpoint::of(["v1", "lookups", name])).await {
+        Ok(lookup) => Ok(Some(lookup)),
+        Err(error) if failure::has_code(&error, "lookup_not_found") => Ok(None),
+        Err(error) => Err(explain_older_broker(error)),
+    }
+}
+
+/// Stores JSON Lines, or a table, as a version. Storing the same rows again changes nothing.
+pub(crate) async fn upload(
+    client: &mut Client,
+    name: &str,
+    version: &str,
+    rows: impl Into<Bytes>,
+    is_secret: bool,
+) -> Result<LookupVersion> {
+    let lines: Bytes = rows.into();
+    let endpoint = endpoint(name, version).query("secret", is_secret.then_some(true));
+    let headers = [("content-type", "application/x-ndjson")];
+    let bar = output::progress(lines.len() as u64, "bytes", "uploading");
+    let body = Payload::bytes(lines).with_progress(bar.clone());
+
+    let response = client.send(Method::PUT, endpoint, &headers, body).await;
+    bar.finish_and_clear();
+    decode(&response.map_err(explain_older_broker)?.json()?)
+}
+
+/// Downloads the JSON Lines of a table, which needs `lookup:use`.
+pub(crate) async fn download(client: &mut Client, name: &str, version: &str) -> Result<Bytes> {
+    let endpoint = endpoint(name, version).query("format", Some("rows"));
+    let response = client.fetch(endpoint).await;
+    Ok(response.map_err(explain_older_broker)?.body)
+}
+
+/// Deletes the versions of a table that are neither pinned nor among the newest ten, and returns
+/// them. Secrets are never deleted, because they may exist nowhere else.
+pub(crate) async fn prune(client: &mut Client, name: &str) -> Result<Vec<String>> {
+    prune_except(client, name, None).await
+}
+
+/// Like [`prune`], but keeps the version `spared`. One that is uploaded again keeps its age.
+pub(crate) async fn prune_except(
+    client: &mut Client,
+    name: &str,
+    spared: Option<&str>,
+) -> Result<Vec<String>> {
+    let mut deleted = Vec::new();
+    let lookup = match show(client, name).await {
+        Ok(Some(lookup)) if !lookup.is_secret => lookup,
+        Err(error) if !failure::has_code(&error, "forbidden") => return Err(error),
+        _ => return Ok(deleted),
+    };
+
+    let older = lookup.versions.into_iter().skip(KEPT_VERSIONS);
+    for stored in older.filter(|stored| !stored.is_pinned && spared != Some(&stored.version)) {
+        let Err(error) = client.delete(endpoint(name, &stored.version)).await else {
+            deleted.push(stored.version);
+            continue;
+        };
+        match failure::code(&error) {
+            // Someone else has pinned or deleted it since it was listed.
+            "in_use" | "lookup_not_found" => {}
+            "forbidden" => {
+                failure::note(&format!(
+                    "old versions of the lookup {name} are kept: deleting them needs lookup:delete"
+                ));
+                break;
+            }
+            _ => return Err(error),
+        }
+    }
+    Ok(deleted)
+}
+
+/// Replaces the error of a broker that does not know the routes of lookups.
+pub(crate) fn explain_older_broker(error: anyhow::Error) -> anyhow::Error {
+    if !failure::has_code(&error, "not_found") {
+        return error;
+    }
+    let detail = "the broker has no lookups; they need release 0.5.0 or later";
+    Problem::local("upgrade_first", detail).into()
+}
