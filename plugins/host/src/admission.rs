@@ -174,6 +174,7 @@ fn plan(topic: &Name, admitted: Admitted) -> Plan {
         fuel: 0,
         plugin: None,
         config_digest: None,
+        lookups: Vec::new(),
         reason: None,
     };
     Plan {

@@ -210,6 +210,7 @@ fn follow(request: &PlanRequest, subscription: &Subscription, event: &Event, pla
     if request.explain {
         plan.explained.push(Explained {
             config_digest: None,
+            lookups: Vec::new(),
             topic: None,
             name: subscription.name.to_string(),
             outcome,

@@ -418,6 +418,8 @@ pub struct Explained {
     pub plugin: Option<String>,
     /// The digest of its configuration.
     pub config_digest: Option<String>,
+    /// The lookups that its stages pinned, as `name@version`.
+    pub lookups: Vec<String>,
     /// A human-readable reason.
     pub reason: Option<String>,
 }

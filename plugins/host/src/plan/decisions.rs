@@ -4,6 +4,7 @@ mod note;
 
 use std::sync::Arc;
 
+use millrace_model::config::pipeline::pin_labels;
 use millrace_model::config::subscription::OnFailure;
 use millrace_model::event::Event;
 use millrace_model::limit::ROW_BYTES;
@@ -465,6 +466,7 @@ impl Planner<'_> {
             let ran = here.ready.stages_in(here.slot);
             if self.request.explain && explained.plugin.is_some() {
                 explained.config_digest = digest::of(ran);
+                explained.lookups = pin_labels(ran);
             }
             let draft = &mut self.drafts[here.routed.index];
             if draft.hold(&self.budget, bytes(&explained))? {

@@ -298,6 +298,7 @@ mod tests {
             fuel: 0,
             plugin: None,
             config_digest: None,
+            lookups: Vec::new(),
             reason: None,
         }];
         plan

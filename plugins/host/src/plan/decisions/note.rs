@@ -97,6 +97,7 @@ impl<'n> DecisionNote<'n> {
             fuel: here.fuel,
             plugin: plugin.filter(|_| self.outcome != Word::Filtered),
             config_digest: None,
+            lookups: Vec::new(),
             reason: self.reason.or(self.outcome.reason()).map(str::to_owned),
         }
     }

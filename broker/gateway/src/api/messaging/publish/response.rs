@@ -67,6 +67,10 @@ pub(crate) struct SubscriptionResult<'a> {
     /// Eight hex digits that identify its configuration, as in the deployment history.
     #[serde(skip_serializing_if = "Option::is_none")]
     config_digest: Option<&'a str>,
+    /// The lookups that its stages pinned, as `name@version`.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[schema(required = false)]
+    lookups: &'a [String],
     /// A human-readable reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<Cow<'a, str>>,
@@ -107,6 +111,7 @@ fn subscription(explained: &Explained) -> SubscriptionResult<'_> {
         to: &explained.to,
         plugin: explained.plugin.as_deref(),
         config_digest: explained.config_digest.as_deref(),
+        lookups: &explained.lookups,
         reason: explained.reason.as_deref().map(Cow::Borrowed),
     }
 }
