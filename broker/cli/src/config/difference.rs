@@ -16,6 +16,9 @@ use crate::output::one_line;
 /// command changes no subscription.
 pub(super) const JQ_VERSION: &str = "1.1.0";
 
+/// Likewise in a stage with `lookups`.
+pub(super) const JQ_LOOKUPS_VERSION: &str = "1.2.0";
+
 /// Values up to this length are printed on the same line as their field.
 const SHORT_CHARS_MAX: usize = 30;
 
@@ -95,7 +98,11 @@ pub(super) fn to_short_fields(kind: &str, version: &Value) -> BTreeMap<String, V
         [] => {}
         [only] if kind == TOPICS && only.get("jq").is_some() => add("admission", only),
         _ if kind == TOPICS => add("admission", &stages.into()),
-        [only] if only.get("jq").is_some() => add("jq", &only["jq"]),
+        [only] if only.get("jq").is_some() => {
+            for name in ["jq", "jq_version", "lookups"] {
+                add(name, &only[name]);
+            }
+        }
         [only] => add("plugin", only),
         _ => add("plugins", &stages.into()),
     }
@@ -117,11 +124,23 @@ pub(super) fn jq_stage(expression: &str) -> Value {
     json!({"name": stages::JQ, "version": JQ_VERSION, "config": config})
 }
 
+/// Writes a stage of jq with `jq`, and with `jq_version` unless that is implied.
 fn short_stage(stage: &Value) -> Value {
-    match stage["config"]["expression"].as_str() {
-        Some(expression) if *stage == jq_stage(expression) => json!({ "jq": expression }),
-        _ => stage.clone(),
+    let Some(expression) = stage["config"]["expression"].as_str() else {
+        return stage.clone();
+    };
+    let mut short = json!({ "jq": expression });
+    let mut long = jq_stage(expression);
+
+    if let Some(pins) = stage.get("lookups") {
+        short["lookups"] = pins.clone();
+        long["lookups"] = pins.clone();
+        long["version"] = JQ_LOOKUPS_VERSION.into();
+    } else if stage["version"] == JQ_LOOKUPS_VERSION {
+        short["jq_version"] = JQ_LOOKUPS_VERSION.into();
+        long["version"] = JQ_LOOKUPS_VERSION.into();
     }
+    if *stage == long { short } else { stage.clone() }
 }
 
 impl Difference {
@@ -160,14 +179,7 @@ fn text_lines(value: Option<&Value>) -> Vec<String> {
         Some(Value::Array(items)) if items.first().is_some_and(is_stage) => {
             items.iter().flat_map(|it| text_lines(Some(it))).collect()
         }
-        Some(stage)
-            if stage.as_object().is_some_and(|it| it.len() == 1) && stage["jq"].is_string() =>
-        {
-            let lines = text_lines(Some(&stage["jq"])).into_iter().enumerate();
-            let lines = lines
-                .map(|(index, it)| format!("{}{it}", if index == 0 { "jq: " } else { "    " }));
-            lines.collect()
-        }
+        Some(stage) if let Some(lines) = jq_lines(stage) => lines,
         Some(stage) if let Some(lines) = stage_lines(stage) => lines,
         Some(other) => json_lines(other),
     }
@@ -198,6 +210,27 @@ fn json_lines(value: &Value) -> Vec<String> {
     lines
 }
 
+/// Formats the short form of a jq stage.
+fn jq_lines(stage: &Value) -> Option<Vec<String>> {
+    let mut rest = stage.as_object()?.clone();
+    let expression = rest.remove("jq").filter(Value::is_string)?;
+
+    let mut lines = Vec::new();
+    for line in text_lines(Some(&expression)) {
+        let prefix = if lines.is_empty() { "jq: " } else { "    " };
+        lines.push(format!("{prefix}{line}"));
+    }
+    if let Some(version) = rest.remove("jq_version") {
+        lines.push(one_line(&format!("  jq_version: {}", version.as_str()?)));
+    }
+    lines.extend(rest.remove("lookups").as_ref().map(pins_line));
+    rest.is_empty().then_some(lines)
+}
+
+fn pins_line(pins: &Value) -> String {
+    one_line(&format!("  lookups: {pins}"))
+}
+
 /// Formats a stage as `NAME@VERSION`, followed by its configuration if it has one.
 fn stage_lines(stage: &Value) -> Option<Vec<String>> {
     let mut rest = stage.as_object()?.clone();
@@ -210,6 +243,7 @@ fn stage_lines(stage: &Value) -> Option<Vec<String>> {
         Some(first) => *first = format!("{label} {first}"),
         None => lines.push(label),
     }
+    lines.extend(rest.remove("lookups").as_ref().map(pins_line));
     rest.is_empty().then_some(lines)
 }
 

@@ -11,44 +11,21 @@ use std::io::{IsTerminal as _, stderr, stdin};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, anyhow};
-use hyper::Method;
+use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 
 use super::follow::{self, State, TrackedRollout};
-use super::item::{Action, Exit, Item, Phase, Plan, Prerequisite, Upload, sequence};
+use super::item::{Action, Exit, Item, Phase, Plan, Prerequisite, sequence};
 use super::loss;
 use super::report::abridged;
 use super::unit::Role;
-use crate::client::{Client, Endpoint, Payload};
+use crate::client::Client;
 use crate::config::change::{Change, Condition, Verb};
 use crate::config::fields::VERSION;
 use crate::config::key::{Key, in_account};
 use crate::failure;
 use crate::input::stages::timers;
 use crate::output::{self, Output};
-
-const SIGNING_ADVICE: &str =
-    "Store it with `millrace plugin push NAME@VERSION FILE`, signed, under this name and version.";
-
-/// Stores the components that the broker lacks.
-pub(super) async fn upload(client: &mut Client, uploads: &[Upload]) -> Result<()> {
-    for Upload { account, component } in uploads {
-        let (name, version) = (&component.name, &component.version);
-        let put = async |client: &mut Client| {
-            let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
-            let bar = output::progress(component.bytes.len() as u64, "bytes", "uploading");
-            let body = Payload::bytes(component.bytes.clone()).with_progress(bar);
-            let headers = [("content-type", "application/wasm")];
-            client.send(Method::PUT, endpoint, &headers, body).await
-        };
-        in_account(client, account.as_ref(), put)
-            .await
-            .map_err(|error| failure::with_advice(error, "untrusted_plugin", SIGNING_ADVICE))
-            .with_context(|| format!("cannot upload {name}@{version}"))?;
-    }
-    Ok(())
-}
 
 /// Gets consent for each data loss, from `--destroy` or at the terminal. Returns the ids of the
 /// confirmed resources, or fails if any consent is missing.
@@ -109,7 +86,8 @@ pub(super) struct Run<'r> {
 
 /// The options of an apply.
 pub(super) struct ApplyOptions {
-    pub(super) project: String,
+    /// `None` for the push of a lookup.
+    pub(super) project: Option<String>,
     /// Whether an open trial of the file is promoted at once.
     pub(super) switches_now: bool,
     /// The reason to record in the deployment history.
@@ -122,9 +100,8 @@ pub(super) struct ApplyOptions {
 
 impl ApplyOptions {
     fn reason(&self) -> String {
-        self.reason
-            .clone()
-            .unwrap_or_else(|| format!("project {}", self.project))
+        let project = self.project.as_ref().map(|name| format!("project {name}"));
+        self.reason.clone().or(project).unwrap_or_default()
     }
 }
 
@@ -260,7 +237,10 @@ impl<'r> Run<'r> {
                 self.put(client, item).await?;
                 self.deploy(client, item, options).await?;
             } else {
-                let why = "an apply writes it once the change of its topic is promoted";
+                let why = match options.project {
+                    Some(_) => "an apply writes it once the change of its topic is promoted",
+                    None => "a repeat of the command writes it once the change is promoted",
+                };
                 self.note_unfinished(
                     Exit::Running,
                     format!("{} is not applied yet: {why}", item.key),
@@ -318,7 +298,7 @@ impl<'r> Run<'r> {
     }
 
     async fn put(&mut self, client: &mut Client, item: &'r Item) -> Result<()> {
-        let (Some(change), Some(write)) = (item.put_change(), &item.put) else {
+        let (Some(mut change), Some(write)) = (item.put_change(), &item.put) else {
             return Ok(());
         };
         let condition = match &item.current {
@@ -330,7 +310,9 @@ impl<'r> Run<'r> {
             None => Condition::Absent,
         };
 
-        let change = change.recording(write.record.header());
+        if write.record.has_project() {
+            change = change.recording(write.record.header());
+        }
         let response = change.send(client, &condition).await;
         if let Some(tag) = response.map_err(|error| change.failed(error))?.etag {
             self.tags.insert(&item.key, tag);
@@ -387,6 +369,7 @@ impl<'r> Run<'r> {
         }
 
         for rollout in &self.rollouts {
+            let rolled_back = format!("{} was rolled back", rollout.item.version_name());
             let (exit, outcome) = match rollout.state {
                 State::Promoted => {
                     for item in &rollout.members {
@@ -394,7 +377,7 @@ impl<'r> Run<'r> {
                     }
                     continue;
                 }
-                State::RolledBack => (Exit::Unsafe, "the file's version was rolled back"),
+                State::RolledBack => (Exit::Unsafe, rolled_back.as_str()),
                 State::Replaced => (
                     Exit::Unsafe,
                     "another apply has replaced the file's version",
@@ -493,6 +476,15 @@ impl<'r> Run<'r> {
         }
         self.done.push(step);
         Ok(())
+    }
+
+    /// Returns the number of a change that is in force or on trial.
+    pub(super) fn undoable_change(&self) -> Option<u64> {
+        let mut undoable = self
+            .rollouts
+            .iter()
+            .filter(|rollout| rollout.state != State::RolledBack);
+        undoable.find_map(|rollout| rollout.change)
     }
 
     /// Adds the results to the JSON form of the plan.

@@ -1,7 +1,7 @@
 //! The arguments and entry points of `millrace plan`, `apply` and `test`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
@@ -10,12 +10,16 @@ use millrace_trust::text;
 
 use super::apply::{self, ApplyOptions, Run};
 use super::file::{DEFAULT_FILE, FILE_BYTES_MAX, Project};
-use super::item::{Action, Exit, Item, Plan};
+use super::item::{Action, Exit, Item, Plan, SHRUNK};
+use super::pins::{self, LOOKUPS};
 use super::plan::{self, Options};
 use super::report::Report;
 use super::test;
-use crate::client::{Client, ClientArgs};
-use crate::failure::Usage;
+use super::trial_wait::TrialWait;
+use super::upload::{self, Upload};
+use crate::client::{Client, ClientArgs, lookups};
+use crate::config::key::{Key, in_account};
+use crate::failure::{self, Usage};
 use crate::output::{self, Output, OutputForm};
 
 /// A project file in one of its environments.
@@ -64,7 +68,8 @@ struct RolloutArgs {
     /// Switch the routing at once, whatever rollout the file asks for
     #[arg(long)]
     now: bool,
-    /// Go on despite guard_exceeded, outage, mixed or stranded, optionally with :NAME; repeatable
+    /// Go on despite guard_exceeded, outage, mixed, stranded or shrunk, optionally with :NAME;
+    /// repeatable
     #[arg(long, value_name = "OBJECTION", value_parser = objection)]
     accept: Vec<String>,
 }
@@ -80,10 +85,10 @@ impl RolloutArgs {
     }
 }
 
-fn objection(text: &str) -> Result<String, &'static str> {
+pub(super) fn objection(text: &str) -> Result<String, &'static str> {
     match text.split_once(':').map_or(text, |(code, _)| code) {
-        "guard_exceeded" | "outage" | "mixed" | "stranded" => Ok(text.to_owned()),
-        _ => Err("the objections are guard_exceeded, outage, mixed and stranded"),
+        "guard_exceeded" | "outage" | "mixed" | "stranded" | SHRUNK => Ok(text.to_owned()),
+        _ => Err("the objections are guard_exceeded, outage, mixed, stranded and shrunk"),
     }
 }
 
@@ -118,7 +123,7 @@ Examples:
 pub(crate) struct PlanArgs {
     #[command(flatten)]
     project: FileArgs,
-    /// Store new components in the broker, so that they can be backtested
+    /// Store new components and tables in the broker, so that they can be backtested
     #[arg(long)]
     upload: bool,
     /// Exit with 5 if there are changes or drift
@@ -201,10 +206,16 @@ impl ApplyArgs {
         let (mut client, out) = self.client.open()?;
         let options = Options {
             is_for_apply: true,
-            overwritten: self.overwrite.into_iter().collect(),
+            overwritten: expand_lookups(&project, self.overwrite),
             ..self.rollout.into_options()
         };
-        let plan = make_plan(&mut client, &project, &options, true).await?;
+        let mut wait = TrialWait::new(self.wait);
+        let plan = loop {
+            let plan = make_plan(&mut client, &project, &options, true).await?;
+            if !wait.pause_for(&plan).await {
+                break plan;
+            }
+        };
         check_overwritten(&project, &plan, &options)?;
         let report = report(&client, &project, &plan);
         if !out.is_json() {
@@ -214,13 +225,16 @@ impl ApplyArgs {
         let outcome = async {
             check_blockers(&plan, "nothing was changed")?;
             let apply_options = ApplyOptions {
-                project: project.name.clone(),
+                project: Some(project.name.clone()),
                 switches_now: options.switches_now,
                 reason: self.reason,
-                wait: Duration::from_secs(self.wait),
+                wait: wait.remaining(),
                 confirmed: apply::confirm(&plan, &self.destroy)?,
             };
-            run.run(&mut client, &apply_options).await
+            upload::store(&mut client, &plan.stored_secrets).await?;
+            run.run(&mut client, &apply_options).await?;
+            prune_tables(&mut client, &project, &plan).await;
+            Ok(())
         };
         // The JSON report is printed even if the apply fails.
         let result = outcome.await;
@@ -230,6 +244,47 @@ impl ApplyArgs {
             output::write_json(&json)?;
         }
         result
+    }
+}
+
+/// Replaces each `lookup/NAME` among the ids with the resources that use that lookup.
+fn expand_lookups(project: &Project, ids: Vec<String>) -> BTreeSet<String> {
+    let given = BTreeSet::from_iter(ids);
+    let mut expanded = given.clone();
+    for (user, body) in project.bodies() {
+        for (name, _) in pins::of(body) {
+            let lookup = Key::new(user.account.as_deref(), LOOKUPS, name).id();
+            if given.contains(&lookup) {
+                expanded.remove(&lookup);
+                expanded.insert(user.id());
+            }
+        }
+    }
+    expanded
+}
+
+/// Deletes the old versions of the tables that an apply has replaced. A failure is only a note.
+async fn prune_tables(client: &mut Client, project: &Project, plan: &Plan) {
+    let mut tables = BTreeSet::new();
+    for item in plan.items.iter().filter(|item| item.action != Action::Keep) {
+        for (name, _) in pins::of_fields(&item.result) {
+            if project
+                .lookups
+                .get(name)
+                .is_some_and(|defined| !defined.is_secret)
+            {
+                tables.insert(Key::new(item.key.account.as_deref(), LOOKUPS, name));
+            }
+        }
+    }
+
+    for table in tables {
+        let prune = async |client: &mut Client| lookups::prune(client, &table.name).await;
+        if let Err(error) = in_account(client, table.account.as_ref(), prune).await {
+            failure::note(&format!(
+                "the old versions of {table} were not deleted: {error}"
+            ));
+        }
     }
 }
 
@@ -249,8 +304,8 @@ fn check_overwritten(project: &Project, plan: &Plan, options: &Options) -> Resul
     Ok(())
 }
 
-/// Makes a plan. With `may_upload`, it stores the new components and plans again, so that they are
-/// backtested too. Nothing is uploaded for a plan that is blocked anyway.
+/// Makes a plan. With `may_upload`, it stores the new components and lookups and plans again, so
+/// that they are backtested too. Nothing is uploaded for a plan that is blocked anyway.
 async fn make_plan(
     client: &mut Client,
     project: &Project,
@@ -258,14 +313,18 @@ async fn make_plan(
     may_upload: bool,
 ) -> Result<Plan> {
     let plan = plan::make(client, project, options).await?;
-    if !may_upload || plan.uploads.is_empty() || plan.blocked().is_some() {
+
+    // Whoever has to judge a shrunk table needs its impact.
+    let mut blockers = plan.items.iter().flat_map(|item| &item.blockers);
+    let is_blocked = blockers.any(|blocker| blocker.code != SHRUNK);
+    if !may_upload || is_blocked || !plan.uploads.iter().any(Upload::has_content) {
         return Ok(plan);
     }
-    apply::upload(client, &plan.uploads).await?;
+    upload::store(client, &plan.uploads).await?;
     plan::make(client, project, options).await
 }
 
-fn report<'r>(client: &Client, project: &'r Project, plan: &'r Plan) -> Report<'r> {
+pub(super) fn report<'r>(client: &Client, project: &'r Project, plan: &'r Plan) -> Report<'r> {
     Report {
         project,
         plan,
@@ -275,7 +334,7 @@ fn report<'r>(client: &Client, project: &'r Project, plan: &'r Plan) -> Report<'
 
 /// Fails with the blockers of a plan. They are repeated here, because the report may have been
 /// redirected to a file.
-fn check_blockers(plan: &Plan, consequence: &str) -> Result<()> {
+pub(super) fn check_blockers(plan: &Plan, consequence: &str) -> Result<()> {
     let Some(exit) = plan.blocked() else {
         return Ok(());
     };
@@ -330,6 +389,9 @@ impl TestArgs {
         for name in names {
             let project = Project::parse(&file, &text, name.as_deref())?;
             project.check_rollouts()?;
+            for case in &project.tests {
+                project.check_test_lookups(case).map_err(Usage::new)?;
+            }
             environments.push(project);
         }
         Project::warn(&environments);

@@ -1,10 +1,11 @@
 //! `config export --project`: writes the resources of a broker as a project file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use serde_json::{Map, Value, json};
 
+use super::pins::{self, LOOKUPS};
 use super::yaml;
 use crate::client::Client;
 use crate::config::change::{Change, Verb};
@@ -14,6 +15,7 @@ use crate::config::dry_run::{self, DryRun, Rights};
 use crate::config::fields::{Fields, VERSION, trial_field};
 use crate::config::key::Key;
 use crate::config::listing::{Resources, SUBSCRIPTIONS, TOPICS, kinds};
+use crate::failure;
 
 /// The name of the resources whose dry run shows the defaults.
 const SAMPLE: &str = "millrace-defaults";
@@ -28,6 +30,7 @@ pub(in crate::config) async fn text(
     document: &Document,
 ) -> Result<String> {
     let defaults = defaults(client).await?;
+    note_lookups(document);
     let mut text = yaml::text("project", &json!(project));
     let mut members = section(&document.own, &defaults);
     if !document.accounts.is_empty() {
@@ -41,6 +44,30 @@ pub(in crate::config) async fn text(
         }
     }
     Ok(text)
+}
+
+fn note_lookups(document: &Document) {
+    let sections = document.accounts.values().chain([&document.own]);
+    let configs = sections
+        .flat_map(BTreeMap::values)
+        .flat_map(BTreeMap::values);
+    let names = BTreeSet::from_iter(configs.flat_map(pins::of).map(|(name, _)| name));
+    if !names.is_empty() {
+        failure::note(&format!(
+            "the file leaves the versions of these lookups to the broker, until you define them \
+             under `lookups`: {}",
+            Vec::from_iter(names).join(", ")
+        ));
+    }
+}
+
+/// Replaces the pins of each stage with their names, which makes the lookups external.
+fn unpin(config: &mut Value) {
+    for stage in pins::stages_mut(config) {
+        if let Some(Value::Object(pins)) = stage.get(LOOKUPS) {
+            stage[LOOKUPS] = pins.keys().cloned().collect();
+        }
+    }
 }
 
 /// Finds the defaults with a dry run. If the broker cannot do one, they are empty, and the file
@@ -82,7 +109,10 @@ fn section(resources: &Resources, defaults: &Defaults) -> Map<String, Value> {
 
 /// Converts a resource to its short form, without its defaults and its trial.
 fn resource(kind: &str, config: &Value, defaults: &Value) -> Value {
-    let mut fields = Fields::from_config(kind, config);
+    let mut config = config.clone();
+    unpin(&mut config);
+
+    let mut fields = Fields::from_config(kind, &config);
     let version = fields.values.remove(VERSION);
     let mut settings = fields.body(kind).as_object().cloned().unwrap_or_default();
     settings.retain(|name, value| {

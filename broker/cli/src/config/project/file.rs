@@ -2,12 +2,15 @@
 
 mod cases;
 mod included;
+mod lookups;
 mod references;
 mod rollout;
 mod secrets;
 mod shorthand;
+mod source_digest;
 mod stand_ins;
 mod survey;
+mod test_lookups;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,19 +18,21 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::{Map, Value, json};
 
+use super::pins::{self, LOOKUPS};
 use super::record::digest;
 use super::yaml::{self, Content, Entry, Invalid, Node, Position};
 use crate::config::document::{self, SECTIONS};
 use crate::config::fields::{Fields, trial_field};
 use crate::config::key::Key;
-use crate::config::listing::{ACCOUNTS, kinds};
+use crate::config::listing::{ACCOUNTS, SUBSCRIPTIONS, TOPICS, kinds};
 use crate::failure::{self, Usage};
 pub(super) use cases::{Case, Input, Message};
 pub(super) use included::Included;
+pub(super) use lookups::{Definition, Definitions};
 use references::{Directory, Variables};
 use secrets::Secrets;
 pub(super) use shorthand::Component;
-use shorthand::Expander;
+use shorthand::{Expander, JQ_VERSION_KEY};
 
 /// The options of a deployment that `rollout` may have.
 pub(super) const ROLLOUT_OPTIONS: [&str; 8] = [
@@ -50,25 +55,32 @@ pub(in crate::config) const FILE_BYTES_MAX: u64 = 16 << 20;
 const WARNINGS_MAX: usize = 20;
 
 /// The members of the top level, beside the kinds.
-const OTHER_KEYS: [&str; 6] = [
+const OTHER_KEYS: [&str; 8] = [
     "project",
     "environments",
+    JQ_VERSION_KEY,
+    LOOKUPS,
     "rollout",
     "tests",
     SECTIONS,
     "$schema",
 ];
 
+const NAME_RULE: &str = "1 to 256 letters, digits, '.', '_' or '-', and does not start with '.'";
+
 /// A project file in one of its environments.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::config) struct Project {
     pub(super) name: String,
+    /// Set if this is no file but the users of a pushed lookup. The project then has no name.
+    pub(super) pushed_lookup: Option<String>,
     pub(super) environment: Option<String>,
     /// The accounts that have a section, which may be empty.
     pub(super) accounts: Vec<String>,
     /// The name of the file in messages.
     file: String,
     pub(super) resources: BTreeMap<Key, Resource>,
+    pub(super) lookups: Definitions,
     pub(super) tests: Vec<Case>,
     warnings: Vec<String>,
     /// They stop only `test`, since an `apply` that changes no version does not use `rollout`.
@@ -85,10 +97,22 @@ pub(super) struct Resource {
     pub(super) components: Vec<Component>,
     pub(super) rollout: Rollout,
     /// The YAML entry, for locating the broker's errors in the file.
-    source: Entry,
+    source: Option<Entry>,
 }
 
 impl Resource {
+    /// Builds a resource that no file declares.
+    fn plain(body: Value, rollout: Rollout) -> Self {
+        Self {
+            body,
+            secrets: Secrets::default(),
+            included: Included::default(),
+            components: Vec::new(),
+            rollout,
+            source: None,
+        }
+    }
+
     /// Returns the fields as the file spells them, without defaults.
     pub(super) fn declared(&self, kind: &str) -> Fields {
         self.secrets.outlined(Fields::from_config(kind, &self.body))
@@ -131,6 +155,31 @@ impl Project {
             .and_then(|root| Self::from_yaml(&file, root, &directory, environment))
             .map_err(|error| to_usage_error(&file, &error))?;
         Ok(project)
+    }
+
+    /// Starts the stand-in for a file with which `lookup push --deploy` plans.
+    pub(super) fn of_push(lookup: &str) -> Self {
+        Self {
+            pushed_lookup: Some(lookup.to_owned()),
+            ..Self::default()
+        }
+    }
+
+    /// Adds a user of the pushed lookup, with the default rollout.
+    pub(super) fn add_pushed(&mut self, key: &Key, body: Value) {
+        let resource = Resource::plain(body, Rollout::Options(Map::new()));
+        self.resources.insert(key.clone(), resource);
+    }
+
+    /// Returns the name under which the broker records the changes; none for a push.
+    pub(super) fn recorded_name(&self) -> Option<&str> {
+        self.pushed_lookup.is_none().then_some(&self.name)
+    }
+
+    /// Returns the names of the lookups that stages pin.
+    pub(super) fn used_lookups(&self) -> BTreeSet<&str> {
+        let pins = self.bodies().flat_map(|(_, body)| pins::of(body));
+        pins.map(|(name, _)| name).collect()
     }
 
     /// Prints each warning once, for these environments of a file.
@@ -190,6 +239,24 @@ impl Project {
         )
     }
 
+    /// Returns the topics and subscriptions that the text of a project file declares.
+    pub(super) fn routing_names(text: &str) -> BTreeSet<String> {
+        let Ok(root) = yaml::parse(text) else {
+            return BTreeSet::new();
+        };
+        let accounts = root.entries_of(SECTIONS, "").unwrap_or_default();
+        let sections = accounts.iter().map(|account| &account.value).chain([&root]);
+
+        let mut names = BTreeSet::new();
+        for section in sections {
+            for kind in [TOPICS, SUBSCRIPTIONS] {
+                let entries = section.entries_of(kind, "").unwrap_or_default();
+                names.extend(entries.iter().map(|entry| entry.key.clone()));
+            }
+        }
+        names
+    }
+
     fn from_yaml(
         file: &str,
         mut root: Node,
@@ -205,9 +272,11 @@ impl Project {
         Variables::new(&environments, environment)?.substitute(&mut root)?;
         let name = project_name(&root)?;
         let warnings = survey::run(file, &root, directory)?;
+        let lookups = lookups::read(&root, directory)?;
 
         let mut reader = Reader {
-            expander: Expander::new(directory),
+            expander: Expander::new(directory, root.get(JQ_VERSION_KEY))?,
+            lookups: &lookups,
             default_rollout: Rollout::Options(Map::new()),
             resources: BTreeMap::new(),
             rollout_mistakes: Vec::new(),
@@ -216,18 +285,7 @@ impl Project {
             reader.default_rollout = reader.rollout(node)?;
         }
         reader.section(None, &root)?;
-        let mut accounts = Vec::new();
-        for section in root.entries_of(SECTIONS, SECTIONS)? {
-            document::check_account(&section.key).map_err(|why| section.at.error(why))?;
-            let is_kind = |key: &str| kinds().contains(&key) && key != ACCOUNTS;
-            let mut entries = section.value.entries("an account")?.iter();
-            if let Some(other) = entries.find(|it| !is_kind(&it.key)) {
-                let message = format!("an account cannot have {:?}", other.key);
-                return Err(other.at.error(message));
-            }
-            reader.section(Some(&section.key), &section.value)?;
-            accounts.push(section.key.clone());
-        }
+        let accounts = reader.account_sections(&root)?;
 
         let resources = reader.resources;
         let stand_ins = stand_ins::find(&resources);
@@ -238,13 +296,14 @@ impl Project {
                 && (resources.contains_key(&key) || stand_ins.contains_key(&key))
         };
         let tests = match root.get("tests") {
-            Some(node) => cases::read(node, directory, &is_declared)?,
+            Some(node) => cases::read(node, directory, &lookups, &is_declared)?,
             None => Vec::new(),
         };
 
         let mistakes = reader.rollout_mistakes.iter();
-        Ok(Self {
+        let mut project = Self {
             name,
+            pushed_lookup: None,
             environment: environment.map(str::to_owned),
             accounts,
             file: file.to_owned(),
@@ -252,13 +311,43 @@ impl Project {
             rollout_mistakes: mistakes.map(|mistake| mistake.describe(file)).collect(),
             tests,
             resources,
-        })
+            lookups,
+        };
+        project.drop_unused_lookups();
+        project.warn_of_unpinned_lookups();
+        Ok(project)
+    }
+
+    fn warn_of_unpinned_lookups(&mut self) {
+        for (key, resource) in &self.resources {
+            for name in lookups::unpinned(&resource.body) {
+                let place = self.locate(key, "/plugin").unwrap_or_default();
+                self.warnings.push(format!(
+                    "{place}: the expression uses the lookup {name}: add `lookups: [{name}]` \
+                     beside it"
+                ));
+            }
+        }
+    }
+
+    fn drop_unused_lookups(&mut self) {
+        let used = BTreeSet::from_iter(self.used_lookups().into_iter().map(str::to_owned));
+        for (name, unused) in self.lookups.extract_if(.., |name, _| !used.contains(name)) {
+            let message =
+                format!("no stage has `lookups: [{name}]`, so that lookup is not uploaded");
+            self.warnings
+                .push(unused.at.error(message).describe(&self.file));
+        }
     }
 
     /// Reads the values of the secrets, which replace their placeholders.
     pub(in crate::config) fn read_secrets(&mut self) -> Result<()> {
         for resource in self.resources.values_mut() {
             let result = resource.secrets.read();
+            result.map_err(|error| to_usage_error(&self.file, &error))?;
+        }
+        for lookup in self.lookups.values_mut() {
+            let result = lookup.read_secrets();
             result.map_err(|error| to_usage_error(&self.file, &error))?;
         }
         Ok(())
@@ -278,7 +367,7 @@ impl Project {
     /// Finds the position in the file of the field that a JSON Pointer of the broker names, or else
     /// of its nearest parent.
     pub(super) fn locate(&self, key: &Key, pointer: &str) -> Option<String> {
-        let source = &self.resources.get(key)?.source;
+        let source = self.resources.get(key)?.source.as_ref()?;
         let (mut at, mut node) = (source.at, &source.value);
         for token in pointer.split('/').skip(1) {
             let token = token.replace("~1", "/").replace("~0", "~");
@@ -328,15 +417,17 @@ fn project_name(root: &Node) -> Result<String, Invalid> {
     check_name(node.text("the name of the project")?).map_err(|why| node.at.error(why))
 }
 
+fn is_name(name: &str) -> bool {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    (1..=256).contains(&name.len()) && !name.starts_with('.') && name.chars().all(is_allowed)
+}
+
 /// Checks the name of a project.
-pub(in crate::config) fn check_name(name: &str) -> Result<String, &'static str> {
-    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
-    let is_name =
-        (1..=256).contains(&name.len()) && !name.starts_with('.') && name.chars().all(is_allowed);
-    is_name.then(|| name.to_owned()).ok_or(
-        "the name of a project has 1 to 256 letters, digits, '.', '_' or '-', and does not start \
-         with '.'",
-    )
+pub(in crate::config) fn check_name(name: &str) -> Result<String, String> {
+    if !is_name(name) {
+        return Err(format!("the name of a project has {NAME_RULE}"));
+    }
+    Ok(name.to_owned())
 }
 
 fn parse_rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid> {
@@ -361,6 +452,7 @@ fn parse_rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid>
 /// Collects the resources of the file's sections.
 struct Reader<'d> {
     expander: Expander<'d>,
+    lookups: &'d Definitions,
     /// The default for resources without their own `rollout`.
     default_rollout: Rollout,
     resources: BTreeMap<Key, Resource>,
@@ -375,6 +467,23 @@ impl Reader<'_> {
                 .extend(rollout::mistakes(node, options));
         }
         Ok(rollout)
+    }
+
+    /// Reads the sections of other accounts, and returns their numbers.
+    fn account_sections(&mut self, root: &Node) -> Result<Vec<String>, Invalid> {
+        let mut accounts = Vec::new();
+        for section in root.entries_of(SECTIONS, SECTIONS)? {
+            document::check_account(&section.key).map_err(|why| section.at.error(why))?;
+            let is_kind = |key: &str| kinds().contains(&key) && key != ACCOUNTS;
+            let mut entries = section.value.entries("an account")?.iter();
+            if let Some(other) = entries.find(|entry| !is_kind(&entry.key)) {
+                let message = format!("an account cannot have {:?}", other.key);
+                return Err(other.at.error(message));
+            }
+            self.section(Some(&section.key), &section.value)?;
+            accounts.push(section.key.clone());
+        }
+        Ok(accounts)
     }
 
     fn section(&mut self, account: Option<&str>, section: &Node) -> Result<(), Invalid> {
@@ -408,14 +517,15 @@ impl Reader<'_> {
             let message = "a project file has no trials: change the version, and `apply` tries it";
             return Err(trial.at.error(message));
         }
-        let body = self.expander.body(kind, node)?;
+        let mut body = self.expander.body(kind, node)?;
+        lookups::pin(&mut body, self.lookups).map_err(|why| entry.at.error(why))?;
         Ok(Resource {
             included: Included::new(&entry.value, &body, directory)?,
             body,
             secrets,
             components: std::mem::take(&mut self.expander.used_components),
             rollout,
-            source: entry.clone(),
+            source: Some(entry.clone()),
         })
     }
 }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::changes;
 use super::changes::status::ChangeStatus;
 use super::item::Item;
+use super::pins;
 use super::record::{Record, digest};
 use super::unit::{self, ChangeState};
 use crate::client::Client;
@@ -161,7 +162,12 @@ impl<'i> TrackedRollout<'i> {
         }
         let key = &self.item.key;
         let response = client.get(key.endpoint()).await?;
-        let fields = Fields::from_config(&key.kind, &response);
+        let external = pins::external(self.item.wanted.get(VERSION));
+        let fields = pins::masked(
+            &key.kind,
+            Fields::from_config(&key.kind, &response),
+            &external,
+        );
         let file_digest = self.item.record.fields.get(VERSION);
         let is_file_version = |version: Option<&Value>| version.map(digest).as_ref() == file_digest;
         if let Some(trial) = &fields.trial

@@ -6,14 +6,16 @@ use std::fmt;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::file::{Component, Included};
+use super::file::Included;
 use super::impact::Impact;
 use super::loss::{Backlog, Loss};
 use super::merge::Merge;
 use super::outcomes::Outcomes;
 use super::record::Record;
 use super::strategy::Strategy;
+use super::table_change::TableChange;
 use super::unit::{ChangeState, Membership, ROUTING_FIELDS, Role, Unit};
+use super::upload::Upload;
 use super::verdict::Warning;
 use crate::config::change::{Change, Verb};
 use crate::config::difference::Difference;
@@ -21,6 +23,12 @@ use crate::config::fields::Fields;
 use crate::config::key::Key;
 use crate::failure::Verdict;
 use crate::output::one_line;
+
+/// The objection to a table that loses half of its rows.
+pub(super) const SHRUNK: &str = "shrunk";
+
+/// The code of a blocker that ends with somebody else's trial.
+pub(super) const ON_TRIAL: &str = "on_trial";
 
 /// The failures of `plan` and `apply`, from the most severe to the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,6 +100,8 @@ pub(super) struct StoredResource {
     pub(super) tag: String,
     pub(super) updated_at: Option<String>,
     pub(super) membership: Option<Membership>,
+    /// The change of a `lookup push` that has it on trial. It is then no `membership`.
+    pub(super) running_push: Option<u64>,
 }
 
 impl StoredResource {
@@ -171,6 +181,8 @@ pub(super) struct Item {
     pub(super) put: Option<Write>,
     pub(super) deployment: Option<Write>,
     pub(super) impact: Option<Impact>,
+    /// The broker's report behind `impact`. It can quote events, so no plan shows it.
+    pub(super) report: Value,
     pub(super) strategy: Option<Strategy>,
     pub(super) prerequisites: Vec<Prerequisite>,
     /// Whether the redo of its change would correct earlier events.
@@ -214,6 +226,7 @@ impl Item {
             put: None,
             deployment: None,
             impact: None,
+            report: Value::Null,
             strategy: None,
             prerequisites: Vec::new(),
             offers_redo: false,
@@ -235,6 +248,26 @@ impl Item {
             detail,
             at: None,
         });
+    }
+
+    /// Names the version that the item rolls out, in messages.
+    pub(super) fn version_name(&self) -> &'static str {
+        if self.record.has_project() || self.action == Action::Delete {
+            "the file's version"
+        } else {
+            "the pushed version"
+        }
+    }
+
+    /// Blocks a write that would end the trial of a pushed table.
+    pub(super) fn await_push(&mut self) {
+        let running_push = self.current.as_ref().and_then(|stored| stored.running_push);
+        let is_written = self.action != Action::Keep || self.put.is_some();
+        if let Some(number) = running_push.filter(|_| is_written && self.blockers.is_empty()) {
+            let detail =
+                format!("change {number}, of a lookup, must first be promoted or rolled back");
+            self.block(Exit::Running, ON_TRIAL, detail);
+        }
     }
 
     /// Returns the index of the unit whose change has the item.
@@ -298,7 +331,9 @@ impl Item {
     /// Returns whether the project takes over an existing resource that it does not own yet.
     pub(super) fn is_adopted(&self) -> bool {
         let is_unowned = |it: &StoredResource| it.record_of(&self.record.project).is_none();
-        self.put.is_some() && self.current.as_ref().is_some_and(is_unowned)
+        self.put.is_some()
+            && self.record.has_project()
+            && self.current.as_ref().is_some_and(is_unowned)
     }
 
     /// Returns whether the broker differs from the file, and stays that way.
@@ -364,22 +399,18 @@ pub(super) fn sequence(items: &[Item]) -> Vec<(usize, Phase)> {
     requests
 }
 
-/// A component that the broker lacks.
-#[derive(Debug)]
-pub(super) struct Upload {
-    /// The account, unless it is the client's own.
-    pub(super) account: Option<String>,
-    pub(super) component: Component,
-}
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Plan {
     /// In the order of the writes. Deletions come last.
     pub(super) items: Vec<Item>,
     pub(super) units: Vec<Unit>,
     /// The accounts and numbers of the project's changes that only wait for cursors.
     pub(super) closing: BTreeSet<(Option<String>, u64)>,
+    /// The components and lookups that the broker lacks.
     pub(super) uploads: Vec<Upload>,
+    /// The secret lookups that it has. Only an upload shows whether their content is the same.
+    pub(super) stored_secrets: Vec<Upload>,
+    pub(super) tables: Vec<TableChange>,
     pub(super) notes: Vec<String>,
 }
 

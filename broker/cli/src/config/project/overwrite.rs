@@ -2,10 +2,10 @@
 
 use anyhow::Result;
 
-use super::apply::upload;
 use super::file::Project;
-use super::item::{Action, Item, Upload};
+use super::item::{Action, Item};
 use super::plan::{self, Options};
+use super::upload;
 use crate::client::Client;
 use crate::config::Mode;
 use crate::config::change::{Change, ChangeDetails, Verb};
@@ -15,7 +15,7 @@ use crate::config::prepared::Prepared;
 use crate::failure::{self, Problem};
 
 /// Returns the changes that make the broker match the file, and their refusals. Except in a dry
-/// run, this also uploads the project's components.
+/// run, this also uploads the project's components and lookups.
 pub(in crate::config) async fn overwrite(
     client: &mut Client,
     project: &Project,
@@ -28,16 +28,18 @@ pub(in crate::config) async fn overwrite(
         ..Options::default()
     };
     let mut plan = plan::make(client, project, &options).await?;
+    if !mode.is_dry_run {
+        upload::store(client, &plan.stored_secrets).await?;
+    }
     if !mode.is_dry_run && !plan.uploads.is_empty() {
-        upload(client, &plan.uploads).await?;
+        upload::store(client, &plan.uploads).await?;
         plan = plan::make(client, project, &options).await?;
     }
-    for Upload { component, .. } in &plan.uploads {
-        failure::note(&format!(
-            "the plugin {}@{} would be uploaded",
-            component.name, component.version
-        ));
+    for upload in &plan.uploads {
+        failure::note(&format!("the {} would be uploaded", upload.describe()));
     }
+    plan.notes.iter().for_each(|note| failure::note(note));
+
     let (mut changes, mut refused) = (Vec::new(), Vec::new());
     for item in &plan.items {
         if let Some(blocker) = item.blockers.first() {

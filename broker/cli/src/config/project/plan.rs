@@ -11,8 +11,11 @@
 mod compare;
 mod earlier;
 mod effects;
+mod external;
 mod format_5;
 mod links;
+mod lookups;
+pub(super) mod push;
 mod review;
 mod routing;
 mod selection;
@@ -26,9 +29,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 use serde_json::Value;
 
-use super::file::{Component, Project, Resource};
-use super::item::{Action, Blocker, Exit, Item, Phase, Plan, Upload, sequence};
-use super::strategy;
+use super::file::{Project, Resource};
+use super::item::{Action, Blocker, Exit, Item, Phase, Plan, sequence};
+use super::upload::Content;
+use super::{pins, strategy};
 use crate::client::Client;
 use crate::config::change::{Change, Verb};
 use crate::config::dry_run::{self, Checked, DryRun, Rights};
@@ -78,12 +82,16 @@ pub(super) async fn make(
         state: BrokerState::read(client, project, !options.overwrites_all).await?,
     };
     let mut items = planner.compare_all(client).await?;
+    items.iter_mut().for_each(Item::await_push);
     let mut notes = Vec::new();
+    let mut tables = Vec::new();
     let mut units = Vec::new();
     if planner.state.has_changes {
         units = planner.group(&mut items);
+        planner.mark_lookup_units(&mut items, &mut units);
         together::note_renames(&mut items);
         notes = planner.review(client, &mut items, &mut units).await?;
+        tables = planner.compare_tables(client, &mut items).await?;
         effects::find_losses(client, &mut items).await?;
         together::note_postponed_deletions(&mut items);
     } else if !options.overwrites_all {
@@ -99,13 +107,18 @@ pub(super) async fn make(
         format_5::order::arrange(&mut items, &routing);
         together::note_postponed_deletions(&mut items);
     }
-    items.iter_mut().for_each(|it| planner.add_writes(it));
+    notes.extend(planner.lookup_notes(&items));
+    for item in &mut items {
+        planner.add_writes(item);
+        item.await_push();
+    }
     let mut plan = Plan {
         items,
         units,
         closing: planner.own_closing_changes(),
-        uploads: Vec::new(),
+        tables,
         notes,
+        ..Plan::default()
     };
     // An invalid or refused resource would only make the writes that depend on it fail too.
     let has_refusal = matches!(plan.blocked(), Some(Exit::InvalidFile | Exit::Refused));
@@ -114,11 +127,16 @@ pub(super) async fn make(
     }
     let items = plan.items.iter_mut();
     items.for_each(|it| planner.check_environment(it));
-    if !options.is_for_apply && project.resources.values().any(|it| !it.secrets.is_empty()) {
+    let has_secrets = project
+        .resources
+        .values()
+        .any(|resource| !resource.secrets.is_empty());
+    if !options.is_for_apply && has_secrets {
         plan.notes
             .push("Secrets were not compared. An apply writes the values that differ.".to_owned());
     }
-    plan.uploads = planner.state.missing_components;
+    plan.uploads = planner.state.missing;
+    plan.stored_secrets = planner.state.stored_secrets;
     Ok(plan)
 }
 
@@ -249,17 +267,27 @@ impl Planner<'_> {
         item
     }
 
-    /// Returns whether the broker lacks one of the resource's components.
+    /// Returns a component or lookup of the resource that the broker lacks.
+    fn missing_upload(&self, key: &Key, resource: &Resource) -> Option<&Content> {
+        let pins = pins::of(&resource.body);
+        let mut uploads = self
+            .state
+            .missing
+            .iter()
+            .filter(|upload| upload.account == key.account);
+        let needed = uploads.find(|upload| match &upload.content {
+            Content::Component(missing) => {
+                let mut used = resource.components.iter();
+                used.any(|used| used.name == missing.name && used.version == missing.version)
+            }
+            Content::Lookup(missing) => pins.contains(&(&upload.name, &missing.version)),
+        });
+        needed.map(|upload| &upload.content)
+    }
+
+    /// Returns whether the broker cannot check the resource's stages before an upload.
     fn lacks_component(&self, key: &Key, resource: &Resource) -> bool {
-        let is_missing = |needed: &Component| {
-            let mut uploads = self.state.missing_components.iter();
-            uploads.any(|Upload { account, component }| {
-                *account == key.account
-                    && component.name == needed.name
-                    && component.version == needed.version
-            })
-        };
-        resource.components.iter().any(is_missing)
+        self.missing_upload(key, resource).is_some()
     }
 
     /// Removes the plugins from `body` if the broker lacks one of their components, so that the
@@ -283,6 +311,7 @@ impl Planner<'_> {
             .get(key)
             .map_or(&no_fields, |it| &it.fields);
         resource.secrets.add_to(&mut body, current, &declared, &[]);
+        self.state.fill_pins(key, &mut body);
         body
     }
 
@@ -290,6 +319,7 @@ impl Planner<'_> {
     /// [`Self::as_declared`].
     fn normalized(&self, key: &Key, resource: &Resource, after: &Value) -> Fields {
         let fields_after = self.state.fields(&key.kind, after);
+        let fields_after = pins::masked(&key.kind, fields_after, &pins::external(&resource.body));
         let mut fields = resource.secrets.outlined(fields_after);
         if self.lacks_component(key, resource) {
             // Restore the plugins that `checkable` has removed.

@@ -31,6 +31,8 @@ pub(super) struct Record {
     pub(super) environment: Option<String>,
     /// Where any apply has put the content of a file into a plugin's configuration.
     pub(super) included: Places,
+    /// Whether a digest differs from the stored one, because other lookups are now external.
+    pub(super) is_rebased: bool,
 }
 
 /// The places in plugins' configurations that a plan hides. Each has one bit, so that any number
@@ -85,6 +87,7 @@ impl Record {
             previous: digests.remove(PREVIOUS),
             environment: digests.remove(ENVIRONMENT),
             fields: digests,
+            is_rebased: false,
         })
     }
 
@@ -103,6 +106,11 @@ impl Record {
         } else {
             word
         }
+    }
+
+    /// Returns whether it belongs to a project. A write without one keeps the stored record.
+    pub(super) fn has_project(&self) -> bool {
+        !self.project.is_empty()
     }
 
     /// Returns the value of the header `Millrace-Project`.
@@ -129,6 +137,7 @@ impl Record {
     /// Returns whether this stored record makes it unnecessary to write `wanted`.
     pub(super) fn covers(&self, wanted: &Self) -> bool {
         self.project == wanted.project
+            && !self.is_rebased
             && self.fields == wanted.fields
             && self.included == wanted.included
     }

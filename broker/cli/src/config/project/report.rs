@@ -12,6 +12,7 @@ use super::file::Project;
 use super::item::{Action, Item, Plan, Prerequisite};
 use super::loss::Loss;
 use super::merge::VersionState;
+use super::upload::Content;
 use crate::config::difference::{self, Difference};
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
@@ -56,11 +57,12 @@ impl Report<'_> {
         adopted.map(|it| it.key.id()).collect()
     }
 
-    fn uploads(&self) -> Vec<String> {
+    /// Names the missing plugins, or else the missing lookups.
+    fn uploads(&self, of_plugins: bool) -> Vec<String> {
         let uploads = self.plan.uploads.iter();
-        uploads
-            .map(|it| one_line(&format!("{}@{}", it.component.name, it.component.version)))
-            .collect()
+        let wanted =
+            uploads.filter(|upload| matches!(upload.content, Content::Component(_)) == of_plugins);
+        wanted.map(ToString::to_string).collect()
     }
 
     /// Counts the resources that the plan neither creates nor changes.
@@ -78,8 +80,8 @@ impl Report<'_> {
 
     fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        for plugin in self.uploads() {
-            notes.push(format!("The plugin {plugin} will be uploaded."));
+        for upload in &self.plan.uploads {
+            notes.push(format!("The {} will be uploaded.", upload.describe()));
         }
         let adopted = self.adopted();
         if !adopted.is_empty() {
@@ -99,7 +101,14 @@ impl Report<'_> {
     }
 
     fn text(&self) -> String {
-        let mut text = format!("Project {} on {}\n\n", self.title(), self.server);
+        let mut text = match &self.project.pushed_lookup {
+            Some(name) => format!("Deployment of lookup {name} on {}\n\n", self.server),
+            None => format!("Project {} on {}\n\n", self.title(), self.server),
+        };
+        // A push has already compared its table with one version.
+        if self.project.pushed_lookup.is_none() || self.plan.tables.len() > 1 {
+            text.extend(self.plan.tables.iter().map(|table| table.line() + "\n\n"));
+        }
         text.extend(self.plan.outcomes().map(|outcomes| outcomes.text() + "\n"));
 
         // An item with details stands between blank lines. The others follow each other directly.
@@ -122,8 +131,8 @@ impl Report<'_> {
     pub(super) fn json(&self) -> Value {
         let (changes, kept_items): (Vec<_>, Vec<_>) =
             self.items().partition(|it| it.action != Action::Keep);
-        json!({
-            "project": self.project.name,
+        let mut report = json!({
+            "project": self.project.recorded_name(),
             "environment": self.project.environment,
             "server": self.server,
             "summary": {
@@ -137,10 +146,15 @@ impl Report<'_> {
             "changes": Vec::from_iter(changes.into_iter().map(json)),
             "kept": Vec::from_iter(kept_items.into_iter().map(json)),
             "adopted": self.adopted(),
-            "uploads": self.uploads(),
+            "uploads": self.uploads(true),
             "notes": self.plan.notes,
             "blocked": self.plan.blocked().is_some(),
-        })
+        });
+        if !self.project.used_lookups().is_empty() || self.project.pushed_lookup.is_some() {
+            report["lookups"] = json!(self.plan.tables);
+            report["lookup_uploads"] = json!(self.uploads(false));
+        }
+        report
     }
 }
 
@@ -256,7 +270,10 @@ fn lines(item: &Item) -> Vec<String> {
 fn version_state(item: &Item) -> Option<String> {
     Some(match item.merge.version_state? {
         VersionState::OnTrial if let Some(number) = item.unpromoted_change() => {
-            format!("the file's version is being rolled out: change {number}")
+            format!(
+                "{} is being rolled out: change {number}",
+                item.version_name()
+            )
         }
         VersionState::RolledBack if let Some(number) = item.unpromoted_change() => format!(
             "the file's version was rolled back, and is not deployed again: see why with \

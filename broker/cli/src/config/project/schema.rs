@@ -42,6 +42,8 @@ pub(in crate::config) fn from_openapi(openapi: &Value) -> Result<Value> {
     let mut root = Value::from(resources);
     root["project"] = text("The name of the project, which the broker records with its resources.");
     root["environments"] = map_of(&json!({"type": "object"}));
+    root["jq_version"] = jq_version();
+    root["lookups"] = map_of(&lookup());
     root["rollout"] = ref_to("Rollout");
     root["tests"] = json!({"type": "array", "items": test()});
     root[SECTIONS] = map_of(&object(&account_kinds.into(), &[]));
@@ -85,10 +87,21 @@ fn put_body<'d>(openapi: &'d Value, kind: &str) -> Option<&'d Value> {
 fn add_short_forms(schemas: &mut Value) {
     let jq = text("A jq expression, in quotes.");
     let wasm = text("The path of a component, which `apply` uploads.");
+    let pins = json!({
+        "description": "The lookups that the stage uses: their names, or names with versions.",
+        "anyOf": [{"type": "array", "items": {"type": "string"}}, map_of(&text("A version."))],
+    });
     let stages = [
-        object(&json!({ "jq": jq }), &["jq"]),
-        object(&json!({"wasm": wasm, "config": {}}), &["wasm"]),
+        object(
+            &json!({"jq": jq, "jq_version": jq_version(), "lookups": pins}),
+            &["jq"],
+        ),
+        object(
+            &json!({"wasm": wasm, "config": {}, "lookups": pins}),
+            &["wasm"],
+        ),
     ];
+    schemas["PluginBinding"]["properties"]["lookups"] = pins.clone();
     schemas["PluginBinding"] =
         json!({"anyOf": [schemas["PluginBinding"].take(), stages[0], stages[1]]});
     let stage = ref_to("PluginBinding");
@@ -113,6 +126,8 @@ fn add_short_forms(schemas: &mut Value) {
     subscription["required"] = json!([]);
     let properties = &mut subscription["properties"];
     (properties["jq"], properties["wasm"]) = (jq, wasm);
+    properties["jq_version"] = jq_version();
+    properties["lookups"] = pins;
     properties["config"] = json!({"description": "The configuration of the component in `wasm`."});
     properties["destinations"] =
         map_of(&json!({"anyOf": [text("A queue."), ref_to("Destination")]}));
@@ -171,7 +186,31 @@ fn reference() -> Value {
     json!({ "anyOf": kinds.map(variant) })
 }
 
+fn jq_version() -> Value {
+    text("The version that `jq` means. Default: 1.1.0, and 1.2.0 in a stage with `lookups`.")
+}
+
+fn rows() -> Value {
+    let rows = json!({"type": "object", "description": "The values by their keys."});
+    object(&json!({ "rows": rows }), &["rows"])
+}
+
+fn lookup() -> Value {
+    let file = json!({
+        "file": text("The path of a CSV or JSON table, which `apply` uploads."),
+        "key": text("The column that has the keys."),
+        "value": text("The only column to keep as the value."),
+        "delimiter": text("The character between the cells, or `tab`."),
+    });
+    let secret = json!({
+        "version": text("Change it whenever a secret changes."),
+        "secrets": map_of(&ref_to("Reference")),
+    });
+    json!({"anyOf": [object(&file, &["file"]), rows(), object(&secret, &["version", "secrets"])]})
+}
+
 fn test() -> Value {
+    let dummies = object(&json!({"secrets": map_of(&text("A dummy."))}), &["secrets"]);
     let refused = text("The error code with which the broker is to refuse the events.");
     let attributes = json!({
         "topic": text("The topic to publish to."),
@@ -189,6 +228,7 @@ fn test() -> Value {
         json!({"type": "array", "items": {"type": "object", "properties": {"data": {}}}});
     let properties = json!({
         "name": {"type": "string"},
+        "lookups": map_of(&json!({"anyOf": [rows(), dummies]})),
         "publish": {"type": "array", "items": event},
         "expect": map_of(&messages),
         "refused": refused,

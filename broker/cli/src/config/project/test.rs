@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use serde::Serialize;
 use serde_json::json;
 
-use super::file::{Case, Input, Project};
+use super::file::{Case, Definitions, Input, Project};
 use crate::config::key::Key;
 use crate::config::listing::{ACCOUNTS, SUBSCRIPTIONS, TOPICS};
 use crate::failure::{self, Problem};
@@ -79,16 +79,25 @@ async fn run_environment(mut project: Project, out: Output) -> Result<Vec<Outcom
         ));
     }
 
+    project.use_test_lookups(&Definitions::new());
     let routing = keep_routing(project.clone());
     let mut sandbox = Sandbox::start(&routing).await?;
     sandbox.check(&project).await?;
 
+    let mut has_own_lookups = false;
     let mut outcomes = Vec::new();
     for case in &project.tests {
         // A broker's time never goes back, and each test starts in the present.
         if sandbox.clock.is_ahead() {
             sandbox.stop().await?;
             sandbox = Sandbox::start(&routing).await?;
+        }
+
+        if has_own_lookups || !case.lookups.is_empty() {
+            let mut variant = routing.clone();
+            variant.use_test_lookups(&case.lookups);
+            sandbox.prepare(&variant).await?;
+            has_own_lookups = !case.lookups.is_empty();
         }
 
         let outcome = run_case(&mut sandbox, &routing, case).await?;

@@ -92,6 +92,10 @@ pub(super) struct Unit {
     pub(super) hand_over: BTreeSet<Key>,
     /// Whether the user has accepted a mixture, so that no cursor is waited for.
     pub(super) accepts_mixture: bool,
+    /// Whether it opens a change even if one deployment would do.
+    pub(super) needs_change: bool,
+    /// Whether it replaces a secret lookup. A trial would give one person two pseudonyms.
+    pub(super) replaces_secret: bool,
     /// The broker's verdict. A unit that joins the additions of others has theirs too.
     pub(super) verdicts: Vec<Verdict>,
 }

@@ -24,6 +24,21 @@ pub(super) struct Verdict {
     pub(super) redo: bool,
 }
 
+impl Verdict {
+    /// Explains the switch to a new secret. Its redo would replace every earlier pseudonym.
+    pub(super) fn note_new_secret(&mut self) {
+        let own_rollouts = self
+            .members
+            .iter_mut()
+            .filter_map(|member| member.rollout.as_mut());
+        for rollout in own_rollouts.chain([&mut self.rollout]) {
+            rollout.text +=
+                ", because a trial of a new secret would give one person two pseudonyms";
+        }
+        self.redo = false;
+    }
+}
+
 #[derive(Debug, Deserialize)]
 pub(super) struct MemberVerdict {
     /// Whether it is written after the promotion.
@@ -53,7 +68,7 @@ pub(super) struct Warning {
 
 impl Remark {
     /// Describes an objection, and the ways around it.
-    pub(super) fn with_advice(&self) -> String {
+    pub(super) fn with_advice(&self, has_file: bool) -> String {
         let detail = &self.detail;
         let flag = format!("`--accept {}`", self.accept.join(" "));
         match self.code.as_str() {
@@ -61,7 +76,7 @@ impl Remark {
                 "{detail}: allow them with `rollout: {{accept: {}}}`",
                 json!(self.accept)
             ),
-            "guard_exceeded" => format!(
+            "guard_exceeded" if has_file => format!(
                 "{detail}: fix the version, raise `failures_percent` or `drift_percent` in \
                  `rollout.guard`, set `rollout: switch`, or add {flag}"
             ),

@@ -311,7 +311,8 @@ impl<'t> Reader<'t> {
             let (event, value_at) = self
                 .child()?
                 .ok_or_else(|| at.error("the key has no value"))?;
-            let mut value = self.node(event, value_at, depth + 1)?;
+            let value = self.node(event, value_at, depth + 1);
+            let mut value = value.map_err(|error| without_secret(key, error))?;
             if matches!(&value.content, Content::Scalar { value, .. } if value.is_null()) {
                 // The parser places an empty value at the next token, which may be lines away.
                 value.at = at;
@@ -332,6 +333,16 @@ impl<'t> Reader<'t> {
         }
         Ok(entries)
     }
+}
+
+/// Keeps a number out of an error below `secrets`, where it may be one.
+fn without_secret(key: &str, error: Invalid) -> Invalid {
+    if key == "secrets" && error.message.starts_with("the number ") {
+        return error
+            .at
+            .error("a secret must not be in the file, and a dummy needs quotes");
+    }
+    error
 }
 
 /// Determines the type of an unquoted scalar.

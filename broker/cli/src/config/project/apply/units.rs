@@ -133,13 +133,14 @@ impl<'r> Run<'r> {
             let mut member = names(&item.key);
             member["version"] = json!(version.unwrap_or(0));
             member["config"] = json!(item.put.as_ref().map(|put| &put.body));
-            member["record"] = json!(item.put.as_ref().map(|put| put.record.header()));
+            let recorded = item.put.as_ref().filter(|put| put.record.has_project());
+            member["record"] = json!(recorded.map(|put| put.record.header()));
             member
         };
 
         json!({
             "project": options.project,
-            "after": unit.after,
+            "after": options.project.is_some().then_some(unit.after),
             "reason": options.reason(),
             "members": Value::from_iter(members.iter().map(member)),
             "rollout": strategy.options,

@@ -1,6 +1,7 @@
 //! `millrace changes`, `promote`, `rollback` and `redo`, which work on whole changes.
 
 mod redo;
+mod restored;
 pub(super) mod status;
 
 use std::collections::BTreeSet;
@@ -25,7 +26,8 @@ const MISSING_RESOURCES: [&str; 3] = ["topic_not_found", "queue_not_found", "plu
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Each `apply` makes one change for each group of connected topics whose routing it alters.
+Each `apply` makes one change for each group of connected topics whose routing it alters, and
+each `lookup push --deploy` makes one.
 
 Examples:
   millrace changes
@@ -102,25 +104,64 @@ impl EndChangeArgs {
         let body = json!({"reason": self.reason});
         let endpoint = unit::endpoint(number).then(action);
         let send = async |client: &mut Client| client.post(endpoint, &body).await;
-        match in_account(&mut client, account.as_ref(), send).await {
+        let response = match in_account(&mut client, account.as_ref(), send).await {
             Err(error) if MISSING_RESOURCES.contains(&failure::code(&error)) => bail!(
                 "change {number} needs a resource that was deleted: {error}\n  Revert the file, \
                  and run `millrace apply --now`."
             ),
-            response => show(out, &response?)?,
+            Err(error) if failure::has_code(&error, "lookup_not_found") => bail!(
+                "change {number} needs a lookup that was deleted: {error}\n  Deploy the earlier \
+                 table again, with `millrace lookup push` or `millrace apply`."
+            ),
+            response => response?,
+        };
+        show(out, &response)?;
+        if goal == ChangeState::RolledBack {
+            note_restored_lookups(&mut client, out, account.as_ref(), number).await?;
         }
 
-        failure::note(match goal {
-            ChangeState::Promoted => {
-                "`millrace apply` makes any writes and deletions that waited for this"
-            }
-            _ => "fix or revert the project file: `millrace apply` does not repeat this change",
-        });
+        if decode::<ChangeStatus>(&response)?.pushed().is_none() {
+            failure::note(match goal {
+                ChangeState::Promoted => {
+                    "`millrace apply` makes any writes and deletions that waited for this"
+                }
+                _ => "fix or revert the project file: `millrace apply` does not repeat this change",
+            });
+        } else if goal == ChangeState::Promoted {
+            failure::note(
+                "if links use the lookup, repeat `millrace lookup push` to move them too",
+            );
+        }
         if goal == ChangeState::RolledBack && !out.is_json() {
             output::write((redo_advice(&client, account.as_ref(), number) + "\n").as_bytes())?;
         }
         Ok(())
     }
+}
+
+/// Says that tables go back too. The rollback is done, so a failure here is only a warning.
+async fn note_restored_lookups(
+    client: &mut Client,
+    out: Output,
+    account: Option<&String>,
+    number: u64,
+) -> Result<()> {
+    let lines = restored::lines(client, account, number)
+        .await
+        .unwrap_or_else(|error| {
+            failure::warn(&format!(
+                "the lookups of change {number} were not checked: {error}"
+            ));
+            Vec::new()
+        });
+    for line in lines {
+        if out.is_json() {
+            failure::note(&line);
+        } else {
+            output::write(output::sanitize_text(&(line + "\n")).as_bytes())?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns two lines that suggest the redo of a change.
@@ -133,6 +174,42 @@ pub(super) fn redo_advice(client: &Client, account: Option<&String>, number: u64
     format!("To give earlier events the routing in force (--dry-run only counts):\n    {command}")
 }
 
+/// Lists the changes of a project, with their accounts. Unless the project is `given`, they include
+/// the pushes of lookups: all of them, or those that concern the project file.
+async fn candidates(
+    client: &mut Client,
+    given: Option<String>,
+) -> Result<Vec<(Option<String>, ChangeStatus)>> {
+    let (project, sections, own_names) = match (given, text::read(Path::new(DEFAULT_FILE))) {
+        (None, Ok(file)) => {
+            let (project, sections) = Project::name_and_accounts(&file);
+            (project, sections, Project::routing_names(&file))
+        }
+        (given, _) => (given, Vec::new(), BTreeSet::new()),
+    };
+
+    let mut changes = Vec::new();
+    for account in sections.into_iter().map(Some).chain([None]) {
+        let read = async |client: &mut Client| list(client, None).await;
+        for item in in_account(client, account.as_ref(), read).await? {
+            let change: ChangeStatus = decode(&item)?;
+            let is_own_push = change.pushed().is_some() && change.has_member_among(&own_names);
+            if project.is_none() || change.project == project || is_own_push {
+                changes.push((account.clone(), change));
+            }
+        }
+    }
+
+    let applied = changes
+        .iter()
+        .filter(|(_, change)| change.pushed().is_none());
+    if BTreeSet::from_iter(applied.map(|(_, change)| &change.project)).len() > 1 {
+        let why = "several projects have changes: give the change's number, or --project";
+        return Err(Usage::new(why.to_owned()).into());
+    }
+    Ok(changes)
+}
+
 /// Finds the account and number of a project's latest change. A promotion prefers one on trial.
 /// A redo has no `goal`.
 async fn find_latest(
@@ -140,23 +217,7 @@ async fn find_latest(
     given: Option<String>,
     goal: Option<ChangeState>,
 ) -> Result<(Option<String>, u64)> {
-    let (project, sections) = match (given, text::read(Path::new(DEFAULT_FILE))) {
-        (None, Ok(file)) => Project::name_and_accounts(&file),
-        (given, _) => (given, Vec::new()),
-    };
-
-    let mut changes = Vec::new();
-    for account in sections.into_iter().map(Some).chain([None]) {
-        let read = async |client: &mut Client| list(client, project.as_deref()).await;
-        for item in in_account(client, account.as_ref(), read).await? {
-            changes.push((account.clone(), decode::<ChangeStatus>(&item)?));
-        }
-    }
-    if BTreeSet::from_iter(changes.iter().map(|(_, change)| &change.project)).len() > 1 {
-        let why = "several projects have changes: give the change's number, or --project";
-        return Err(Usage::new(why.to_owned()).into());
-    }
-
+    let mut changes = candidates(client, given).await?;
     changes.sort_by_cached_key(|(_, change)| {
         let is_preferred =
             goal == Some(ChangeState::Promoted) && change.state == ChangeState::Running;

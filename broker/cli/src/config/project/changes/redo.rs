@@ -1,5 +1,6 @@
 //! `millrace redo`: takes the steps of a change's redo, and sums their results.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
@@ -20,6 +21,10 @@ use crate::output::unknown::Unknowns;
 use crate::output::{self, count};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+const LOOKUP_WARNING: &str = "warning: earlier events get the later version, so rows that have \
+    rightly changed since (a customer who has moved) or, with a new secret, all pseudonyms \
+    count as \"corrected\" too; --from narrows the range";
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -79,6 +84,16 @@ struct Results {
     /// The steps without a response. They may have made corrections that the counts lack.
     #[serde(default)]
     lost_responses: u64,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    lookup_changes: BTreeSet<LookupChange>,
+}
+
+/// A pin that differs between the routing that handled an event and the one that corrects it.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct LookupChange {
+    lookup: String,
+    from: Option<String>,
+    to: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -201,6 +216,7 @@ impl Results {
         self.failed += step.failed;
         self.earlier += step.earlier;
         self.unknown.add(&step.unknown);
+        self.lookup_changes.extend(step.lookup_changes);
 
         for row in step.queues {
             match self
@@ -273,6 +289,19 @@ impl Results {
                 .details()
                 .map(|detail| format!("not corrected: {detail}")),
         );
+        lines.extend(self.lookup_lines());
         lines.join("\n  ") + "\n"
+    }
+
+    fn lookup_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for LookupChange { lookup, from, to } in &self.lookup_changes {
+            let [from, to] = [from, to].map(|version| version.as_deref().unwrap_or("none"));
+            lines.push(format!("lookup {lookup} changes: {from} -> {to}"));
+        }
+        if !lines.is_empty() {
+            lines.push(LOOKUP_WARNING.to_owned());
+        }
+        lines
     }
 }

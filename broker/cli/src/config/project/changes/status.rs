@@ -1,5 +1,7 @@
 //! A change as the broker shows it, and its description for people.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 
 use crate::config::project::unit::ChangeState;
@@ -51,6 +53,21 @@ struct Member {
     fields: Vec<String>,
 }
 
+/// Starts the reason of a change that `lookup push` makes. Such a change has no project.
+const PUSH_PREFIX: &str = "push of lookup ";
+
+/// Returns the reason that marks a change as the push of this version.
+pub(in crate::config::project) fn push_reason(
+    name: &str,
+    version: &str,
+    own: Option<&str>,
+) -> String {
+    match own {
+        Some(own) => format!("{PUSH_PREFIX}{name}@{version}: {own}"),
+        None => format!("{PUSH_PREFIX}{name}@{version}"),
+    }
+}
+
 impl Transition {
     /// Returns who made it and why, as in " by ann: too slow".
     fn cause(&self) -> String {
@@ -66,6 +83,21 @@ impl Transition {
 }
 
 impl ChangeStatus {
+    /// Returns the name and version of the lookup, if `lookup push` has made the change.
+    pub(in crate::config::project) fn pushed(&self) -> Option<(&str, &str)> {
+        if self.project.is_some() {
+            return None;
+        }
+        let rest = self.opened.reason.as_ref()?.strip_prefix(PUSH_PREFIX)?;
+        rest.split(':').next()?.split_once('@')
+    }
+
+    pub(super) fn has_member_among(&self, names: &BTreeSet<String>) -> bool {
+        self.members
+            .iter()
+            .any(|member| names.contains(&member.name))
+    }
+
     /// Describes the state, as in "canary at 10 %".
     pub(in crate::config::project) fn phase(&self) -> String {
         match (self.state, self.mode.as_str()) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+use super::lookups::{self, Definitions};
 use super::references::{Directory, argument};
 use crate::config::project::yaml::{Invalid, Node, Position};
 
@@ -22,6 +23,8 @@ pub(in crate::config::project) struct Case {
     pub(in crate::config::project) name: String,
     pub(in crate::config::project) at: Position,
     pub(in crate::config::project) events: Vec<Input>,
+    /// The rows and dummy secrets that replace those of the file or the broker.
+    pub(in crate::config::project) lookups: Definitions,
     /// The time that passes after the last event.
     pub(in crate::config::project) final_wait_seconds: u32,
     /// The expected messages by queue. All other queues must stay empty.
@@ -45,10 +48,12 @@ pub(in crate::config::project) struct Input {
 pub(super) fn read(
     tests: &Node,
     directory: &Directory,
+    lookups: &Definitions,
     is_declared: &dyn Fn(&str, &str) -> bool,
 ) -> Result<Vec<Case>, Invalid> {
     let reader = Reader {
         directory,
+        lookups,
         is_declared,
     };
     let tests = (1..).zip(tests.items("`tests`")?);
@@ -59,12 +64,14 @@ pub(super) fn read(
 
 struct Reader<'r> {
     directory: &'r Directory,
+    /// The lookups that the file defines.
+    lookups: &'r Definitions,
     is_declared: &'r dyn Fn(&str, &str) -> bool,
 }
 
 impl Reader<'_> {
     fn case(&self, number: usize, test: &Node) -> Result<Case, Invalid> {
-        const KEYS: [&str; 4] = ["name", "publish", "expect", "refused"];
+        const KEYS: [&str; 5] = ["name", "lookups", "publish", "expect", "refused"];
         let mut entries = test.entries("a test")?.iter();
         if let Some(other) = entries.find(|it| !KEYS.contains(&it.key.as_str())) {
             let (key, known_keys) = (&other.key, KEYS.join(", "));
@@ -105,6 +112,7 @@ impl Reader<'_> {
             name: text("name")?.unwrap_or_else(|| format!("test {number}")),
             at: test.at,
             events,
+            lookups: lookups::read_for_test(test, self.lookups, self.directory)?,
             final_wait_seconds: wait_seconds,
             expected,
         })

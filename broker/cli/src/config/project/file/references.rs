@@ -118,7 +118,8 @@ impl Directory {
         if argument(node, ENV).is_some() {
             let message = "`$env` is only for secrets, and whoever may read this resource can read \
                            this field: use `$var`, or `$file`, whose text in a plugin's \
-                           configuration stays out of plans";
+                           configuration stays out of plans; a plugin's key belongs in a secret \
+                           lookup: `lookups: {keys: {version: '1', secrets: {KEY: {$env: NAME}}}}`";
             return Err(node.at.error(message));
         }
         if argument(node, VAR).is_some() {

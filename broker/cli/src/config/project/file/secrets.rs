@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use millrace_trust::text;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::references::{Directory, ENV, FILE, argument};
 use crate::config::fields::Fields;
@@ -109,6 +109,42 @@ pub(in crate::config::project) struct Secrets {
     /// The write-only members of the resource's kind. The references are `None` for a member that
     /// the file does not name.
     members: Vec<(SecretMember, Option<Vec<Reference>>)>,
+}
+
+/// The `secrets` of a lookup.
+#[derive(Clone, Debug, Default)]
+pub(super) struct NamedSecrets(Vec<Reference>);
+
+impl NamedSecrets {
+    pub(super) fn parse(node: &Node, directory: &Directory) -> Result<Self, Invalid> {
+        let is_single = argument(node, ENV).or(argument(node, FILE)).is_some();
+        let entries = node.entries("`secrets`")?;
+        if is_single || entries.is_empty() {
+            return Err(node.error("`secrets` must map names to secrets"));
+        }
+
+        let references = entries
+            .iter()
+            .map(|entry| reference(&entry.key, &entry.value, directory));
+        references.collect::<Result<_, _>>().map(Self)
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|reference| reference.name.as_str())
+    }
+
+    /// Reads the values from the environment and from files.
+    pub(super) fn read(&self) -> Result<Map<String, Value>, Invalid> {
+        let mut values = Map::new();
+        for reference in &self.0 {
+            let value = reference
+                .source
+                .read()
+                .map_err(|why| reference.at.error(why))?;
+            values.insert(reference.name.clone(), value.into());
+        }
+        Ok(values)
+    }
 }
 
 /// Removes the write-only members from a resource.

@@ -9,26 +9,35 @@ use millrace_trust::text;
 use serde_json::{Value, json};
 
 use super::references::Directory;
+use super::source_digest;
 use crate::client::shipped;
-use crate::config::difference::jq_stage;
+use crate::config::difference::{JQ_LOOKUPS_VERSION, JQ_VERSION, jq_stage};
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
+use crate::config::project::pins::LOOKUPS;
 use crate::config::project::record::digest_of_bytes;
 use crate::config::project::yaml::{Content, Invalid, Node};
 use crate::input::stages;
+
+/// The key that chooses the version of `jq:`, for a file or for one stage.
+pub(super) const JQ_VERSION_KEY: &str = "jq_version";
 
 /// A plugin that the project builds.
 #[derive(Clone, Debug)]
 pub(in crate::config::project) struct Component {
     /// See [`plugin_name`].
     pub(in crate::config::project) name: String,
-    /// The digest of its bytes.
+    /// The digest of its sources if it records one, and otherwise of its bytes.
     pub(in crate::config::project) version: String,
+    /// Whether builds with other bytes can have the same version.
+    pub(in crate::config::project) is_named_by_sources: bool,
     pub(in crate::config::project) bytes: Bytes,
 }
 
 /// Turns resources into the bodies of their `PUT`.
 pub(super) struct Expander<'d> {
     pub(super) directory: &'d Directory,
+    /// The file's version of `jq:`.
+    jq_version: String,
     /// The components that have been read, by their paths.
     cache: BTreeMap<PathBuf, Component>,
     /// The components that the current resource uses.
@@ -36,12 +45,18 @@ pub(super) struct Expander<'d> {
 }
 
 impl<'d> Expander<'d> {
-    pub(super) fn new(directory: &'d Directory) -> Self {
-        Self {
+    pub(super) fn new(
+        directory: &'d Directory,
+        jq_version: Option<&Node>,
+    ) -> Result<Self, Invalid> {
+        Ok(Self {
             directory,
+            jq_version: jq_version
+                .map_or(Ok(JQ_VERSION), read_jq_version)?
+                .to_owned(),
             cache: BTreeMap::new(),
             used_components: Vec::new(),
-        }
+        })
     }
 
     pub(super) fn body(&mut self, kind: &str, mut resource: Node) -> Result<Value, Invalid> {
@@ -58,6 +73,9 @@ impl<'d> Expander<'d> {
             if let Some(node) = resource.remove("destinations") {
                 expanded.push(("to", self.destinations(&node)?));
             }
+        }
+        if [SUBSCRIPTIONS, TOPICS, "links"].contains(&kind) {
+            check_no_stage_keys(&resource)?;
         }
         if [SUBSCRIPTIONS, "links"].contains(&kind)
             && let Some(node) = resource.remove("plugins")
@@ -130,25 +148,46 @@ impl<'d> Expander<'d> {
         Ok(stage)
     }
 
-    /// Removes `jq`, or `wasm` and `config`, from a mapping.
+    /// Removes `jq` or `wasm` from a mapping, with the keys that belong to them.
     fn take_short_stage(&mut self, node: &mut Node) -> Result<Option<Value>, Invalid> {
-        if let Some(expression) = node.remove("jq") {
-            check_quoted(&expression)?;
-            let not_text = || expression.at.error("an expression must be quoted text");
-            let text = self.directory.value("", &expression)?;
-            return Ok(Some(jq_stage(text.as_str().ok_or_else(not_text)?)));
-        }
-        let Some(path) = node.remove("wasm") else {
+        let mut stage = if let Some(expression) = node.remove("jq") {
+            self.jq_stage(&expression, node)?
+        } else if let Some(path) = node.remove("wasm") {
+            self.wasm_stage(&path, node)?
+        } else {
             return Ok(None);
         };
-        let config = match node.remove("config") {
+
+        if let Some(names) = node.remove(LOOKUPS) {
+            stage[LOOKUPS] = self.directory.value("", &names)?;
+        }
+        Ok(Some(stage))
+    }
+
+    fn jq_stage(&self, expression: &Node, holder: &mut Node) -> Result<Value, Invalid> {
+        check_quoted(expression)?;
+        let not_text = || expression.at.error("an expression must be quoted text");
+        let text = self.directory.value("", expression)?;
+        let mut stage = jq_stage(text.as_str().ok_or_else(not_text)?);
+
+        let lacks_lookups = version_parts(&self.jq_version) < version_parts(JQ_LOOKUPS_VERSION);
+        stage["version"] = match holder.remove(JQ_VERSION_KEY) {
+            Some(own) => read_jq_version(&own)?.into(),
+            None if lacks_lookups && holder.get(LOOKUPS).is_some() => JQ_LOOKUPS_VERSION.into(),
+            None => self.jq_version.as_str().into(),
+        };
+        Ok(stage)
+    }
+
+    fn wasm_stage(&mut self, path: &Node, holder: &mut Node) -> Result<Value, Invalid> {
+        let config = match holder.remove("config") {
             Some(config) => self.directory.value("", &config)?,
             None => json!({}),
         };
-        let component = self.component(&path)?;
+        let component = self.component(path)?;
         let stage = json!({"name": component.name, "version": component.version, "config": config});
         self.used_components.push(component);
-        Ok(Some(stage))
+        Ok(stage)
     }
 
     fn component(&mut self, node: &Node) -> Result<Component, Invalid> {
@@ -166,9 +205,11 @@ impl<'d> Expander<'d> {
         if !bytes.starts_with(b"\0asm") {
             return Err(node.error("this is not a WebAssembly file: build the plugin first"));
         }
+        let sources = source_digest::find(&bytes);
         let component = Component {
             name: plugin_name(Path::new(name)),
-            version: digest_of_bytes(&bytes),
+            version: digest_of_bytes(sources.map_or(&bytes, str::as_bytes)),
+            is_named_by_sources: sources.is_some(),
             bytes: bytes.into(),
         };
         self.cache.insert(path, component.clone());
@@ -197,6 +238,34 @@ fn plugin_name(path: &Path) -> String {
         _ => stem,
     };
     name.to_string_lossy().into_owned()
+}
+
+fn version_parts(version: &str) -> Option<Vec<u32>> {
+    version.split('.').map(|part| part.parse().ok()).collect()
+}
+
+fn read_jq_version(node: &Node) -> Result<&str, Invalid> {
+    match node.text("") {
+        Ok(version) if version_parts(version).is_some_and(|parts| parts.len() == 3) => Ok(version),
+        _ => Err(node.error(format!(
+            "`{JQ_VERSION_KEY}` must be a version such as {JQ_LOOKUPS_VERSION}"
+        ))),
+    }
+}
+
+/// Fails if a resource has a key that belongs to a stage.
+fn check_no_stage_keys(resource: &Node) -> Result<(), Invalid> {
+    if let Some(entry) = resource.entry(LOOKUPS) {
+        let message =
+            "`lookups` belongs to a stage: put it beside `jq`, `wasm` or a plugin's `name`";
+        return Err(entry.at.error(message));
+    }
+    match resource.entry(JQ_VERSION_KEY) {
+        Some(entry) => Err(entry
+            .at
+            .error("`jq_version` belongs at the top level, or beside `jq`")),
+        None => Ok(()),
+    }
 }
 
 /// Fails if `node` has more than one of `keys`.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::{Included, Resource, Rollout, Secrets};
+use super::{Resource, Rollout};
 use crate::config::key::Key;
 use crate::config::listing::{ACCOUNTS, DEFAULT_ACCOUNT, SUBSCRIPTIONS, TOPICS};
 
@@ -47,12 +47,8 @@ pub(super) fn find(resources: &BTreeMap<Key, Resource>) -> BTreeMap<Key, Resourc
 /// Builds a resource whose errors are reported at its `user`.
 fn stand_in(body: Value, user: &Resource) -> Resource {
     Resource {
-        body,
-        secrets: Secrets::default(),
-        included: Included::default(),
-        components: Vec::new(),
-        rollout: Rollout::Switch,
         source: user.source.clone(),
+        ..Resource::plain(body, Rollout::Switch)
     }
 }
 
@@ -73,7 +69,7 @@ fn open_policy(queue: &Key, accounts: &BTreeSet<Option<&str>>) -> (Key, Value) {
 }
 
 /// Returns the kind and name of each topic and queue that a resource needs.
-fn references<'r>(key: &'r Key, body: &'r Value) -> Vec<(&'static str, &'r str)> {
+pub(super) fn references<'r>(key: &'r Key, body: &'r Value) -> Vec<(&'static str, &'r str)> {
     let mut names = Vec::new();
     let mut destinations = Vec::new();
     match key.kind.as_str() {

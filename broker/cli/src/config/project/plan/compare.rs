@@ -12,6 +12,7 @@ use crate::config::listing::RESOURCE_POLICIES;
 use crate::config::project::file::Resource;
 use crate::config::project::item::{Action, Exit, Item, StoredResource, Write};
 use crate::config::project::merge::{Baseline, Merge, VersionState};
+use crate::config::project::pins;
 use crate::config::project::record::{Digests, Record, digest, digests};
 use crate::config::project::unit::ChangeState;
 
@@ -47,6 +48,7 @@ impl Planner<'_> {
         let is_as_applied = |current: &StoredResource| {
             let matches_fields = |record: &Record| {
                 record.fields == digests(&current.fields)
+                    && !record.is_rebased
                     && record.included.contains(resource.included.places)
             };
             let is_in_force = current
@@ -82,6 +84,7 @@ impl Planner<'_> {
             source: Some(resource.digest()),
             previous: own_record.and_then(|it| it.previous.clone()),
             environment: self.project.environment.as_deref().map(Record::encode_name),
+            is_rebased: false,
         };
         item.wanted = wanted
             .or_else(|| Some(current?.fields.clone()))
@@ -226,6 +229,10 @@ impl Planner<'_> {
             if let Some(fields) = body.as_object_mut() {
                 fields.extend(options);
             }
+            self.state.fill_pins(&item.key, &mut body);
+            if !pins::of_fields(&current.fields).is_empty() {
+                pins::forbid_inheritance(&mut body);
+            }
             item.deployment = Some(Write {
                 body,
                 record: record.clone(),
@@ -243,19 +250,14 @@ impl Planner<'_> {
         }
         settings.trial = settings.trial.or_else(|| earlier::shown_trial(item));
         let mut body = settings.body(&item.key.kind);
+        self.state.fill_pins(&item.key, &mut body);
         let before = item.current.as_ref().map_or(&settings, |it| &it.fields);
         let secrets = &resource.secrets;
-        let is_at_same_url = |field: &str| {
-            let (declared, stored) = (&resource.body[field], settings.get(field));
-            let is_same = |pointer: &&str| {
-                let member = |it: &Value| it.pointer(pointer).cloned().unwrap_or_default();
-                member(declared) == member(stored)
-            };
-            declared["url"].is_string() && RECIPIENTS.iter().all(is_same)
-        };
         // A field whose endpoint was changed by hand must not get the file's secrets.
         let mut redirected_fields = item.merge.drifted.clone();
-        redirected_fields.retain(|it| secrets.are_in(it) && !is_at_same_url(it));
+        redirected_fields.retain(|it| {
+            secrets.are_in(it) && !is_at_same_url(&resource.body[it], settings.get(it))
+        });
         secrets.add_to(&mut body, before, &settings, &redirected_fields);
         item.notes.extend(redirected_fields.iter().map(|field| {
             format!(
@@ -267,6 +269,15 @@ impl Planner<'_> {
         needs_put |= self.options.is_for_apply && !secrets.is_empty();
         item.put = needs_put.then_some(Write { body, record });
     }
+}
+
+/// Returns whether the stored field sends its secrets where the declared one does.
+fn is_at_same_url(declared: &Value, stored: &Value) -> bool {
+    let is_same = |pointer: &&str| {
+        let member = |field: &Value| field.pointer(pointer).cloned().unwrap_or_default();
+        member(declared) == member(stored)
+    };
+    declared["url"].is_string() && RECIPIENTS.iter().all(is_same)
 }
 
 fn create(item: &mut Item, resource: &Resource) {
@@ -305,7 +316,7 @@ pub(super) fn write_again(item: &mut Item, resource: Option<&Resource>) {
 }
 
 /// Derives the result of an item from its comparison.
-fn derive_result(item: &mut Item, current: &StoredResource) {
+pub(super) fn derive_result(item: &mut Item, current: &StoredResource) {
     let mut result = current.fields.clone();
     for field in &item.merge.written {
         result.set(field, item.wanted.values.get(field));

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
+use serde_json::Value;
 
 use super::Planner;
 use crate::client::Client;
@@ -48,11 +49,16 @@ impl Planner<'_> {
 
 /// Builds the `PUT` that gives a resource its state after the apply.
 pub(super) fn planned_put(item: &Item, resource: &Resource) -> Change {
+    Change::new(&item.key, Verb::Change(planned_body(item, resource)))
+}
+
+/// Builds the body of [`planned_put`].
+pub(super) fn planned_body(item: &Item, resource: &Resource) -> Value {
     let mut fields = item.result.clone();
     fields.trial = None;
     let mut body = fields.body(&item.key.kind);
     resource.secrets.add_to(&mut body, &fields, &fields, &[]);
-    Change::new(&item.key, Verb::Change(body))
+    body
 }
 
 /// Blocks `rollout.state` for a version that one `PUT` must write together with `field`.

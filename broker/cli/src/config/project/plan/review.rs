@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::Planner;
 use super::effects::{
-    BUSY_RETRY_INTERVAL, BUSY_WAIT_MAX, DESTINATIONS, LACKS_COMPONENT, add_caveats, planned_put,
+    BUSY_RETRY_INTERVAL, BUSY_WAIT_MAX, DESTINATIONS, LACKS_COMPONENT, add_caveats, planned_body,
     refuse_state_with,
 };
 use super::units;
 use super::upstream::destinations;
 use crate::client::Client;
 use crate::client::response::decode;
-use crate::config::change::Change;
+use crate::config::change::{Change, Verb};
 use crate::config::dry_run;
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
@@ -26,6 +26,7 @@ use crate::config::project::item::{Action, Exit, Item};
 use crate::config::project::report::abridged;
 use crate::config::project::strategy::{self, Strategy};
 use crate::config::project::unit::{self, Role, Unit};
+use crate::config::project::upload::Content;
 use crate::config::project::verdict::Verdict;
 use crate::config::rounds::Refusals;
 use crate::failure::{self, Problem};
@@ -135,21 +136,13 @@ impl Planner<'_> {
             return Ok(());
         }
 
-        let lacks_component = members.iter().any(|member| {
+        let missing = members.iter().find_map(|member| {
             let key = &items[*member].key;
-            self.project
-                .resources
-                .get(key)
-                .is_some_and(|resource| self.lacks_component(key, resource))
+            self.missing_upload(key, self.project.resources.get(key)?)
         });
-        if lacks_component {
-            leave_unchecked(
-                unit,
-                items,
-                members,
-                LACKS_COMPONENT,
-                "chosen once the broker has the component",
-            );
+        if let Some(missing) = missing {
+            let (why, rollout) = describe_missing(missing);
+            leave_unchecked(unit, items, members, why, rollout);
             return Ok(());
         }
         let Some(verdict) = self.ask(client, unit, items, members).await? else {
@@ -194,12 +187,17 @@ impl Planner<'_> {
         }
 
         // New destinations nearly always suffice. Otherwise, the members need some other write.
-        let request = self.review_request(items, members);
+        let request = self.review_request(unit, items, members);
         let mut refusals = Vec::new();
         for with_all_writes in [false, true] {
             let (owners, changes) = self.puts(unit, items, members, with_all_writes);
             match send(client, unit, &changes, &request).await {
-                Ok(Ok(verdict)) => return decode(&verdict).map(Some),
+                Ok(Ok(verdict)) => {
+                    for (index, member) in members.iter().enumerate() {
+                        items[*member].report = verdict["members"][index]["report"].clone();
+                    }
+                    return decode(&verdict).map(Some);
+                }
                 Ok(Err(refused)) => {
                     refusals = refused
                         .into_iter()
@@ -225,7 +223,7 @@ impl Planner<'_> {
         Ok(None)
     }
 
-    fn review_request(&self, items: &[Item], members: &[usize]) -> Value {
+    fn review_request(&self, unit: &Unit, items: &[Item], members: &[usize]) -> Value {
         let members = Vec::from_iter(members.iter().map(|member| &items[*member]));
         let may_have_trial = members
             .iter()
@@ -254,9 +252,9 @@ impl Planner<'_> {
         };
         json!({
             "members": Value::from_iter(members.iter().map(describe)),
-            "project": self.project.name,
+            "project": self.project.recorded_name(),
             "last": self.options.backtest_events,
-            "now": self.options.switches_now,
+            "now": self.options.switches_now || unit.replaces_secret,
             "accept": self.options.accepted,
         })
     }
@@ -294,7 +292,9 @@ impl Planner<'_> {
                 && let Some(resource) = self.project.resources.get(key)
                 && !self.lacks_component(key, resource)
             {
-                puts.push((index, planned_put(item, resource)));
+                let mut body = planned_body(item, resource);
+                self.state.fill_pins(key, &mut body);
+                puts.push((index, Change::new(key, Verb::Change(body))));
             }
         }
         puts.into_iter().unzip()
@@ -351,6 +351,21 @@ fn take_member_index(error: &mut anyhow::Error) -> Option<usize> {
     Some(index)
 }
 
+/// Returns why the impact is not checked, and the text in place of the rollout.
+fn describe_missing(missing: &Content) -> (&'static str, &'static str) {
+    match missing {
+        Content::Component(_) => (LACKS_COMPONENT, "chosen once the broker has the component"),
+        Content::Lookup(lookup) if lookup.is_secret => (
+            "the broker lacks the secret lookup, which only `millrace apply` stores",
+            "chosen once the broker has the lookup",
+        ),
+        Content::Lookup(_) => (
+            "the broker lacks the table; `millrace plan --upload` stores it",
+            "chosen once the broker has the lookup",
+        ),
+    }
+}
+
 fn leave_unchecked(
     unit: &mut Unit,
     items: &mut [Item],
@@ -377,6 +392,13 @@ fn adopt(
     members: &[usize],
     vocabulary: &Vocabulary,
 ) {
+    if unit.replaces_secret {
+        verdict.note_new_secret();
+    }
+    if unit.needs_change && std::mem::take(&mut verdict.self_contained) {
+        verdict.members[0].rollout = None;
+    }
+
     let cursors = verdict.hand_over.iter();
     unit.hand_over = cursors
         .map(|name| Key::new(unit.account.as_deref(), SUBSCRIPTIONS, name))
@@ -408,10 +430,12 @@ fn adopt(
     }
 
     for objection in &verdict.objections {
-        items[members[objection.member]].block(
+        let item = &mut items[members[objection.member]];
+        let has_file = item.record.has_project() || item.action == Action::Delete;
+        item.block(
             Exit::Unsafe,
             &objection.code,
-            objection.with_advice(),
+            objection.with_advice(has_file),
         );
     }
     for warning in &verdict.warnings {

@@ -1,4 +1,4 @@
-//! Reads the resources and plugin versions that a plan is compared with.
+//! Reads the resources, plugin versions and lookups that a plan is compared with.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,15 +6,19 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::client::lookups::{self, Lookup};
 use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
 use crate::config::fields::Fields;
 use crate::config::key::{Key, in_account};
 use crate::config::listing::{self, ACCOUNTS, RESOURCE_POLICIES, SUBSCRIPTIONS, TOPICS};
-use crate::config::project::file::Project;
-use crate::config::project::item::{StoredResource, Upload};
+use crate::config::project::changes::status::ChangeStatus;
+use crate::config::project::file::{Definition, Project};
+use crate::config::project::item::StoredResource;
+use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
 use crate::config::project::record::Record;
-use crate::config::project::unit::{ChangeState, Membership};
+use crate::config::project::unit::{self, ChangeState, Membership};
+use crate::config::project::upload::{Content, Upload};
 use crate::failure;
 use crate::resource::ReadOnly;
 
@@ -29,8 +33,14 @@ struct Metadata {
 /// The part of a broker's catalog that concerns a project.
 pub(super) struct BrokerState {
     pub(super) resources: BTreeMap<Key, StoredResource>,
-    /// The project's plugin components that the broker lacks.
-    pub(super) missing_components: Vec<Upload>,
+    /// The stored fields of the file's resources that have pins, with their external versions.
+    pub(super) unmasked: BTreeMap<Key, Fields>,
+    /// The lookups that the file uses, if the broker has them.
+    pub(super) lookups: BTreeMap<Key, Lookup>,
+    /// The project's components and lookups that the broker lacks.
+    pub(super) missing: Vec<Upload>,
+    /// The project's secret lookups that it has.
+    pub(super) stored_secrets: Vec<Upload>,
     /// Whether the plan can use changes, which needs format 6.
     pub(super) has_changes: bool,
     /// The number of the project's newest change in each account.
@@ -57,7 +67,10 @@ impl BrokerState {
             resources: BTreeMap::new(),
             has_changes: wants_changes,
             newest_changes: BTreeMap::new(),
-            missing_components: find_missing_components(client, project).await?,
+            unmasked: BTreeMap::new(),
+            lookups: BTreeMap::new(),
+            stored_secrets: Vec::new(),
+            missing: find_missing_components(client, project).await?,
             read_only: ReadOnly::fetch(client).await,
         };
         state.load_resources(client, project, None).await?;
@@ -72,7 +85,110 @@ impl BrokerState {
                 result => result.with_context(|| format!("account {account}"))?,
             }
         }
+
+        if wants_changes && !state.has_changes && !project.used_lookups().is_empty() {
+            bail!("the file uses lookups, which need format 6: upgrade the cluster");
+        }
+        state.load_lookups(client, project).await?;
+        state.set_pushes_apart(client, project).await?;
+        state.mask_external_pins(project);
         Ok(state)
+    }
+
+    /// Returns the lookup of this name in the account of `user`.
+    pub(super) fn lookup(&self, user: &Key, name: &str) -> Option<&Lookup> {
+        self.lookups
+            .get(&Key::new(user.account.as_deref(), LOOKUPS, name))
+    }
+
+    /// Loads the lookups that the file uses, and finds the versions to upload.
+    async fn load_lookups(&mut self, client: &mut Client, project: &Project) -> Result<()> {
+        let mut checked_pins = BTreeSet::new();
+        for (user, body) in project.bodies() {
+            for (name, version) in pins::of(body) {
+                if !checked_pins.insert((&user.account, name, version)) {
+                    continue;
+                }
+                let key = Key::new(user.account.as_deref(), LOOKUPS, name);
+                let show = async |client: &mut Client| lookups::show(client, name).await;
+                let lookup = in_account(client, user.account.as_ref(), show).await;
+                let lookup = lookup.with_context(|| format!("{user}: {key}"))?;
+                if lookup.is_none() && version == EXTERNAL {
+                    bail!(
+                        "{user} uses the {key}, which neither the file nor the broker has: define \
+                         it under `lookups`, or store it with `millrace lookup push`"
+                    );
+                }
+
+                let defined = project
+                    .lookups
+                    .get(name)
+                    .filter(|defined| defined.version == version);
+                if let Some(defined) = defined {
+                    self.add_upload(&key, defined, lookup.as_ref())?;
+                }
+                self.lookups.extend(lookup.map(|lookup| (key, lookup)));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_upload(
+        &mut self,
+        key: &Key,
+        defined: &Definition,
+        stored: Option<&Lookup>,
+    ) -> Result<()> {
+        if stored.is_some_and(|stored| stored.is_secret != defined.is_secret) {
+            bail!("{key} is secret in only one of the file and the broker: give it another name");
+        }
+
+        let upload = Upload {
+            account: key.account.clone(),
+            name: key.name.clone(),
+            content: Content::Lookup(defined.clone()),
+        };
+        if stored
+            .and_then(|stored| stored.version(&defined.version))
+            .is_none()
+        {
+            self.missing.push(upload);
+        } else if defined.is_secret {
+            self.stored_secrets.push(upload);
+        }
+        Ok(())
+    }
+
+    /// Keeps the trial or rollback of a `lookup push` from being taken for the project's own.
+    async fn set_pushes_apart(&mut self, client: &mut Client, project: &Project) -> Result<()> {
+        let mut is_push_by_change = BTreeMap::new();
+        for (key, stored) in &mut self.resources {
+            let is_candidate = project.pushed_lookup.is_none()
+                && (project.resources.contains_key(key)
+                    || stored.record_of(&project.name).is_some())
+                && !pins::of_fields(&stored.fields).is_empty();
+            let Some(member) = stored.membership.as_mut().filter(|_| is_candidate) else {
+                continue;
+            };
+
+            let change = (&key.account, member.number);
+            if member.state != ChangeState::Promoted && !is_push_by_change.contains_key(&change) {
+                let status = is_push(client, key.account.as_ref(), member.number).await?;
+                is_push_by_change.insert(change, status);
+            }
+            if is_push_by_change.get(&change) != Some(&true) {
+                continue;
+            }
+
+            if member.state == ChangeState::Running {
+                stored.running_push = Some(member.number);
+                stored.membership = None;
+            } else {
+                // The routing is as the project has left it.
+                member.state = ChangeState::Promoted;
+            }
+        }
+        Ok(())
     }
 
     /// Loads the resources of `account`, or of the client's own account for `None`.
@@ -115,6 +231,7 @@ impl BrokerState {
                     tag: format!("\"{}\"", metadata.version),
                     updated_at: metadata.updated_at,
                     membership: Membership::from_response(response).filter(|_| with_dormant),
+                    running_push: None,
                 };
                 self.resources.insert(key, stored);
             }
@@ -129,7 +246,7 @@ impl BrokerState {
         project: &Project,
         account: Option<&String>,
     ) -> Result<()> {
-        let endpoint = Endpoint::of(["v1", "changes"]).query("project", Some(&project.name));
+        let endpoint = Endpoint::of(["v1", "changes"]).query("project", project.recorded_name());
         let get = async |client: &mut Client| client.get(endpoint.query("limit", Some(1))).await;
 
         match in_account(client, account, get).await {
@@ -204,6 +321,17 @@ fn required_kinds<'p>(project: &'p Project, account: Option<&String>) -> BTreeSe
     kinds
 }
 
+async fn is_push(client: &mut Client, account: Option<&String>, number: u64) -> Result<bool> {
+    let get =
+        async |client: &mut Client| client.get_as::<ChangeStatus>(unit::endpoint(number)).await;
+    match in_account(client, account, get).await {
+        // The broker drops old changes. A change with unreadable members is not the project's.
+        Err(error) if failure::code(&error).ends_with("not_found") => Ok(false),
+        Err(error) if failure::has_code(&error, "forbidden") => Ok(true),
+        change => Ok(change?.pushed().is_some()),
+    }
+}
+
 async fn find_missing_components(client: &mut Client, project: &Project) -> Result<Vec<Upload>> {
     let (mut checked_versions, mut uploads) = (BTreeSet::new(), Vec::new());
     for (key, resource) in &project.resources {
@@ -218,7 +346,8 @@ async fn find_missing_components(client: &mut Client, project: &Project) -> Resu
                 Err(error) if failure::code(&error).ends_with("_not_found") => {
                     uploads.push(Upload {
                         account: key.account.clone(),
-                        component: component.clone(),
+                        name: name.clone(),
+                        content: Content::Component(component.clone()),
                     });
                 }
                 Err(error) => return Err(error.context(format!("{key}: plugin {name}"))),

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::routing::source_topic;
 use super::upstream::destinations;
-use super::{Planner, compare};
+use super::{Planner, compare, lookups};
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
@@ -44,7 +44,7 @@ impl Planner<'_> {
 
     /// Builds the units, and makes the items with routing differences their members.
     pub(super) fn group(&self, items: &mut [Item]) -> Vec<Unit> {
-        let neighbours = self.neighbours();
+        let neighbours = self.neighbours(items);
         let mut units = Vec::new();
         let mut unit_by_topic = BTreeMap::new();
         let mut items_by_unit = BTreeMap::<usize, Vec<&mut Item>>::new();
@@ -81,9 +81,10 @@ impl Planner<'_> {
         units
     }
 
-    /// Maps each topic to those that a subscription, or an unpromoted change, connects it with.
-    fn neighbours(&self) -> BTreeMap<Key, Vec<Key>> {
-        let mut edges = Vec::new();
+    /// Maps each topic to those that a subscription, an unpromoted change or a new table connects
+    /// it with.
+    fn neighbours(&self, items: &[Item]) -> BTreeMap<Key, Vec<Key>> {
+        let mut edges = lookups::linked_topics(items);
         for (key, version) in self
             .all_versions()
             .filter(|(key, _)| key.kind == SUBSCRIPTIONS)

@@ -11,6 +11,7 @@ use crate::output::{count, sanitize_text};
 
 /// The text stays within these sizes, in bytes, up to the end of each part. A comment on GitHub
 /// takes 65,536 characters.
+const TABLES_END: usize = 4_000;
 const OUTCOMES_END: usize = 12_000;
 const RESOURCES_END: usize = 34_000;
 const NOTES_END: usize = 38_000;
@@ -29,6 +30,12 @@ impl Report<'_> {
             "### Millrace plan for {name} on {server}\n\n**{}**\n\n",
             self.summary()
         );
+        let tables = self
+            .plan
+            .tables
+            .iter()
+            .map(|table| escaped(&table.line()) + "\n\n");
+        add_within(&mut text, tables, TABLES_END, "lookup");
         if let Some(outcomes) = self.plan.outcomes() {
             add_outcomes(&mut text, &outcomes);
         }

@@ -34,15 +34,23 @@ impl Sandbox {
         let mut client = Client::new(broker.url())?;
         process::wait_until_ready(&mut client).await?;
 
-        let prepared = overwrite(&mut client, routing, Mode::default()).await?;
-        fail_on_refusal(&prepared.changes, prepared.refused?)?;
-        Ok(Self {
+        let mut sandbox = Self {
             client,
             clock,
-            creations: prepared.changes,
+            creations: Vec::new(),
             broker,
             _folder: folder,
-        })
+        };
+        sandbox.prepare(routing).await?;
+        Ok(sandbox)
+    }
+
+    /// Uploads what `routing` needs, and makes its resources those of the next tests.
+    pub(super) async fn prepare(&mut self, routing: &Project) -> Result<()> {
+        let prepared = overwrite(&mut self.client, routing, Mode::default()).await?;
+        fail_on_refusal(&prepared.changes, prepared.refused?)?;
+        self.creations = prepared.changes;
+        Ok(())
     }
 
     /// Checks the whole file in a dry run, including what the tests must not create.
