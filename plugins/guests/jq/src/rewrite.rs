@@ -1,7 +1,7 @@
 //! Rewrites the constructs that jaq evaluates differently from jq.
 //!
-//! The results call the functions of `builtins::control` and `builtins::paths`. Their names begin
-//! with `!`, and those of added variables with `$#`, so an expression cannot shadow them.
+//! The results call functions of `builtins` whose names begin with `!`. Added variables begin with
+//! `$#`, so an expression can shadow neither.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -12,13 +12,24 @@ use jaq_core::load::parse::{BinaryOp, Def, Pattern, Term};
 use jaq_core::ops::Math;
 use jaq_core::path::{Opt, Part};
 
-use crate::syntax::{children, indices};
+use crate::syntax::{children, indices, literal};
 
 type Node<'a> = Term<&'a str>;
 
 /// Common functions without arguments that have one output. Listing one only saves time.
-const SINGLE: [&str; 8] = [
-    "null", "true", "false", "not", "length", "type", "tostring", "tonumber",
+const SINGLE: [&str; 12] = [
+    "null",
+    "true",
+    "false",
+    "not",
+    "length",
+    "type",
+    "tostring",
+    "tonumber",
+    "sha256",
+    "sha1",
+    "md5",
+    "ip_number",
 ];
 
 /// The same for functions with two arguments, if each argument has one output.
@@ -71,7 +82,11 @@ impl<'a> Rewriter<'a> {
                 self.children(term).max(Outputs::Any)
             }
             Term::BinOp(..) => self.operator(term),
-            Term::Path(..) => self.path(term),
+            Term::Path(..) => {
+                let outputs = self.path(term);
+                self.fuse_lookup(term);
+                outputs
+            }
             Term::Str(..) => self.string(term),
             Term::Obj(..) => self.object(term),
             Term::Fold(..) => self.fold(term),
@@ -185,6 +200,19 @@ impl<'a> Rewriter<'a> {
         }
         *term = bind_all(bindings, take(term));
         outputs
+    }
+
+    /// Turns `lookup(name; key).field` into one call, which skips the row's other fields.
+    fn fuse_lookup(&self, term: &mut Node<'a>) {
+        if let Term::Path(base, path) = term
+            && let Term::Call("lookup", arguments) = &mut **base
+            && let [name, key] = &mut arguments[..]
+            && let [(Part::Index(field), Opt::Essential)] = &mut path.0[..]
+            && literal(field).is_some()
+            && !self.defined.contains("lookup")
+        {
+            *term = call("!lookup_field", [take(name), take(key), take(field)]);
+        }
     }
 
     /// jq evaluates the last interpolation first.

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use jaq_core::ValT;
 use jaq_core::native::bome;
 use millrace_plugin::lookups;
 
@@ -13,39 +14,64 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("lookup_floor", 2, |call| {
         bome(find_row(call, lookups::floor))
     }),
+    ("!lookup_field", 3, |call| bome(find_field(call))),
     ("ip_number", 0, |call| nullary(call, ip_number)),
 ];
 
-fn find_row(mut call: Call<'_>, search: fn(&str, &str) -> Option<Vec<u8>>) -> ValueResult {
+/// A search of the host, by the name of a table and a key.
+type Search = fn(&str, &str) -> Option<Vec<u8>>;
+
+fn find_row(mut call: Call<'_>, search: Search) -> ValueResult {
     let key = call.0.pop_var();
     let name = call.0.pop_var();
     let name = name.text()?;
 
-    let row = match &key {
+    match row_json(name, &key, search)? {
+        Some(json) => parse_row(name, json),
+        None => Ok(Value::Null),
+    }
+}
+
+/// `lookup(name; key).field`, as `rewrite` calls it.
+fn find_field(mut call: Call<'_>) -> ValueResult {
+    let field = call.0.pop_var();
+    let key = call.0.pop_var();
+    let name = call.0.pop_var();
+    let name = name.text()?;
+
+    let Some(json) = row_json(name, &key, lookups::get)? else {
+        return Ok(Value::Null);
+    };
+    match Value::parse_member(&json, field.text()?) {
+        Some(member) => Ok(member),
+        None => parse_row(name, json)?.index(&field),
+    }
+}
+
+/// The text keeps the buffer that the host filled, and the row's values are slices of it.
+fn row_json(name: &str, key: &Value, search: Search) -> ValueResult<Option<Text>> {
+    let row = match key {
         Value::String(key) => search(name, key.as_str()),
         Value::Number(number) => number.to_plain_decimal().and_then(|key| search(name, &key)),
         Value::Null => None,
         _ => return Err(key.unexpected("a string, number or null as a key")),
     };
-    let Some(row) = row else {
-        return Ok(Value::Null);
+    Ok(row.map(|row| String::from_utf8(row).expect("a row is JSON text").into()))
+}
+
+fn parse_row(name: &str, json: Text) -> ValueResult {
+    let row = if json.as_bytes().trim_ascii().len() < json.as_bytes().len() {
+        Value::parse(json.as_str())
+    } else {
+        Value::parse_trimmed(json)
     };
 
     // The broker stores only valid JSON, so its depth is all that can be wrong.
-    parse_row(row).ok_or_else(|| {
+    row.ok_or_else(|| {
         Error::str(format!(
             "a row of {name} is nested more than {LEVELS_MAX} levels deep"
         ))
     })
-}
-
-/// The value's strings and numbers are slices of the buffer that the host filled.
-fn parse_row(row: Vec<u8>) -> Option<Value> {
-    let json = String::from_utf8(row).ok()?;
-    if json.trim_ascii().len() < json.len() {
-        return Value::parse(&json);
-    }
-    Value::parse_trimmed(Text::from(json))
 }
 
 /// An IP address as the integer by which tables of address ranges are keyed.

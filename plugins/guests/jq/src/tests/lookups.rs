@@ -17,6 +17,17 @@ fn run_pinned(expression: &str, json: &str) -> Result<Vec<Output>, Failure> {
             "customers",
             [("c1", ROW), ("null", " 1 "), ("deep", &too_deep)],
         )
+        .table(
+            "odd",
+            [
+                ("twice", r#"{"a":1, "b":{"a":3}, "a":[2]}"#),
+                ("escaped", r#"{"\u0061":1}"#),
+                ("padded", r#" {"a":1} "#),
+                ("empty", "{}"),
+                ("null", "null"),
+                ("text", r#""a""#),
+            ],
+        )
         .table("keys", keys.map(|key| (key, json!(key))))
         .table(
             "tiers",
@@ -62,6 +73,16 @@ fn a_row_keeps_its_digits() {
     check_pinned(r#"lookup("customers"; .)"#, r#""c1""#, ROW);
     let rest = r#"{"limit":123456789012345678901234567890,"rate":1.50}"#;
     check_pinned(r#"lookup("customers"; .) | del(.region)"#, r#""c1""#, rest);
+}
+
+#[test]
+fn a_field_of_a_row_is_the_same_with_and_without_the_shortcut() {
+    let keys = r#"["twice", "escaped", "padded", "empty", "null", "text", "missing"]"#;
+    for field in [r#"lookup("odd"; .).a"#, r#"lookup("odd"; .) | .a"#] {
+        let expression = format!(r#"map(try ({field}) catch "error")"#);
+        check_pinned(&expression, keys, r#"[[2],1,1,null,null,"error",null]"#);
+    }
+    check(&[("def lookup(a; b): {a: b}; lookup(1; 2).a", "0", "2")]);
 }
 
 #[test]

@@ -172,6 +172,31 @@ impl Value {
         (end == bytes.len()).then(|| (members.into(), has_others))
     }
 
+    /// Reads one member of a JSON object, which is `null` if it is missing. `None` if `json` is
+    /// not a valid object, or has a key with escapes.
+    pub(crate) fn parse_member(json: &Text, key: &str) -> Option<Self> {
+        let bytes = json.as_bytes();
+        if !bytes.starts_with(b"{") {
+            return None;
+        }
+
+        let mut member = Self::Null;
+        scan::items(bytes, b'}', |start| {
+            let (key_end, has_escapes) = scan::string(bytes, start)?;
+            if has_escapes || bytes[start] != b'"' {
+                return None;
+            }
+            let at = scan::colon(bytes, key_end)?;
+            if &bytes[start + 1..key_end - 1] != key.as_bytes() {
+                return scan::value(bytes, at);
+            }
+            let (value, end) = read(json, at)?;
+            member = value;
+            Some(end)
+        })?;
+        Some(member)
+    }
+
     /// The result of jq's `type`.
     pub(crate) fn type_name(&self) -> &'static str {
         match self {
