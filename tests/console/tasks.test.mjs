@@ -452,6 +452,7 @@ const PAGES = [
   'alarms?tab=silences',
   'alarms?tab=log',
   'plugins',
+  'plugins?tab=lookups',
   'plugins/content-router',
   'plugins/content-router?tab=about',
   'plugins/content-router?tab=try',

@@ -6,7 +6,7 @@ import type { Subscription, Topic } from './figures'
 export type Stage = Schemas['PluginBinding']
 
 /** Whether `NAME@VERSION` is the shipped plugin whose configuration is an expression. */
-export const isJq = (version: string) => ['jq@1.0.0', 'jq@1.1.0'].includes(version)
+export const isJq = (version: string) => ['jq@1.0.0', 'jq@1.1.0', 'jq@1.2.0'].includes(version)
 
 export const stages = (of?: { plugin?: Stage | null; plugins?: Stage[] | null } | null): Stage[] =>
   of?.plugin ? [of.plugin] : (of?.plugins ?? [])
@@ -24,6 +24,12 @@ export const toInForce = (of: Subscription) => switched(of)?.to ?? of.to
 
 export const label = (all: Stage[]) => all.map((one) => `${one.name}@${one.version}`).join(' | ')
 
+/** The lookup versions that stages pin, as `NAME@VERSION`. */
+export function pinsOf(all: (Stage | undefined)[]): string[] {
+  const pins = all.flatMap((stage) => Object.entries(stage?.lookups ?? {}))
+  return [...new Set(pins.map((pin) => pin.join('@')))]
+}
+
 /** A stage in a form. `text` is the expression of `jq`, or else the configuration as JSON. */
 export interface Draft {
   version: string
@@ -40,8 +46,14 @@ export function draftOf(stage: Stage): Draft {
 }
 
 /** What stages do: the expression of `jq`, and the name of any other plugin. */
-export const rule = (all: Stage[]) =>
+export const bareRule = (all: Stage[]) =>
   all.map((stage) => (isJq(label([stage])) ? draftOf(stage).text : label([stage]))).join(' | ')
+
+/** What stages do, followed by their pins. */
+export function rule(all: Stage[]): string {
+  const pins = pinsOf(all).join(', ')
+  return bareRule(all) + (pins && ` · ${pins}`)
+}
 
 /** The stage for a request. The configuration is sent as typed, so that large numbers stay exact. */
 export function stageOf(draft: Draft) {

@@ -48,6 +48,10 @@ export function link(path: string[], query: Record<string, string> = {}): string
   return `#/${path.map(encodeURIComponent).join('/')}${parameters && `?${parameters}`}`
 }
 
+/** The link to a lookup, given as `NAME` or `NAME@VERSION`, or else to all lookups. */
+export const lookupLink = (name?: string) =>
+  link(['plugins'], { tab: 'lookups', ...(name && { lookup: name.split('@')[0]! }) })
+
 /** Opens a page. */
 export function open(path: string[], query: Record<string, string> = {}) {
   location.hash = link(path, query)

@@ -7,7 +7,7 @@
   import { duration, exact, language, pace, short, time } from '../language.svelte'
   import { live, SELDOM } from '../live.svelte'
   import { minuteRate } from '../past.svelte'
-  import { label, stages } from '../pipeline'
+  import { label, pinsOf, stages } from '../pipeline'
   import { link } from '../route.svelte'
   import { linkText } from '../text/links'
   import Facts from '../ui/Facts.svelte'
@@ -19,6 +19,7 @@
   import Edit from './link/Edit.svelte'
   import { ends, isOutbound, localEnd, SYSTEMS, type Link } from './link/links'
   import Status from './link/Status.svelte'
+  import Pins from './lookup/Pins.svelte'
   import Parked from './topic/Parked.svelte'
 
   type Cause = NonNullable<NonNullable<Link['counters']>['error']>
@@ -165,6 +166,7 @@
           {@render resource(text.local[local.kind], local.name, local.href)}
           {#each stages(one) as stage, at (at)}
             {@render resource(text.plugin, label([stage]), link(['plugins', stage.name]))}
+            <Pins pins={pinsOf([stage])} />
           {/each}
           {#if topic}{@render resource(text.buffer, owned, link(['queues', owned]))}{/if}
           {#if one.dead_letter}

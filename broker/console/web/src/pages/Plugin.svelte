@@ -106,7 +106,10 @@
           </section>
         </div>
       {:else if tab === 'try' && own}
-        {@const user = own.find((one) => one.stages.some((stage) => stage.name === name))}
+        {@const user =
+          own.find((one) =>
+            one.stages.some((stage) => stage.name === name && stage.version === version.version),
+          ) ?? own.find((one) => one.stages.some((stage) => stage.name === name))}
         <Try plugin={name} {version} {user} />
       {:else if tab === 'log'}
         <Log plugin={name} version={version.version} />

@@ -8,8 +8,9 @@ import { dryPut, dryRun } from '../rights.svelte'
 
 type Config = Record<string, unknown>
 
-/** The only version of jq that has a short form. */
+/** The versions of jq that the short form stands for, without lookups and with them. */
 const JQ = '1.1.0'
+const JQ_WITH_LOOKUPS = '1.2.0'
 
 /** Trials are not part of a project file, and `fifo` repeats `kind`. */
 const OMITTED = ['canary', 'admission_canary', 'fifo']
@@ -30,8 +31,14 @@ async function defaultsOf(section: string): Promise<Config> {
 
 function shortStage(stage: Stage): object {
   const { expression, ...others } = (stage.config ?? {}) as Config
-  const isShort = stage.name === 'jq' && stage.version === JQ && Object.keys(others).length === 0
-  return isShort ? { jq: expression } : stage
+  const names = Object.keys(stage.lookups ?? {})
+  // A file names only the lookups. `apply` takes the versions from their files, or keeps the pins.
+  const lookups = names.length > 0 ? names : undefined
+
+  const implied = lookups ? JQ_WITH_LOOKUPS : JQ
+  const isShort =
+    stage.name === 'jq' && stage.version === implied && Object.keys(others).length === 0
+  return isShort ? { lookups, jq: expression } : { ...stage, lookups }
 }
 
 function shortSubscription({ plugin, plugins, filter, to, ...settings }: Config): Config {

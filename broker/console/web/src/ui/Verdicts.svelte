@@ -3,6 +3,7 @@
   import type { Schemas } from '../api/client'
   import { language, whole } from '../language.svelte'
   import { live, ONCE } from '../live.svelte'
+  import Pins from '../pages/lookup/Pins.svelte'
   import { link } from '../route.svelte'
   import { changesText } from '../text/changes'
   import { incidents } from '../text/incidents'
@@ -83,6 +84,7 @@
           {#if one.config_digest}<code class="small muted">{one.config_digest}</code>{/if}
           {#if one.fuel}<span class="small muted number">{text.fuel(whole(one.fuel))}</span>{/if}
         </div>
+        <Pins pins={one.lookups} />
         {#each one.to as place, index (index)}
           <div class="row wrap small">
             {#if place.queue}

@@ -3,7 +3,7 @@
   import { language, time } from '../../language.svelte'
   import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
-  import { link, router } from '../../route.svelte'
+  import { link, lookupLink, router } from '../../route.svelte'
   import State from '../../ui/State.svelte'
 
   const ROWS = 50
@@ -22,6 +22,7 @@
   function href(resource: string): string | undefined {
     const [kind, name, more] = resource.split('/')
     if (kind === 'subscription') return link(['topics', name!, more!])
+    if (kind === 'lookup') return lookupLink(name)
     const section = { queue: 'queues', topic: 'topics', plugin: 'plugins', link: 'links' }[kind!]
     return section && name ? link([section, name]) : undefined
   }

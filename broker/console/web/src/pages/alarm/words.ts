@@ -1,7 +1,7 @@
 // How alarms are written: objects by their names, and values in the unit of their series.
 import type { Schemas } from '../../api/client'
 import { bytes, duration, exact, language } from '../../language.svelte'
-import { link } from '../../route.svelte'
+import { link, lookupLink } from '../../route.svelte'
 
 /** The name of an object; the number of a node alone says little. */
 export function called(metric: string, name: string): string {
@@ -33,6 +33,7 @@ export function href({ metric, object }: Pick<Schemas['AlarmState'], 'metric' | 
   if (kind === 'link') return link(['links', object])
   if (kind === 'user') return link(['access'])
   if (kind === 'plugin') return link(['plugins', first])
+  if (kind === 'lookup') return lookupLink(object)
   if (kind === 'group' || kind === 'node') return link(['cluster'])
   return link([kind === 'topic' ? 'topics' : 'queues', object])
 }

@@ -11,6 +11,7 @@
   import Field from '../../ui/Field.svelte'
   import Refusal from '../../ui/Refusal.svelte'
   import Unknowns from '../../ui/Unknowns.svelte'
+  import PinChanges from '../lookup/PinChanges.svelte'
   import type { Change } from './changes'
   import { takeSteps, type Sums } from './redo'
 
@@ -79,6 +80,7 @@
     {#if sums?.obstacle}<p class="warn small">{sums.obstacle}</p>{/if}
   {:else if sums}
     <p role="status"><strong>{common.changed(sums.changed, sums.events, !isStarted)}</strong></p>
+    <PinChanges changes={sums.lookup_changes} />
     {#if sums.queues.length > 0}
       <table class="list">
         <thead>

@@ -38,6 +38,7 @@ export async function takeSteps(
       ...addCounts(step, sums),
       queues: sumBy('queue', [...(sums?.queues ?? []), ...step.queues]),
       unknown: sumBy('reason', [...(sums?.unknown ?? []), ...step.unknown]),
+      lookup_changes: [...(sums?.lookup_changes ?? []), ...(step.lookup_changes ?? [])],
     }
     show(sums)
     if (step.obstacle) await rest()

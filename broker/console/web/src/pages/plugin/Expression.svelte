@@ -15,13 +15,15 @@
   interface Props {
     expression: string
     version: string
+    /** The stored stage, whose pins the expression uses. */
+    stored: Draft['stored']
     /** The earlier stages, whose outputs the expression receives. */
     before: Draft[]
     topic: string
     destinations: string[]
   }
 
-  let { expression = $bindable(), version, before, topic, destinations }: Props = $props()
+  let { expression = $bindable(), version, stored, before, topic, destinations }: Props = $props()
 
   const EVENTS_MAX = 5
   const OUTPUTS_MAX = 5
@@ -30,7 +32,7 @@
   const text = $derived(language.text.plugins)
   let sample = $state('{"id": 1, "total": 250}')
 
-  const stored = live(async (signal) => {
+  const newest = live(async (signal) => {
     const path = { topic }
     const now = await call('get', '/v1/topics/{topic}', { path, query: { usage: true }, signal })
     const first = Math.max(0, (now.counters?.published ?? 0) + 1 - EVENTS_MAX)
@@ -39,24 +41,25 @@
     const { items } = await call('get', '/v1/topics/{topic}/events', options)
     return items.map((one) => one.event).reverse()
   }, ONCE)
-  const usesSample = $derived(stored.data?.length === 0 || !!stored.problem)
+  const usesSample = $derived(newest.data?.length === 0 || !!newest.problem)
 
   /** Names the input of a preview, so that an outdated one is recognized. */
   const input = $derived(
-    JSON.stringify([before, version, expression, destinations, usesSample && sample]),
+    JSON.stringify([before, version, stored, expression, destinations, usesSample && sample]),
   )
 
   const preview = live(async (signal) => {
     const data = new RawJson(isJson(sample) ? sample : JSON.stringify(sample))
-    let events = usesSample ? [{ data } as Event] : stored.data
-    const [asked, earlier] = [input, before.map(stageOf)]
+    let events = usesSample ? [{ data } as Event] : newest.data
+    const asked = input
+    const earlier = before.map(stageOf)
     if (!events) return undefined
     await pause(signal)
     for (const stage of earlier) {
       const results = await run(stage, events, signal)
       events = events.flatMap((event, at) => outputs(event, results[at]!)).slice(0, EVENTS_MAX)
     }
-    const results = await run(stageOf({ version, text: expression }), events, signal)
+    const results = await run(stageOf({ version, text: expression, stored }), events, signal)
     return { asked, rows: events.map((event, at) => ({ event, result: results[at]! })) }
   }, ONCE)
 
@@ -68,9 +71,11 @@
 
   async function run(stage: ReturnType<typeof stageOf>, events: Event[], signal: AbortSignal) {
     if (events.length === 0) return []
+
+    const { config, lookups } = stage
     const { results } = await call('post', '/v1/plugins/{plugin}/versions/{version}/try', {
       path: { plugin: stage.name, version: stage.version },
-      body: { config: stage.config, destinations, cases: events.map((event) => ({ event })) },
+      body: { config, lookups, destinations, cases: events.map((event) => ({ event })) },
       signal,
       isQuestion: true,
       isExact: true,
@@ -99,7 +104,7 @@
 
 <Editor bind:value={expression} label={text.expression} help={text.expressionHelp} {faults} />
 {#if usesSample}
-  <Field label={text.sample} help={stored.problem?.message ?? text.sampleHelp}>
+  <Field label={text.sample} help={newest.problem?.message ?? text.sampleHelp}>
     <input class="mono" bind:value={sample} spellcheck="false" autocomplete="off" />
   </Field>
 {/if}

@@ -1,5 +1,5 @@
 <script lang="ts" module>
-  import { isJq, type Draft } from '../../pipeline'
+  import { isJq, pinsOf, type Draft } from '../../pipeline'
   import { isJson } from '../../ui/Compose.svelte'
 
   export const isValid = ({ version, text }: Draft) =>
@@ -13,6 +13,7 @@
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
   import Icon from '../../ui/Icon.svelte'
+  import Pins from '../lookup/Pins.svelte'
   import { plugins } from './catalog'
   import Expression from './Expression.svelte'
 
@@ -44,7 +45,7 @@
     return [...new Set([...all, ...drafts.map((one) => one.version)])]
   })
 
-  /** Another version of the same plugin keeps the configuration. */
+  /** Another version of the same plugin keeps the configuration and the pins. */
   function choose(at: number, version: string) {
     const before = drafts[at]
     const isSame = before?.version.split('@')[0] === version.split('@')[0]
@@ -88,6 +89,7 @@
         <Icon name="close" />
       </button>
     </div>
+    <Pins pins={pinsOf([draft.stored])} />
     {#if isJq(draft.version) && !hasPreview}
       <Editor
         bind:value={draft.text}
@@ -99,6 +101,7 @@
       <Expression
         bind:expression={draft.text}
         version={draft.version}
+        stored={draft.stored}
         before={drafts.slice(0, at)}
         {topic}
         {destinations}

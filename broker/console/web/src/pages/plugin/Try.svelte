@@ -5,28 +5,41 @@
   import { jsonFaults } from '../../editor/marks'
   import { destinations as placesOf } from '../../figures'
   import { language, whole } from '../../language.svelte'
-  import type { Target } from '../../pipeline'
+  import { pinsOf, type Target } from '../../pipeline'
   import { Preview } from '../../preview.svelte'
   import Compose, { event, isJson, newDraft } from '../../ui/Compose.svelte'
   import Field from '../../ui/Field.svelte'
   import Json from '../../ui/Json.svelte'
   import Refusal from '../../ui/Refusal.svelte'
+  import Pins from '../lookup/Pins.svelte'
   import { COMPILING } from './catalog'
 
   interface Props {
     plugin: string
     version: Schemas['PluginVersion']
-    /** A subscription that uses the plugin: its configuration is a good beginning. */
+    /** A subscription that uses the plugin: the trial starts with its configuration and pins. */
     user?: Target
   }
 
   let { plugin, version, user }: Props = $props()
 
   const text = $derived(language.text.plugins)
-  const trial = new Preview<Schemas['TrialResult']>(() => [draft, config, destinations])
+  const stages = $derived(user?.stages.filter((one) => one.name === plugin) ?? [])
+  const stage = $derived(stages.find((one) => one.version === version.version) ?? stages[0])
+  // The broker refuses pins for a version that cannot use them.
+  const canPin = $derived(
+    version.imports.some((name) => name.startsWith('millrace:plugin/lookups')),
+  )
+  const pinning = $derived(canPin ? stage : undefined)
+  const trial = new Preview<Schemas['TrialResult']>(() => [
+    draft,
+    config,
+    destinations,
+    pinning?.lookups,
+  ])
   let draft = $state(newDraft())
   // svelte-ignore state_referenced_locally
-  let config = $state(indented(user?.stages.find((one) => one.name === plugin)?.config ?? {}))
+  let config = $state(indented(stage?.config ?? {}))
   // svelte-ignore state_referenced_locally
   const named = user?.subscription
     ? placesOf(user.subscription.to).map((one) => one.as ?? one.queue ?? one.topic)
@@ -40,6 +53,7 @@
     submitted.preventDefault()
     const body = {
       config: parse(config),
+      lookups: pinning?.lookups,
       destinations: destinations.split(/[\s,]+/).filter(Boolean),
       cases: [{ event: new RawJson(event(draft)) }],
     }
@@ -65,6 +79,7 @@
       label={language.text.topics.pluginConfig}
       faults={jsonFaults(config)}
     />
+    <Pins pins={pinsOf([pinning])} />
     {#if version.world !== 'filter'}
       <Field label={text.destinations}>
         <input bind:value={destinations} autocomplete="off" spellcheck="false" />

@@ -1,7 +1,8 @@
 <script lang="ts">
   // The subscriptions and admissions that run a plugin, each with the way to another version.
   import { language } from '../../language.svelte'
-  import { label, rule, stages, type Target } from '../../pipeline'
+  import { bareRule, label, pinsOf, stages, type Target } from '../../pipeline'
+  import Pins from '../lookup/Pins.svelte'
   import { changeOf, pageOf } from '../routing/version'
 
   /** `plugin` is the version that the page shows, as `NAME@VERSION`. */
@@ -17,7 +18,9 @@
       <div>
         <a class="link" href={pageOf(target)}>{target.title}</a>
         <p class="small muted">
-          {#if rule(target.stages) !== label(target.stages)}<code>{rule(target.stages)}</code> ·{/if}
+          {#if bareRule(target.stages) !== label(target.stages)}<code>
+              {bareRule(target.stages)}
+            </code> ·{/if}
           {label(target.stages) || text.noPlugin}
           {#if canary}
             <span class="tag warn">
@@ -26,6 +29,7 @@
             </span>
           {/if}
         </p>
+        <Pins pins={pinsOf([...target.stages, ...stages(canary)])} />
       </div>
       <a class="button" href={changeOf(target, { plugin })}>{text.deploy}</a>
     </div>

@@ -3,6 +3,7 @@
   import type { Schemas } from '../../api/client'
   import { whole } from '../../language.svelte'
   import { routingText } from '../../text/routing'
+  import PinChanges from '../lookup/PinChanges.svelte'
 
   let { task }: { task: Schemas['RedoTask'] } = $props()
 
@@ -24,6 +25,7 @@
   {#if task.failed}<p class="small bad">{text.fails(task.failed)}</p>{/if}
   {#if task.passed_over}<p class="small muted">{text.passedOver(task.passed_over)}</p>{/if}
   {#if task.may_reuse_ids}<p class="warn small">{text.mayReuseIds}</p>{/if}
+  <PinChanges changes={task.lookup_changes} />
   {#if task.obstacle}<p class="warn small">{task.obstacle.detail}</p>{/if}
 </div>
 {#if task.queues.length > 0}
@@ -52,6 +54,7 @@
 <style>
   .result {
     display: grid;
+    grid-template-columns: minmax(0, 1fr);
     gap: 4px;
   }
 

@@ -3,10 +3,11 @@
   import { destinations } from '../../figures'
   import { isScope, wayOf } from '../../filter'
   import { language } from '../../language.svelte'
-  import { draftOf, label } from '../../pipeline'
+  import { draftOf, label, pinsOf } from '../../pipeline'
   import { link } from '../../route.svelte'
   import { routingText } from '../../text/routing'
   import Json from '../../ui/Json.svelte'
+  import Pins from '../lookup/Pins.svelte'
   import type { Routing } from './version'
 
   let { routing }: { routing: Routing } = $props()
@@ -32,6 +33,7 @@
       <a class="small link" href={link(['plugins', stage.name], { version: stage.version })}>
         {label([stage])}
       </a>
+      <Pins pins={pinsOf([stage])} />
       {#if source && source !== '{}'}<div class="code"><Json {source} /></div>{/if}
     </dd>
   {:else}

@@ -2,8 +2,9 @@
   // The kept versions, the difference between any two, and the way back to one.
   import Viewer from '../../editor/Viewer.svelte'
   import { time } from '../../language.svelte'
-  import { rule, type Target } from '../../pipeline'
+  import { bareRule, pinsOf, type Target } from '../../pipeline'
   import { routingText } from '../../text/routing'
+  import Pins from '../lookup/Pins.svelte'
   import type { Entry, History } from './history'
   import Rollback from './Rollback.svelte'
   import { changeOf, describe } from './version'
@@ -65,7 +66,8 @@
       </div>
       {#if origin?.reason}<p class="small">{origin.reason}</p>{/if}
       {#if rollback}<p class="small bad">{text.rolledBack(rollback.by, rollback.reason)}</p>{/if}
-      <code class="cut muted">{rule(entry.plugins) || all.noStages}</code>
+      <code class="cut muted">{bareRule(entry.plugins) || all.noStages}</code>
+      <Pins pins={pinsOf(entry.plugins)} />
     </li>
   {/each}
 </ul>

@@ -3,7 +3,7 @@ import { parse, RawJson, stringify, type Problem } from '../../api/client'
 import { merge } from '../../api/merge'
 import { jsonFaults, type Fault } from '../../editor/marks'
 import { filterChanges, isScope, wayOf, type Way } from '../../filter'
-import { draftOf, stageOf, type Draft, type Stage } from '../../pipeline'
+import { draftOf, pinsOf, stageOf, type Draft, type Stage } from '../../pipeline'
 import { placesOf, toOf, type Place } from '../plugin/Places.svelte'
 import { isValid } from '../plugin/Stages.svelte'
 import type { Routing } from './version'
@@ -59,10 +59,15 @@ export const isSameRouting = (one: Routing, other: Routing) =>
   !one.unmatched === !other.unmatched &&
   (['filter', 'plugins', 'to'] as const).every((part) => isSame(one[part], other[part]))
 
-/** The version as the fields of a deployment or preview, which keep a filter that they omit. */
+/** The version as the fields of a deployment or preview, which keep what they omit. */
 export function requestOf({ filter, plugins, to }: Routing, current: Routing[]): object {
   const isKept = current.every((other) => isSame(filter, other.filter))
-  return { plugins, to, filter: isKept ? undefined : (filter ?? null) }
+
+  // An older format refuses even empty pins, so they are sent only if some could be inherited.
+  const couldInherit = current.some((other) => pinsOf(other.plugins).length > 0)
+  const stages = couldInherit ? plugins.map((stage) => ({ lookups: {}, ...stage })) : plugins
+
+  return { plugins: stages, to, filter: isKept ? undefined : (filter ?? null) }
 }
 
 /** The errors of a refused version, by the part of the form that they are about. */

@@ -2,9 +2,10 @@
 import { indented, whole, type Schemas } from '../../api/client'
 import { configOf, merge } from '../../api/merge'
 import { destinations, type Subscription } from '../../figures'
-import { draftOf, label, stages, type Stage, type Target } from '../../pipeline'
+import { draftOf, label, pinsOf, stages, type Stage, type Target } from '../../pipeline'
 import { dryPut } from '../../rights.svelte'
 import { link } from '../../route.svelte'
+import { lookupsText } from '../../text/lookups'
 import { routingText } from '../../text/routing'
 
 export interface Routing {
@@ -40,7 +41,11 @@ export function describe({ filter, plugins, to }: Routing): string {
     return `${as ? `${as} → ` : ''}${queue ?? `${text.topic} ${topic}`}`
   })
   const stage = (one: Stage, at: number) =>
-    `# ${text.stage(at + 1)}: ${label([one])}\n${draftOf(one).text.trimEnd()}`
+    [
+      `# ${text.stage(at + 1)}: ${label([one])}`,
+      ...pinsOf([one]).map((pin) => `# ${lookupsText().title}: ${pin}`),
+      draftOf(one).text.trimEnd(),
+    ].join('\n')
   const parts = [
     ...(filter ? [`# ${text.filter}\n${indented(filter)}`] : []),
     ...plugins.map(stage),

@@ -42,7 +42,7 @@ export const access = {
   disableAccount: 'Disable this account',
   deleteAccount: 'Delete account',
   deleteAccountWhy:
-    'Its users, policies and alarms are also deleted. Delete its topics, queues, schedules and plugins first.',
+    'Its users, policies and alarms are also deleted. Delete its topics, queues, schedules, plugins and lookups first.',
   workHere: 'Switch',
   youAreHere: 'current',
   usersWhat: 'People and programs, each with their own policies and keys.',

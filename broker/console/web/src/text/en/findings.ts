@@ -194,6 +194,14 @@ export const findings: Record<Cause, Words> = {
     title: 'A subscription is behind',
     why: `Events wait in the topic for ${names(it)}. Its progress view shows the cause.`,
   }),
+  lookup_unreadable: (it) => ({
+    title: 'A secret lookup cannot be unsealed',
+    why: `On node ${names(it)}. Check the shared secret, or set the lookup again.`,
+  }),
+  lookup_versions_differ: (it) => ({
+    title: 'Several versions of a lookup are in force',
+    why: `Its users can disagree: ${names(it)}.`,
+  }),
   nearly_full: (it) => ({
     title: `${percent(it.ratio ?? 0)} full`,
     why: 'At its limit, the queue rejects new events or drops the oldest ones.',

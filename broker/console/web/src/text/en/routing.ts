@@ -115,6 +115,7 @@ const reasons: Record<Schemas['RolloutReason'], string> = {
   unchecked: 'There are few events, and they could not be compared.',
   few_keys: 'A canary could miss all partition keys.',
   fifo: 'A canary would split events between FIFO queues.',
+  secret: 'A secret lookup changes, and a canary would use two keys at once.',
 }
 
 const codes: Record<Schemas['RemarkCode'], string> = {
@@ -334,7 +335,8 @@ const project = {
   drift: 'A change made here shows as drift in millrace plan, until the project file has it too.',
   lines: 'Lines for millrace.yaml',
   copy: 'Copy the lines',
-  references: 'Keep the secrets, $var, $file and wasm references that your file has.',
+  references:
+    'Keep the secrets, $var, $file and wasm references that your file has. Without lookups, “jq:” stands for 1.1.0 here, whatever your jq_version.',
 }
 
 export const routing = {

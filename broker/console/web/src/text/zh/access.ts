@@ -40,7 +40,7 @@ export const access = {
   },
   disableAccount: '拒绝该账户的所有用户',
   deleteAccount: '删除账户',
-  deleteAccountWhy: '其用户、策略和告警将一并删除。请先删除其主题、队列、定时和插件。',
+  deleteAccountWhy: '其用户、策略和告警将一并删除。请先删除其主题、队列、定时、插件和查找表。',
   workHere: '切换到此账户',
   youAreHere: '当前账户',
   usersWhat: '人和程序，各有自己的策略和密钥。',

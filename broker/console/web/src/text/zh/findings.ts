@@ -174,6 +174,14 @@ export const findings: Record<Cause, Words> = {
     title: '订阅处理滞后',
     why: `事件在主题中等待 ${names(it)} 处理。原因见该订阅的进度。`,
   }),
+  lookup_unreadable: (it) => ({
+    title: '无法解封密钥查找表',
+    why: `涉及节点 ${names(it)}。请检查共享密钥，或重新设置该查找表。`,
+  }),
+  lookup_versions_differ: (it) => ({
+    title: '查找表有多个版本同时生效',
+    why: `使用者的结果可能不一致：${names(it)}。`,
+  }),
   nearly_full: (it) => ({
     title: `已用 ${percent(it.ratio ?? 0)}`,
     why: '达到上限后，队列会拒绝新事件，或丢弃最旧的消息。',

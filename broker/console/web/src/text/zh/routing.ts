@@ -106,6 +106,7 @@ const start: Text['start'] = {
     unchecked: '事件很少，且无法比较。',
     few_keys: '金丝雀可能错过全部分区键。',
     fifo: '金丝雀会把事件分到不同的 FIFO 队列。',
+    secret: '密钥查找表有变化，金丝雀会同时使用两个密钥。',
   },
   codes: {
     guard_exceeded: '超过上限',
@@ -296,7 +297,8 @@ const project: Text['project'] = {
   drift: '在这里所做的更改会在 millrace plan 中显示为漂移，直到项目文件也包含它。',
   lines: 'millrace.yaml 中的写法',
   copy: '复制这些行',
-  references: '请保留文件中原有的密钥、$var、$file 和 wasm 引用。',
+  references:
+    '请保留文件中原有的密钥、$var、$file 和 wasm 引用。没有查找表时，这里的“jq:”指 1.1.0，与文件的 jq_version 无关。',
 }
 
 export const routing: Text = {
