@@ -13,6 +13,7 @@ use crate::client::Client;
 use crate::client::lookups::{self, Lookup};
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
+use crate::config::listing::TOPICS;
 use crate::config::project::changes::status::ChangeStatus;
 use crate::config::project::file::Project;
 use crate::config::project::impact::Impact;
@@ -165,6 +166,17 @@ fn block_on_trials(items: &mut Vec<Item>, lookup: &Lookup, version: &str, resume
     }
 }
 
+/// Says why the events on which a guard has passed do not suffice, if they do not.
+fn partial_check(item: &Item, is_cut_short: bool) -> Option<&'static str> {
+    if item.key.kind == TOPICS {
+        // A truncated block list would change none of the retained events.
+        return Some(
+            "the retained events pass, but they lack what the admission has refused or removed",
+        );
+    }
+    is_cut_short.then_some("the comparison ran out of time or memory, which a lower --last avoids")
+}
+
 impl Planner<'_> {
     async fn complete_push(
         &self,
@@ -241,10 +253,10 @@ impl Planner<'_> {
                     item.block(Exit::Unsafe, "guard_exceeded", verdict.to_string());
                     return Ok(());
                 }
-                if !is_cut_short {
-                    return Ok(());
+                match partial_check(item, is_cut_short) {
+                    Some(why) => why.to_owned(),
+                    None => return Ok(()),
                 }
-                "the comparison ran out of time or memory, which a lower --last avoids".to_owned()
             }
             Some(Impact::Checked(_)) => "no retained event reaches it".to_owned(),
             Some(Impact::NotChecked { not_checked } | Impact::Unfinished { not_checked }) => {
