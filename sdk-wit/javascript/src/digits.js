@@ -4,7 +4,7 @@
 /**
  * @typedef {object} NativeJson The functions of `native.wit` for JSON.
  * @property {(bytes: Uint8Array, event: number) => string | null} decodeJson
- * @property {(text: string, event: number) => Uint8Array} encodeJson
+ * @property {(text: string, event: number, hasInfinities: boolean) => Uint8Array?} encodeJson
  * @property {() => void} forgetJson
  */
 
@@ -43,10 +43,29 @@ export function decodeJson(bytes) {
 }
 
 /**
- * Encodes the result of `JSON.stringify`, with the digits that its numbers were read with.
- * @param {string} text
+ * Encodes a value as JSON, with the digits that its numbers were read with.
+ * @param {unknown} value
  */
-export const encodeJson = (text) => native?.encodeJson(text, eventNumber) ?? encoder.encode(text);
+export function encodeJson(value) {
+  const text = JSON.stringify(value) ?? '';
+  if (!native) return encoder.encode(text);
+
+  const bytes = native.encodeJson(text, eventNumber, false);
+  if (bytes) return bytes;
+
+  // A replacer is slow, so it runs only after a number such as 1e400 was read.
+  const withInfinities = JSON.stringify(value, keepInfinity) ?? '';
+  return /** @type {Uint8Array} */ (native.encodeJson(withInfinities, eventNumber, true));
+}
+
+/**
+ * @param {string} _key
+ * @param {unknown} value
+ */
+function keepInfinity(_key, value) {
+  if (value !== Infinity && value !== -Infinity) return value;
+  return /** @type {any} */ (JSON).rawJSON(value > 0 ? '1e999' : '-1e999');
+}
 
 /**
  * Like `String`, but an integer beyond 2^53 gets the digits that it was read with.
@@ -54,5 +73,5 @@ export const encodeJson = (text) => native?.encodeJson(text, eventNumber) ?? enc
  */
 export function numberText(value) {
   const isLong = Number.isInteger(value) && !Number.isSafeInteger(value);
-  return isLong ? decoder.decode(encodeJson(String(value))) : String(value);
+  return isLong ? decoder.decode(encodeJson(value)) : String(value);
 }

@@ -3,5 +3,5 @@ import { decodeJson, encodeJson } from './digits.js';
 
 export const decoder = new TextDecoder('utf-8', { fatal: true });
 
-export const written = (value) => encodeJson(JSON.stringify(value) ?? '');
+export const written = encodeJson;
 export const read = (bytes) => JSON.parse(decodeJson(bytes) ?? decoder.decode(bytes));

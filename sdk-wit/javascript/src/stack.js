@@ -3,8 +3,9 @@
 /**
  * @typedef {object} LineTable
  * @property {string[]} files
- * @property {ArrayLike<number>} runs Four numbers for each stretch of the bundle: the line and
- *   column of its start, from 0; the index of its file; and what to add to get that file's line.
+ * @property {string} runs Four numbers for each stretch of the bundle: the line and column of its
+ *   start, from 0; the index of its file; and what to add to get that file's line. They are joined
+ *   by commas, since an array literal would take much more of the engine's memory.
  */
 
 const RUN_LENGTH = 4;
@@ -14,12 +15,23 @@ export const SDK_PREFIX = 'millrace-plugin/';
 
 const BUNDLE_POSITION = /[^\s(]*bundle\.mjs:(\d+):(\d+)/;
 
-/** @type {LineTable} */
-let table = { files: [], runs: [] };
+/** @type {{files: string[], runs: Int32Array}} */
+let table = { files: [], runs: new Int32Array() };
 
 /** @param {LineTable} lineTable */
 export function setLineTable({ files, runs }) {
-  table = { files, runs: Int32Array.from(runs) };
+  table = { files, runs: parseRuns(runs) };
+}
+
+/**
+ * Avoids a string for each number, whose memory would stay in the component.
+ * @param {string} text
+ */
+function parseRuns(text) {
+  const runs = new Int32Array(text.length - text.replaceAll(',', '').length + 1);
+  let index = 0;
+  for (const [number] of text.matchAll(/[^,]+/g)) runs[index++] = Number(number);
+  return runs;
 }
 
 /**

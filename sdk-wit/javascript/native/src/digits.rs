@@ -58,10 +58,23 @@ impl Digits {
         sources.add(json);
     }
 
-    pub(crate) fn restore(&mut self, json: Vec<u8>, event: u32) -> Vec<u8> {
+    /// Analyses what was read, before an output of this event is restored.
+    pub(crate) fn prepare(&mut self, event: u32) {
         self.enter(event);
         self.configuration.read();
         self.event.read();
+    }
+
+    /// Whether a number that was read is too large for a double, such as 1e400.
+    pub(crate) fn has_infinities(&self) -> bool {
+        self.may_change(f64::INFINITY.to_bits()) || self.may_change(f64::NEG_INFINITY.to_bits())
+    }
+
+    fn may_change(&self, value: u64) -> bool {
+        self.event.may_change(value) || self.configuration.may_change(value)
+    }
+
+    pub(crate) fn restore(&mut self, json: Vec<u8>) -> Vec<u8> {
         if self.configuration.changing_values.is_empty() && self.event.changing_values.is_empty() {
             return json;
         }
@@ -74,9 +87,14 @@ impl Digits {
         let mut restored = Vec::with_capacity(output.json.len() + output.numbers.len());
         let mut copied = 0;
         for (number, original) in output.numbers.iter().zip(&originals) {
-            let Some(original) = original else { continue };
+            let digits = match original {
+                Some(original) => original.digits(),
+                // An infinity that the plugin computed is written as JavaScript writes it.
+                None if matches!(output.digits(number), b"1e999" | b"-1e999") => b"null",
+                None => continue,
+            };
             restored.extend_from_slice(&output.json[copied..number.span.start]);
-            restored.extend_from_slice(original.digits());
+            restored.extend_from_slice(digits);
             copied = number.span.end;
         }
         restored.extend_from_slice(&output.json[copied..]);
@@ -99,7 +117,7 @@ impl Digits {
 
         for (position, number) in output.numbers.iter().enumerate() {
             let value = value_bits(output.digits(number));
-            if !self.event.may_change(value) && !self.configuration.may_change(value) {
+            if !self.may_change(value) {
                 continue;
             }
 

@@ -48,8 +48,14 @@ impl exports::local::init::module_loader::Guest for Native {
         Some(text)
     }
 
-    fn encode_json(text: String, event: u32) -> Vec<u8> {
-        DIGITS.with_borrow_mut(|digits| digits.restore(text.into_bytes(), event))
+    fn encode_json(text: String, event: u32, has_infinities: bool) -> Option<Vec<u8>> {
+        DIGITS.with_borrow_mut(|digits| {
+            digits.prepare(event);
+            if digits.has_infinities() && !has_infinities {
+                return None;
+            }
+            Some(digits.restore(text.into_bytes()))
+        })
     }
 
     fn forget_json() {

@@ -104,6 +104,9 @@ test('changed and computed numbers get no foreign digits', async () => {
     ['{"price":19.90}', 'data => ({ price: data.price * 2 })', '{"price":39.8}'],
     ['{"weight":1.0}', 'data => ({ ...data, count: 1 })', '{"weight":1.0,"count":1}'],
     ['{"a":[1.0]}', 'data => ({ ...data, b: [1] })', '{"a":[1.0],"b":[1]}'],
+    // The broker reports data as text if a number is too large for a double.
+    ['{"a":1e400,"b":-2E400}', 'data => data', JSON.stringify('{"a":1e400,"b":-2E400}')],
+    ['{"a":1e400}', 'data => ({ a: null, b: 1 / 0 })', '{"a":null,"b":null}'],
     ['{"a":1.0,"a":2}', 'data => data', '{"a":2}'],
   ]);
 
