@@ -114,6 +114,8 @@ test('a viewer sees a push queue without its attempts or a search form', async (
 test('a right that is taken away under an open page leaves the reason, and no old figures', async () => {
   await ask('PUT', '/v1/users/ann', { policies: ['publisher'] }, authorization)
   await shows('{"actions": ["queue:get"], "resources": ["queue/orders"]}')
+  // The diagnosis polls apart from the figures, and can get its refusal first.
+  await page.getByText('Leased').first().waitFor({ state: 'detached' })
   assert.equal(await page.getByText('Leased').count(), 0)
   await ask('PUT', '/v1/users/ann', { policies: ['viewer'] }, authorization)
   await page.getByText('Leased').first().waitFor()
