@@ -9,7 +9,7 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::mpsc;
 
-use rustix::process::{Resource, Rlimit, nice, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, nice, setrlimit};
 
 use crate::compile::request::{CompileRequest, REQUEST_BYTES_MAX, code};
 use crate::runtime::engine;
@@ -130,9 +130,12 @@ fn restrain(request: &CompileRequest) -> io::Result<()> {
     setrlimit(Resource::Core, no_dumps)?;
 
     // The soft limit sends SIGXCPU. The hard one sends SIGKILL, which looks like a lack of memory.
+    // A process cannot raise a hard limit that it has inherited.
+    let inherited = getrlimit(Resource::Cpu).maximum.unwrap_or(u64::MAX);
+    let hard_limit = inherited.min(request.seconds_max + 1);
     let seconds = Rlimit {
-        current: Some(request.seconds_max),
-        maximum: Some(request.seconds_max + 1),
+        current: Some(hard_limit.saturating_sub(1)),
+        maximum: Some(hard_limit),
     };
     setrlimit(Resource::Cpu, seconds)?;
     millrace_platform::limit_memory(request.memory_bytes_max)
