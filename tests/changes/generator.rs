@@ -30,33 +30,58 @@ impl Pair {
             edits.extend(editor.add_failure(NEW_FLAW).map(|()| "new failure"));
         }
 
-        Self {
+        let mut pair = Self {
             old,
             new: editor.routing,
             edits,
+        };
+        if editor.random.bool() {
+            pair.add_table(&mut editor.random);
         }
+        pair
+    }
+
+    /// Lets the readers of both sides pin a table, and usually replaces it, sometimes alone.
+    fn add_table(&mut self, random: &mut Rng) {
+        let in_admission = random.u8(..3) == 0;
+        for side in [&mut self.old, &mut self.new] {
+            side.tiers = vec!["a"; TYPES];
+            side.admission_has_tiers = in_admission;
+        }
+
+        match random.u8(..4) {
+            0 => return self.edits.push("same table"),
+            1 => {
+                self.new = self.old.clone();
+                self.edits.clear();
+            }
+            _ => {}
+        }
+        self.new.tiers[random.usize(..TYPES / 2)..].fill("b");
+        self.edits.push("new table");
     }
 
     /// Whether an admission or a remaining subscription gets a new version. Such a change must
     /// have the trial that its file asks for.
     pub(crate) fn changes_a_version(&self) -> bool {
-        let old_file = self.old.file();
-        let new_file = self.new.file();
+        let old_resources = self.old.resources();
+        let new_resources = self.new.resources();
         let has_new_version = |subscription| {
-            let name = self.old.full_name(subscription);
-            let old = &old_file["subscriptions"][&name];
-            let new = &new_file["subscriptions"][&name];
-            !new.is_null()
-                && ["filter", "jq", "to"]
+            let id = format!("subscription/{}", self.old.full_name(subscription));
+            let old = &old_resources[&id];
+            new_resources.get(&id).is_some_and(|new| {
+                ["filter", "jq", "lookups", "to"]
                     .iter()
                     .any(|part| old[part] != new[part])
+            })
         };
 
         self.changes_the_admission() || self.old.subscriptions.iter().any(has_new_version)
     }
 
     pub(crate) fn changes_the_admission(&self) -> bool {
-        self.old.entry_topic()["admission"] != self.new.entry_topic()["admission"]
+        let id = format!("topic/{}", self.old.scoped(ENTRY));
+        self.old.resources()[&id]["admission"] != self.new.resources()[&id]["admission"]
     }
 
     /// The topics and subscriptions that differ, as `KIND/NAME`.
@@ -78,12 +103,11 @@ impl Pair {
     /// Whether only one remaining cursor differs. That is a plain deployment, in which a backlog
     /// gets the version in force when it is processed.
     pub(crate) fn changes_only_a_cursor(&self) -> bool {
-        let new_file = self.new.file();
+        let members = Vec::from_iter(self.members());
+        let new = self.new.resources();
         self.old.cursors().any(|cursor| {
-            let name = self.old.full_name(cursor);
-            let mut file = self.old.file();
-            file["subscriptions"][&name] = new_file["subscriptions"][&name].clone();
-            file == new_file
+            let id = format!("subscription/{}", self.old.full_name(cursor));
+            new.contains_key(&id) && members == [id]
         })
     }
 }
@@ -130,6 +154,8 @@ impl Editor {
             admission_redacts: random.bool(),
             admission_renames: random.u8(..4) == 0,
             has_schema: random.u8(..4) == 0,
+            tiers: Vec::new(),
+            admission_has_tiers: false,
             subscriptions: Vec::new(),
         };
         Self {

@@ -20,6 +20,9 @@ pub(crate) const BYSTANDER: &str = "bystander";
 /// The bystander's queue after an edit by hand.
 pub(crate) const EDITED: &str = "edited";
 
+/// The lookup that several stages pin.
+pub(crate) const TIERS: &str = "tiers";
+
 pub(crate) fn queues() -> impl Iterator<Item = &'static str> {
     SHARED_QUEUES.into_iter().chain([SLOW, BYSTANDER, EDITED])
 }
@@ -63,6 +66,10 @@ pub(crate) struct Routing {
     /// Whether the admission renames the price from `total` to `amount`.
     pub(crate) admission_renames: bool,
     pub(crate) has_schema: bool,
+    /// The values of a lookup by the kind of event. If there are any, all readers pin it.
+    pub(crate) tiers: Vec<&'static str>,
+    /// Whether the admission pins it too.
+    pub(crate) admission_has_tiers: bool,
     pub(crate) subscriptions: Vec<Subscription>,
 }
 
@@ -129,16 +136,28 @@ impl Routing {
         let entry = self.scoped(ENTRY);
         file["subscriptions"][format!("{entry}/{BYSTANDER}")] = self.bystander(BYSTANDER);
         file["topics"][entry] = self.entry_topic();
+
+        if !self.tiers.is_empty() {
+            let rows = self.tiers.iter().enumerate();
+            let rows = Value::from_iter(rows.map(|(kind, tier)| (kind.to_string(), *tier)));
+            file["lookups"][self.scoped(TIERS)] = json!({ "rows": rows });
+        }
         file
     }
 
-    /// The file's topics and subscriptions, by `KIND/NAME`.
+    /// The file's topics and subscriptions, by `KIND/NAME`. Those that pin the table have its rows.
     pub(crate) fn resources(&self) -> BTreeMap<String, Value> {
         let file = self.file();
         let mut resources = BTreeMap::new();
         for kind in ["topic", "subscription"] {
             for (name, config) in file[format!("{kind}s")].as_object().expect("a map") {
-                resources.insert(format!("{kind}/{name}"), config.clone());
+                let mut config = config.clone();
+                for stage in ["", "/admission"] {
+                    if let Some(pins) = config.pointer_mut(&format!("{stage}/lookups")) {
+                        *pins = json!(self.tiers);
+                    }
+                }
+                resources.insert(format!("{kind}/{name}"), config);
             }
         }
         resources
@@ -164,6 +183,15 @@ impl Routing {
         }
     }
 
+    /// Readers and the admission record it, so an event that meets both tables matches no side.
+    fn tier(&self) -> String {
+        format!("lookup(\"{}\"; .kind)", self.scoped(TIERS))
+    }
+
+    fn has_tiers(&self, subscription: &Subscription) -> bool {
+        subscription.is_reader && !self.tiers.is_empty()
+    }
+
     pub(crate) fn entry_topic(&self) -> Value {
         let mut steps = Vec::new();
         if self.admission_redacts {
@@ -173,9 +201,17 @@ impl Routing {
             steps.push(".amount = .total | del(.total)");
         }
 
+        let tier_step = format!(".tier = {}", self.tier());
+        if self.admission_has_tiers {
+            steps.push(&tier_step);
+        }
+
         let mut topic = json!({});
         if !steps.is_empty() {
             topic["admission"] = json!({"jq": steps.join(" | ")});
+        }
+        if self.admission_has_tiers {
+            topic["admission"]["lookups"] = json!([self.scoped(TIERS)]);
         }
         if self.has_schema {
             let properties = json!({"variant": {"exclusiveMaximum": LARGE}});
@@ -200,6 +236,9 @@ impl Routing {
 
         if let Some(expression) = self.expression(subscription) {
             config["jq"] = json!(expression);
+        }
+        if self.has_tiers(subscription) {
+            config["lookups"] = json!([self.scoped(TIERS)]);
         }
         if subscription.is_cursor {
             config["run"] = json!("from_events");
@@ -230,6 +269,9 @@ impl Routing {
             if !self.admission_redacts {
                 steps.push("del(.card)".to_owned());
             }
+        }
+        if self.has_tiers(subscription) {
+            steps.push(format!(".tiers += {}", self.tier()));
         }
         (!steps.is_empty()).then(|| steps.join(" | "))
     }

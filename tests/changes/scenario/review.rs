@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::{Run, Trial};
 use crate::counts::rows;
 use crate::oracle::await_cursors;
+use crate::routing::TIERS;
 
 impl Run<'_> {
     /// Plans the new file while nothing moves, so that both ways to a verdict see the same.
@@ -34,7 +35,8 @@ impl Run<'_> {
             "invariant 10: the members are not the resources that differ"
         );
 
-        let response = self.client.invoke("/v1/dry-run", &dry_run(&file, &members));
+        let request = dry_run(&file, &members, &self.newest_pins());
+        let response = self.client.invoke("/v1/dry-run", &request);
         assert!(
             response["verdict"].is_object(),
             "invariant 10: no verdict in {response}"
@@ -47,12 +49,22 @@ impl Run<'_> {
         );
     }
 
+    /// Pins the table that the plan has uploaded.
+    fn newest_pins(&self) -> Value {
+        let name = self.pair.new.scoped(TIERS);
+        if self.pair.new.tiers.is_empty() {
+            return Value::Null;
+        }
+        let lookup = self.client.read(&format!("/v1/lookups/{name}"));
+        json!({ name: lookup["versions"][0]["version"] })
+    }
+
     pub(super) fn make_plan(&mut self, file: &Value) {
         self.operator
             .note(&format!("a plan with the rollout {}", file["rollout"]));
         self.operator.write(file);
 
-        let planned = self.operator.run("plan --output json");
+        let planned = self.operator.run("plan --upload --output json");
         assert!(
             matches!(planned.code, Some(0 | 3)),
             "plan refused a correct file"
@@ -62,7 +74,7 @@ impl Run<'_> {
 }
 
 /// The console's request. Remarks refer to members by index, so these keep the plan's order.
-fn dry_run(file: &Value, ids: &[&str]) -> Value {
+fn dry_run(file: &Value, ids: &[&str], pins: &Value) -> Value {
     let mut requests = Vec::new();
     let mut members = Vec::new();
     for id in ids {
@@ -77,7 +89,7 @@ fn dry_run(file: &Value, ids: &[&str]) -> Value {
             member["removed"] = json!(true);
         } else {
             let path = format!("/v1/topics/{}", name.replace('/', "/subscriptions/"));
-            requests.push(json!({"method": "PUT", "path": path, "body": body(config)}));
+            requests.push(json!({"method": "PUT", "path": path, "body": body(config, pins)}));
             member["switch"] = json!(file["rollout"] == "switch");
             if file["rollout"].is_object() {
                 member["rollout"] = file["rollout"].clone();
@@ -90,15 +102,24 @@ fn dry_run(file: &Value, ids: &[&str]) -> Value {
     json!({"plan": true, "requests": requests, "review": review})
 }
 
-/// Expands a file's `jq` to the form of the API.
-fn body(config: &Value) -> Value {
+/// Expands a file's `jq` and `lookups` to the form of the API.
+fn body(config: &Value, pins: &Value) -> Value {
     let mut expanded = config.clone();
     if let Some(expression) = expanded.as_object_mut().expect("a map").remove("jq") {
         expanded["plugin"] =
             json!({"name": "jq", "version": "1.1.0", "config": {"expression": expression}});
     }
+    if expanded
+        .as_object_mut()
+        .expect("a map")
+        .remove("lookups")
+        .is_some()
+    {
+        expanded["plugin"]["version"] = json!("1.2.0");
+        expanded["plugin"]["lookups"] = pins.clone();
+    }
     if let Some(admission) = expanded.get_mut("admission") {
-        *admission = body(admission);
+        *admission = body(admission, pins);
     }
     expanded
 }
