@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Cli, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, get, publish, queue, topic};
+use crate::scene::{await_counter, drain, get, publish, queue, topic};
 
 const FIRST: &str = "id,plan\n007,pro\n8,free\n";
 const SECOND: &str = "id,plan\n007,team\n9,free\n10,free\n";
@@ -110,7 +110,12 @@ fn commands_pin_lookups_and_keep_the_pins() {
 /// Publishes an event, and returns the plan that the subscription finds for it.
 fn plan_in_force(client: &Client) -> Value {
     publish(client, "t", &json!({"id": "007"}));
-    drain(client, "q")[0]["event"]["data"]["plan"].clone()
+    delivered_plan(client)
+}
+
+fn delivered_plan(client: &Client) -> Value {
+    await_counter(client, "q", "ready", 1, Duration::from_secs(600));
+    drain(client, "q")[0]["plan"].clone()
 }
 
 fn a_pin_stays_until_it_is_moved(broker: &Broker, client: &Client) {
@@ -143,11 +148,12 @@ fn a_pin_stays_until_it_is_moved(broker: &Broker, client: &Client) {
     for line in [
         "subscription show t s",
         "plugin history t/s",
-        "publish t --data {} --explain",
+        "publish t --data {\"id\":\"007\"} --explain",
     ] {
         let shown = broker.cli(line).ok();
         assert!(shown.contains("customers@2, keys@1"), "{line}: {shown}");
     }
+    assert_eq!(delivered_plan(client), "team");
 
     let rollback = broker.cli("plugin rollback t/s").run().exits(0);
     assert!(
@@ -155,7 +161,6 @@ fn a_pin_stays_until_it_is_moved(broker: &Broker, client: &Client) {
             .stderr
             .contains("customers goes back too, to version 1")
     );
-    drain(client, "q");
     assert_eq!(plan_in_force(client), "pro");
 }
 

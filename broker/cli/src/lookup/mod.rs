@@ -149,19 +149,24 @@ async fn show(client: &mut Client, out: Output, name: &str) -> Result<()> {
 
 async fn export(client: &mut Client, pin: &Pin) -> Result<()> {
     let name = &pin.name;
+    let lookup = match client
+        .get_as::<Lookup>(Endpoint::of(["v1", "lookups", name]))
+        .await
+    {
+        Ok(lookup) if lookup.is_secret => {
+            let detail = format!("{name} is a secret lookup, which cannot be exported");
+            bail!(Problem {
+                advice: Some("Stages can use its keys only through `hmac`."),
+                ..Problem::local("forbidden", detail)
+            });
+        }
+        other => other,
+    };
+
+    // Downloading a named version does not need `lookup:get`.
     let version = match &pin.version {
         Some(version) => version.clone(),
-        None => {
-            let lookup: Lookup = client.get_as(Endpoint::of(["v1", "lookups", name])).await?;
-            if lookup.is_secret {
-                let detail = format!("{name} is a secret lookup, which cannot be exported");
-                bail!(Problem {
-                    advice: Some("Stages can use its keys only through `hmac`."),
-                    ..Problem::local("forbidden", detail)
-                });
-            }
-            lookup.default_version
-        }
+        None => lookup?.default_version,
     };
 
     let lines = lookups::download(client, name, &version).await?;

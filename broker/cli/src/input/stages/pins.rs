@@ -9,7 +9,7 @@ use std::str::FromStr;
 use anyhow::{Result, bail};
 use serde_json::{Map, Value, json};
 
-use super::{JQ, shorthand};
+use super::JQ;
 use crate::client::{Client, lookups, shipped};
 use crate::failure::{self, Problem, Usage};
 
@@ -177,10 +177,9 @@ pub(super) fn is_beyond_defaults(stage: &Value) -> bool {
 
 /// Returns whether a jq stage has no version yet, or a shipped one from before lookups.
 fn lacks_lookups(stage: &Value) -> bool {
-    let is_shipped = shipped::versions(JQ)
-        .iter()
-        .any(|version| stage["version"] == *version);
-    shorthand::has_placeholder(stage) || is_shipped
+    let version = stage["version"].as_str().unwrap_or_default();
+    let is_placeholder = version.starts_with('@');
+    is_placeholder || shipped::versions(JQ).contains(&version.to_owned())
 }
 
 /// Warns about the lookups that a new list of stages drops although nobody asked for that.
@@ -242,7 +241,7 @@ pub(crate) async fn resolve_new(client: &mut Client, pins: &[Pin]) -> Result<Val
 
 #[cfg(test)]
 mod tests {
-    use super::super::PluginOptions;
+    use super::super::{PluginOptions, shorthand};
     use super::*;
     use crate::testing::try_parse;
 

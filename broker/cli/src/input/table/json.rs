@@ -90,7 +90,7 @@ impl<'t> Reader<'t> {
                 }
                 None => value,
             };
-            rows.add(offset, key, &compact(selected.get()))?;
+            rows.add(offset, key, &normalized(selected))?;
         }
         Ok(())
     }
@@ -126,7 +126,7 @@ impl<'t> Reader<'t> {
 
         let order = self.sorted_order(row, &members)?;
         let value = match value_index {
-            Some(index) => compact(members.values[index].get()),
+            Some(index) => normalized(members.values[index]),
             None => members.object_without(key_index, &order),
         };
         rows.add(offset, &self.key(members.values[key_index])?, &value)
@@ -186,6 +186,29 @@ impl<'t> Reader<'t> {
     }
 }
 
+/// Removes what differs between programs that write the same value: white space, and optional
+/// escapes such as `\u00fc`.
+fn normalized(value: &RawValue) -> String {
+    let json = compact(value.get());
+    if !json.contains('\\') {
+        return json;
+    }
+
+    let mut normal = String::with_capacity(json.len());
+    let mut rest = json.as_str();
+    while let Some(quote) = rest.find('"') {
+        let mut strings = Deserializer::from_str(&rest[quote..]).into_iter::<String>();
+        // Half a surrogate pair has no other form.
+        let Some(Ok(string)) = strings.next() else {
+            break;
+        };
+        normal.push_str(&rest[..quote]);
+        push_json_string(&mut normal, &string);
+        rest = &rest[quote + strings.byte_offset()..];
+    }
+    normal + rest
+}
+
 /// The members of an object, including the duplicates that a map would hide.
 #[derive(Default)]
 struct Members<'t> {
@@ -217,7 +240,7 @@ impl Members<'_> {
             }
             push_json_string(&mut object, &self.names[index]);
             object.push(':');
-            object.push_str(&compact(self.values[index].get()));
+            object.push_str(&normalized(self.values[index]));
         }
         object.push('}');
         object

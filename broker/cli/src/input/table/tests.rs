@@ -73,7 +73,7 @@ fn the_way_a_file_was_saved_does_not_change_the_version() {
         CLEAN.replace(",pro", ", pro\u{a0}"),
         "plan,name,Id,,\n,\"two\nlines \"\"x\"\"\",8,,\npro,\"Müller, A\",\"007\",,\n".to_owned(),
         r#"[{"plan": "", "id": 8, "name": "two\nlines \"x\""},
-            {"id": "007", "name": "Müller, A", "plan": "pro"}]"#
+            {"id": "007", "name": "M\u00fcller, A", "plan": "pro"}]"#
             .to_owned(),
     ];
 

@@ -14,8 +14,8 @@ const TITLE_ROWS_MAX: usize = 20;
 const SAMPLE_ROWS: usize = 100;
 
 const ONE_COLUMN: &str = "the first row has only one column. If it is a title or the only column, \
-    name the key's column with --key (`key` in a project file). For a delimiter other than a comma, \
-    semicolon or tab, use --delimiter";
+    name the key's column with --key (`key` in a project file). For a delimiter other than a \
+    comma, semicolon or tab, use --delimiter";
 
 const NO_HEADER: &str = "the first row looks like data; add a header with the names of the \
     columns, or name the key's column with --key (`key` in a project file)";
