@@ -5,6 +5,8 @@ pub(crate) mod author;
 pub(crate) mod expressions;
 pub(crate) mod hostile;
 pub(crate) mod logs;
+mod lookup_commands;
+mod lookups;
 pub(crate) mod parked;
 pub(crate) mod pipelines;
 pub(crate) mod safety;
