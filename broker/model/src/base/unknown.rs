@@ -53,7 +53,10 @@ impl UnknownReason {
             Self::NotSampled => "older events outside of the sample",
             Self::LimitReached => "events for which the time or memory ran out",
             Self::NotRetained => "events that the topic does not retain, at most",
-            Self::Forbidden => "events that need `topic:peek`, and `plugin:use` for the plugins",
+            Self::Forbidden => {
+                "events that need `topic:peek`, and `plugin:use` for the plugins (`lookup:use` for \
+                 their lookups)"
+            }
             Self::Hidden => "queues and subscriptions that you may not read",
             Self::Deleted => "events that need a deleted queue, topic or plugin",
             Self::OtherAccount => "events that go on into another account",

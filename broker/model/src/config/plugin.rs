@@ -7,7 +7,6 @@ use utoipa::ToSchema;
 
 use crate::base::encoding::json_text;
 use crate::base::name::Name;
-use crate::config::lookup;
 use crate::document::JsonDocument;
 use crate::limit;
 use crate::messaging::timer;
@@ -62,14 +61,6 @@ impl Description {
     #[must_use]
     pub fn has_timers(&self) -> bool {
         self.imports.iter().any(|it| it.starts_with(timer::IMPORT))
-    }
-
-    /// Whether the plugin imports the interface `lookups`.
-    #[must_use]
-    pub fn has_lookups(&self) -> bool {
-        self.imports
-            .iter()
-            .any(|import| import.starts_with(lookup::IMPORT))
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 
 use crate::compile::compiler::digest;
 use crate::compile::components::Components;
-use crate::runtime::lookups::PinnedLookup;
+use crate::runtime::guest::PinnedLookup;
 
 /// How long an unpinned version stays after its last use. A change checks it once for each member,
 /// and then pins it.

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::config::lookup::LookupTable;
 use millrace_model::messaging::memory::Memory;
 use millrace_model::messaging::timer::{self, Attributes};
 use millrace_model::observe::plugin_log::Level;
-use millrace_model::{Event, Timestamp};
+use millrace_model::{Event, Name, Timestamp};
 use wasmtime::component::WasmStr;
 use wasmtime::{ResourceLimiter, StoreContextMut, UpdateDeadline};
 
@@ -15,7 +16,6 @@ use crate::observe::log_writer::LogWriter;
 use crate::runtime::clock::FIRST_SLICE;
 use crate::runtime::contract;
 use crate::runtime::line_buffer::LineBuffer;
-use crate::runtime::lookups::PinnedLookup;
 use crate::runtime::memory_budget::Lease;
 use crate::runtime::output_tail::OutputTail;
 use crate::runtime::random::Random;
@@ -57,6 +57,15 @@ pub(crate) struct Guest {
     /// The attributes that timers inherit from the present event.
     timer_attributes: Option<Attributes>,
     lookups: Vec<PinnedLookup>,
+}
+
+/// A loaded version of a lookup that a stage pins.
+#[derive(Clone)]
+pub(crate) struct PinnedLookup {
+    /// The name by which the plugin knows it.
+    pub(crate) name: Name,
+    pub(crate) is_secret: bool,
+    pub(crate) table: Arc<LookupTable>,
 }
 
 /// The call exceeded its time limit.

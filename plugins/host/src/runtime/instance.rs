@@ -21,8 +21,7 @@ use crate::runtime::contract::{
 };
 use crate::runtime::failure::{CallError, Failure, problem};
 use crate::runtime::footprint::Footprint;
-use crate::runtime::guest::Guest;
-use crate::runtime::lookups::PinnedLookup;
+use crate::runtime::guest::{Guest, PinnedLookup};
 use crate::runtime::memory_budget::{Claim, Lease};
 use crate::runtime::sandbox::Sandbox;
 use crate::runtime::slow_lane::Permit;

@@ -1,15 +1,12 @@
 //! The host side of the interface `lookups`.
 
-use std::sync::Arc;
-
 use hmac::{Hmac, KeyInit, Mac};
-use millrace_model::Name;
 use millrace_model::config::lookup::LookupTable;
 use sha2::Sha256;
 use wasmtime::component::{LinkerInstance, WasmList, WasmStr};
 use wasmtime::{Error, Result, StoreContextMut, Trap};
 
-use crate::runtime::guest::{Guest, cut};
+use crate::runtime::guest::{Guest, PinnedLookup, cut};
 
 /// The fuel of a search, apart from its bytes. It does not depend on the size of the table.
 const SEARCH_FUEL: u64 = 1_000;
@@ -20,15 +17,6 @@ const HMAC_BYTE_FUEL: u64 = 8;
 
 /// Most bytes of a name that an error quotes.
 const QUOTE_BYTES_MAX: usize = 80;
-
-/// A loaded version that a stage pins.
-#[derive(Clone)]
-pub(crate) struct PinnedLookup {
-    /// The name by which the plugin knows it.
-    pub(crate) name: Name,
-    pub(crate) is_secret: bool,
-    pub(crate) table: Arc<LookupTable>,
-}
 
 /// Why a plugin may not make a call. This fails the event, so it never looks like a missing row.
 #[derive(Debug, thiserror::Error)]

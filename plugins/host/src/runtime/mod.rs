@@ -18,7 +18,7 @@ pub(crate) mod guest;
 pub(crate) mod idle;
 pub(crate) mod instance;
 pub(crate) mod line_buffer;
-pub(crate) mod lookups;
+mod lookups;
 pub(crate) mod memory_budget;
 pub(crate) mod output_tail;
 pub(crate) mod random;
