@@ -62,12 +62,8 @@ impl CatalogEdit<'_> {
     }
 
     fn check_new_lookup(&self, new: &LookupVersion) -> Result<(), Refusal> {
-        // A stage that moved to a version of the other kind would fail on every event.
-        let sibling = self.catalog.lookup_versions(&new.name).next();
-        if sibling.is_some_and(|sibling| sibling.is_secret() != new.is_secret()) {
-            let kind = if new.is_secret() { "a table" } else { "secret" };
-            let reason = format!("lookup {:?} is {kind}: use another name", new.name);
-            return Err(Refusal::AlreadyExists(reason));
+        if let Some(sibling) = self.catalog.lookup_versions(&new.name).next() {
+            sibling.check_same_kind(new.is_secret())?;
         }
 
         let all = &self.catalog.lookups;

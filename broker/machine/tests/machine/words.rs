@@ -79,6 +79,8 @@ const OPTIONS: &[&str] = &[
     "upto",
     "visibility",
     "window",
+    "sealed",
+    "reseals",
 ];
 
 /// Builds a refusal by the service, with this code.
@@ -378,6 +380,7 @@ fn lookup(line: &Line<'_>) -> LookupVersion {
         },
         bytes: bytes.len() as u64,
         rows: 1,
+        check_value: None,
         uploaded_at: Timestamp(0),
     }
 }

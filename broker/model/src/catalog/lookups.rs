@@ -109,6 +109,25 @@ impl Catalog {
         Some(name)
     }
 
+    /// The version that a user pinned before the one in `usage`, and that a rollback would need.
+    #[must_use]
+    pub fn previous_pin(&self, usage: &LookupUse<'_>) -> Option<&str> {
+        let route = self.topics.get(usage.topic)?;
+        let history = match usage.subscription {
+            Some(name) => &route.subscriptions.get(name)?.deployments,
+            None => &route.topic.deployments,
+        };
+
+        let stages = history
+            .iter()
+            .rev()
+            .flat_map(|deployment| deployment.pipeline.iter());
+        stages
+            .filter_map(|stage| stage.lookups.get(usage.lookup))
+            .map(String::as_str)
+            .find(|version| *version != usage.version)
+    }
+
     /// Every use of a lookup, by lookup and version. A user has each version once, with its most
     /// important role.
     #[must_use]

@@ -12,10 +12,12 @@ use serde::{Deserialize, Serialize};
 
 pub use self::rows::InvalidRows;
 pub use self::table::LookupTable;
+use crate::base::account::Account;
 use crate::base::digest;
 use crate::base::encoding::json_text;
 use crate::base::name::Name;
-use crate::config::plugin::is_version;
+use crate::base::refusal::Refusal;
+use crate::config::plugin::{Description, is_version};
 use crate::limit;
 use crate::problem::Problem;
 use crate::time::Timestamp;
@@ -25,6 +27,14 @@ pub const IMPORT: &str = "millrace:plugin/lookups@0.1.";
 
 /// Begins the digest of a secret lookup.
 const SEALED_PREFIX: &str = "sealed:";
+
+impl Description {
+    /// Whether the plugin imports the interface `lookups`.
+    #[must_use]
+    pub fn has_lookups(&self) -> bool {
+        self.imports.iter().any(|import| import.starts_with(IMPORT))
+    }
+}
 
 /// The version of each lookup that a stage uses. The names have no account number: a lookup is in
 /// the account of the stage's plugin.
@@ -71,6 +81,9 @@ pub struct LookupVersion {
     pub rows: u64,
     /// When it was first uploaded.
     pub uploaded_at: Timestamp,
+    /// For a secret, the [`check_value`] of its rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_value: Option<String>,
 }
 
 impl LookupVersion {
@@ -80,11 +93,33 @@ impl LookupVersion {
         sealing_key_of(&self.digest).is_some()
     }
 
+    /// Refuses a version of the other kind under its name. A stage that moved to such a version
+    /// would fail on every event.
+    ///
+    /// # Errors
+    /// `already_exists`.
+    pub fn check_same_kind(&self, is_secret: bool) -> Result<(), Refusal> {
+        let (_, name) = Account::split(self.name.as_str());
+        let reason = match (self.is_secret(), is_secret) {
+            (true, false) => "is secret: upload its versions as secrets too (`--secret`)",
+            (false, true) => "is a table: give the secret another name",
+            _ => return Ok(()),
+        };
+        Err(Refusal::AlreadyExists(format!("lookup {name:?} {reason}")))
+    }
+
     /// `name@version`.
     #[must_use]
     pub fn label(&self) -> String {
         format!("{}@{}", self.name, self.version)
     }
+}
+
+/// A 24-bit digest of a secret's unsealed bytes, like the check value of a key in a hardware module.
+/// It catches a typo once the sealing key is lost, and is too short to reveal a random key.
+#[must_use]
+pub fn check_value(plain: &[u8]) -> String {
+    format!("{:.6}", digest::of(plain).to_string())
 }
 
 /// Identifies a sealing key without revealing it.

@@ -4,6 +4,7 @@ pub(crate) mod pins;
 pub(crate) mod upload;
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use millrace_lane::Lane;
@@ -32,6 +33,8 @@ pub struct LookupStatus {
     pub versions: Vec<LookupVersionStatus>,
     /// The version that a new stage should pin.
     pub default_version: String,
+    /// The stored versions that were in force before the current ones.
+    pub previous_versions: Vec<String>,
     /// The users that the caller may see.
     pub users: Vec<LookupUser>,
     /// The number of further users.
@@ -229,6 +232,11 @@ impl CatalogApi<'_> {
         let default = versions.iter().find(is_in_force).or(versions.first())?;
         let default_version = default.version.clone();
 
+        let current = uses.iter().filter(|usage| usage.role == PinRole::Current);
+        let mut previous =
+            BTreeSet::from_iter(current.filter_map(|usage| catalog.previous_pin(usage)));
+        previous.retain(|version| catalog.lookup(name, version).is_some());
+
         let visible = uses
             .iter()
             .filter(|usage| self.auth().may_get(principal, user_resource(usage)));
@@ -240,6 +248,7 @@ impl CatalogApi<'_> {
                 .map(|stored| self.version_status(stored))
                 .collect(),
             default_version,
+            previous_versions: previous.into_iter().map(str::to_owned).collect(),
             hidden_users: (uses.len() - users.len()) as u64,
             users,
         })

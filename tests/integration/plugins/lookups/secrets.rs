@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use millrace_tests::{Answer, Broker, Cli, Client};
+use millrace_tests::{Answer, Broker, Cli, Client, Cluster, Setting, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{ROUTE, create_ends, finding, put_rows, route, stage};
+use super::{PATIENCE, ROUTE, create_ends, finding, put_rows, route, stage};
 use crate::scene::{audit, drain, publish};
 
 const PSEUDONYM: &str = r#".text | hmac("keys"; "email")"#;
@@ -81,6 +81,8 @@ fn a_secret_is_in_no_response_log_file_or_backup_and_works_after_a_restore() {
         client
             .get("/v1/lookups/keys/versions/1?format=rows")
             .fails(403, "forbidden"),
+        // The flag was forgotten.
+        put_rows(&client, "keys/versions/2", &json!({"a": SECRET})).fails(409, "already_exists"),
         client.get("/v1/lookups").with(200),
         client.get("/v1/audit").with(200),
     ];
@@ -150,6 +152,7 @@ fn a_lost_shared_secret_refuses_events_until_the_lookup_is_pushed_again() {
         .refused(409, "secret_unreadable");
     assert_ne!(pseudonym(&client), EXPECTED);
 
+    put_secret(&client, "1", "a typo").refused(409, "already_exists");
     put_secret(&client, "1", SECRET).expect(200);
     client.invoke(&rollback, &json!({}));
     assert_eq!(pseudonym(&client), EXPECTED);
@@ -185,4 +188,34 @@ fn a_new_key_switches_without_a_canary() {
     let verdict = client.invoke("/v1/dry-run", &review)["verdict"].take();
     assert_eq!(verdict["rollout"]["reason"], "secret", "{verdict}");
     assert_eq!(pseudonym(&client), EXPECTED);
+}
+
+#[test]
+fn a_node_with_another_shared_secret_is_not_ready_and_stops_new_secrets() {
+    let folder = TempDir::new().unwrap();
+    let file = |node: u64| folder.path().join(node.to_string());
+    let mut setting = Setting::default();
+    for node in 1..=3 {
+        fs::write(file(node), "the first shared secret\n").unwrap();
+        let path = file(node).to_str().unwrap().to_owned();
+        let variable = ("MILLRACE_SHARED_SECRETS".to_owned(), path);
+        setting.environment.insert(node, vec![variable]);
+    }
+    let cluster = Cluster::start_on(3, setting);
+    let client = Client::retrying(&cluster.url(1));
+    create_pseudonyms(&client);
+
+    fs::write(file(3), "an unrelated shared secret\n").unwrap();
+    eventually("node 3 names its trouble", PATIENCE, || {
+        let readiness = cluster.client(3).get("/readyz");
+        readiness.status == 503 && readiness.text().contains("shared secret")
+    });
+    let found = finding(&client, "lookup_unreadable").unwrap();
+    assert_eq!(found["evidence"]["names"], json!(["3"]));
+    put_secret(&client, "2", "the next key").refused(409, "secret_unreadable");
+
+    fs::write(file(3), "the first shared secret\n").unwrap();
+    eventually("node 3 is ready again", PATIENCE, || {
+        cluster.client(3).get("/readyz").status == 200
+    });
 }

@@ -39,6 +39,8 @@ pub(crate) struct LookupView<'a> {
     is_secret: bool,
     /// The version for a new stage: the newest that is in force, or else the newest upload.
     default_version: &'a str,
+    /// The versions that its users had before their current ones, and that a rollback would need.
+    previous_versions: &'a [String],
     /// The versions, the newest upload first.
     versions: Vec<LookupVersionView<'a>>,
     /// The subscriptions and admissions that pin it, as far as the client may see them. A list has
@@ -99,6 +101,7 @@ impl<'a> LookupView<'a> {
             name: &lookup.name,
             is_secret: versions.iter().any(|version| version.is_secret),
             default_version: &lookup.default_version,
+            previous_versions: &lookup.previous_versions,
             versions,
             users: lookup.users.iter().map(LookupUserView::new).collect(),
             hidden_users: lookup.hidden_users,
@@ -181,7 +184,7 @@ pub(crate) async fn put_version(mut call: Call) -> Reply {
     let version = call.param("version").to_owned();
     call.service()
         .catalog()
-        .check_lookup_upload(call.principal, &name, &version)
+        .check_lookup_upload(call.principal, &name, &version, is_secret)
         .await?;
     check_media_type(&call)?;
 

@@ -24,7 +24,10 @@ pub(crate) async fn live(_: Call) -> Reply {
 
 /// Says whether the node can serve, and if not, why.
 pub(crate) async fn ready(call: Call) -> Reply {
-    let reasons = call.service().admin().unready();
+    let mut reasons = call.service().admin().unready();
+    if reasons.is_empty() {
+        reasons.extend(call.service().catalog().lacking_shared_secret().await);
+    }
     if reasons.is_empty() {
         return Ok(ok(&Health { status: "ok" }));
     }

@@ -69,7 +69,7 @@ fn convert(finding: ResourceFinding, hints: &Hints) -> Finding {
     };
     // The texts of other kinds already name their resource.
     let text = match finding.kind.as_str() {
-        "queue" | "subscription" | "plugin" if finding.code != "alarm_fires" => {
+        "queue" | "subscription" | "plugin" | "lookup" if finding.code != "alarm_fires" => {
             format!("{}: {}", finding.name, finding.text)
         }
         _ => finding.text,

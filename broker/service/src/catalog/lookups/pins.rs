@@ -68,6 +68,20 @@ impl CatalogApi<'_> {
         self.check_secrets_readable(catalog, stage)
     }
 
+    /// Says why this node should get no events, if it cannot unseal a pinned secret that another
+    /// node can. If none can, all stay ready for their other topics, and for the repair.
+    pub async fn lacking_shared_secret(self) -> Option<String> {
+        let catalog = self.context.full_catalog();
+        let unreadable = catalog
+            .pinned_lookups()
+            .find(|lookup| !self.can_read_lookup(lookup))?;
+
+        let node = self.nodes_by_key(&unreadable.digest, true).await.pop()?;
+        Some(format!(
+            "a secret lookup needs a shared secret that node {node} has, and this node lacks"
+        ))
+    }
+
     /// Refuses a stage whose secret this node cannot unseal, since its topic would refuse events.
     pub(crate) fn check_secrets_readable(
         self,

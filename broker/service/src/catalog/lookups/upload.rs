@@ -1,9 +1,9 @@
 //! Stores a version of a lookup.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use millrace_model::config::lookup::{LookupTable, LookupVersion, find_sealing_key, sealed_digest};
+use millrace_model::config::lookup::{
+    LookupTable, LookupVersion, check_value, find_sealing_key, sealed_digest,
+};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Feature, Name, Refusal};
 use sha2::{Digest, Sha256};
@@ -40,25 +40,33 @@ impl CatalogApi<'_> {
     /// Makes the checks of an upload that do not need its rows. Call it before they are read.
     ///
     /// # Errors
-    /// `forbidden`, `invalid_version`, `upgrade_first`, or an availability error.
+    /// `forbidden`, `invalid_version`, `upgrade_first`, `already_exists`, or an availability error.
     pub async fn check_lookup_upload(
         self,
         principal: Principal,
         name: &Name,
         version: &str,
+        is_secret: bool,
     ) -> Result<(), ServiceError> {
         self.auth()
             .authorize(principal, Action::Put, Resource::Lookup(name.as_str()))
             .await?;
         check_version(version)?;
-        check_feature(&*self.context.fresh().await?, Feature::Lookups, "a lookup")
+        let catalog = self.context.fresh().await?;
+        check_feature(&catalog, Feature::Lookups, "a lookup")?;
+
+        // The state machine would refuse keys that lack the flag only after they are in the log.
+        if let Some(sibling) = catalog.lookup_versions(name).next() {
+            sibling.check_same_kind(is_secret)?;
+        }
+        Ok(())
     }
 
     /// Stores a version, and returns it with whether it is new. The same secret again is sealed
     /// with the newest sealing key.
     ///
     /// # Errors
-    /// As [`Self::check_lookup_upload`]; `invalid_lookup`, `already_exists`, `limit_reached`,
+    /// As [`Self::check_lookup_upload`]; `invalid_lookup`, `limit_reached`,
     /// `secrets_missing` or `secret_unreadable`.
     pub async fn put_lookup(
         self,
@@ -71,17 +79,20 @@ impl CatalogApi<'_> {
             lines,
             seal,
         } = upload;
-        self.check_lookup_upload(principal, &name, &version).await?;
+        self.check_lookup_upload(principal, &name, &version, seal.is_some())
+            .await?;
 
         let mut encoded = self.encode_rows(lines, seal.is_some()).await?;
         let existing = self.context.fresh().await?.lookup(&name, &version).cloned();
         let mut reseals = None;
+        let mut plain_check = None;
         if let Some(seal) = seal {
             if let Some(existing) = &existing
-                && self.may_reseal(existing, &encoded.bytes, seal).await?
+                && self.is_same_secret(existing, &encoded.bytes, seal)
             {
                 reseals = Some(existing.digest.clone());
             }
+            plain_check = Some(check_value(&encoded.bytes));
             encoded = self.seal_rows(&encoded, seal).await?;
         }
 
@@ -92,6 +103,7 @@ impl CatalogApi<'_> {
             bytes: encoded.bytes.len() as u64,
             rows: encoded.row_count,
             uploaded_at: self.context.clock().now(),
+            check_value: plain_check,
         };
         // The digest alone confirms or refuses a table that exists, so a repeat adds no parts.
         let last_part = if existing.is_some() && seal.is_none() {
@@ -145,30 +157,12 @@ impl CatalogApi<'_> {
         })
     }
 
-    /// Whether `plain` may replace a stored version: it is the same secret, or the stored one is
-    /// lost with its sealing key, and cannot be compared.
-    async fn may_reseal(
-        self,
-        existing: &Arc<LookupVersion>,
-        plain: &[u8],
-        seal: Seal,
-    ) -> Result<bool, ServiceError> {
-        if !existing.is_secret() {
-            return Ok(false);
+    /// Whether `plain` is the content of a stored secret.
+    fn is_same_secret(self, existing: &LookupVersion, plain: &[u8], seal: Seal) -> bool {
+        match find_sealing_key(&existing.digest, &self.auth().sealing_keys()) {
+            Some(key) => sealed_digest(&key, &seal(&key, plain)) == existing.digest,
+            None => existing.check_value == Some(check_value(plain)),
         }
-        if let Some(key) = find_sealing_key(&existing.digest, &self.auth().sealing_keys()) {
-            return Ok(sealed_digest(&key, &seal(&key, plain)) == existing.digest);
-        }
-
-        let Some(node) = self.nodes_by_key(&existing.digest, true).await.pop() else {
-            return Ok(true);
-        };
-        let detail = format!(
-            "this node lacks the shared secret that has sealed lookup {}, but node {node} has it: \
-             give all nodes the same `--shared-secrets` file",
-            existing.label()
-        );
-        Err(Refusal::with_code("secret_unreadable", detail).into())
     }
 
     /// The reachable nodes that have, or lack, the sealing key of a secret lookup.
