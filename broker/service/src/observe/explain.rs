@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use millrace_model::base::unknown::{UnknownReason, Unknowns};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::config::pipeline::{self, NO_PLUGIN};
+use millrace_model::config::pipeline::{self, NO_PLUGIN, PluginBinding};
 use millrace_model::log::query::KeptEvent;
 use millrace_model::messaging::decision::{Status, Verdict};
 use millrace_model::observe::plugin_log::{LogPosition, LogQuery};
@@ -445,10 +445,7 @@ impl Explainer<'_> {
                 None if let Some(routing) = named => digest::of(routing.stages.iter()),
                 None => subscription.and_then(|one| self.config_digest(stop, one)),
             },
-            lookups: match self.redone_by {
-                Some(_) => Vec::new(),
-                None => pipeline::pin_labels(stages.unwrap_or_default()),
-            },
+            lookups: self.pins(stages),
             fuel: u64::from(made.fuel) * Decision::FUEL_UNIT,
             edited_bytes: made.edited.map_or(0, |edited| edited.bytes),
             reason: made.reason.or(made.outcome.reason().map(str::to_owned)),
@@ -456,6 +453,14 @@ impl Explainer<'_> {
             log: Vec::new(),
         });
         Ok(())
+    }
+
+    /// The pins that decided. A redo records only a digest of its own.
+    fn pins(&self, stages: Option<&[PluginBinding]>) -> Vec<String> {
+        match self.redone_by {
+            Some(_) => Vec::new(),
+            None => pipeline::pin_labels(stages.unwrap_or_default()),
+        }
     }
 
     /// The digest of the configuration that handled the event. A former subscription lacks the

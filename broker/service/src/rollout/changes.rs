@@ -11,11 +11,11 @@ use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::Canary;
 use millrace_model::log::command::{CatalogCommand, ChangeAction, UpdateChange};
 use millrace_model::rollout::change::{
-    ChangeScore, ChangeState, MemberConfig, MemberName, Side, TrialTerms,
+    Acceptance, ChangeScore, ChangeState, MemberConfig, MemberName, Side, TrialTerms,
 };
 use millrace_model::rollout::deployment::Cause;
 use millrace_model::rollout::score::Score;
-use millrace_model::{Feature, Name, Refusal, limit};
+use millrace_model::{Feature, Name, Refusal, SubscriptionId, limit};
 
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
@@ -24,6 +24,17 @@ use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
 
 /// How often a request is repeated if the guard has taken a step meanwhile.
 const ATTEMPTS_MAX: usize = 5;
+
+/// Returns whether an event belongs to a backlog that its subscription runs on the side in force,
+/// and not on the side that the event took.
+pub(crate) fn is_handed_over(
+    change: &RoutingChange,
+    subscription: SubscriptionId,
+    event: Acceptance,
+) -> bool {
+    let cursor = change.cursors.get(&subscription);
+    cursor.is_some_and(|cursor| cursor.hands_over) && event.revision < change.opened.revision
+}
 
 /// A change as one reader sees it.
 #[derive(Debug)]

@@ -17,6 +17,7 @@ use crate::base::lookup::ResolvedSubscription;
 use crate::messaging::plugin_state::{has_timers, is_stateful};
 use crate::messaging::publish::{EventOutcome, count_path};
 use crate::messaging::replan::Slice;
+use crate::rollout::changes::is_handed_over;
 use crate::{Jobs, ServiceError};
 
 /// A subscription on one side.
@@ -106,10 +107,6 @@ impl Jobs<'_> {
             is_traced: trial.is_some(),
         });
 
-        let hands_over = change
-            .cursors
-            .get(&subscription.id)
-            .is_some_and(|own| own.hands_over);
         if !events.is_empty() {
             let query = Query::Acceptances {
                 topic: route.topic.id,
@@ -118,11 +115,9 @@ impl Jobs<'_> {
             };
             let accepted: Vec<Acceptance> = self.context.read(resolved.group(), query).await??;
             for event in accepted {
-                let is_handed_over = hands_over && event.revision < change.opened.revision;
-                let takes_other = change.select(change.side_of(event)).is_some();
-                sides
-                    .takes_other
-                    .insert(event.sequence, takes_other && !is_handed_over);
+                let takes_other = change.select(change.side_of(event)).is_some()
+                    && !is_handed_over(change, subscription.id, event);
+                sides.takes_other.insert(event.sequence, takes_other);
             }
         }
 

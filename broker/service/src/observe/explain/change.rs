@@ -6,6 +6,7 @@ use millrace_model::catalog::{Catalog, RoutingChange, Subscription, TopicRoute};
 use millrace_model::rollout::change::{Acceptance, ChangeState, Side};
 use millrace_model::{Account, Decisions, Event, Feature, Pipeline, Query, Revision};
 
+use crate::rollout::changes::is_handed_over;
 use crate::{Observe, ServiceError};
 
 /// How an event was accepted, in the light of the changes that are kept.
@@ -65,8 +66,9 @@ impl<'c> EventSides<'c> {
         let other_side_of = stored.open_change().filter(|number| {
             let change = self.catalog.changes.get(self.account, *number);
             change.zip(self.accepted).is_some_and(|(change, accepted)| {
-                change.state_at(revision).map(ChangeState::in_force)
-                    != Some(change.side_of(accepted))
+                let in_force = change.state_at(revision).map(ChangeState::in_force);
+                in_force != Some(change.side_of(accepted))
+                    && !is_handed_over(change, stored.id, accepted)
             })
         });
         Arc::new(stored.clone()).on_side(other_side_of)
@@ -78,10 +80,14 @@ impl<'c> EventSides<'c> {
             .catalog
             .changes
             .get(self.account, member.open_change()?)?;
-        let rules = change
-            .members
-            .get(&member.id)?
-            .on(change.side_of(self.accepted?))?;
+        let accepted = self.accepted?;
+        let side = if is_handed_over(change, member.id, accepted) {
+            change.state_at(member.settings.version)?.in_force()
+        } else {
+            change.side_of(accepted)
+        };
+
+        let rules = change.members.get(&member.id)?.on(side)?;
         Some(&rules.version.stages)
     }
 

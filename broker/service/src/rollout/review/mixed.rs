@@ -202,12 +202,22 @@ pub(super) fn check(subject: &Subject<'_>, is_trial: bool, remarks: &mut Remarks
         }
 
         let exchanges_events = own.is_some_and(Member::changes_filter) && subject.members.len() > 1;
-        let is_entangled = shares_path || cursor.has_old_backlog || exchanges_events;
+        let shares_table = own.is_some_and(|own| replaces_shared_lookup(subject, own));
+        let is_entangled =
+            shares_path || cursor.has_old_backlog || exchanges_events || shares_table;
         if hands_over(subject, member, id, is_entangled, remarks) {
             hand_over.extend(subject.names.resource(id).map(MemberName::path));
         }
     }
     hand_over
+}
+
+/// Returns whether `member` and another one both get a new version of a lookup. The other one has
+/// handled the member's backlog with the old version.
+fn replaces_shared_lookup(subject: &Subject<'_>, member: &Member<'_>) -> bool {
+    let replaced = member.replaced_lookups();
+    let mut others = subject.members.iter().filter(|other| other.id != member.id);
+    !replaced.is_empty() && others.any(|other| !other.replaced_lookups().is_disjoint(&replaced))
 }
 
 /// Judges a write that runs after the change, because it cannot be undone.

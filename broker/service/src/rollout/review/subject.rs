@@ -9,6 +9,7 @@ use millrace_model::rollout::backtest::BacktestReport;
 use millrace_model::rollout::change::{
     ChangeState, MemberConfig, MemberName, Rules, Side, is_accepted,
 };
+use millrace_model::rollout::lookup_change::LookupChange;
 use millrace_model::rollout::review::{Remark, RemarkCode, ReviewRequest, ReviewedMember};
 use millrace_model::{Account, Catalog, Name, SubscriptionConfig, SubscriptionId};
 
@@ -115,6 +116,15 @@ impl<'s> Member<'s> {
 
     pub(super) fn changes_version(&self) -> bool {
         self.fields().contains(&"version")
+    }
+
+    /// Returns the names of the lookups of which it gets another version.
+    pub(super) fn replaced_lookups(&self) -> BTreeSet<String> {
+        let Some((old, new)) = self.old.as_ref().zip(self.new.as_ref()) else {
+            return BTreeSet::new();
+        };
+        let changes = LookupChange::between(old.version.stages.iter(), &new.version.stages);
+        changes.into_iter().map(|change| change.lookup).collect()
     }
 
     pub(super) fn changes_filter(&self) -> bool {

@@ -141,7 +141,7 @@ impl ChangeStatus {
             names if names.is_empty() => "asynchronous subscriptions".to_owned(),
             names => names,
         };
-        format!("waiting for {names} to finish earlier events, each on the side that it took")
+        format!("waiting for {names} to finish earlier events")
     }
 
     /// Returns whether it creates topics and alters nothing, as a project's first apply does.
