@@ -19,6 +19,9 @@ pub(crate) struct Lookup {
     pub(crate) is_secret: bool,
     /// The version that a new stage should pin.
     pub(crate) default_version: String,
+    /// The versions that a rollback would need.
+    #[serde(default)]
+    pub(crate) previous_versions: Vec<String>,
     /// The newest upload first.
     pub(crate) versions: Vec<LookupVersion>,
     #[serde(default)]
@@ -120,8 +123,8 @@ pub(crate) async fn download(client: &mut Client, name: &str, version: &str) -> 
     Ok(response.map_err(explain_older_broker)?.body)
 }
 
-/// Deletes the versions of a table that are neither pinned nor among the newest ten, and returns
-/// them. Secrets are never deleted, because they may exist nowhere else.
+/// Deletes the versions of a table that are not pinned, not needed for a rollback and not among the
+/// newest ten, and returns them. Secrets are never deleted, because they may exist nowhere else.
 pub(crate) async fn prune(client: &mut Client, name: &str) -> Result<Vec<String>> {
     prune_except(client, name, None).await
 }
@@ -139,8 +142,11 @@ pub(crate) async fn prune_except(
         _ => return Ok(deleted),
     };
 
-    let older = lookup.versions.into_iter().skip(KEPT_VERSIONS);
-    for stored in older.filter(|stored| !stored.is_pinned && spared != Some(&stored.version)) {
+    for stored in lookup.versions.into_iter().skip(KEPT_VERSIONS) {
+        let is_needed = stored.is_pinned || lookup.previous_versions.contains(&stored.version);
+        if is_needed || spared == Some(&stored.version) {
+            continue;
+        }
         let Err(error) = client.delete(endpoint(name, &stored.version)).await else {
             deleted.push(stored.version);
             continue;

@@ -1,16 +1,13 @@
 //! `lookup push --deploy`: the options with which all pins of a lookup move to a new version.
 
-use std::error::Error as _;
-use std::sync::Arc;
-
 use anyhow::Result;
-use clap::{Args, Command, FromArgMatches as _};
-use serde_json::Value;
+use clap::Args;
+use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::config::{Push, PushOptions};
 use crate::output::Output;
-use crate::rollout::backtest::BacktestOptions;
+use crate::rollout::backtest::{BacktestOptions, Condition};
 
 /// The part of the help of `push` that explains `--deploy`.
 pub(crate) const HELP: &str = "\
@@ -29,24 +26,23 @@ pub(crate) struct DeployArgs {
     pub(crate) deploy: bool,
     /// Deploy nothing if this condition is met, such as 'changed>5%'; repeatable
     #[arg(long, value_name = "CONDITION", value_parser = condition, requires = "deploy")]
-    fail_if: Vec<Arc<BacktestOptions>>,
+    fail_if: Vec<Condition>,
     #[command(flatten)]
     options: PushOptions,
 }
 
+impl DeployArgs {
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.options.dry_run
+    }
+}
+
 /// Parses a condition as `plugin backtest` does.
-fn condition(text: &str) -> Result<Arc<BacktestOptions>, String> {
+fn condition(text: &str) -> Result<Condition, String> {
     if text.trim_start().starts_with("fuel") {
         return Err("a plan measures no fuel: use `millrace plugin backtest` for that".to_owned());
     }
-
-    let parsed = BacktestOptions::augment_args(Command::new("push"))
-        .try_get_matches_from(["push", &format!("--fail-if={text}")])
-        .and_then(|matches| BacktestOptions::from_arg_matches(&matches));
-    parsed.map(Arc::new).map_err(|error| match error.source() {
-        Some(cause) => cause.to_string(),
-        None => "expected a condition such as 'changed>5%'".to_owned(),
-    })
+    text.parse()
 }
 
 /// Moves the pins to an uploaded version, and prints the plan and its progress. Does nothing
@@ -62,9 +58,12 @@ pub(crate) async fn run(
         return Ok(());
     }
 
+    let guard = BacktestOptions::failing_if(args.fail_if.clone());
     let check = |report: &Value| {
-        let mut conditions = args.fail_if.iter();
-        conditions.try_for_each(|condition| condition.check_report(report))
+        // A backtest reads the examples verbatim, and a review does not. Only the counts matter.
+        let mut counts = report.clone();
+        counts["edited"]["examples"] = json!([]);
+        guard.check_report(&counts)
     };
     let push = Push {
         name,

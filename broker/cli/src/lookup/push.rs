@@ -120,9 +120,11 @@ impl PushArgs {
             pushed.previous = compare(client, before, &version, &table).await?;
             pushed.outdated_users = outdated_users(before, &version);
         }
-        match lookups::prune_except(client, name, Some(&version)).await {
-            Ok(pruned) => pushed.pruned = pruned,
-            Err(error) => failure::warn(&format!("old versions are not deleted: {error:#}")),
+        if !self.deploy.is_dry_run() {
+            match lookups::prune_except(client, name, Some(&version)).await {
+                Ok(pruned) => pushed.pruned = pruned,
+                Err(error) => failure::warn(&format!("old versions are not deleted: {error:#}")),
+            }
         }
 
         if !self.deploy.deploy {

@@ -30,6 +30,11 @@ impl Unknowns {
         self.0.iter().any(|gap| gap.reason == reason)
     }
 
+    pub(crate) fn without(&self, reason: &str) -> Self {
+        let others = self.0.iter().filter(|gap| gap.reason != reason);
+        Self(others.cloned().collect())
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

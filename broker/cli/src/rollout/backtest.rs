@@ -88,7 +88,7 @@ pub(crate) struct BacktestOptions {
 
 /// A condition of `--fail-if`, such as `changed>0.1%`.
 #[derive(Debug, Clone)]
-struct Condition {
+pub(crate) struct Condition {
     text: String,
     metric: String,
     is_above: bool,
@@ -300,6 +300,15 @@ impl BacktestOptions {
         range["last"] = json!(self.last);
         range["sample"] = json!(self.sample);
         candidate.compare(client, range).await
+    }
+
+    /// Returns options that only judge a report.
+    pub(crate) fn failing_if(fail_if: Vec<Condition>) -> Self {
+        Self {
+            last: None,
+            sample: None,
+            fail_if,
+        }
     }
 
     /// Returns the first condition that is met.

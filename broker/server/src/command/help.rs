@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Run and configure a broker",
         "serve plan apply test queue topic subscription plugin cluster",
-        "changes promote rollback redo",
+        "changes promote rollback redo lookup",
     ),
     (
         "Events",

@@ -1,10 +1,21 @@
 //! `lookup push --deploy`, on the subscriptions of a project.
 
+use std::time::Duration;
+
 use millrace_tests::{Broker, Finished, assert_contains, assert_contains_all, cli, closed_address};
 use serde_json::json;
 
 use super::lookups::{ROUTING, customers, in_force, publish, with_table};
 use super::{Checkout, publish_kind, publish_orders, viewer};
+use crate::scene::{await_counter, create_token, drain};
+
+/// A subscription that can be paused, to append to a project file.
+const LATER: &str = r#"  orders/later:
+    run: from_events
+    lookups: [customers]
+    jq: 'lookup("customers"; .customer).plan'
+    to: {queue: refunds}
+"#;
 
 /// A project that leaves the table to the broker, which has it as the version `full`.
 fn with_external_table(file: &str) -> (Broker, Checkout) {
@@ -184,4 +195,140 @@ fn a_link_moves_after_the_change_and_a_hidden_user_stops_it() {
     );
     push(&project, "full", 20, "").exits(0);
     assert_eq!(in_force(&client, "customers"), ["full"]);
+}
+
+#[test]
+fn a_guard_judges_a_single_user_that_edits_events() {
+    let expression = r#".plan = lookup("customers"; .customer).plan"#;
+    let enrich = json!({"jq": expression, "lookups": ["customers"], "to": {"queue": "out"}});
+    let file = json!({
+        "project": "p", "topics": {"orders": {}}, "queues": {"out": {}},
+        "subscriptions": {"orders/enrich": enrich},
+    });
+    let (broker, project) = with_external_table(&file.to_string());
+    publish(&broker.client());
+
+    let stopped = push(&project, "fewer", 15, "--fail-if changed>5%").exits(3);
+    assert_contains(&stopped.stderr, "changed>5% is met");
+    push(&project, "fewer", 15, "--fail-if changed>50%").exits(0);
+}
+
+#[test]
+fn a_job_needs_rights_on_only_the_users_of_its_lookup() {
+    let (broker, project) = with_external_table(ROUTING);
+    let client = broker.client();
+    publish(&client);
+    client.create("/v1/topics/unrelated", &json!({}));
+
+    let statements = json!([
+        {"actions": ["lookup:get", "lookup:put", "lookup:use"], "resources": ["lookup/customers"]},
+        {"actions": ["topic:get", "topic:peek"], "resources": ["topic/orders", "topic/refunds"]},
+        {
+            "actions": ["subscription:get", "subscription:put"],
+            "resources": ["subscription/orders/*", "subscription/refunds/*"],
+        },
+        {"actions": ["plugin:get", "plugin:use", "queue:get", "queue:send"], "resources": ["*"]},
+    ]);
+    client.create("/v1/policies/job", &json!({"statements": statements}));
+    client.create("/v1/users/job", &json!({"policies": ["job"]}));
+    let token = create_token(&client, "job");
+
+    project.write("export.csv", customers(21));
+    let command = project.command("lookup push customers export.csv --version next --deploy");
+    command.token(Some(&token)).ok();
+    assert_eq!(in_force(&client, "customers"), ["next"]);
+}
+
+#[test]
+fn a_dry_run_deletes_nothing_and_no_push_deletes_what_a_rollback_needs() {
+    let (broker, project) = with_external_table(ROUTING);
+    let client = broker.client();
+    let stored = || {
+        client.read("/v1/lookups/customers")["versions"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    push(&project, "next", 21, "").exits(0);
+
+    for number in 0..11 {
+        push(&project, &format!("tried-{number}"), 22, "--dry-run").exits(0);
+    }
+    assert_eq!(stored(), 13);
+
+    // The newest ten stay, with `next` and `full`.
+    project
+        .run("lookup push customers export.csv --version last")
+        .ok();
+    assert_eq!(stored(), 12);
+    project.run("rollback").ok();
+    assert_eq!(in_force(&client, "customers"), ["full"]);
+}
+
+#[test]
+fn a_new_stage_waits_for_the_trial_of_a_push() {
+    let (broker, project) = with_external_table(ROUTING);
+    let client = broker.client();
+    publish_kind(&client, "order", 200);
+    push(&project, "next", 21, "--wait 0").exits(4);
+
+    let added = "  orders/added: {jq: '.', lookups: [customers], to: {queue: refunds}}\n";
+    project.edit(&format!("{ROUTING}{added}"));
+    let waiting = project.run("apply --wait 0").exits(4);
+    assert_contains(&waiting.stderr, "of a lookup, must first be promoted");
+
+    push(&project, "next", 21, "--now").exits(0);
+    project.run("apply").ok();
+    assert_eq!(in_force(&client, "customers"), ["next"]);
+}
+
+#[test]
+fn the_backlog_of_a_paused_user_keeps_the_table_that_the_others_had() {
+    let (broker, project) = with_external_table(&format!("{ROUTING}{LATER}"));
+    let client = broker.client();
+    project.run("subscription pause orders later").ok();
+    publish(&client);
+
+    let pushed = push(&project, "fewer", 15, "").exits(0);
+    assert_contains(&pushed.text(), "keeps the old routing");
+    project.run("subscription resume orders later").ok();
+    await_counter(&client, "refunds", "ready", 20, Duration::from_secs(60));
+    assert_eq!(drain(&client, "refunds"), vec![json!("pro"); 20]);
+}
+
+#[test]
+fn explain_names_the_new_table_for_a_backlog_that_was_handed_over() {
+    let (broker, project) = with_external_table(&format!("{ROUTING}{LATER}"));
+    let client = broker.client();
+    project.run("subscription pause orders later").ok();
+    for _ in 0..10 {
+        publish(&client);
+    }
+
+    push(&project, "next", 21, "--accept mixed --wait 0").exits(4);
+    project.run("promote").ok();
+    project.run("subscription resume orders later").ok();
+    await_counter(&client, "refunds", "ready", 200, Duration::from_secs(60));
+
+    let event = client.read("/v1/topics/orders/events/1?explain=true");
+    let pins_of = |name: &str| {
+        let mut decisions = event["subscriptions"].as_array().unwrap().iter();
+        decisions.find(|it| it["name"] == name).unwrap()["lookups"].clone()
+    };
+    assert_eq!(pins_of("route"), json!(["customers@full"]), "{event}");
+    assert_eq!(pins_of("later"), json!(["customers@next"]), "{event}");
+}
+
+#[test]
+fn an_idle_user_is_unchecked_for_its_own_reason() {
+    let (broker, project) = with_external_table(ROUTING);
+    publish(&broker.client());
+
+    let guard = "--last 5 --fail-if changed>50%";
+    let stopped = push(&project, "next", 21, guard).exits(3);
+    assert_contains(
+        &stopped.stderr,
+        "could not be checked: topic refunds has no retained events",
+    );
+    push(&project, "next", 21, &format!("{guard} --accept unchecked")).exits(0);
 }

@@ -235,8 +235,11 @@ impl Impact {
             counts.is_after_admission = outcomes.unknown.has("after_admission");
             return Self::Checked(Box::new(counts));
         }
-        if !outcomes.unknown.is_empty() {
-            return Self::not_checked(Vec::from_iter(outcomes.unknown.details()).join("; "));
+
+        // A sample leaves a report, so such events are those of another member's topic.
+        let gaps = outcomes.unknown.without("not_sampled");
+        if !gaps.is_empty() {
+            return Self::not_checked(Vec::from_iter(gaps.details()).join("; "));
         }
 
         let topic = key.name.split('/').next().unwrap_or_default();

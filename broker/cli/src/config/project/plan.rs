@@ -82,7 +82,10 @@ pub(super) async fn make(
         state: BrokerState::read(client, project, !options.overwrites_all).await?,
     };
     let mut items = planner.compare_all(client).await?;
-    items.iter_mut().for_each(Item::await_push);
+    for item in &mut items {
+        item.await_push();
+        planner.state.await_running_pushes(project, item);
+    }
     let mut notes = Vec::new();
     let mut tables = Vec::new();
     let mut units = Vec::new();

@@ -15,8 +15,9 @@ use super::pins::LOOKUPS;
 use super::plan::push::{Guard, UNCHECKED};
 use super::plan::{self, Options};
 use super::trial_wait::TrialWait;
-use crate::client::Client;
+use crate::client::{Client, lookups};
 use crate::config::key::Key;
+use crate::failure;
 use crate::output::{self, Output};
 
 /// The options of a push that `apply` has too. The command must have the flag `--deploy`.
@@ -24,7 +25,7 @@ use crate::output::{self, Output};
 pub(crate) struct PushOptions {
     /// Store the version and show the plan, but move no pin
     #[arg(long, requires = "deploy")]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Number of recent events to backtest [default: 10000]
     #[arg(long, value_name = "N", requires = "deploy")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
@@ -90,7 +91,12 @@ impl Push<'_> {
         };
 
         let report = report(client, &project, &plan);
-        if !out.is_json() && plan.items.is_empty() {
+        if plan.items.is_empty() && !self.is_used(client).await? {
+            let name = self.name;
+            failure::warn(&format!(
+                "nothing to deploy: no stage uses a lookup named {name}"
+            ));
+        } else if !out.is_json() && plan.items.is_empty() {
             let line = format!(
                 "nothing to deploy: no stage pins another version of {}\n",
                 self.name
@@ -114,6 +120,12 @@ impl Push<'_> {
             output::write_json(&json)?;
         }
         result
+    }
+
+    /// A mistyped name creates another lookup, which nothing uses.
+    async fn is_used(&self, client: &mut Client) -> Result<bool> {
+        let lookup = lookups::show(client, self.name).await?;
+        Ok(lookup.is_some_and(|lookup| !lookup.users.is_empty()))
     }
 
     async fn carry_out(

@@ -36,7 +36,9 @@ pub(super) fn read(
     let mut notes = Vec::new();
     if header.has_title {
         let line = line_at(text, header.offset);
-        notes.push(format!("ignored the title above the header in line {line}"));
+        notes.push(format!(
+            "ignored the title above the header, which is in line {line}"
+        ));
     }
     if let Some(offset) = records.first_padded {
         let line = line_at(text, offset);

@@ -9,7 +9,8 @@ use super::state::BrokerState;
 use crate::config::fields::{Fields, VERSION, trial_field};
 use crate::config::key::Key;
 use crate::config::project::file::Project;
-use crate::config::project::pins::{self, EXTERNAL};
+use crate::config::project::item::{Action, Exit, Item, ON_TRIAL};
+use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
 use crate::config::project::record::{Record, digest};
 
 /// With more lookups in a resource, one that becomes or stops being external can be a conflict.
@@ -33,6 +34,26 @@ impl BrokerState {
                 rebase(record, &key.kind, &unmasked, &stored.fields);
             }
             self.unmasked.insert(key.clone(), unmasked);
+        }
+    }
+
+    /// Blocks a write that would pin the version which a push on trial is about to replace.
+    pub(super) fn await_running_pushes(&self, project: &Project, item: &mut Item) {
+        let Some(resource) = project.resources.get(&item.key) else {
+            return;
+        };
+        if item.action == Action::Keep || !item.blockers.is_empty() {
+            return;
+        }
+
+        let account = item.key.account.as_deref();
+        let number = pins::external(&resource.body)
+            .into_iter()
+            .find_map(|name| self.running_pushes.get(&Key::new(account, LOOKUPS, name)));
+        if let Some(number) = number {
+            let detail =
+                format!("change {number}, of a lookup, must first be promoted or rolled back");
+            item.block(Exit::Running, ON_TRIAL, detail);
         }
     }
 

@@ -41,9 +41,9 @@ pub(in crate::config::project) async fn make(
     options: &Options,
 ) -> Result<(Project, Plan)> {
     let mut project = Project::of_push(name);
-    let mut state = BrokerState::read(client, &project, true).await?;
     let lookup = lookups::show(client, name).await?;
     let lookup = lookup.with_context(|| format!("lookup {name} does not exist"))?;
+    let mut state = BrokerState::read_for_push(client, &project, &lookup).await?;
 
     let mut items = moved_users(&state, &lookup, version)?;
     let resumed = earlier_push(client, &items, name, version).await?;
@@ -85,7 +85,7 @@ fn moved_users(state: &BrokerState, lookup: &Lookup, version: &str) -> Result<Ve
     let mut items = Vec::new();
     for key in BTreeSet::from_iter(outdated.map(|user| user_key(None, user))) {
         let current = state.live(&key).with_context(|| {
-            format!("no pin was moved, because you may not list {key}, which uses lookup {name}")
+            format!("no pin was moved, because {key} has just been removed: repeat the command")
         })?;
         items.push(moved(&key, current, name, version));
     }
@@ -277,7 +277,7 @@ impl Planner<'_> {
             item.block(
                 Exit::Unsafe,
                 UNCHECKED,
-                format!("{detail}; to go on, add {flag}"),
+                format!("{detail}; to go on, add {flag}, or `--accept {UNCHECKED}` for all users"),
             );
         }
         Ok(())

@@ -14,6 +14,7 @@ use crate::config::key::{Key, in_account};
 use crate::config::listing::{self, ACCOUNTS, RESOURCE_POLICIES, SUBSCRIPTIONS, TOPICS};
 use crate::config::project::changes::status::ChangeStatus;
 use crate::config::project::file::{Definition, Project};
+use crate::config::project::in_force::user_key;
 use crate::config::project::item::StoredResource;
 use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
 use crate::config::project::record::Record;
@@ -37,6 +38,8 @@ pub(super) struct BrokerState {
     pub(super) unmasked: BTreeMap<Key, Fields>,
     /// The lookups that the file uses, if the broker has them.
     pub(super) lookups: BTreeMap<Key, Lookup>,
+    /// For each of them that a push has on trial, the number of that change.
+    pub(super) running_pushes: BTreeMap<Key, u64>,
     /// The project's components and lookups that the broker lacks.
     pub(super) missing: Vec<Upload>,
     /// The project's secret lookups that it has.
@@ -63,15 +66,11 @@ impl BrokerState {
                  `account_resources`: remove them, or select no account"
             );
         }
+        let missing = find_missing_components(client, project).await?;
         let mut state = Self {
-            resources: BTreeMap::new(),
             has_changes: wants_changes,
-            newest_changes: BTreeMap::new(),
-            unmasked: BTreeMap::new(),
-            lookups: BTreeMap::new(),
-            stored_secrets: Vec::new(),
-            missing: find_missing_components(client, project).await?,
-            read_only: ReadOnly::fetch(client).await,
+            missing,
+            ..Self::empty(client).await
         };
         state.load_resources(client, project, None).await?;
         // Also read the project's accounts that the file no longer has a section for, because the
@@ -90,9 +89,51 @@ impl BrokerState {
             bail!("the file uses lookups, which need format 6: upgrade the cluster");
         }
         state.load_lookups(client, project).await?;
+        state.find_running_pushes(client).await?;
         state.set_pushes_apart(client, project).await?;
         state.mask_external_pins(project);
         Ok(state)
+    }
+
+    /// Reads the state for a push. A nightly job may have rights on only the users of its lookup,
+    /// so those that it cannot list are read one by one.
+    pub(super) async fn read_for_push(
+        client: &mut Client,
+        project: &Project,
+        lookup: &Lookup,
+    ) -> Result<Self> {
+        let mut state = match Self::read(client, project, true).await {
+            Err(error) if failure::has_code(&error, "forbidden") => Self::empty(client).await,
+            state => state?,
+        };
+
+        for user in &lookup.users {
+            for key in [user_key(None, user), Key::new(None, TOPICS, &user.topic)] {
+                if state.resources.contains_key(&key) {
+                    continue;
+                }
+                match client.get(key.endpoint()).await {
+                    Ok(response) => state.add_resource(project, key, &response)?,
+                    Err(error) if failure::code(&error).ends_with("_not_found") => {}
+                    Err(error) => return Err(error.context(format!("no pin was moved: {key}"))),
+                }
+            }
+        }
+        Ok(state)
+    }
+
+    async fn empty(client: &mut Client) -> Self {
+        Self {
+            resources: BTreeMap::new(),
+            has_changes: true,
+            newest_changes: BTreeMap::new(),
+            unmasked: BTreeMap::new(),
+            lookups: BTreeMap::new(),
+            running_pushes: BTreeMap::new(),
+            stored_secrets: Vec::new(),
+            missing: Vec::new(),
+            read_only: ReadOnly::fetch(client).await,
+        }
     }
 
     /// Returns the lookup of this name in the account of `user`.
@@ -159,6 +200,25 @@ impl BrokerState {
         Ok(())
     }
 
+    async fn find_running_pushes(&mut self, client: &mut Client) -> Result<()> {
+        for (key, lookup) in &self.lookups {
+            let on_trial = lookup.users.iter().filter(|user| user.role == "trial");
+            let changes = BTreeSet::from_iter(on_trial.filter_map(|user| {
+                let stored = self
+                    .resources
+                    .get(&user_key(key.account.as_deref(), user))?;
+                Some(stored.membership.as_ref()?.number)
+            }));
+
+            for number in changes {
+                if is_push(client, key.account.as_ref(), number).await? {
+                    self.running_pushes.insert(key.clone(), number);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Keeps the trial or rollback of a `lookup push` from being taken for the project's own.
     async fn set_pushes_apart(&mut self, client: &mut Client, project: &Project) -> Result<()> {
         let mut is_push_by_change = BTreeMap::new();
@@ -220,22 +280,32 @@ impl BrokerState {
         for (kind, responses) in &listing {
             for (name, response) in responses {
                 let key = Key::new(account.map(String::as_str), kind, name);
-                let mut fields = self.fields(kind, response);
-                if let Some(resource) = project.resources.get(&key) {
-                    resource.secrets.add_stored_outlines(response, &mut fields);
-                }
-                let metadata: Metadata = decode(response)?;
-                let stored = StoredResource {
-                    fields,
-                    record: Record::from_response(response),
-                    tag: format!("\"{}\"", metadata.version),
-                    updated_at: metadata.updated_at,
-                    membership: Membership::from_response(response).filter(|_| with_dormant),
-                    running_push: None,
-                };
-                self.resources.insert(key, stored);
+                self.add_resource(project, key, response)?;
             }
         }
+        Ok(())
+    }
+
+    fn add_resource(&mut self, project: &Project, key: Key, response: &Value) -> Result<()> {
+        let mut fields = self.fields(&key.kind, response);
+        if let Some(resource) = project.resources.get(&key) {
+            resource.secrets.add_stored_outlines(response, &mut fields);
+        }
+
+        let mut membership = None;
+        if self.has_changes {
+            membership = Membership::from_response(response);
+        }
+        let metadata: Metadata = decode(response)?;
+        let stored = StoredResource {
+            fields,
+            record: Record::from_response(response),
+            tag: format!("\"{}\"", metadata.version),
+            updated_at: metadata.updated_at,
+            membership,
+            running_push: None,
+        };
+        self.resources.insert(key, stored);
         Ok(())
     }
 
