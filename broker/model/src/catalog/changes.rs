@@ -42,7 +42,8 @@ pub struct RoutingChange {
     pub score: Option<Figures>,
     /// The topics whose events can reach a member.
     pub entries: BTreeSet<TopicId>,
-    /// While it is open, the cursors whose events can reach a member.
+    /// While it is open, the cursors whose events can reach a member. Afterwards, only those that
+    /// handed over their backlog, so that its events can be explained.
     pub cursors: BTreeMap<SubscriptionId, ChangeCursor>,
     /// The stored size of the members, in bytes.
     pub bytes: usize,

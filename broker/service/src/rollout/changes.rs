@@ -198,7 +198,7 @@ impl Rollout<'_> {
                 .await;
         } else if change.state == ChangeState::Running {
             score = Some(self.change_score(&change).await.overall());
-        } else {
+        } else if change.is_open {
             waits_for = self.lagging_cursors(&change).await;
             waits_for
                 .iter_mut()

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Broker, Finished, assert_contains, assert_contains_all, cli, closed_address};
+use millrace_tests::{
+    Broker, Finished, assert_contains, assert_contains_all, cli, closed_address, eventually,
+};
 use serde_json::json;
 
 use super::lookups::{ROUTING, customers, in_force, publish, with_table};
@@ -277,6 +279,11 @@ fn a_new_stage_waits_for_the_trial_of_a_push() {
     let waiting = project.run("apply --wait 0").exits(4);
     assert_contains(&waiting.stderr, "of a lookup, must first be promoted");
 
+    let by_hand = "subscription create orders manual --queue refunds --jq . --lookup customers";
+    let created = project.run(by_hand).exits(0);
+    assert_contains(&created.stderr, "customers@next is on trial");
+    project.run("subscription delete orders manual").ok();
+
     push(&project, "next", 21, "--now").exits(0);
     project.run("apply").ok();
     assert_eq!(in_force(&client, "customers"), ["next"]);
@@ -309,6 +316,10 @@ fn explain_names_the_new_table_for_a_backlog_that_was_handed_over() {
     project.run("promote").ok();
     project.run("subscription resume orders later").ok();
     await_counter(&client, "refunds", "ready", 200, Duration::from_secs(60));
+
+    eventually("the change closes", Duration::from_secs(60), || {
+        client.read("/v1/changes/2")["open"] == false
+    });
 
     let event = client.read("/v1/topics/orders/events/1?explain=true");
     let pins_of = |name: &str| {

@@ -156,11 +156,11 @@ impl CatalogEdit<'_> {
         if self.actor.is_some() {
             self.note_change(change, "close");
         }
-        self.store_change(RoutingChange {
-            is_open: false,
-            cursors: BTreeMap::new(),
-            ..change.clone()
-        });
+
+        let mut closed = change.clone();
+        closed.is_open = false;
+        closed.cursors.retain(|_, cursor| cursor.hands_over);
+        self.store_change(closed);
     }
 }
 

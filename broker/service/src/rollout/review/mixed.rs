@@ -290,7 +290,7 @@ fn hands_over(
         remarks.warn(
             member,
             RemarkCode::Mixed,
-            format!("{backlog} gets the new routing from there on"),
+            format!("{backlog} gets the new routing once that is in force"),
         );
         return true;
     }
