@@ -32,6 +32,13 @@ pub(crate) struct Lookup {
 }
 
 impl Lookup {
+    /// Returns a version other than the default that a user is trying.
+    pub(crate) fn other_version_on_trial(&self) -> Option<&str> {
+        let mut tried = self.users.iter().filter(|user| user.role == "trial");
+        let user = tried.find(|user| user.version != self.default_version)?;
+        Some(&user.version)
+    }
+
     pub(crate) fn version(&self, version: &str) -> Option<&LookupVersion> {
         self.versions
             .iter()

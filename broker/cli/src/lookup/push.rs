@@ -222,6 +222,9 @@ impl Pushed {
         let verb = if self.existed { "was already" } else { "is" };
         let size = count(self.stored.rows, noun);
         let mut lines = vec![format!("{name}@{version} {verb} stored: {size}")];
+        if self.existed && self.stored.is_secret {
+            lines.push("it is sealed with the newest shared secret".to_owned());
+        }
 
         if let Some(previous) = &self.previous {
             let other = format!(

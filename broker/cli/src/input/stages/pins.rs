@@ -225,6 +225,12 @@ pub(super) async fn resolve(
             "using the lookup {name}@{}",
             lookup.default_version
         ));
+        if let Some(tried) = lookup.other_version_on_trial() {
+            failure::note(&format!(
+                "{name}@{tried} is on trial, and its promotion will not move this pin: repeat its \
+                 `millrace lookup push --deploy` afterwards"
+            ));
+        }
         *version = lookup.default_version.into();
     }
     Ok(())
