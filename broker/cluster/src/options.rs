@@ -9,8 +9,8 @@ use std::time::Duration;
 use millrace_model::observe::key_uses::KeyUses;
 use millrace_model::observe::plugin_log::PluginLog;
 use millrace_model::observe::push_status::PushStatus;
+use millrace_model::observe::refusals::RecentRefusals;
 use millrace_model::observe::report::{Expiry, Usage};
-use millrace_model::observe::webhook_refusals::WebhookRefusals;
 use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::backtest::LocalBacktests;
 use millrace_model::rollout::change::ChangeScores;
@@ -76,7 +76,9 @@ pub struct ClusterOptions {
     /// The status of push queues whose endpoints fail, readable by all nodes.
     pub push_status: Arc<PushStatus>,
     /// The webhook deliveries that this node has refused, readable by all nodes.
-    pub webhook_refusals: Arc<WebhookRefusals>,
+    pub webhook_refusals: Arc<RecentRefusals>,
+    /// The publishes that this node has recently refused whole.
+    pub request_refusals: Arc<RecentRefusals>,
     /// The uses of expiring keys that this node knows.
     pub key_uses: Arc<KeyUses>,
     /// The scores of the changes on trial, as this node has counted them.
@@ -132,6 +134,7 @@ impl ClusterOptions {
             test_clock: None,
             push_status: Arc::default(),
             webhook_refusals: Arc::default(),
+            request_refusals: Arc::default(),
             key_uses: Arc::default(),
             change_scores: Arc::default(),
             backtests: None,

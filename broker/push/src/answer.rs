@@ -32,10 +32,23 @@ pub(crate) enum Verdict {
         /// The pause that the endpoint asked for with `Retry-After`.
         retry_after: Option<Duration>,
     },
+    /// The endpoint answered with one of the push's `reject_statuses`.
+    Rejected(String),
     /// The endpoint did not answer.
     Silent(String),
     /// The endpoint answered 410 Gone: it wants no more messages.
     Gone,
+}
+
+impl Verdict {
+    /// Whether one message of a batch may have caused it.
+    pub(crate) fn may_be_due_to_message(&self) -> bool {
+        match self {
+            Self::Refused { blame, .. } => *blame != Blame::Endpoint,
+            Self::Rejected(_) => true,
+            Self::Taken | Self::Silent(_) | Self::Gone => false,
+        }
+    }
 }
 
 /// Reads an answer. With `has_credentials` its body is not quoted in the reason: an endpoint may
@@ -45,6 +58,7 @@ pub(crate) enum Verdict {
 pub(crate) async fn read(
     answer: http::Response<Incoming>,
     has_credentials: bool,
+    reject_statuses: &[u16],
 ) -> (Verdict, String) {
     let (head, body) = answer.into_parts();
     let is_quoted = !has_credentials && !head.status.is_success();
@@ -59,6 +73,9 @@ pub(crate) async fn read(
     .await;
     let verdict = match head.status {
         status if status.is_success() => Verdict::Taken,
+        status if reject_statuses.contains(&status.as_u16()) => {
+            Verdict::Rejected(reason(status, &start))
+        }
         StatusCode::GONE => Verdict::Gone,
         status => Verdict::Refused {
             blame: blame(status),
@@ -102,7 +119,7 @@ pub(crate) fn shortened(mut reason: String) -> String {
 }
 
 /// The `Retry-After` of an answer 429 or 503, given in seconds or as a date.
-fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
+pub(crate) fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     let is_busy = [
         StatusCode::TOO_MANY_REQUESTS,
         StatusCode::SERVICE_UNAVAILABLE,

@@ -53,6 +53,27 @@ pub(crate) fn parcels(
     }
 }
 
+/// The headers that say why a message is a dead letter; none for another message.
+pub(crate) fn dead_letter_headers(message: &Message) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    let Some(origin) = &message.lease.dead_letter else {
+        return headers;
+    };
+
+    let fields = [
+        ("millrace-dead-letter-queue", Some(origin.name.as_str())),
+        ("millrace-dead-letter-reason", Some(origin.death.as_str())),
+        ("millrace-dead-letter-detail", origin.reason.as_deref()),
+    ];
+    for (name, text) in fields {
+        let encoded = text.map(|text| utf8_percent_encode(text, ENCODED).to_string());
+        if let Some(Ok(value)) = encoded.map(HeaderValue::try_from) {
+            headers.insert(name, value);
+        }
+    }
+    headers
+}
+
 fn parcel(messages: Vec<Message>, media_type: &'static str, body: Bytes) -> Parcel {
     let media_type = HeaderValue::from_static(media_type);
     Parcel {

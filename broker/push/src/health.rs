@@ -62,6 +62,10 @@ impl AskedPause {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn end(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
     fn extend(&self, pause: Duration) {
         let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         *until = (*until).max(Some(Instant::now() + pause));
@@ -74,6 +78,8 @@ pub(crate) struct Health {
     state: Mutex<State>,
     /// Notified when a pause begins.
     pauses: Notify,
+    /// Notified when the pauses are ended early.
+    resumes: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -155,6 +161,15 @@ impl Health {
         counts && state.failures == FAILURES_MAX
     }
 
+    /// Ends all pauses. An endpoint that is away is still probed with one message first.
+    pub(crate) fn resume(&self) {
+        let mut state = self.lock();
+        state.resumes_at = None;
+        state.retries_resume_at = None;
+        state.asked.end();
+        self.resumes.notify_waiters();
+    }
+
     pub(crate) fn is_away(&self) -> bool {
         self.lock().failures >= FAILURES_MAX
     }
@@ -182,13 +197,14 @@ impl Health {
     /// Ready when an untried message may be tried, or with `for_retries` any message.
     pub(crate) async fn rested(&self, for_retries: bool) {
         loop {
+            let resumed = self.resumes.notified();
             let until = {
                 let state = self.lock();
                 let retries = state.retries_resume_at.filter(|_| for_retries);
                 state.paused_until().max(retries)
             };
             match until.filter(|until| *until > Instant::now()) {
-                Some(until) => tokio::time::sleep_until(until).await,
+                Some(until) => drop(tokio::time::timeout_at(until, resumed).await),
                 None => return,
             }
         }

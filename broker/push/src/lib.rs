@@ -22,6 +22,7 @@ mod pusher;
 mod queue;
 mod rotation;
 mod settler;
+mod throttle;
 
 pub use mailer::Mailer;
 pub use notifications::{NotificationSender, NotificationSettings};

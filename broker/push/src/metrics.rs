@@ -63,7 +63,7 @@ impl Metrics {
         self.times.observe(took.as_secs_f64());
         let outcome = match verdict {
             Verdict::Taken => "taken",
-            Verdict::Refused { .. } | Verdict::Gone => "refused",
+            Verdict::Refused { .. } | Verdict::Rejected(_) | Verdict::Gone => "refused",
             Verdict::Silent(_) => "silent",
         };
         self.requests.get_or_create(&[("outcome", outcome)]).inc();

@@ -364,7 +364,7 @@ impl NotificationSender {
             .send(Method::POST, &url, headers, Bytes::from(body), TIMEOUT);
         let (reason, blame, is_final) = match answer.await {
             Err(reason) => (reason, Blame::Endpoint, false),
-            Ok(answer) => match answer::read(answer, false).await.0 {
+            Ok(answer) => match answer::read(answer, false, &[]).await.0 {
                 Verdict::Taken => return Ok(()),
                 Verdict::Refused {
                     blame,
@@ -375,6 +375,7 @@ impl NotificationSender {
                     (reason, blame, false)
                 }
                 Verdict::Silent(reason) => (reason, Blame::Endpoint, false),
+                Verdict::Rejected(reason) => (reason, Blame::Message, true),
                 Verdict::Gone => (
                     "the endpoint answered 410 Gone".into(),
                     Blame::Endpoint,

@@ -5,7 +5,7 @@ mod credentials;
 mod delivery;
 mod token;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderValue, Uri};
 use millrace_model::Feature;
 use millrace_model::catalog::Queue;
 use millrace_model::config::push::{Push, PushFormat};
+use millrace_model::observe::push_status::ResumePush;
 use millrace_model::ports::Message;
 use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError, Task};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -25,6 +26,7 @@ use crate::metrics::Metrics;
 use crate::post::Poster;
 use crate::rotation::{Pick, Rotation};
 use crate::settler::{self, Done, SETTLE_MAX};
+use crate::throttle::Throttle;
 use credentials::Credentials;
 use token::Tokens;
 
@@ -67,10 +69,11 @@ pub(crate) struct Pushed {
     /// The signing keys and custom headers, set before the first push.
     keys: OnceLock<Credentials>,
     /// Set if the push uses OAuth.
-    tokens: Option<Tokens>,
+    tokens: Option<Arc<Tokens>>,
     /// The origin that the endpoint has agreed to in the handshake.
     agreed_origin: OnceLock<HeaderValue>,
     health: Health,
+    throttle: Throttle,
     accepted: carried::Collector,
     rotation: Mutex<Rotation>,
     /// Shared by new messages and the single requests that follow a refused batch.
@@ -90,12 +93,15 @@ impl Pushed {
             },
             keys: OnceLock::new(),
             tokens: match &push.oauth {
-                Some(oauth) => Some(Tokens::new(oauth, &shared.poster, push.timeout_seconds)?),
+                Some(oauth) => {
+                    Some(Tokens::new(oauth, &shared.poster, push.timeout_seconds)?.into())
+                }
                 None => None,
             },
             agreed_origin: OnceLock::new(),
             rotation: Mutex::new(Rotation::new(queue.settings.config.kind)),
             pace: tokio::sync::Mutex::new(Pace::new(None)),
+            throttle: Throttle::new(push.max_in_flight),
             push,
             queue,
             health: Health::new(asked),
@@ -107,6 +113,9 @@ impl Pushed {
     pub(crate) async fn run(self, task: &Task) {
         let most = self.push.max_in_flight;
         let pushed = Arc::new(self);
+        let status = &pushed.shared.metrics.status;
+        let registered = Arc::downgrade(&pushed) as Weak<dyn ResumePush>;
+        status.register(pushed.queue.id, Weak::clone(&registered));
         let places = Arc::new(Semaphore::new(most as usize));
         let (done, to_settle) = mpsc::channel(most.max(LOOK_AHEAD) as usize);
         let service = pushed.shared.service.clone();
@@ -139,6 +148,7 @@ impl Pushed {
         let _ = places.acquire_many(most).await;
         drop(done);
         let _ = settler.await;
+        status.unregister(pushed.queue.id, &registered);
         if pushed.health.is_away() {
             pushed.shared.metrics.note_away(pushed.queue.id, false);
         }
@@ -175,7 +185,7 @@ impl Pushed {
         let own = self.push.max_per_second.map(f64::from);
         while self.push.handshake.is_some() {
             self.health.rested(true).await;
-            let Some(custom) = self.credential_headers(None).await else {
+            let Some(custom) = self.credential_headers().await else {
                 continue;
             };
             let (origin, began) = (&self.shared.origin, Instant::now());
@@ -197,15 +207,15 @@ impl Pushed {
         Pace::new(own)
     }
 
-    /// The custom headers, and the token in place of a `refused` one. If there is no token, that
-    /// counts as a failure of the endpoint.
-    async fn credential_headers(&self, refused: Option<&HeaderValue>) -> Option<HeaderMap> {
+    /// The custom headers and the token. If there is no token, that counts as a failure of the
+    /// endpoint.
+    async fn credential_headers(&self) -> Option<HeaderMap> {
         let (keys, began) = (self.keys.get()?, Instant::now());
         let mut headers = keys.headers.clone();
         let Some(tokens) = &self.tokens else {
             return Some(headers);
         };
-        match Box::pin(tokens.header(keys.client_secret.as_deref(), refused)).await {
+        match Box::pin(tokens.header(keys.client_secret.as_deref())).await {
             Ok(token) => {
                 headers.insert(AUTHORIZATION, token);
                 Some(headers)
@@ -268,7 +278,7 @@ impl Pushed {
             // Nothing is leased while there is no token.
             if self.tokens.is_some()
                 && self.is_in_force()
-                && self.credential_headers(None).await.is_none()
+                && self.credential_headers().await.is_none()
             {
                 continue;
             }
@@ -341,7 +351,16 @@ impl Pushed {
             let one = all.split(1).expect("there is one place at least");
             return (one, 1);
         }
-        let mut taken = take(1).await;
+
+        // The permits beyond the throttle's limit are taken too, so that one within it is free.
+        let (mut taken, _beyond_limit) = loop {
+            let limit = self.throttle.limit();
+            let mut beyond_limit = take(self.push.max_in_flight - limit + 1).await;
+            if self.throttle.limit() >= limit {
+                let one = beyond_limit.split(1).expect("one more was taken");
+                break (one, beyond_limit);
+            }
+        };
         if self.push.format == PushFormat::Batch {
             return (taken, allowed.min(BATCH_MAX));
         }
@@ -459,5 +478,14 @@ impl Pushed {
             let queue = &self.queue.name;
             tracing::warn!(%queue, reason, "pushes keep failing; retrying with backoff");
         }
+    }
+}
+
+impl ResumePush for Pushed {
+    fn resume(&self) {
+        if let Some(tokens) = &self.tokens {
+            tokens.end_backoff();
+        }
+        self.health.resume();
     }
 }

@@ -93,6 +93,7 @@ pub use messaging::rewind::RewindTo;
 pub use messaging::scan::{ScanPosition, ScanProgress};
 pub use messaging::search::{LetterSelection, Search};
 pub use messaging::settle::SettleAction;
+pub use messaging::split::{SplitRecords, SplitSeed, SplitStep, SplitTarget};
 pub use messaging::stream::{MessageStream, StreamRequest};
 pub use messaging::transactions::Prepared;
 pub use observe::Observe;

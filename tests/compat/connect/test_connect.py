@@ -11,6 +11,7 @@ import tempfile
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import psycopg
@@ -129,21 +130,39 @@ def test_each_row_is_stored_once_and_in_order_while_the_relay_is_killed(database
     assert numbers == {key: list(range(rounds * rows)) for key in keys}
 
 
-def test_syslog_ng_ships_each_line_as_an_event(tmp_path):
-    create("applog", {})
-    texts = [f'line {number} says "ä"' for number in range(2500)]
+@contextmanager
+def syslog_ng(folder, texts):
     lines = (f"<11>Jan  1 00:00:00 web shop: {text}\n" for text in texts)
-    (tmp_path / "in.log").write_text("".join(lines))
-    source = f'source {{ file("{tmp_path}/in.log" log-iw-size(1000) log-fetch-limit(500)); }};'
+    (folder / "in.log").write_text("".join(lines))
+    source = f'source {{ file("{folder}/in.log" log-iw-size(1000) log-fetch-limit(500)); }};'
     route = f"log {{ {source} destination(millrace); flags(flow-control); }};"
-    (tmp_path / "conf").write_text(f"@version: 3.38\n{block('conf')}{route}\n")
-    files = [f"--{name}={tmp_path}/{name}" for name in ("persist-file", "pidfile", "control")]
-    command = ["syslog-ng", "--foreground", "--no-caps", f"--cfgfile={tmp_path}/conf", *files]
+    (folder / "conf").write_text(f"@version: 3.38\n{block('conf')}{route}\n")
+    files = [f"--{name}={folder}/{name}" for name in ("persist-file", "pidfile", "control")]
+    command = ["syslog-ng", "--foreground", "--no-caps", f"--cfgfile={folder}/conf", *files]
     with subprocess.Popen(command) as shipper:
         try:
-            eventually(lambda: ready("applog") >= len(texts) or shipper.poll() is not None)
+            yield shipper
         finally:
             shipper.terminate()
-    events = received("applog")
+
+
+def test_syslog_ng_ships_each_line_once_into_a_small_queue(tmp_path):
+    create("applog", {})
+    api("PUT", "queues/applog", {"max_entries": 100})
+    # SYSLOG_LINES=100000 takes a few minutes.
+    count = int(os.environ.get("SYSLOG_LINES", "2500"))
+    texts = [f'line {number} says "ä"' for number in range(count)]
+
+    events = []
+    with syslog_ng(tmp_path, texts) as shipper:
+        while len(events) < count:
+            eventually(lambda: ready("applog") > 0 or shipper.poll() is not None)
+            assert shipper.poll() is None
+            time.sleep(0.05)
+            messages = api("POST", "queues/applog/receive", {"max": 100})["messages"]
+            api("POST", "queues/applog/ack", {"receipts": [one["receipt"] for one in messages]})
+            events += [message["event"] for message in messages]
+
     assert [event["data"]["text"] for event in events] == texts
     assert {(event["type"], event["data"]["level"]) for event in events} == {("syslog.line", "err")}
+    assert api("GET", "topics/applog?usage=true")["counters"]["published"] == count

@@ -1,5 +1,7 @@
 //! What third parties send to the publish routes: several records in a body, and unknown parameters.
 
+mod shippers;
+
 use millrace_tests::{Answer, Broker, Client};
 use serde_json::{Value, json};
 
@@ -133,16 +135,4 @@ fn the_settings_for_third_parties_need_format_5() {
         let refusal = client.put(&format!("/v1/{kind}/x"), &config);
         assert_eq!(refusal.code(), "upgrade_first", "{config}");
     }
-}
-
-#[test]
-fn a_record_that_meets_a_full_queue_decides_the_status() {
-    let broker = Broker::start();
-    let client = broker.client();
-    queue_with(&client, "q", &json!({"max_entries": 2}));
-    topic(&client, "t");
-    subscribe(&client, "t", "all", &json!({"to": {"queue": "q"}}));
-    let refusal = post(&client, TOPIC, &[], "1\n{\n2\n3").fails(429, "queue_full");
-    assert_eq!(refusal.json()["messages"][3]["line"], 4);
-    assert_eq!(received(&client, "data"), json!([1, 2]));
 }

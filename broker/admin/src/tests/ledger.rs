@@ -15,7 +15,7 @@ use millrace_model::log::outcome::Taken;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::key_uses::KeyUses;
 use millrace_model::observe::metric::Figures;
-use millrace_model::observe::webhook_refusals::WebhookRefusals;
+use millrace_model::observe::refusals::RecentRefusals;
 use millrace_model::ports::{CatalogCopy, GroupStatus, MemberStatus, Message, Relay, Status};
 use millrace_model::rollout::change::ChangeScores;
 use millrace_model::watch::{Range, TimeSeries};
@@ -74,7 +74,8 @@ pub(super) struct MemoryLedger {
     /// own is old.
     behind: Mutex<Option<Arc<Catalog>>>,
     pub(super) backtests: Arc<Backtests>,
-    webhook_refusals: WebhookRefusals,
+    webhook_refusals: RecentRefusals,
+    request_refusals: RecentRefusals,
     key_uses: KeyUses,
     change_scores: ChangeScores,
 }
@@ -97,7 +98,8 @@ impl MemoryLedger {
             behind: Mutex::new(None),
             backtests: Arc::default(),
             change_scores: ChangeScores::default(),
-            webhook_refusals: WebhookRefusals::default(),
+            webhook_refusals: RecentRefusals::default(),
+            request_refusals: RecentRefusals::default(),
             key_uses: KeyUses::default(),
         })
     }

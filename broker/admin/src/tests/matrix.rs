@@ -90,6 +90,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("release", &["queue:nack queue/work"]),
     ("reject", &["queue:reject queue/work"]),
     ("extend", &["queue:extend queue/work"]),
+    ("retry_now", &["queue:redrive queue/work"]),
     ("rewind", &["queue:redrive queue/work"]),
     ("prepare", &["queue:send queue/work"]),
     ("commit", &["queue:send queue/work"]),

@@ -19,8 +19,8 @@ use millrace_model::observe::board::Board;
 use millrace_model::observe::key_uses::{KeyUses, LastUses};
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
+use millrace_model::observe::refusals::{RecentRefusals, RefusalCounts, RefusalsByTopic};
 use millrace_model::observe::report::Report;
-use millrace_model::observe::webhook_refusals::{RefusalCounts, WebhookRefusals};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, NodeFormats, Pieces, Status};
 use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::rollout::change::{ChangeScore, ChangeScores};
@@ -511,7 +511,19 @@ impl NodeReports for Cluster {
         Box::pin(node_reports::key_uses(&self.node))
     }
 
-    fn own_webhook_refusals(&self) -> &WebhookRefusals {
+    fn resume_pushes(&self, queue: QueueId) -> BoxFuture<'_, ()> {
+        Box::pin(node_reports::resume_pushes(&self.node, queue))
+    }
+
+    fn own_request_refusals(&self) -> &RecentRefusals {
+        &self.node.options().request_refusals
+    }
+
+    fn request_refusals(&self) -> BoxFuture<'_, ByNode<RefusalsByTopic>> {
+        Box::pin(node_reports::request_refusals(&self.node))
+    }
+
+    fn own_webhook_refusals(&self) -> &RecentRefusals {
         &self.node.options().webhook_refusals
     }
 

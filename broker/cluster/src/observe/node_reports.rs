@@ -12,8 +12,8 @@ use millrace_model::observe::key_uses::LastUses;
 use millrace_model::observe::metric::{GroupFigures, NodeFigures, ReceiverFigures};
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
+use millrace_model::observe::refusals::{RefusalCounts, RefusalsByTopic};
 use millrace_model::observe::report::{Counts, Report, Usage};
-use millrace_model::observe::webhook_refusals::RefusalCounts;
 use millrace_model::ports::GroupStatus;
 use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::rollout::change::ChangeScore;
@@ -150,9 +150,51 @@ pub(crate) async fn push_attempts(
     }
     let read = |reply| match reply {
         Reply::PushAttempts(history) => Some(history),
+        Reply::PushedEvents(history, ids) => Some(history.with_event_ids(ids)),
         _ => None,
     };
-    all(node, own, Request::PushAttempts(queue), read).await
+    let request = if node.catalog().has(Feature::Pressure) {
+        Request::PushedEvents(queue)
+    } else {
+        Request::PushAttempts(queue)
+    };
+    all(node, own, request, read).await
+}
+
+pub(crate) fn own_pushed_events(node: &Node, queue: QueueId) -> Reply {
+    let history = node.options().push_status.history(queue);
+    let ids = history.event_ids();
+    Reply::PushedEvents(history, ids)
+}
+
+pub(crate) fn resume_own_pushes(node: &Node, queue: QueueId) -> Reply {
+    node.options().push_status.resume(queue);
+    Reply::PushesResumed
+}
+
+/// Ends the pauses of a push queue on all members that can be reached.
+pub(crate) async fn resume_pushes(node: &Node, queue: QueueId) {
+    resume_own_pushes(node, queue);
+    all(node, (), Request::ResumePushes(queue), |_| Some(())).await;
+}
+
+/// The publishes that this node has recently refused whole.
+pub(crate) fn own_request_refusals(node: &Node) -> RefusalsByTopic {
+    let now = Timestamp(platform::time_of_day_ms());
+    node.options().request_refusals.by_topic(now)
+}
+
+/// The recently refused publishes of all members, by node; `None` for an unreachable one.
+pub(crate) async fn request_refusals(node: &Node) -> BTreeMap<u64, Option<RefusalsByTopic>> {
+    let own = own_request_refusals(node);
+    if !node.catalog().has(Feature::Pressure) {
+        return only_own(node, own);
+    }
+    let read = |reply| match reply {
+        Reply::Refusals(counts) => Some(counts),
+        _ => None,
+    };
+    all(node, own, Request::Refusals, read).await
 }
 
 /// The recent webhook refusals of this node.

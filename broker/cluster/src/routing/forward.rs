@@ -30,8 +30,8 @@ use millrace_model::messaging::timer::TimerPage;
 use millrace_model::observe::key_uses::LastUses;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
+use millrace_model::observe::refusals::{RefusalCounts, RefusalsByTopic};
 use millrace_model::observe::report::Report;
-use millrace_model::observe::webhook_refusals::RefusalCounts;
 use millrace_model::ports::{GroupStatus, Message};
 use millrace_model::rollout::backtest::BacktestsWanted;
 use millrace_model::rollout::change::{Acceptance, ChangeScore};
@@ -140,6 +140,12 @@ pub(crate) enum Request {
     },
     /// See `node::postponement`. Since format 6.
     PostponeChanges(std::time::Duration),
+    /// As [`Request::PushAttempts`], with the ids of the events. Since format 6.
+    PushedEvents(QueueId),
+    /// Ends the pauses of a push queue. Since format 6.
+    ResumePushes(QueueId),
+    /// The publishes that were recently refused whole. Since format 6.
+    Refusals,
 }
 
 impl Request {
@@ -265,6 +271,9 @@ pub(crate) enum Reply {
     /// The response to [`Request::Vitals`], as JSON.
     Vitals(Vec<u8>),
     Postponed,
+    PushedEvents(PushHistory, Vec<Option<String>>),
+    PushesResumed,
+    Refusals(RefusalsByTopic),
 }
 
 /// The wire form of an [`Answer`]. The catalog and audits are never sent.

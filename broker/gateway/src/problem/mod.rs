@@ -29,6 +29,10 @@ const PAGE: &str = "/docs/errors";
 /// The error code for bugs in the broker.
 const BUG: &str = "internal";
 
+/// The most bytes of the texts in a [`Failure::shortened`], as JSON.
+const SHORT_DETAIL_BYTES: usize = 240;
+const SHORT_POINTER_BYTES: usize = 60;
+
 /// The error of a request. It is boxed to keep `Result`s small.
 #[derive(Clone, Debug)]
 pub struct Failure(Box<Details>);
@@ -117,6 +121,22 @@ fn retry_seconds(code: &str) -> u64 {
     }
 }
 
+/// Returns the start of a text that takes about `bytes_max` as a JSON string.
+fn cut_for_json(text: &str, bytes_max: usize) -> String {
+    let mut bytes = 0;
+    for (at, character) in text.char_indices() {
+        bytes += match character {
+            '"' | '\\' => 2,
+            ..' ' => 6,
+            _ => character.len_utf8(),
+        };
+        if bytes > bytes_max {
+            return format!("{}…", &text[..at]);
+        }
+    }
+    text.to_owned()
+}
+
 /// Returns the schema of the field `code`, which lists all codes.
 fn code_schema() -> Object {
     ObjectBuilder::new()
@@ -166,6 +186,17 @@ impl Failure {
     /// Adds a header to the response.
     pub fn with(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.0.headers.push((name, value));
+        self
+    }
+
+    /// Cuts the failure down to a document of at most about 500 bytes.
+    pub(crate) fn shortened(mut self) -> Self {
+        self.0.detail = cut_for_json(&self.0.detail, SHORT_DETAIL_BYTES);
+        self.0.pointer = self
+            .0
+            .pointer
+            .map(|pointer| cut_for_json(&pointer, SHORT_POINTER_BYTES));
+        self.0.errors.clear();
         self
     }
 

@@ -227,7 +227,7 @@ impl AdapterRequest {
             exchange: Arc::clone(&self.exchange),
             permit: self.service.context().admit(self.payer())?,
         };
-        let decoded = decode::read(&mut call, resource_path, false).await;
+        let decoded = decode::read(&mut call, resource_path).await;
         self.permit = call.permit;
         let decoded = decoded.map_err(Failure::into_service_error)?;
         Ok((decoded.events, decoded.options))

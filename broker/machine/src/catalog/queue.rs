@@ -10,7 +10,9 @@ use millrace_model::base::row;
 use millrace_model::catalog::Queue;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::{CatalogCommand, Change, Expect};
-use millrace_model::{GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, limit};
+use millrace_model::{
+    Feature, GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, Timestamp, limit,
+};
 
 use super::account::LimitedKind;
 use super::placement::choose_group;
@@ -60,7 +62,10 @@ impl CatalogEdit<'_> {
         self.check_dead_letter_group(&config, group)?;
         let id = self.get_or_assign_queue_id(&name, before.as_deref())?;
         let settings = self.next_version(before.as_ref().map(|before| &before.settings), config);
-        let queue = build_queue(id, group, name, settings, before.as_deref());
+        let mut queue = build_queue(id, group, name, settings, before.as_deref());
+        if self.catalog.has(Feature::Pressure) {
+            queue.tracked_since = before.as_ref().map(|before| tracked_since(before, &queue));
+        }
         let is_new = before.is_none();
         let queue =
             Arc::new(self.with_partitions(queue, partition_count, candidate_groups, is_new));
@@ -326,6 +331,17 @@ fn build_queue(
         policy: before.and_then(|before| before.policy.clone()),
         owner: before.and_then(|before| before.owner.clone()),
         partitioning: before.map(|it| it.partitioning.clone()).unwrap_or_default(),
+        tracked_since: None,
+    }
+}
+
+/// Only leaving a dead-letter queue loses track of messages. Other updates do not.
+fn tracked_since(before: &Queue, after: &Queue) -> Timestamp {
+    let target = |queue: &Queue| Some(queue.settings.config.dead_letter.as_ref()?.queue.clone());
+    if target(before).is_none() || target(before) == target(after) {
+        before.dead_letters_tracked_since()
+    } else {
+        after.settings.updated_at
     }
 }
 

@@ -15,7 +15,7 @@ use millrace_model::{
 use crate::Machine;
 use crate::deduplication::keyed::to_results;
 use crate::deduplication::{Deduplications, Marker};
-use crate::messaging::publish::{SendMode, is_new};
+use crate::messaging::publish::{BatchMode, is_new};
 use crate::queue::Arrival;
 
 impl Machine<dyn Tables> {
@@ -42,8 +42,8 @@ impl Machine<dyn Tables> {
             }
         }
         let outcome = match &transfer.events {
-            Transferred::Publish(publish) => self.publish(publish, payloads, true)?,
-            Transferred::Send(send) => self.send(send, payloads, SendMode::InOrder)?,
+            Transferred::Publish(publish) => self.publish(publish, payloads, BatchMode::InOrder)?,
+            Transferred::Send(send) => self.send(send, payloads, BatchMode::InOrder)?,
         };
         if let (Some(head), Outcome::Accepted(results)) = (&transfer.head, &outcome) {
             let is_new_stream = mark.count == 0;
@@ -67,8 +67,8 @@ impl Machine<dyn Tables> {
     /// Accepts events that a link pulled from a remote queue, and counts the new ones.
     pub(crate) fn pull(&mut self, pull: &Pull, payloads: &[PayloadRef]) -> Result<Outcome, Fault> {
         let outcome = match &pull.events {
-            Transferred::Publish(publish) => self.publish(publish, payloads, true)?,
-            Transferred::Send(send) => self.send(send, payloads, SendMode::Pulled(pull))?,
+            Transferred::Publish(publish) => self.publish(publish, payloads, BatchMode::InOrder)?,
+            Transferred::Send(send) => self.send(send, payloads, BatchMode::Pulled(pull))?,
         };
         let scope = pull.events.scope();
         // During a move, the stored count may still be in the other group, so it is left alone.

@@ -3,7 +3,7 @@
 use millrace_model::{Command, Fault, Outcome, PayloadRef, Refusal, Tables};
 
 use super::Machine;
-use crate::messaging::publish::SendMode;
+use crate::messaging::publish::BatchMode;
 
 impl Machine<dyn Tables> {
     /// Runs one command. `payloads` point into `body`, the body of its batch.
@@ -19,16 +19,18 @@ impl Machine<dyn Tables> {
         Ok(match command {
             Command::Catalog(command) => return self.run_catalog(*command, payloads, body),
             Command::Adopt(adopt) => return self.adopt(adopt),
-            Command::Publish(publish) => return self.publish(&publish, payloads, false),
+            Command::Publish(publish) => return self.publish(&publish, payloads, BatchMode::Each),
             Command::Conclude(conclude) => return self.conclude(&conclude, payloads),
-            Command::Send(send) => return self.send(&send, payloads, SendMode::Each),
+            Command::Send(send) => return self.send(&send, payloads, BatchMode::Each),
             Command::Transfer(transfer) => return self.transfer(&transfer, payloads),
+            Command::SplitPart(part) => return self.accept_split_part(&part, payloads),
             Command::Confirm(confirm) => return self.confirm(&confirm, &[]),
             Command::ConfirmWithTally(it) => return self.confirm(&it.confirm, &it.tally.values()),
             Command::Pull(pull) => return self.pull(&pull, payloads),
             Command::Receive(receive) => return self.receive(&receive, None),
             Command::ReceiveAfter(it) => return self.receive(&it.receive, Some(it.after)),
             Command::Rewind(rewind) => return self.rewind(&rewind),
+            Command::RetryNow(retry) => return self.retry_now(retry),
             Command::Settle(settle) => return self.settle(&settle),
             Command::Withhold(withhold) => return Ok(self.withhold(withhold)),
             Command::Purge(purge) => return self.purge(purge),

@@ -1,6 +1,6 @@
-//! The commands of consumers on one queue: receive, settle, rewind and purge.
+//! The commands of consumers on one queue: receive, settle, rewind, retry and purge.
 
-use millrace_model::log::command::{Purge, Receive, Rewind, Settle};
+use millrace_model::log::command::{Purge, Receive, RetryNow, Rewind, Settle};
 use millrace_model::{Fault, Outcome, Refusal, Tables};
 
 use crate::Machine;
@@ -56,6 +56,18 @@ impl Machine<dyn Tables> {
         }
         let rewound = queue.rewind(&mut self.tables, self.state.time, rewind)?;
         Ok(Outcome::Rewound(rewound))
+    }
+
+    /// Ends the delays of retries. Refuses while some of them may be in transit.
+    pub(crate) fn retry_now(&mut self, retry: RetryNow) -> Result<Outcome, Fault> {
+        let Some(queue) = self.queues.touch(retry.queue) else {
+            return Ok(self.refuse_queue(retry.queue));
+        };
+        if queue.incoming().is_some() {
+            return Ok(Outcome::Refused(Refusal::QueueMoving(retry.queue.into())));
+        }
+        let retried = queue.retry_now(&mut self.tables, self.state.time, retry)?;
+        Ok(Outcome::Rewound(retried))
     }
 
     /// Deletes one entry, or all of them. In the second case, later ticks sweep the rows.

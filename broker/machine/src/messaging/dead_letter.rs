@@ -8,12 +8,13 @@
 use millrace_model::log::command::{CarriedTo, EventDeduplication};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::{
-    DeduplicationKey, Fault, Feature, GroupId, KeyScope, Receipt, Refusal, Stamp, Tables, limit,
+    DeduplicationKey, Fault, Feature, GroupId, KeyScope, QueueId, Receipt, Refusal, Stamp, Tables,
+    limit,
 };
 
 use crate::Machine;
 use crate::deduplication::{Deduplications, Marker};
-use crate::queue::DeadEntry;
+use crate::queue::{Arrival, DeadEntry};
 
 impl Machine<dyn Tables> {
     /// Moves entries to their dead-letter queues.
@@ -52,6 +53,16 @@ impl Machine<dyn Tables> {
             }
         }
         Ok(())
+    }
+
+    /// Passes a delivery through a full queue to its dead-letter queue. Returns the sequence that it
+    /// had in the full queue, by which its topic's record finds the dead letter.
+    pub(super) fn overflow(&mut self, id: QueueId, arrival: Arrival) -> Result<u64, Fault> {
+        let queue = self.queues.touch(id).expect("the queue is local");
+        let dead = queue.pass_through(&mut self.tables, self.state.time, arrival)?;
+        let sequence = dead.letter.sequence;
+        self.move_dead_letters(vec![dead])?;
+        Ok(sequence)
     }
 
     /// Returns the group of a partition's dead-letter queue, if that is another group.

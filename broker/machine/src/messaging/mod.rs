@@ -17,5 +17,6 @@ mod partitions;
 pub(crate) mod payloads;
 pub(crate) mod plan;
 pub(crate) mod publish;
+mod split;
 mod transaction;
 mod vacancy;

@@ -16,6 +16,9 @@ impl Machine<dyn Tables> {
     /// key. Returns the sequence, or 0 if it was passed on.
     pub(crate) fn enqueue(&mut self, id: QueueId, arrival: Arrival) -> Result<u64, Fault> {
         let queue = self.queues.touch(id).expect("the queue is local");
+        if queue.overflows_with(&arrival) {
+            return self.overflow(id, arrival);
+        }
         let owner_index = match arrival.marks.lane {
             Some(fifo_key) if queue.rules().is_fifo() => {
                 queue.redirect_partition(&self.tables, fifo_key.0)?

@@ -213,6 +213,20 @@ impl Machine<dyn Tables> {
     /// Checks that the queues, parked lists and outboxes have capacity for the whole plan.
     pub(crate) fn check_fits(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
         self.admit_all(plan)?;
+        self.check_lists_and_outboxes(plan)
+    }
+
+    /// As [`Self::check_fits`], but a queue need only have capacity for one of its deliveries.
+    pub(super) fn check_any_capacity(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
+        let local_queues = plan.deliveries.iter().map(Delivery::target);
+        let remote_queues = plan.remote.iter().filter_map(|step| step.to.queue());
+        for queue in local_queues.chain(remote_queues) {
+            self.admit(queue, plan.intake, 1)?;
+        }
+        self.check_lists_and_outboxes(plan)
+    }
+
+    fn check_lists_and_outboxes(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
         self.parked.check_capacity(&plan.parked)?;
         let remote_groups = plan.remote.iter().map(|it| it.group);
         let local_queues = plan.deliveries.iter().map(Delivery::target);

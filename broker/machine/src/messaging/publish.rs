@@ -24,15 +24,33 @@ use crate::Machine;
 use crate::deduplication::{Deduplications, EventResult, merge_declined};
 use crate::queue::Arrival;
 
-/// How the events of a send are accepted.
+/// How the events of a publish or send are accepted.
 #[derive(Clone, Copy)]
-pub(crate) enum SendMode<'a> {
+pub(crate) enum BatchMode<'a> {
     /// Independently of each other.
     Each,
     /// Until the first refusal.
     InOrder,
     /// As the messages of a link, which keep metadata from their source.
     Pulled(&'a Pull),
+    /// All or none, as a [`millrace_model::log::command::SplitPart`].
+    Whole { needs_capacity: bool },
+}
+
+impl BatchMode<'_> {
+    fn is_whole(self) -> bool {
+        matches!(self, Self::Whole { .. })
+    }
+
+    /// Whether the capacity is checked once, for all events.
+    fn checks_capacity_first(self) -> bool {
+        matches!(
+            self,
+            Self::Whole {
+                needs_capacity: true
+            }
+        )
+    }
 }
 
 /// An event with the catalog state that its plan was made for.
@@ -46,6 +64,15 @@ pub(crate) struct PlannedEvent<'a> {
 }
 
 impl<'a> PlannedEvent<'a> {
+    pub(super) fn published(publish: &'a Publish, event: &'a Routed) -> Self {
+        Self {
+            topic: Some(publish.topic),
+            event,
+            revision: publish.revision,
+            elsewhere: &publish.elsewhere,
+        }
+    }
+
     fn plan(self) -> Plan<'a> {
         Plan {
             deliveries: &self.event.deliveries,
@@ -57,13 +84,12 @@ impl<'a> PlannedEvent<'a> {
 }
 
 impl Machine<dyn Tables> {
-    /// Accepts events for a topic. Their plans must be valid at this group's revision. With
-    /// `in_order`, stops at the first refused event.
+    /// Accepts events for a topic. Their plans must be valid at this group's revision.
     pub(crate) fn publish(
         &mut self,
         publish: &Publish,
         payloads: &[PayloadRef],
-        in_order: bool,
+        mode: BatchMode<'_>,
     ) -> Result<Outcome, Fault> {
         let scope = KeyScope::Topic(publish.topic);
         if let Some(outcome) = self.earlier_outcome(scope, publish.deduplication.as_ref())? {
@@ -74,13 +100,21 @@ impl Machine<dyn Tables> {
         if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &publish.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
+        if mode.checks_capacity_first()
+            && let Some(refusal) = self.refusal_of_whole_publish(publish)?
+        {
+            let refused = vec![Err(refusal); publish.events.len()];
+            return self.record_outcome(scope, publish.deduplication.as_ref(), refused);
+        }
+
+        let in_order = matches!(mode, BatchMode::InOrder);
         let mut accepted = Vec::with_capacity(publish.events.len());
         let mut rest = payloads;
         let (mut new_events, mut new_bytes) = (0, 0);
         for event in &publish.events {
             let own_payloads = take_payloads(&mut rest, event.payloads)?;
             let result = self.accept_once(scope, &event.options, |machine| {
-                machine.accept(publish, event, own_payloads)
+                machine.accept(publish, event, own_payloads, mode)
             })?;
             if is_new(&result) {
                 new_events += 1;
@@ -185,15 +219,13 @@ impl Machine<dyn Tables> {
         publish: &Publish,
         event: &Routed,
         payloads: &[PayloadRef],
+        mode: BatchMode<'_>,
     ) -> Result<EventResult, Fault> {
-        let planned = PlannedEvent {
-            topic: Some(publish.topic),
-            event,
-            revision: publish.revision,
-            elsewhere: &publish.elsewhere,
-        };
+        let planned = PlannedEvent::published(publish, event);
         let plan = self.split_new_event(planned);
-        if let Err(refusal) = self.check_fits(&plan) {
+        if !mode.is_whole()
+            && let Err(refusal) = self.check_fits(&plan)
+        {
             return Ok(Err(refusal));
         }
         self.accept_plan(planned, &plan, payloads)
@@ -297,7 +329,7 @@ impl Machine<dyn Tables> {
         &mut self,
         send: &Send,
         payloads: &[PayloadRef],
-        mode: SendMode<'_>,
+        mode: BatchMode<'_>,
     ) -> Result<Outcome, Fault> {
         if send.events.len() != payloads.len() {
             let reason = "it has not one payload for each event";
@@ -316,12 +348,19 @@ impl Machine<dyn Tables> {
         if let Some(outcome) = self.earlier_outcome(scope, send.deduplication.as_ref())? {
             return Ok(outcome);
         }
+        if mode.checks_capacity_first()
+            && let Some(refusal) = self.refusal_of_whole_send(send)?
+        {
+            let refused = vec![Err(refusal); payloads.len()];
+            return self.record_outcome(scope, send.deduplication.as_ref(), refused);
+        }
+
         let is_batch = payloads.len() > 1;
         let in_order = match mode {
-            SendMode::Each => false,
-            SendMode::InOrder => true,
+            BatchMode::Each | BatchMode::Whole { .. } => false,
+            BatchMode::InOrder => true,
             // A partition may refuse an event that another partition owns, and accept the next one.
-            SendMode::Pulled(_) => send.partitions.is_none(),
+            BatchMode::Pulled(_) => send.partitions.is_none(),
         };
         let mut accepted = Vec::with_capacity(payloads.len());
         for (index, (options, payload)) in send.events.iter().zip(payloads).enumerate() {
@@ -334,11 +373,11 @@ impl Machine<dyn Tables> {
                 entrance: Entrance::Sent { is_batch },
                 is_repair: false,
             };
-            if let SendMode::Pulled(pull) = mode {
+            if let BatchMode::Pulled(pull) = mode {
                 self.mark_pulled(&mut arrival, pull, index);
             }
             accepted.push(self.accept_once(scope, options, |machine| {
-                machine.send_one(send.queue, arrival, options)
+                machine.send_one(send.queue, arrival, options, mode)
             })?);
             if in_order && repeat_last_refusal(&mut accepted, payloads.len()) {
                 break;
@@ -357,6 +396,7 @@ impl Machine<dyn Tables> {
         id: QueueId,
         arrival: Arrival,
         options: &EventOptions,
+        mode: BatchMode<'_>,
     ) -> Result<EventResult, Fault> {
         let queue = self.queues.touch(id);
         let queue = queue.expect("a send to an unknown queue was refused");
@@ -373,7 +413,8 @@ impl Machine<dyn Tables> {
         } else {
             Intake::New
         };
-        if arrival.entrance != Entrance::DeadLetter && !queue.vacancy().takes(intake, 1) {
+        let has_limits = arrival.entrance != Entrance::DeadLetter && !mode.is_whole();
+        if has_limits && !queue.vacancy().takes(intake, 1) {
             return Ok(Err(queue.full_refusal()));
         }
         let payload = arrival.payload;

@@ -1,6 +1,8 @@
 //! Commits or rolls back a transaction: accepts all of its events or none, and removes it from its
 //! queue. An open transaction is an entry of that queue, and a rollback is a commit without events.
 
+use std::collections::BTreeMap;
+
 use millrace_model::log::command::{Conclude, Concluded};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::messaging::intake::Intake;
@@ -83,7 +85,24 @@ impl Machine<dyn Tables> {
             elsewhere: &conclude.elsewhere,
         };
         let combined_plan = SplitPlan::new(plan, Intake::New, None, None);
-        stale.or_else(|| self.check_fits(&combined_plan).err())
+        stale
+            .or_else(|| self.check_fits(&combined_plan).err())
+            .or_else(|| self.refusal_of_overflowing_sends(conclude))
+    }
+
+    /// An event without a topic is a send, which a full queue refuses even if it can overflow.
+    fn refusal_of_overflowing_sends(&self, conclude: &Conclude) -> Option<Refusal> {
+        let sends = conclude.events.iter().filter(|event| event.topic.is_none());
+        let mut counts = BTreeMap::<QueueId, u64>::new();
+        for delivery in sends.flat_map(|send| &send.event.deliveries) {
+            *counts.entry(delivery.target()).or_default() += 1;
+        }
+
+        counts.into_iter().find_map(|(id, count)| {
+            let queue = self.queues.get(id)?;
+            let is_refused = queue.can_overflow() && !queue.vacancy().takes(Intake::New, count);
+            is_refused.then(|| queue.full_refusal())
+        })
     }
 
     /// Takes the transaction out of its queue, even if it is leased.

@@ -29,10 +29,11 @@ impl Machine<dyn Tables> {
         Intake::repair_at(self.format, bytes.unwrap_or(0))
     }
 
-    /// Refuses `count` messages that do not fit into a queue. A remote queue is checked only if the
+    /// Refuses `count` deliveries that do not fit into a queue. A remote queue is checked only if the
     /// command came with its vacancy.
     pub(crate) fn admit(&self, id: QueueId, intake: Intake, count: u64) -> Result<(), Refusal> {
         match (self.queues.get(id), self.vacancies.get(&id)) {
+            (Some(queue), _) if intake == Intake::New && queue.can_overflow() => Ok(()),
             (Some(queue), _) if !queue.vacancy().takes(intake, count) => Err(queue.full_refusal()),
             (None, Some((name, vacancy))) if !vacancy.takes(intake, count) => {
                 Err(Refusal::QueueFull(name.clone()))

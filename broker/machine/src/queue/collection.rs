@@ -161,7 +161,7 @@ impl Queues {
         };
         let arrival = Arrival {
             payload: dead.payload,
-            delay_ms: Some(0),
+            delay_ms: Some(dead.delay_ms),
             letter,
             accepted_at: None,
             marks: dead.marks,

@@ -146,7 +146,7 @@ impl Queue {
         Ok(())
     }
 
-    fn end_delay(&mut self, tables: &mut dyn Tables, sequence: u64, due: Timestamp) {
+    pub(super) fn end_delay(&mut self, tables: &mut dyn Tables, sequence: u64, due: Timestamp) {
         self.delays.remove(sequence, due);
         self.delayed_behind -= u64::from(self.is_behind_gap(sequence));
         tables.remove(&keys::timed(keys::DELAY, self.id, (due, sequence)));
@@ -274,7 +274,7 @@ impl Queue {
     }
 
     /// Removes an entry in any state. The caller then owns its payload reference.
-    fn remove_entry(
+    pub(super) fn remove_entry(
         &mut self,
         tables: &mut dyn Tables,
         sequence: u64,

@@ -30,6 +30,7 @@ mod peek;
 mod receivable;
 mod receive;
 mod redrive;
+mod retry_now;
 mod row;
 mod rules;
 mod runs;

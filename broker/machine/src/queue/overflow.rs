@@ -1,15 +1,52 @@
-//! Removes the oldest entries: for `drop_oldest`, and from the buffer of a link.
+//! Keeps a full queue within its limits, by `drop_oldest` or `dead_letter`. Also removes the oldest
+//! entries from the buffer of a link.
 
-use millrace_model::messaging::totals::Exit;
+use millrace_model::messaging::dead_letter::DeadLetterReason;
+use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::totals::{Entrance, Exit};
 use millrace_model::{Fault, Feature, Tables, Timestamp, limit};
 
-use super::Queue;
+use super::{Arrival, DeadEntry, Queue};
 
 /// The entries that an arrival drops while ticks trim the queue. More than one, so that arrivals
 /// cannot outrun the trimming, but few, so that a large batch stays cheap.
 const DROPS_WHILE_TRIMMING: usize = 2;
 
 impl Queue {
+    /// Whether new deliveries that do not fit go to the dead-letter queue.
+    pub(crate) fn can_overflow(&self) -> bool {
+        self.rules.overflows && !self.is_closed_to_entries()
+    }
+
+    /// Whether this arrival goes to the dead-letter queue. No entry can be removed behind the gap of
+    /// a move, so there the queue takes it beyond its limit.
+    pub(crate) fn overflows_with(&self, arrival: &Arrival) -> bool {
+        self.can_overflow()
+            && arrival.entrance == Entrance::Delivered
+            && !arrival.is_repair
+            && !self.vacancy().takes(Intake::New, 1)
+            && !self.is_behind_gap(self.row.tail)
+    }
+
+    /// Appends an arrival and removes it at once, so that it has a sequence and counts in the totals
+    /// like any dead letter. It keeps the rest of its delay.
+    pub(crate) fn pass_through(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        arrival: Arrival,
+    ) -> Result<DeadEntry, Fault> {
+        let sequence = self.append(tables, at, arrival)?;
+        let entry = self.read(tables, sequence)?;
+        self.remove_entry(tables, sequence, &entry, Exit::DeadLettered)?;
+
+        let dead = self.to_dead_letter(at, sequence, &entry, DeadLetterReason::Overflow, None);
+        Ok(DeadEntry {
+            delay_ms: entry.due.map_or(0, |due| due.since(at)),
+            ..dead.expect("a queue that overflows has a dead-letter queue")
+        })
+    }
+
     /// Drops the oldest entries so that a new one of `bytes` fits, and leaves a large excess to
     /// ticks. Drops nothing while a move may still bring older entries.
     pub(super) fn drop_to_fit(

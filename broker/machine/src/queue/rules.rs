@@ -70,6 +70,8 @@ pub(crate) struct Rules {
     pub(crate) bytes_max: Option<u64>,
     /// Whether a full queue drops its oldest entries instead of refusing new ones.
     pub(crate) drops_oldest: bool,
+    /// Whether a full queue passes new deliveries to its dead-letter queue.
+    pub(crate) overflows: bool,
     /// The lifetime of an entry that has no expiry time of its own.
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) retry_ms: Vec<u64>,
@@ -155,6 +157,7 @@ impl Rules {
             entries_max: config.max_entries.map(per_partition),
             bytes_max: config.max_bytes.map(per_partition),
             drops_oldest: config.overflow == Overflow::DropOldest,
+            overflows: config.overflow == Overflow::DeadLetter && dead_letter.is_some(),
             ttl_ms: config.ttl_seconds.map(ms),
             is_temporary: config.idle_seconds.is_some(),
             retry_ms: config.retry_seconds.iter().copied().map(ms).collect(),

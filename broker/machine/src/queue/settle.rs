@@ -29,6 +29,8 @@ pub(crate) struct DeadEntry {
     pub(crate) marks: Marks,
     /// The nonce of the lease whose end made it a dead letter, unless it was rejected.
     pub(crate) nonce: Option<u64>,
+    /// How long it is delayed in the dead-letter queue.
+    pub(crate) delay_ms: u64,
     /// The source queue or partition.
     pub(crate) from: QueueId,
 }
@@ -312,6 +314,7 @@ impl Queue {
             payload: entry.payload,
             marks: entry.marks().without_expiry(),
             nonce,
+            delay_ms: 0,
         })
     }
 }

@@ -201,6 +201,7 @@ fn letter(letter: &DeadLetterOrigin) -> String {
             Some(reason) => format!(" from {queue}, where its last nack said: {reason}"),
             None => format!(" from {queue}"),
         },
+        DeadLetterReason::Overflow => format!(" from {queue}, where {sequence} overflowed at {at}"),
         DeadLetterReason::Expired => format!(" from {queue}, where {sequence} expired at {at}"),
         DeadLetterReason::Rejected => {
             let reason = letter.reason.as_deref().unwrap_or("no reason");

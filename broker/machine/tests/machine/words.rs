@@ -3,6 +3,7 @@
 mod keyed;
 mod leases;
 mod links;
+mod split;
 mod wrappers;
 
 use bytes::Bytes;
@@ -11,8 +12,8 @@ use millrace_model::config::plugin::{Description, World};
 use millrace_model::document::JsonDocument;
 use millrace_model::log::command::{
     CatalogCommand, Close, CloseIf, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect,
-    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, Rewind, Send, SettleVerb,
-    Settlement, StartRedrive, StopRedrive,
+    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, RetryNow, Rewind, Send,
+    SettleVerb, Settlement, StartRedrive, StopRedrive,
 };
 use millrace_model::rollout::deployment::{Cause, OldState};
 use millrace_model::{
@@ -76,6 +77,7 @@ const OPTIONS: &[&str] = &[
     "fires",
     "now",
     "to",
+    "until",
     "upto",
     "visibility",
     "window",
@@ -472,6 +474,11 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
             from: line.number("from").unwrap_or(0),
             until: None,
         }),
+        "retry" => Command::RetryNow(RetryNow {
+            queue: queue(),
+            from: line.number("from").unwrap_or(0),
+            until: line.number("until"),
+        }),
         "close" => Command::Close(Close {
             queue: queue(),
             condition: line.number("idle").map_or(CloseIf::Empty, CloseIf::IdleFor),
@@ -523,6 +530,6 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
         _ => cursors::command(line, revision, &mut payloads)
             .or_else(|| redos::command(line, revision, &mut payloads))?,
     };
-    let command = links::wrap(line, keyed::wrap(line, command));
+    let command = links::wrap(line, keyed::wrap(line, split::wrap(line, command)));
     Some(Proposal { command, payloads })
 }

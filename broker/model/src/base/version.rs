@@ -188,6 +188,10 @@ pub enum Feature {
     PostponedChanges,
     /// Lookups, with their commands, the pins of stages, their import and their kind in policies.
     Lookups,
+    /// Splits are stored whole, a queue can overflow into its dead-letter queue, waiting retries can
+    /// be sent now, and pushes have `reject_statuses` and further OAuth fields. A queue records since
+    /// when it has had its dead-letter queue. Nodes report refused publishes and pushed events.
+    Pressure,
 }
 
 impl Feature {
@@ -196,9 +200,11 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::Changes | Self::Health | Self::PostponedChanges | Self::Lookups => {
-                FormatVersion(6)
-            }
+            Self::Changes
+            | Self::Health
+            | Self::PostponedChanges
+            | Self::Lookups
+            | Self::Pressure => FormatVersion(6),
             // This list is final since release 0.4.0.
             Self::AbsenceSetting
             | Self::DroppingLinks

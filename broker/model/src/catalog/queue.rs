@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ResourcePolicy, Versioned, admits};
+use crate::Timestamp;
 use crate::auth::access::{AccessRequest, Action, Resource};
 use crate::base::id::{GroupId, QueueId, Revision};
 use crate::base::name::Name;
@@ -33,9 +34,20 @@ pub struct Queue {
     /// Its other partitions, or its place among them.
     #[serde(default, skip_serializing_if = "Partitioning::is_none")]
     pub partitioning: Partitioning,
+    /// See [`Queue::dead_letters_tracked_since`]. Unset until the first update at format 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tracked_since: Option<Timestamp>,
     /// The link whose buffer it is. Not serialized: see [`super::Catalog::assign_owner`].
     #[serde(skip)]
     pub owner: Option<Name>,
+}
+
+impl Queue {
+    /// The time since which no message has gone to a dead-letter queue other than the present one.
+    #[must_use]
+    pub fn dead_letters_tracked_since(&self) -> Timestamp {
+        self.tracked_since.unwrap_or(self.settings.updated_at)
+    }
 }
 
 /// A partitioned queue is its own first partition. The others have its name and settings, and

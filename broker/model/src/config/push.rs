@@ -31,7 +31,7 @@ pub struct Push {
     /// Format of the requests.
     #[serde(default)]
     pub format: PushFormat,
-    /// Maximum concurrent requests. Reduced while the endpoint fails.
+    /// Maximum concurrent requests. Reduced while the endpoint fails, or responds with 429 or 503.
     #[schema(minimum = 1, maximum = 1_000, default = 10)]
     #[serde(default = "in_flight", deserialize_with = "crate::whole::number")]
     pub max_in_flight: u32,
@@ -47,6 +47,10 @@ pub struct Push {
     #[schema(minimum = 1, maximum = 300, default = 15)]
     #[serde(default = "timeout_seconds", deserialize_with = "crate::whole::number")]
     pub timeout_seconds: u32,
+    /// Statuses that make a message a dead letter at once, such as 400. Requires `dead_letter`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 32)]
+    pub reject_statuses: Vec<u16>,
     /// Signing keys for the requests (Standard Webhooks): one, or two during rotation. Write-only;
     /// omit to keep the stored keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,6 +137,7 @@ impl Push {
             max_in_flight: in_flight(),
             max_per_second: None,
             timeout_seconds: timeout_seconds(),
+            reject_statuses: Vec::new(),
             secrets: None,
             signing_key: None,
             headers: None,
@@ -177,7 +182,22 @@ impl Push {
         let all = wrong.chain(url).chain(self.no_headers()).chain(headers);
         all.chain(self.ca_problem())
             .chain(self.oauth_problems())
+            .chain(self.reject_statuses_problem())
             .collect()
+    }
+
+    fn reject_statuses_problem(&self) -> Option<Problem> {
+        let (statuses, most) = (&self.reject_statuses, limit::PUSH_REJECT_STATUSES_MAX);
+        if statuses.len() <= most && statuses.iter().all(|status| (300..600).contains(status)) {
+            return None;
+        }
+
+        let detail = format!("must have at most {most} statuses, each from 300 to 599");
+        Some(Problem::new(
+            "/push/reject_statuses",
+            "out_of_range",
+            detail,
+        ))
     }
 
     fn ca_problem(&self) -> Option<Problem> {

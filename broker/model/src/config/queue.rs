@@ -160,6 +160,8 @@ pub enum Overflow {
     Refuse,
     /// The oldest events of the queue are deleted to free capacity, including leased ones.
     DropOldest,
+    /// A delivery from a topic goes to the dead-letter queue. Sends and redrives are refused.
+    DeadLetter,
 }
 
 /// When a message becomes a dead letter, and where it goes.
@@ -245,6 +247,22 @@ impl QueueConfig {
         ];
         let (pointer, _) = settings.into_iter().find(|(_, is_set)| *is_set)?;
         Some(pointer)
+    }
+
+    /// The first setting in use that requires [`crate::Feature::Pressure`], in words.
+    #[must_use]
+    pub fn pressure_setting(&self) -> Option<&'static str> {
+        let push = self.push.as_deref();
+        let oauth = push.and_then(|push| push.oauth.as_deref());
+        if self.overflow == Overflow::DeadLetter {
+            Some("`overflow: dead_letter`")
+        } else if push.is_some_and(|push| !push.reject_statuses.is_empty()) {
+            Some("`reject_statuses` of a push")
+        } else if oauth.is_some_and(|oauth| oauth.resource.is_some() || !oauth.form.is_empty()) {
+            Some("`resource` or `form` of `oauth`")
+        } else {
+            None
+        }
     }
 
     /// The most partitions that the queue may have.
@@ -357,6 +375,10 @@ mod tests {
     fn settings_that_exclude_each_other_are_named() {
         for (config, pointer) in [
             (json!({"overflow": "drop_oldest"}), "/overflow"),
+            (
+                json!({"overflow": "dead_letter", "max_entries": 1}),
+                "/overflow",
+            ),
             (
                 json!({"transactions": {}, "ttl_seconds": 5}),
                 "/ttl_seconds",

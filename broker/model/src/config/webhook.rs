@@ -59,6 +59,24 @@ pub enum WebhookScheme {
     Paddle,
 }
 
+impl WebhookScheme {
+    /// How long the sender retries a delivery, in seconds; `None` if it does not, or is unknown.
+    #[must_use]
+    pub const fn retry_seconds(self) -> Option<u64> {
+        const HOUR: u64 = 3_600;
+        match self {
+            // The schedule of the specification. That of Svix is shorter.
+            Self::Standard => Some(76 * HOUR),
+            Self::Stripe | Self::Paddle => Some(72 * HOUR),
+            // With the option Delayed Events.
+            Self::Slack => Some(24 * HOUR),
+            Self::Shopify => Some(4 * HOUR),
+            Self::Zoom => Some(2 * HOUR),
+            Self::Github | Self::Gitlab | Self::Hmac => None,
+        }
+    }
+}
+
 /// A secret of a sender. It never appears in logs or responses.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "a string")]

@@ -35,6 +35,12 @@ pub const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Most events in one request (`docs/reference/api.md`, Events).
 pub const REQUEST_EVENTS_MAX: usize = 1_000;
 
+/// Most records of a split body: more than 2 MiB of lines as short as `{"n":1}`.
+pub const SPLIT_RECORDS_MAX: usize = 300_000;
+
+/// Most bytes of attributes that the headers of a split add to all its events together.
+pub const SPLIT_ATTRIBUTE_BYTES_MAX: usize = 64 * 1024 * 1024;
+
 /// Longest `Idempotency-Key`, in bytes. Stripe and the IETF draft both stop at 255.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
@@ -58,6 +64,9 @@ pub const ANSWER_BYTES_IN_FLIGHT_MAX: usize = 128 * 1024 * 1024;
 
 /// Most acked entries that one step of a rewind examines.
 pub const REWIND_EXAMINED_MAX: usize = 1_000;
+
+/// Most delayed entries that one command examines to send waiting retries now.
+pub const RETRY_NOW_EXAMINED_MAX: usize = 1_000;
 
 /// Longest time before a producer is asked about a transaction, in seconds: a day.
 pub const FIRST_QUERY_SECONDS_MAX: u32 = 86_400;

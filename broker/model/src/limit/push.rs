@@ -15,6 +15,12 @@ pub const PUSH_SECRETS_MAX: usize = 2;
 /// Most bytes of events that one node has in memory to push them.
 pub const PUSH_BYTES_IN_FLIGHT_MAX: usize = 128 * 1024 * 1024;
 
+/// Most statuses at which a push rejects a message.
+pub const PUSH_REJECT_STATUSES_MAX: usize = 32;
+
+/// Most further form fields of a request for an OAuth token.
+pub const OAUTH_FORM_FIELDS_MAX: usize = 16;
+
 /// Most custom headers of one push.
 pub const PUSH_HEADERS_MAX: usize = 16;
 

@@ -23,6 +23,7 @@ mod publish;
 mod redo;
 mod redrives;
 mod settle;
+mod split;
 mod topic_move;
 mod within;
 
@@ -51,7 +52,8 @@ pub use publish::{
 };
 pub use redo::{Located, Redo, RedoDetails, StartRedo, StopRedo};
 pub use redrives::{Redrive, RedriveSelected, RedriveStep, StartRedrive, StopRedrive};
-pub use settle::{Receive, ReceiveAfter, Rewind, Settle, SettleVerb, Settlement};
+pub use settle::{Receive, ReceiveAfter, RetryNow, Rewind, Settle, SettleVerb, Settlement};
+pub use split::SplitPart;
 pub use topic_move::TakeTopic;
 pub use within::Within;
 
@@ -147,6 +149,10 @@ pub enum Command {
     CorrectEvents(CorrectEvents),
     /// Needs [`crate::Feature::Changes`].
     Withhold(Withhold),
+    /// Accepts all events of a part of a split body, or none.
+    SplitPart(Box<SplitPart>),
+    /// Ends the delays of entries that wait for a retry.
+    RetryNow(RetryNow),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

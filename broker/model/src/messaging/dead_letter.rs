@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::base::id::QueueId;
+use crate::base::version::{Feature, FormatVersion};
 use crate::time::Timestamp;
 
 /// Why a message became a dead letter.
@@ -17,6 +18,30 @@ pub enum DeadLetterReason {
     Rejected,
     /// Its `expirytime` passed before it was acked.
     Expired,
+    /// Its queue was full, and has `overflow: dead_letter`.
+    Overflow,
+}
+
+impl DeadLetterReason {
+    /// The name in the API.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Receives => "receives",
+            Self::Rejected => "rejected",
+            Self::Expired => "expired",
+            Self::Overflow => "overflow",
+        }
+    }
+
+    /// The reason that a cluster at `format` stores for a dead letter from another cluster.
+    #[must_use]
+    pub fn stored_at(self, format: FormatVersion) -> Self {
+        match self {
+            Self::Overflow if !format.has(Feature::Pressure) => Self::Rejected,
+            reason => reason,
+        }
+    }
 }
 
 /// The history of a dead letter before it arrived in the dead-letter queue.

@@ -9,6 +9,9 @@ use crate::time::Timestamp;
 /// The maximum number of delivery times stored for an event.
 const TIMES_MAX: usize = 16;
 
+/// How the stored reason of a held event ends.
+const HOLDING: &str = " in place of an output";
+
 /// One subscription's decision about an event that matched its filter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
@@ -144,6 +147,22 @@ impl Decision {
         format!("version {number}: {}", reason.unwrap_or("handled it"))
     }
 
+    /// The reason for an event that a plugin with timers has kept. `action` is what the plugin did.
+    #[must_use]
+    pub fn reason_of_holding(action: &str) -> String {
+        format!("the plugin {action}{HOLDING}")
+    }
+
+    /// The outcome for readers: `Held` if the decision has a [`Self::reason_of_holding`].
+    #[must_use]
+    pub fn shown_outcome(&self) -> Verdict {
+        let reason = self.reason.as_deref().unwrap_or_default();
+        match self.outcome {
+            Verdict::Dropped if reason.ends_with(HOLDING) => Verdict::Held,
+            outcome => outcome,
+        }
+    }
+
     /// The number in a [`Self::reason_of_version`].
     #[must_use]
     pub fn version(&self) -> Option<u64> {
@@ -170,6 +189,9 @@ pub enum Verdict {
     Waiting,
     /// The subscription processes retained events, and has skipped this one.
     Skipped,
+    /// A plugin with timers has kept it, and can deliver it later as part of another event. Topics
+    /// store this as `Dropped`: see [`Decision::shown_outcome`].
+    Held,
 }
 
 impl Verdict {
@@ -190,6 +212,7 @@ impl Verdict {
             Self::Rejected => "rejected",
             Self::Waiting => "waiting",
             Self::Skipped => "skipped",
+            Self::Held => "held",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Decides whether a queue accepts an event. Every path into a queue calls [`Vacancy::takes`],
-//! except for events that have nowhere else to stay: dead letters, and deliveries from other
-//! groups.
+//! except for events that have nowhere else to stay: dead letters, deliveries from other
+//! groups, and the rest of a split that was let in.
 
 use serde::{Deserialize, Serialize};
 

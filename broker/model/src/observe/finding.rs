@@ -138,6 +138,8 @@ pub enum Cause {
     EventsDroppedEarly,
     /// Each new event deletes the oldest message.
     DropsOldest,
+    /// The queue is full, and new deliveries go to its dead-letter queue.
+    Overflows,
     /// The queue is paused.
     QueuePaused,
     /// Ready messages wait because the queue has reached its `max_leased`.
@@ -160,10 +162,14 @@ pub enum Cause {
     FeedStalled,
     /// A topic refuses at least half of its events.
     PublishesRefused,
+    /// A topic has refused whole requests that their senders are unlikely to repeat.
+    RequestsRefused,
     /// A topic refuses all deliveries to its webhook, because it has no usable secret.
     WebhookClosed,
     /// A topic has refused all recent deliveries to its webhook.
     WebhookRefused,
+    /// The sender of a topic's webhook retries for longer than the topic deduplicates.
+    WebhookWindowShort,
     /// A subscription delivers to a topic whose admission does not run for its events.
     AdmissionBypassed,
     /// A subscription has parked events.

@@ -10,6 +10,6 @@ pub mod key_uses;
 pub mod metric;
 pub mod plugin_log;
 pub mod push_status;
+pub mod refusals;
 pub mod report;
 pub mod trace;
-pub mod webhook_refusals;

@@ -1,7 +1,7 @@
 //! The status of the endpoints that a node pushes to. Kept in memory, and not replicated.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,9 @@ pub struct PushAttempt {
     pub status: Option<u16>,
     /// The start of an error response, or the reason why there was no response.
     pub text: String,
+    /// The id of the first message's event. Peers get it beside the history, which cannot grow.
+    #[serde(skip)]
+    pub event_id: Option<String>,
 }
 
 impl PushAttempt {
@@ -55,6 +58,23 @@ impl PushHistory {
         list.push_front(attempt);
     }
 
+    /// The event id of each attempt, for [`Self::with_event_ids`].
+    #[must_use]
+    pub fn event_ids(&self) -> Vec<Option<String>> {
+        let attempts = self.successes.iter().chain(&self.failures);
+        attempts.map(|attempt| attempt.event_id.clone()).collect()
+    }
+
+    /// Puts the event ids back into a history that came from a peer.
+    #[must_use]
+    pub fn with_event_ids(mut self, ids: Vec<Option<String>>) -> Self {
+        let attempts = self.successes.iter_mut().chain(&mut self.failures);
+        for (attempt, id) in attempts.zip(ids) {
+            attempt.event_id = id;
+        }
+        self
+    }
+
     /// Combines the histories of the nodes that have pushed a queue.
     #[must_use]
     pub fn merge(nodes: impl IntoIterator<Item = Self>) -> Self {
@@ -72,6 +92,12 @@ impl PushHistory {
     }
 }
 
+/// The task that pushes a queue.
+pub trait ResumePush: Send + Sync {
+    /// Ends the task's pauses, because an operator wants the endpoint to be tried now.
+    fn resume(&self);
+}
+
 /// The state of all endpoints of a node.
 #[derive(Debug, Default)]
 pub struct PushStatus {
@@ -79,9 +105,31 @@ pub struct PushStatus {
     pub links: Activities,
     failing: Mutex<BTreeSet<QueueId>>,
     histories: Mutex<BTreeMap<QueueId, PushHistory>>,
+    tasks: Mutex<BTreeMap<QueueId, Weak<dyn ResumePush>>>,
 }
 
 impl PushStatus {
+    /// Records the task that now pushes a queue.
+    pub fn register(&self, queue: QueueId, task: Weak<dyn ResumePush>) {
+        lock(&self.tasks).insert(queue, task);
+    }
+
+    /// Forgets the task of a queue, unless a newer one has replaced it.
+    pub fn unregister(&self, queue: QueueId, task: &Weak<dyn ResumePush>) {
+        let mut tasks = lock(&self.tasks);
+        if tasks.get(&queue).is_some_and(|known| known.ptr_eq(task)) {
+            tasks.remove(&queue);
+        }
+    }
+
+    /// Ends the pauses of a queue, if this node pushes it.
+    pub fn resume(&self, queue: QueueId) {
+        let task = lock(&self.tasks).get(&queue).and_then(Weak::upgrade);
+        if let Some(task) = task {
+            task.resume();
+        }
+    }
+
     /// Records whether the endpoint of a queue is considered down.
     pub fn set_failing(&self, queue: QueueId, is_failing: bool) {
         if is_failing {

@@ -7,8 +7,8 @@ use crate::base::id::{QueueId, Revision, TopicId};
 use crate::observe::key_uses::{KeyUses, LastUses};
 use crate::observe::plugin_log::{LogQuery, NodeLog};
 use crate::observe::push_status::PushHistory;
+use crate::observe::refusals::{RecentRefusals, RefusalCounts, RefusalsByTopic};
 use crate::observe::report::Report;
-use crate::observe::webhook_refusals::{RefusalCounts, WebhookRefusals};
 use crate::rollout::backtest::{BacktestTask, BacktestsWanted};
 use crate::rollout::change::{ChangeScore, ChangeScores};
 use crate::rollout::score::{DeploymentId, Score};
@@ -49,8 +49,17 @@ pub trait NodeReports: Send + Sync + 'static {
     /// The recent attempts of a push queue. At format 1, only this node reports them.
     fn push_attempts(&self, queue: QueueId) -> BoxFuture<'_, ByNode<PushHistory>>;
 
+    /// Ends the pauses of a push queue on every node. Requires [`crate::Feature::Pressure`].
+    fn resume_pushes(&self, queue: QueueId) -> BoxFuture<'_, ()>;
+
+    /// Where this node records the publishes that it refuses whole.
+    fn own_request_refusals(&self) -> &RecentRefusals;
+
+    /// The publishes that were recently refused whole. Before format 6, only this node reports them.
+    fn request_refusals(&self) -> BoxFuture<'_, ByNode<RefusalsByTopic>>;
+
     /// Where this node records the webhook deliveries that it refuses.
-    fn own_webhook_refusals(&self) -> &WebhookRefusals;
+    fn own_webhook_refusals(&self) -> &RecentRefusals;
 
     /// The recent refusals of a topic's webhook. Before format 5, only this node reports them.
     fn webhook_refusals(&self, topic: TopicId) -> BoxFuture<'_, ByNode<RefusalCounts>>;

@@ -24,6 +24,7 @@ use crate::handshake::REQUEST_ORIGIN;
 use crate::health::{Attempt, Blame};
 use crate::id;
 use crate::settler::Done;
+use crate::throttle::Excuse;
 
 /// A message of a queue without `retry_seconds` rests for 1 s after its first try, and twice as
 /// long each time, up to this.
@@ -44,7 +45,7 @@ impl Pushed {
         let mut refusal = None;
         if let Some(mut parcel) = parcel {
             let verdict = self.try_once(&parcel).await;
-            let may_be_message = matches!(&verdict, Some(Verdict::Refused { blame, .. }) if *blame != Blame::Endpoint);
+            let may_be_message = verdict.as_ref().is_some_and(Verdict::may_be_due_to_message);
             if may_be_message && parcel.messages.len() > 1 {
                 parcel.messages.append(&mut alone);
                 (alone, refusal) = (parcel.messages, verdict);
@@ -59,11 +60,15 @@ impl Pushed {
     }
 
     /// Takes the messages that keep failing out of a batch, so that they cannot use up the attempts
-    /// of the others. In a FIFO queue all are taken out, to keep their order.
+    /// of the others, and those whose dead-letter headers differ from the first one's. In a FIFO
+    /// queue all are taken out, to keep their order.
     fn without_suspects(&self, parcel: Parcel) -> (Option<Parcel>, Vec<Message>) {
+        let cause = parcel.messages.first().map(form::dead_letter_headers);
         let is_suspect = |message: &Message| {
             let tries = message.lease.receipt.receive_count;
-            tries >= ALONE_FROM_ATTEMPT || (tries > 1 && self.is_last(tries))
+            tries >= ALONE_FROM_ATTEMPT
+                || (tries > 1 && self.is_last(tries))
+                || cause.as_ref() != Some(&form::dead_letter_headers(message))
         };
         let splits = parcel.messages.len() > 1 && parcel.messages.iter().any(is_suspect);
         if !splits || !self.shared.service.messaging().has_uncounted_return() {
@@ -141,6 +146,9 @@ impl Pushed {
     ) -> Result<Response<Incoming>, String> {
         // The broker's own headers win.
         headers.extend(parcel.headers.clone());
+        if let Some(first) = parcel.messages.first() {
+            headers.extend(form::dead_letter_headers(first));
+        }
         if let Some(origin) = self.origin() {
             headers.insert(REQUEST_ORIGIN, origin.clone());
         }
@@ -151,7 +159,8 @@ impl Pushed {
         sent.await
     }
 
-    /// Makes one attempt. Returns `None` if there is no token, which is no fault of the messages.
+    /// Makes one attempt. Returns `None` if it does not count, because there is no token or the
+    /// broker has sent too much.
     async fn try_once(&self, parcel: &Parcel) -> Option<Verdict> {
         let body = match self.keys.get().and_then(|keys| keys.notary.as_ref()) {
             Some(notary) => {
@@ -161,49 +170,84 @@ impl Pushed {
             }
             None => parcel.body.clone(),
         };
-        let headers = self.credential_headers(None).await?;
-        let (has_credentials, began) = (!headers.is_empty(), Instant::now());
-        let token = self
-            .tokens
-            .as_ref()
-            .and(headers.get(AUTHORIZATION))
-            .cloned();
-        let mut answer = self.send(parcel, body.clone(), headers).await;
-        if token.is_some()
-            && answer
-                .as_ref()
-                .is_ok_and(|it| it.status() == StatusCode::UNAUTHORIZED)
-        {
-            // The token may have been revoked.
-            let headers = self.credential_headers(token.as_ref()).await?;
-            answer = self.send(parcel, body, headers).await;
-        }
-        let (status, (verdict, text)) = match answer {
-            Ok(answer) => (
-                Some(answer.status().as_u16()),
-                answer::read(answer, has_credentials).await,
-            ),
-            Err(reason) => (None, (Verdict::Silent(reason.clone()), reason)),
+        let first = parcel.messages.first()?;
+        let headers = self.credential_headers().await?;
+        let has_credentials = !headers.is_empty();
+
+        let began = Instant::now();
+        let request = self.throttle.begin(first.lease.receipt.sequence);
+        let answer = self.send_with_fresh_token(parcel, body, headers).await?;
+        let head = answer.as_ref().ok();
+        let status = head.map(Response::status);
+        let retry_after = head.and_then(|head| answer::retry_after(head.status(), head.headers()));
+        let excuse = request.end(status, retry_after);
+        let (verdict, text) = match answer {
+            Ok(answer) => answer::read(answer, has_credentials, &self.push.reject_statuses).await,
+            Err(reason) => (Verdict::Silent(reason.clone()), reason),
         };
-        let message = parcel
-            .messages
-            .first()
-            .map(|it| (it.lease.receipt.sequence, it.lease.receipt.receive_count));
-        self.record(
-            began,
-            PushAttempt {
-                message,
-                status,
-                text,
-                ..PushAttempt::default()
-            },
-        );
-        let (attempt, took) = (self.attempt(&parcel.messages), began.elapsed());
+
+        let took = began.elapsed();
+        self.record_request(began, first, status, text);
         self.shared.metrics.count(&verdict, took);
+
+        let attempt = self.attempt(&parcel.messages);
+        if let Some(Excuse { pause }) = excuse
+            && matches!(verdict, Verdict::Refused { .. })
+            && self.shared.service.messaging().has_uncounted_return()
+        {
+            // The endpoint works, so this only starts the pause.
+            self.health.failed(Blame::Message, attempt, pause);
+            return None;
+        }
+
         self.rotation()
             .posted(attempt == Attempt::Retry, verdict == Verdict::Taken, took);
         self.note(&verdict, attempt).await;
         Some(verdict)
+    }
+
+    /// Sends a request, and once more if its token is refused and there is a new one. Returns `None`
+    /// if no token is left.
+    async fn send_with_fresh_token(
+        &self,
+        parcel: &Parcel,
+        body: Bytes,
+        headers: HeaderMap,
+    ) -> Option<Result<Response<Incoming>, String>> {
+        let token = headers.get(AUTHORIZATION).cloned();
+        let answer = self.send(parcel, body.clone(), headers).await;
+        let (Some(tokens), Some(token)) = (&self.tokens, token) else {
+            return Some(answer);
+        };
+        if !refuses_token(&answer) || !tokens.discard(&token) {
+            return Some(answer);
+        }
+
+        let headers = self.credential_headers().await?;
+        let answer = self.send(parcel, body, headers).await;
+        if refuses_token(&answer) {
+            tokens.note_futile_renewal();
+        }
+        Some(answer)
+    }
+
+    fn record_request(
+        &self,
+        began: Instant,
+        first: &Message,
+        status: Option<StatusCode>,
+        text: String,
+    ) {
+        let receipt = first.lease.receipt;
+        let event = Event::from_stored(first.event.clone()).ok();
+        let attempt = PushAttempt {
+            message: Some((receipt.sequence, receipt.receive_count)),
+            event_id: event.map(|event| answer::shortened(event.id)),
+            status: status.map(|status| status.as_u16()),
+            text,
+            ..PushAttempt::default()
+        };
+        self.record(began, attempt);
     }
 
     /// Adds an attempt that ends now to the queue's history.
@@ -271,7 +315,7 @@ impl Pushed {
                 self.shared.metrics.note_away(self.queue.id, false);
                 tracing::info!(%queue, "the endpoint accepts messages again");
             }
-            Verdict::Taken => {}
+            Verdict::Taken | Verdict::Rejected(_) => {}
             Verdict::Refused {
                 blame,
                 reason,
@@ -298,7 +342,7 @@ impl Pushed {
         }
     }
 
-    /// Hands a message to the settler. Without a verdict it was not posted.
+    /// Hands a message to the settler. Without a verdict its attempt does not count.
     pub(super) async fn settle(
         &self,
         receipt: Receipt,
@@ -324,6 +368,7 @@ impl Pushed {
                 return;
             }
             Some(Verdict::Taken) => SettleAction::Succeed,
+            Some(Verdict::Rejected(reason)) => SettleAction::Reject(Some(reason.clone())),
             Some(Verdict::Gone) => SettleAction::nack(Some(0)),
             Some(Verdict::Silent(reason)) => fail(reason, None),
             Some(Verdict::Refused {
@@ -344,6 +389,12 @@ impl Pushed {
             backoff_seconds(tries, self.shared.service.context().entropy().number())
         })
     }
+}
+
+/// Some APIs answer a stale token with 403.
+fn refuses_token(answer: &Result<Response<Incoming>, String>) -> bool {
+    let status = answer.as_ref().map(Response::status);
+    matches!(status, Ok(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
 }
 
 /// The backoff in seconds after `tries` tries, with 20% jitter, so that messages that failed

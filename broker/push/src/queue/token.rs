@@ -1,230 +1,251 @@
-//! The OAuth 2 token of a push: requested with client credentials, cached and renewed.
-//!
-//! No error quotes the token endpoint's response, which could repeat the secret.
+//! The OAuth 2 token of a push: cached, and renewed as rarely as works. Token servers are often
+//! metered, so an endpoint that refuses every token must not use them up.
 
+mod issuer;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Limited};
-use millrace_model::config::push::oauth::{ClientAuth, NO_TOKEN, PushOAuth};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use serde_json::Value;
-use tokio::sync::Mutex;
+use http::HeaderValue;
+use millrace_model::config::push::oauth::{NO_TOKEN, PushOAuth};
 use tokio::time::Instant;
 
-use crate::answer::{BODY_BYTES_MAX, shortened};
+use crate::answer::shortened;
 use crate::post::Poster;
+use issuer::{Issuer, Token};
 
 /// The longest wait for a token, in seconds. A shorter timeout of the push applies too.
 pub(super) const SECONDS_MAX: u32 = 10;
 
-/// A token is renewed after four fifths of its lifetime, but at most this long before its end.
-const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
-
-/// The lifetime of a token that names none, and the longest one that is believed.
-const LIFETIME_DEFAULT: u64 = 3_600;
-const LIFETIME_MAX: u64 = 86_400;
-
 /// How long a failure stands for all requests that need a token, so that they do not queue up.
 const FAILURE_KEPT: Duration = Duration::from_secs(1);
 
-/// The error codes of RFC 6749 and RFC 8707.
-const ERRORS: [&str; 8] = [
-    "access_denied",
-    "invalid_client",
-    "invalid_grant",
-    "invalid_request",
-    "invalid_scope",
-    "invalid_target",
-    "unauthorized_client",
-    "unsupported_grant_type",
-];
+/// So many refused tokens in quick succession are replaced at once, as long as that helps.
+const DISCARDS_FREE: u32 = 3;
 
-const FORM: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
+/// The first and the longest wait before a further refused token is replaced. Each is twice as long
+/// as the one before.
+const BACKOFF_MIN: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(3_600);
 
-/// The token endpoint of a push.
+/// A token that has worked for this long ends the backoff.
+const LASTING_MIN: Duration = Duration::from_secs(60);
+
+/// The tokens of a push.
 pub(super) struct Tokens {
-    oauth: PushOAuth,
-    url: Uri,
-    poster: Poster,
-    timeout: Duration,
-    /// Held during a request, so that there is one at a time.
+    issuer: Issuer,
     state: Mutex<State>,
+    /// Held during a request to the issuer, so that there is one at a time.
+    renewal: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
 struct State {
     token: Option<Token>,
-    failure: Option<(Instant, String)>,
+    /// Why the last request failed, and when the next may be sent.
+    failure: Option<(String, Instant)>,
+    discards: Discards,
 }
 
-struct Token {
-    header: HeaderValue,
-    renew_at: Instant,
-    expires_at: Instant,
+/// The recent tokens that were replaced because the endpoint refused them.
+#[derive(Default)]
+struct Discards {
+    count: u32,
+    last_at: Option<Instant>,
+    /// Whether the endpoint refused the last replacement too.
+    was_futile: bool,
 }
 
 impl Tokens {
     /// `shared` is the node's poster, which has its address guard and proxy.
     pub(super) fn new(oauth: &PushOAuth, shared: &Poster, timeout_seconds: u32) -> Option<Self> {
+        let timeout = Duration::from_secs(timeout_seconds.min(SECONDS_MAX).into());
         Some(Self {
-            url: oauth.token_url.parse().ok()?,
-            poster: match &oauth.ca {
-                Some(ca) => shared.trusting(ca).ok()?,
-                None => shared.clone(),
-            },
-            timeout: Duration::from_secs(timeout_seconds.min(SECONDS_MAX).into()),
-            oauth: oauth.clone(),
+            issuer: Issuer::new(oauth, shared, timeout)?,
             state: Mutex::default(),
+            renewal: Arc::default(),
         })
     }
 
-    /// Returns the `Authorization` header. `refused` is one that the endpoint has answered with 401.
+    /// Returns the `Authorization` header. A token that is still valid is renewed in the background.
     ///
     /// # Errors
     /// Why there is no token, in words.
     pub(super) async fn header(
-        &self,
+        self: &Arc<Self>,
         secret: Option<&[u8]>,
-        refused: Option<&HeaderValue>,
     ) -> Result<HeaderValue, String> {
-        let mut state = self.state.lock().await;
-        state.token.take_if(|it| Some(&it.header) == refused);
-        let is_due = state
-            .token
-            .as_ref()
-            .is_none_or(|it| it.renew_at <= Instant::now());
-        let has_just_failed = state
-            .failure
-            .as_ref()
-            .is_some_and(|(at, _)| at.elapsed() < FAILURE_KEPT);
-        if is_due && !has_just_failed {
-            let requested = tokio::time::timeout(self.timeout, self.request(secret)).await;
-            let seconds = self.timeout.as_secs();
-            let late = |_| {
-                Err(format!(
-                    "the token endpoint did not respond within {seconds} s"
-                ))
-            };
-            match requested.unwrap_or_else(late) {
-                Ok(token) => {
-                    let header = token.header.clone();
-                    (state.token, state.failure) = (Some(token), None);
-                    return Ok(header);
-                }
-                Err(reason) => state.failure = Some((Instant::now(), reason)),
-            }
+        let valid = self.lock().valid_header();
+        if let Some(header) = valid {
+            self.renew_in_background(secret);
+            return Ok(header);
         }
-        // After a failed renewal, the old token serves until it expires.
-        let valid = state
-            .token
-            .as_ref()
-            .filter(|it| it.expires_at > Instant::now());
-        valid.map(|it| it.header.clone()).ok_or_else(|| {
+
+        let _renewing = self.renewal.lock().await;
+        if let Some(header) = self.renew_if_due(secret).await {
+            return Ok(header);
+        }
+        let state = self.lock();
+        state.valid_header().ok_or_else(|| {
             let reason = state
                 .failure
                 .as_ref()
-                .map_or("it has expired", |(_, it)| it);
+                .map_or("it has expired", |(reason, _)| reason);
             shortened(format!("{NO_TOKEN}: {reason}"))
         })
     }
 
-    async fn request(&self, secret: Option<&[u8]>) -> Result<Token, String> {
-        let secret = secret.ok_or("`push.oauth` has no `client_secret`")?;
-        let (began, (headers, form)) = (Instant::now(), self.form(secret));
-        // The caller's timeout ends first, and covers the body too.
-        let sent = self.poster.send(
-            Method::POST,
-            &self.url,
-            headers,
-            form.into(),
-            self.timeout * 2,
-        );
-        let response = sent
-            .await
-            .map_err(|reason| format!("token URL: {reason}"))?;
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-        let json = body
-            .ok()
-            .and_then(|it| serde_json::from_slice::<Value>(&it.to_bytes()).ok());
-        if !head.status.is_success() {
-            return Err(refusal(head.status, &json.unwrap_or_default()));
+    /// Drops a token that the endpoint has refused, unless renewals are backing off. Returns whether
+    /// the next header is another one.
+    pub(super) fn discard(&self, refused: &HeaderValue) -> bool {
+        let mut state = self.lock();
+        let is_current = state
+            .token
+            .as_ref()
+            .is_some_and(|token| token.header == refused);
+        if !is_current {
+            return true;
         }
-        let most = BODY_BYTES_MAX >> 10;
-        let json = json.ok_or_else(|| {
-            format!("the token endpoint's response is not JSON of at most {most} KiB")
-        })?;
-        Token::read(&json, began)
-            .ok_or_else(|| "the token endpoint's response has no bearer token".to_owned())
+
+        let is_allowed = state.discards.allow_one();
+        if is_allowed {
+            state.token = None;
+        }
+        is_allowed
     }
 
-    fn form(&self, secret: &[u8]) -> (HeaderMap, String) {
-        let encode = |bytes: &[u8]| percent_encode(bytes, FORM).to_string();
-        let (id, secret) = (encode(self.oauth.client_id.as_bytes()), encode(secret));
-        let mut headers = HeaderMap::from_iter([
-            (
-                CONTENT_TYPE,
-                HeaderValue::from_static("application/x-www-form-urlencoded"),
-            ),
-            (ACCEPT, HeaderValue::from_static("application/json")),
-        ]);
-        let mut fields = vec!["grant_type=client_credentials".to_owned()];
-        for (name, value) in [
-            ("scope", &self.oauth.scope),
-            ("audience", &self.oauth.audience),
-        ] {
-            fields.extend(
-                value
-                    .iter()
-                    .map(|it| format!("{name}={}", encode(it.as_bytes()))),
-            );
-        }
-        match self.oauth.client_auth {
-            ClientAuth::Basic => headers
-                .extend(sensitive(PushOAuth::basic(&id, &secret)).map(|it| (AUTHORIZATION, it))),
-            ClientAuth::Body => fields.push(format!("client_id={id}&client_secret={secret}")),
-        }
-        (headers, fields.join("&"))
+    /// Notes that a request was refused with a fresh token as well.
+    pub(super) fn note_futile_renewal(&self) {
+        self.lock().discards.note_futile();
     }
-}
 
-impl Token {
-    fn read(json: &Value, requested_at: Instant) -> Option<Self> {
-        let kind = json["token_type"].as_str().unwrap_or("bearer");
-        let token = json["access_token"].as_str();
-        let token = token.filter(|it| !it.is_empty() && kind.eq_ignore_ascii_case("bearer"))?;
-        // Some servers write the number as a string.
-        let seconds = json["expires_in"].as_u64();
-        let seconds = seconds.or_else(|| json["expires_in"].as_str()?.parse().ok());
-        let lifetime =
-            Duration::from_secs(seconds.unwrap_or(LIFETIME_DEFAULT).clamp(1, LIFETIME_MAX));
-        let margin = (lifetime / 5).min(RENEWAL_MARGIN);
-        Some(Self {
-            header: sensitive(format!("Bearer {token}"))?,
-            renew_at: requested_at + lifetime.saturating_sub(margin),
-            expires_at: requested_at + lifetime,
-        })
+    /// Lets the next refused token be replaced at once, and the issuer be asked again.
+    pub(super) fn end_backoff(&self) {
+        let mut state = self.lock();
+        state.discards = Discards::default();
+        state.failure = None;
+    }
+
+    fn renew_in_background(self: &Arc<Self>, secret: Option<&[u8]>) {
+        if !self.lock().is_renewal_due() {
+            return;
+        }
+        let Ok(renewing) = Arc::clone(&self.renewal).try_lock_owned() else {
+            return;
+        };
+
+        let tokens = Arc::clone(self);
+        let secret = secret.map(<[u8]>::to_vec);
+        tokio::spawn(async move {
+            tokens.renew_if_due(secret.as_deref()).await;
+            drop(renewing);
+        });
+    }
+
+    /// Returns the header of the new token, if one was issued. The caller must hold `renewal`.
+    async fn renew_if_due(&self, secret: Option<&[u8]>) -> Option<HeaderValue> {
+        if !self.lock().is_renewal_due() {
+            return None;
+        }
+
+        let issued = self.issuer.issue(secret).await;
+        let mut state = self.lock();
+        match issued {
+            Ok(token) => {
+                state.failure = None;
+                Some(state.token.insert(token).header.clone())
+            }
+            Err(denial) => {
+                let pause = denial.retry_after.unwrap_or_default().max(FAILURE_KEPT);
+                state.failure = Some((denial.reason, Instant::now() + pause));
+                None
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A value that stays out of logs, and out of the compression tables of HTTP/2.
-fn sensitive(text: String) -> Option<HeaderValue> {
-    let mut value = HeaderValue::try_from(text).ok()?;
-    value.set_sensitive(true);
-    Some(value)
+impl State {
+    fn valid_header(&self) -> Option<HeaderValue> {
+        let token = self.token.as_ref()?;
+        (token.expires_at > Instant::now()).then(|| token.header.clone())
+    }
+
+    fn is_renewal_due(&self) -> bool {
+        let now = Instant::now();
+        self.token
+            .as_ref()
+            .is_none_or(|token| token.renew_at <= now)
+            && self.failure.as_ref().is_none_or(|(_, until)| *until <= now)
+    }
 }
 
-fn refusal(status: StatusCode, body: &Value) -> String {
-    let remark = match ERRORS.iter().find(|it| body["error"] == **it) {
-        Some(code) => format!(" ({code})"),
-        None if status.is_redirection() => ", and redirects are not followed".to_owned(),
-        None => String::new(),
-    };
-    format!("the token endpoint responded with {status}{remark}")
+impl Discards {
+    /// Counts a discard, if the backoff has passed.
+    fn allow_one(&mut self) -> bool {
+        let backoff = self.backoff();
+        let since_last = self.last_at.map_or(Duration::MAX, |at| at.elapsed());
+        if since_last < backoff {
+            return false;
+        }
+
+        // A token that never worked does not end the backoff by lying unused.
+        let lasting = if self.was_futile {
+            BACKOFF_MAX
+        } else {
+            backoff
+        };
+        if since_last > LASTING_MIN.max(2 * lasting) {
+            self.count = 0;
+        }
+        self.count = self.count.saturating_add(1);
+        self.last_at = Some(Instant::now());
+        self.was_futile = false;
+        true
+    }
+
+    fn note_futile(&mut self) {
+        self.count = self.count.max(DISCARDS_FREE);
+        self.was_futile = true;
+    }
+
+    fn backoff(&self) -> Duration {
+        match self.count.checked_sub(DISCARDS_FREE) {
+            None => Duration::ZERO,
+            Some(doublings) => (BACKOFF_MIN * (1 << doublings.min(10))).min(BACKOFF_MAX),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Counts the renewals of a day, if a token is refused every `seconds`.
+    async fn renewals_in_a_day(seconds: u64, is_futile: bool) -> usize {
+        let mut discards = Discards::default();
+        let mut renewals = 0;
+        for _ in 0..86_400 / seconds {
+            if discards.allow_one() {
+                renewals += 1;
+                if is_futile {
+                    discards.note_futile();
+                }
+            }
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+        }
+        renewals
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn renewals_back_off_to_one_an_hour_unless_tokens_last() {
+        for (seconds, is_futile) in [(5, true), (300, true), (5, false)] {
+            let renewals = renewals_in_a_day(seconds, is_futile).await;
+            assert!((24..=36).contains(&renewals), "{renewals} at {seconds} s");
+        }
+        assert_eq!(renewals_in_a_day(900, false).await, 96);
+    }
 }

@@ -247,16 +247,23 @@ fn diverts_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
     let queue = |config: &QueueConfig| config.dead_letter.as_ref().map(|it| it.queue.clone());
     let is_elsewhere = after.dead_letter.is_some() && queue(before) != queue(after);
     let is_sooner = !keeps_expired(before) || is_lower(before.ttl_seconds, after.ttl_seconds);
-    is_elsewhere || keeps_expired(after) && is_sooner
+    is_elsewhere
+        || keeps_expired(after) && is_sooner
+        || overflows_sooner(before, after, Overflow::DeadLetter)
+}
+
+/// Returns whether the queue would apply this kind of overflow to more messages than now.
+fn overflows_sooner(before: &QueueConfig, after: &QueueConfig, overflow: Overflow) -> bool {
+    let is_tighter = before.overflow != overflow
+        || is_lower(before.max_entries, after.max_entries)
+        || is_lower(before.max_bytes, after.max_bytes);
+    after.overflow == overflow && is_tighter
 }
 
 /// Returns whether messages would be deleted that the current configuration keeps.
 fn drops_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
     let expires = !keeps_expired(after) && is_lower(before.ttl_seconds, after.ttl_seconds);
-    let is_tighter = before.overflow != Overflow::DropOldest
-        || is_lower(before.max_entries, after.max_entries)
-        || is_lower(before.max_bytes, after.max_bytes);
-    let overflows = after.overflow == Overflow::DropOldest && is_tighter;
+    let overflows = overflows_sooner(before, after, Overflow::DropOldest);
     // Every message of such a queue is dropped after its last query.
     let becomes_transactional = before.transactions.is_none() && after.transactions.is_some();
     expires || overflows || becomes_transactional

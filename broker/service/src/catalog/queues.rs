@@ -77,6 +77,9 @@ impl Stored for Queue {
                 "`ignore_unknown_parameters`",
             )?;
         }
+        if let Some(setting) = config.pressure_setting() {
+            check_feature(catalog, Feature::Pressure, setting)?;
+        }
         if let Some(push) = &mut config.push {
             check_push(catalog, change.name, push)?;
         }

@@ -58,6 +58,7 @@ impl Context {
         match command {
             Command::Publish(it) => planned!(it, event => event),
             Command::Transfer(it) => transferred(&it.events),
+            Command::SplitPart(part) => transferred(&part.events),
             Command::Pull(it) => transferred(&it.events),
             Command::Conclude(it) => planned!(it, concluded => concluded.event),
             Command::RedriveParked(it) => planned!(it, event => event),

@@ -45,6 +45,8 @@ pub struct Options {
     pub delay_ms: Option<u64>,
     /// Whether the batch stops at its first refused event, so that no later one overtakes it.
     pub is_ordered: bool,
+    /// Set if the events are a part of a split body, which is stored whole or not at all.
+    pub split: Option<crate::SplitStep>,
 }
 
 /// How a topic or queue recognizes duplicate events.
@@ -98,8 +100,10 @@ impl Options {
     /// Returns the options of one event. Its attributes override the options of its request.
     pub(crate) fn of(self, event: &Event, rules: DeduplicationRules) -> EventOptions {
         let window_ms = rules.window_ms;
-        // Events that the broker publishes under its own key are not deduplicated by content or id.
-        let key = rules.key(event).filter(|_| self.window_ms.is_none());
+        // The broker's own events are not deduplicated by content or id. The parts of a split have
+        // a key of the broker too, but their events are a client's.
+        let is_from_client = self.window_ms.is_none() || self.split.is_some();
+        let key = rules.key(event).filter(|_| is_from_client);
         EventOptions {
             delay_ms: self.delay_ms,
             once: key.map(|key| EventDeduplication { key, window_ms }),

@@ -327,6 +327,7 @@ impl Messaging<'_> {
             queue: (catalog.queues.get(&*letter.name)).map_or(NO_QUEUE, |it| it.id),
             name: self.context.account().full(&letter.name).into_owned(),
             reason: (letter.reason.as_deref()).map(|it| cut(it, limit::REJECT_REASON_BYTES_MAX)),
+            death: letter.death.stored_at(self.context.format()),
             ..*letter
         });
         let mut marks = queue.settings.config.kind.marks(event, "");

@@ -25,11 +25,13 @@ pub(crate) mod repair;
 pub(crate) mod replan;
 pub(crate) mod retained;
 mod retries;
+mod retry_now;
 pub(crate) mod rewind;
 pub(crate) mod scan;
 pub(crate) mod search;
 pub(crate) mod send;
 pub(crate) mod settle;
+pub(crate) mod split;
 pub(crate) mod storage_quota;
 pub(crate) mod stream;
 pub(crate) mod transactions;
@@ -44,9 +46,9 @@ use millrace_model::{NodeReports, Watch, limit};
 use tokio::sync::{Semaphore, broadcast};
 
 use crate::auth::AuthState;
-use crate::limits::rates::Rates;
+use crate::limits::rates::{Limited, Rates};
 use crate::schema::Schemas;
-use crate::{Auth, Part};
+use crate::{Auth, Options, Part, ServiceError, SplitStep};
 use metrics::Metrics;
 use storage_quota::StorageUsage;
 
@@ -62,6 +64,7 @@ pub struct MessagingState {
     schemas: Schemas,
     rates: Rates,
     recent_keys: retries::RecentKeys,
+    unfinished_splits: split::UnfinishedSplits,
     early_lookups: publish::EarlyLookups,
     comparisons: publish::Comparisons,
     partitions: partitions::Partitions,
@@ -88,6 +91,7 @@ impl MessagingState {
             schemas: Schemas::default(),
             rates: Rates::default(),
             recent_keys: retries::RecentKeys::default(),
+            unfinished_splits: split::UnfinishedSplits::default(),
             early_lookups: publish::EarlyLookups::default(),
             comparisons: publish::Comparisons::default(),
             partitions: partitions::Partitions::default(),
@@ -103,6 +107,30 @@ impl<'a> Messaging<'a> {
     /// Updates the metric of changes.
     pub(crate) fn count_changes(self, changes: &Changes) {
         self.state.metrics.set_changes(changes);
+    }
+
+    /// Counts a publish or send against the account's quotas and the rate limit of its target. The
+    /// first part of a split pays for all parts, so that no limit refuses a later one.
+    fn charge_limits(
+        self,
+        (limited, per_second): (Limited, Option<u32>),
+        options: Options,
+        events: usize,
+        bytes: usize,
+    ) -> Result<(), ServiceError> {
+        let rest = match options.split {
+            None => split::Rest::default(),
+            Some(SplitStep {
+                rest: Some(rest), ..
+            }) => rest,
+            Some(_) => return Ok(()),
+        };
+
+        self.check_storage()?;
+        self.context.take_bytes([bytes, rest.bytes].into_iter())?;
+        self.state
+            .rates
+            .take(limited, per_second, events + rest.records)
     }
 
     fn auth(self) -> Auth<'a> {

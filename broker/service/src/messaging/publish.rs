@@ -14,14 +14,16 @@ mod results;
 mod size;
 mod trial;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Topic, TopicRoute};
+use millrace_model::log::command::Delivery;
 use millrace_model::log::outcome::Accepted;
 use millrace_model::router::{Explained, PlanSide, Scope};
 use millrace_model::{
-    Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, Refusal, limit,
+    Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, QueueId, Refusal, limit,
 };
 
 use super::ordered::{self, keep_order};
@@ -37,7 +39,7 @@ pub(crate) use commit::{EventHeader, late_delivery_error, to_routed};
 pub(crate) use comparison::{Comparisons, count_path};
 pub(crate) use outcome::EventOutcome;
 pub(crate) use repeat::EarlyLookups;
-pub(crate) use results::{deduplication, pending, refused, results};
+pub(crate) use results::{PendingResult, deduplication, pending, refused, results};
 pub(crate) use trial::{Pass, Trial};
 
 /// The result of one event.
@@ -95,6 +97,13 @@ impl Published {
             Slot::Refused(refused) => refused.id.as_deref(),
         });
         ids.zip(&self.results)
+    }
+
+    /// Returns the errors of the refused events.
+    pub fn errors(&self) -> impl Iterator<Item = &ServiceError> {
+        self.results
+            .iter()
+            .filter_map(|event| event.result.as_ref().err())
     }
 }
 
@@ -279,10 +288,12 @@ impl Messaging<'_> {
         explain: bool,
         permit: &mut Permit,
     ) -> Result<Published, ServiceError> {
-        self.check_storage()?;
-        self.context
-            .take_bytes(events.iter().flatten().map(Incoming::charged))?;
         let config = &topic.settings.config;
+        let limited = Limited::Published(topic.id);
+        let bytes = events.iter().flatten().map(Incoming::charged).sum();
+        let rate = (limited, config.max_published_per_second);
+        self.charge_limits(rate, options, events.len(), bytes)?;
+
         // These rules are checked later: after the admission plugin, or on the event's side.
         let checks_later = config.has_admission() || topic.is_on_trial();
         let check = |event: Incoming| {
@@ -294,9 +305,6 @@ impl Messaging<'_> {
         };
         let events = events.into_iter().map(|event| check(event?));
         let mut events: Vec<_> = events.collect();
-        let limited = Limited::Published(topic.id);
-        let rate = config.max_published_per_second;
-        self.state.rates.take(limited, rate, events.len())?;
         let catalog = self.context.log().catalog();
         if !checks_later && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
             events = self.check_schemas(topic, schema, events).await?;
@@ -345,9 +353,52 @@ impl Messaging<'_> {
             Err(error) => vec![(error, count)],
         };
         for (error, events) in errors {
-            self.state.metrics.refused(error.code(), events);
-            self.context.router().note_refused(topic.id, events);
+            self.count_refused(topic, error, events);
         }
+    }
+
+    pub(super) fn count_refused(self, topic: &Topic, error: &ServiceError, events: u64) {
+        self.state.metrics.refused(error.code(), events);
+        self.context.router().note_refused(topic.id, events);
+    }
+
+    /// Counts a request that was refused before its events were known, as one event. With
+    /// `is_likely_lost`, the doctor and the log name it.
+    pub fn note_request_refused(self, topic: &Topic, code: &str, is_likely_lost: bool) {
+        self.state.metrics.refused(code, 1);
+        self.context.router().note_refused(topic.id, 1);
+        if !is_likely_lost {
+            return;
+        }
+
+        let refusals = self.state.reports.own_request_refusals();
+        let count = refusals.record(topic.id, code, self.context.clock().now());
+        if count.is_power_of_two() {
+            let topic = topic.name.full(self.context.account());
+            tracing::warn!(%topic, code, count, "a request was refused with all its events");
+        }
+    }
+
+    /// Returns the queues and partitions that events would go to. Nothing is stored or scored.
+    pub(super) async fn queues_reached(
+        self,
+        topic: &Topic,
+        events: Vec<Result<Incoming, Refused>>,
+    ) -> Result<BTreeSet<QueueId>, ServiceError> {
+        let check = |event: Result<Incoming, Refused>| event?.check_size(limit::EVENT_BYTES_MAX);
+        let request = Request::from_checked(events.into_iter().map(check).collect());
+        let publishing = commit::Publishing {
+            origin: None,
+            messaging: self,
+            topic,
+            request: &request,
+            options: Options::default(),
+            explain: false,
+        };
+
+        let plans = Box::pin(publishing.plan_ahead()).await?;
+        let deliveries = plans.iter().flat_map(|plan| &plan.deliveries);
+        Ok(deliveries.map(Delivery::target).collect())
     }
 
     /// Returns the results that `group` has recorded for a key, one for each event. With

@@ -158,12 +158,12 @@ impl Sending<'_> {
         bytes: usize,
     ) -> Result<Vec<EventResult>, ServiceError> {
         let Messaging { context, state } = self.messaging;
-        self.messaging.check_storage()?;
-        context.take_bytes([bytes].into_iter())?;
-        let rate = queue.settings.config.max_sent_per_second;
-        state
-            .rates
-            .take(Limited::Sent(queue.id), rate, self.request.slots.len())?;
+        let rate = (
+            Limited::Sent(queue.id),
+            queue.settings.config.max_sent_per_second,
+        );
+        self.messaging
+            .charge_limits(rate, self.options, self.request.slots.len(), bytes)?;
         let results = context.locate(queue.name.as_str(), |_, queue| self.commit(queue));
         let results = results.await?;
         let unattempted = ordered::unattempted(self.options, &results);
@@ -218,6 +218,10 @@ impl Sending<'_> {
             Some(origin) => {
                 let (events, indexes) = (Transferred::Send(command), 0..passed.len());
                 Box::pin(origin.commit(context, queue.group, events, indexes, payloads)).await?
+            }
+            None if let Some(step) = self.options.split => {
+                let events = Transferred::Send(command);
+                Box::pin(step.commit(context, queue.group, events, payloads)).await?
             }
             None if self.options.is_ordered => {
                 let events = Transferred::Send(command);

@@ -16,6 +16,7 @@ mod most_received;
 mod nodes;
 mod placement;
 mod plugins;
+mod requests;
 mod selects;
 mod stopped;
 mod subscriptions;

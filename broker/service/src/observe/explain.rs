@@ -438,7 +438,7 @@ impl Explainer<'_> {
         self.explained.push(SubscriptionDecision {
             topic: self.elsewhere(stop),
             name: subscription.map(|one| one.name.clone()),
-            outcome: made.outcome,
+            outcome: made.shown_outcome(),
             plugin: plugin.filter(|label| label != NO_PLUGIN),
             config_digest: match self.redone_by {
                 Some(_) => self.redo_digest.clone(),

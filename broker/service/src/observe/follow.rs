@@ -129,7 +129,7 @@ impl Observe<'_> {
                 let is_gone = place.state == Some(DeliveryState::Gone);
                 let is_carried = place.state == Some(DeliveryState::Carried);
                 // The queue may have had another dead-letter queue, of which no record remains.
-                place.is_search_incomplete = first.settings.updated_at > kept.accepted_at
+                place.is_search_incomplete = first.dead_letters_tracked_since() > kept.accepted_at
                     && !place.is_superseded
                     && (is_gone || is_carried);
                 let config = &first.settings.config;

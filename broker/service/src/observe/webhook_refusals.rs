@@ -1,7 +1,7 @@
 //! The recently refused deliveries of a topic's webhook, from all nodes.
 
 use millrace_model::auth::access::{Action, Resource};
-use millrace_model::observe::webhook_refusals::{RefusalCounts, sum};
+use millrace_model::observe::refusals::{RefusalCounts, sum};
 
 use super::Observe;
 use crate::base::lookup;

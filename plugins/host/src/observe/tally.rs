@@ -32,7 +32,7 @@ impl Tally {
     pub(crate) fn decided(&self, outcome: Verdict) {
         let count = match outcome {
             Verdict::Delivered => &self.delivered,
-            Verdict::Dropped => &self.dropped,
+            Verdict::Dropped | Verdict::Held => &self.dropped,
             Verdict::Parked => &self.parked,
             Verdict::Rejected => &self.rejected,
             Verdict::Filtered | Verdict::Waiting | Verdict::Skipped => return,

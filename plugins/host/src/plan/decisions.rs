@@ -11,6 +11,7 @@ use millrace_model::limit::ROW_BYTES;
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
 use millrace_model::messaging::output::UNTOUCHED;
+use millrace_model::messaging::state::Writes;
 use millrace_model::rollout::change::TracedDecision;
 use millrace_model::router::{PlanError, Rejection, Scope};
 use millrace_model::{Feature, Name, config::digest};
@@ -86,11 +87,9 @@ impl Planner<'_> {
                 self.send_outputs(here, outputs)
             }
             Ok(Decision::Handled(outputs, writes)) => {
-                let mut timers = writes.timers.iter();
-                let due = timers.find_map(|it| it.value.as_ref()?.expires_at);
+                let holding = outputs.is_empty().then(|| self.holding(here, &writes));
                 self.drafts[here.routed.index].record_writes(&self.budget, writes)?;
-                if let Some(due) = due.filter(|_| outputs.is_empty()) {
-                    let reason = format!("the plugin set a timer for {due} in place of an output");
+                if let Some(reason) = holding.flatten() {
                     return self.note(here, DecisionNote::of(Word::Dropped, Some(&reason)));
                 }
                 let said = Ok(Decision::Outputs(outputs));
@@ -108,6 +107,20 @@ impl Planner<'_> {
             }
             Err(failure) => self.fail(here, failure),
         }
+    }
+
+    /// For an event without outputs: the reason, if a timer can still deliver it.
+    fn holding(&self, here: EventAtSubscription<'_>, writes: &Writes) -> Option<String> {
+        let mut timers = writes.timers.iter();
+        if let Some(due) = timers.find_map(|timer| timer.value.as_ref()?.expires_at) {
+            let action = format!("set a timer for {due}");
+            return Some(decision::Decision::reason_of_holding(&action));
+        }
+
+        let has_stored = writes.values.iter().any(|write| write.value.is_some());
+        let mut plugins = here.ready.subscription.settings.config.all_plugins();
+        let is_held = has_stored && plugins.any(|plugin| self.request.catalog.has_timers(plugin));
+        is_held.then(|| decision::Decision::reason_of_holding("updated its state"))
     }
 
     /// Delivers the event to the targets with these names, or to all if there are no names.

@@ -255,6 +255,7 @@ impl World {
         let revision = self.next_revision();
         let queue = Queue {
             partitioning: Default::default(),
+            tracked_since: None,
             owner: None,
             id: QueueId(u32::try_from(revision.0).unwrap()),
             group: GroupId::DATA,

@@ -14,6 +14,8 @@ use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Topic;
 use millrace_model::{Name, TopicConfig};
 use millrace_service::{Precondition, Ranking};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::{Counters, TopicCounters};
@@ -67,6 +69,12 @@ impl Endpoint for Topic {
             let messaging = call.service().messaging();
             let present = messaging.topic_for_webhook(name.as_str()).await?;
             prepare_webhook(call.service(), present.as_deref(), webhook)?;
+
+            if let Some(retries) = webhook.scheme.retry_seconds()
+                && takes_window_of_sender(&body, present.as_deref())?
+            {
+                config.deduplication_seconds = retries;
+            }
         }
         Ok(config)
     }
@@ -121,4 +129,18 @@ impl Endpoint for Topic {
             .delete::<Self>(principal, name, precondition)
             .await?)
     }
+}
+
+/// Whether the sender's retry period is the default of `deduplication_seconds`. An existing topic
+/// with the ordinary default keeps it.
+fn takes_window_of_sender(body: &[u8], present: Option<&Topic>) -> Result<bool, Failure> {
+    #[derive(Deserialize)]
+    struct Given {
+        deduplication_seconds: Option<IgnoredAny>,
+    }
+
+    let ordinary = TopicConfig::default().deduplication_seconds;
+    let keeps_ordinary =
+        present.is_some_and(|topic| topic.settings.config.deduplication_seconds == ordinary);
+    Ok(!keeps_ordinary && json::parse::<Given>(body)?.deduplication_seconds.is_none())
 }

@@ -17,8 +17,9 @@ pub(crate) struct DecisionView<'a> {
     /// The subscription; absent if it was changed or deleted too long ago.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<&'a str>,
-    /// `delivered`, `filtered`, `dropped` or `parked`; `waiting` if a subscription that runs from
-    /// events has not reached it yet, and `skipped` if a replay moved its cursor past it.
+    /// `delivered`, `filtered`, `dropped` or `parked`; `held` if a plugin with timers has kept it,
+    /// `waiting` if a subscription that runs from events has not reached it yet, and `skipped` if a
+    /// replay moved its cursor past it.
     outcome: &'static str,
     /// The plugin version that ran, as `name@version`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,7 +66,8 @@ pub(crate) struct PlaceView<'a> {
     /// Where a message that is `gone` or `carried` is now, if it was found.
     #[serde(skip_serializing_if = "Option::is_none")]
     found: Option<FoundView<'a>>,
-    /// Set if a queue that could have it was too long or unavailable, or you may not peek at it.
+    /// Set if a queue that could have it was too long or unavailable, you may not peek at it, or it
+    /// is no longer the dead-letter queue.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     search_incomplete: bool,

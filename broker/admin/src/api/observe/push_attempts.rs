@@ -35,6 +35,9 @@ pub(crate) struct AttemptView {
     /// The sequence of its first message; absent for a handshake or missing keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     sequence: Option<u64>,
+    /// The `id` of that message's event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    event_id: Option<String>,
     /// Which attempt it was for that message.
     #[serde(skip_serializing_if = "Option::is_none")]
     attempt: Option<u32>,
@@ -63,6 +66,7 @@ impl From<PushAttempt> for AttemptView {
             ok,
             duration_ms: it.micros.div_ceil(1_000),
             sequence,
+            event_id: it.event_id,
             attempt,
             status: it.status,
             error,

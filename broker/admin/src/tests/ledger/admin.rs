@@ -9,8 +9,8 @@ use millrace_model::config::link::Activity;
 use millrace_model::observe::key_uses::{KeyUses, LastUses};
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
+use millrace_model::observe::refusals::{RecentRefusals, RefusalCounts, RefusalsByTopic};
 use millrace_model::observe::report::Report;
-use millrace_model::observe::webhook_refusals::{RefusalCounts, WebhookRefusals};
 use millrace_model::ports::{ByNode, ChangeError, MemberChange, Pieces, Status};
 use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
 use millrace_model::rollout::change::{ChangeScore, ChangeScores};
@@ -108,7 +108,19 @@ impl NodeReports for MemoryLedger {
         Box::pin(async { BTreeMap::new() })
     }
 
-    fn own_webhook_refusals(&self) -> &WebhookRefusals {
+    fn resume_pushes(&self, _: QueueId) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
+    fn own_request_refusals(&self) -> &RecentRefusals {
+        &self.request_refusals
+    }
+
+    fn request_refusals(&self) -> BoxFuture<'_, ByNode<RefusalsByTopic>> {
+        Box::pin(async { BTreeMap::new() })
+    }
+
+    fn own_webhook_refusals(&self) -> &RecentRefusals {
         &self.webhook_refusals
     }
 

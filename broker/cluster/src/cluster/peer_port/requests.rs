@@ -97,6 +97,9 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::PushAttempts(queue) => bare(Reply::PushAttempts(
             node.options().push_status.history(queue),
         )),
+        Request::PushedEvents(queue) => bare(node_reports::own_pushed_events(node, queue)),
+        Request::ResumePushes(queue) => bare(node_reports::resume_own_pushes(node, queue)),
+        Request::Refusals => bare(Reply::Refusals(node_reports::own_request_refusals(node))),
         Request::KeyUses => bare(Reply::KeyUses(node.options().key_uses.latest())),
         Request::ChangeScore(step) => bare(node_reports::own_change_score(node, step)),
         Request::WebhookRefusals(topic) => bare(Reply::WebhookRefusals(

@@ -13,6 +13,7 @@ mod maintenance;
 pub(crate) mod peek;
 mod publish;
 mod receive;
+mod retry;
 mod rewind;
 pub(crate) mod routes;
 mod send;

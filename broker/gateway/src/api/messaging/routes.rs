@@ -6,7 +6,9 @@
 use super::import::{self, ImportResponse, MessageImport, ParkedImport};
 use super::link::{self, LinkBatch};
 use super::publish::{self, PublishAnswer};
-use super::{maintenance, peek, receive, rewind, send, settle, stream, transaction, webhook};
+use super::{
+    maintenance, peek, receive, retry, rewind, send, settle, stream, transaction, webhook,
+};
 use crate::http::page::Page;
 use crate::http::query::{Kind, Param};
 use crate::http::route::{READ_ERRORS, Route, WRITE_ERRORS, delete, get, post};
@@ -30,6 +32,13 @@ const SPLIT: Param = Param {
     about: "Make an event of each line of JSON in the body, or of each item of a JSON array.",
 };
 
+const SUMMARY: Param = Param {
+    name: "summary",
+    kind: Kind::Flag,
+    about: "Respond with counts and the first refusals, within 2 KB. A split of over 1,000 records \
+            always does.",
+};
+
 /// Error statuses of the deletion of one message.
 const CANCEL_ERRORS: &[u16] = &[400, 404, 409, 429, 500, 503, 504, 507];
 
@@ -41,10 +50,10 @@ const STREAM_ERRORS: &[u16] = &[400, 404, 422, 429, 500, 503, 504, 507];
 #[rustfmt::skip]
 pub fn messaging_routes() -> Vec<Route> {
     vec![
-        post("/v1/topics/{topic}/messages", "publish", publish::publish).query(&[EXPLAIN, ORDERED, SPLIT]).takes_events().returns::<PublishAnswer<'_>>(200).errors(WRITE_ERRORS),
+        post("/v1/topics/{topic}/messages", "publish", publish::publish).query(&[EXPLAIN, ORDERED, SPLIT, SUMMARY]).takes_events().returns::<PublishAnswer<'_>>(200).errors(WRITE_ERRORS),
         post("/v1/topics/{topic}/webhook", "receive_webhook", webhook::accept).takes_webhook().returns::<PublishAnswer<'_>>(200).errors(WRITE_ERRORS),
         get("/v1/queues/{queue}/messages", "peek", peek::peek).query(peek::PARAMS).returns::<Page<peek::PeekedMessage<'_>>>(200).errors(READ_ERRORS),
-        post("/v1/queues/{queue}/messages", "send", send::send).query(&[ORDERED, SPLIT]).takes_events().returns::<PublishAnswer<'_>>(200).errors(WRITE_ERRORS),
+        post("/v1/queues/{queue}/messages", "send", send::send).query(&[ORDERED, SPLIT, SUMMARY]).takes_events().returns::<PublishAnswer<'_>>(200).errors(WRITE_ERRORS),
         delete("/v1/queues/{queue}/messages/{sequence}", "delete_message", maintenance::cancel).returns_nothing(204).errors(CANCEL_ERRORS),
         post("/v1/queues/{queue}/receive", "receive", receive::receive).always_admitted().takes::<receive::ReceiveBody<'_>>(false).returns::<receive::ReceiveAnswer>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/ack", "ack", settle::ack).always_admitted().takes::<settle::AckBody<'_>>(true).returns::<settle::AckAnswer<'_>>(200).errors(WRITE_ERRORS),
@@ -53,6 +62,7 @@ pub fn messaging_routes() -> Vec<Route> {
         post("/v1/queues/{queue}/reject", "reject", settle::reject).always_admitted().takes::<settle::RejectBody<'_>>(true).returns::<settle::RejectAnswer<'_>>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/extend", "extend", settle::extend).always_admitted().takes::<settle::ExtendBody<'_>>(true).returns::<settle::ExtendAnswer<'_>>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/rewind", "rewind", rewind::rewind).keyed().takes::<rewind::RewindBody>(true).returns::<rewind::RewindAnswer>(200).errors(WRITE_ERRORS),
+        post("/v1/queues/{queue}/retry", "retry_now", retry::retry_now).takes::<retry::RetryBody>(false).returns::<retry::RetryAnswer>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/transactions", "prepare", transaction::prepare).keyed().takes::<transaction::PrepareBody<'_>>(true).returns::<transaction::PrepareAnswer>(201).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/transactions/{sequence}/commit", "commit", transaction::commit).returns::<transaction::CommitAnswer>(200).errors(WRITE_ERRORS),
         post("/v1/queues/{queue}/transactions/{sequence}/rollback", "roll_back_transaction", transaction::roll_back).returns_nothing(204).errors(WRITE_ERRORS),

@@ -1,23 +1,44 @@
 //! `POST /v1/queues/{queue}/messages`: sends events directly to a queue.
 
-use crate::api::messaging::publish::{Target, respond};
+use millrace_service::SplitTarget;
+
+use crate::api::messaging::publish::{
+    Flags, Target, respond_as_asked, shorten_if_asked, store_split,
+};
 use crate::api::messaging::{decode, leader};
 use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::Response;
 
 pub(crate) async fn send(mut call: Call) -> Result<Response, Failure> {
+    let result = send_events(&mut call).await;
+    result.map_err(|failure| shorten_if_asked(&call, failure))
+}
+
+async fn send_events(call: &mut Call) -> Result<Response, Failure> {
     let service = call.service().clone();
     let messaging = service.messaging();
     let queue = messaging.queue_for_events(call.principal, call.param("queue"));
     let queue = queue.await;
     let (query, queue) =
         call.query_for(queue, |it| it.settings.config.ignore_unknown_parameters)?;
-    let (is_ordered, splits) = (query.flag("ordered"), query.flag("split"));
+    let flags = Flags::of_send(&query);
+
     let resource_path = ["/queues/", queue.name.as_str()].concat();
-    let mut decoded = decode::read(&mut call, &resource_path, splits).await?;
-    decoded.options.is_ordered = is_ordered;
-    let published = messaging.send(&queue, decoded.events, decoded.options);
-    let response = respond(&published.await?, &decoded.form, Target::Queue)?;
-    Ok(leader::add_for_queue(&call, response))
+    let response = if flags.splits {
+        let records = Box::pin(decode::read_split(call, &resource_path)).await?;
+        Box::pin(store_split(
+            call,
+            SplitTarget::Queue(&queue),
+            &records,
+            flags,
+        ))
+        .await?
+    } else {
+        let mut decoded = decode::read(call, &resource_path).await?;
+        decoded.options.is_ordered = flags.is_ordered;
+        let published = messaging.send(&queue, decoded.events, decoded.options);
+        respond_as_asked(&published.await?, decoded.form, Target::Queue, flags)?
+    };
+    Ok(leader::add_for_queue(call, response))
 }

@@ -42,6 +42,7 @@ impl Machine<dyn Tables> {
         match command {
             Command::Publish(it) => blocks_publish(it),
             Command::Transfer(it) => blocks_link(&it.events),
+            Command::SplitPart(part) => blocks_link(&part.events),
             Command::Pull(it) => blocks_link(&it.events),
             Command::Conclude(conclude) => conclude.events.iter().any(|it| {
                 it.topic.is_some_and(topic_moves)

@@ -85,6 +85,8 @@ impl Naive {
             | Command::RedriveSelected(_)
             | Command::Import(_)
             | Command::Transfer(_)
+            | Command::SplitPart(_)
+            | Command::RetryNow(_)
             | Command::Confirm(_)
             | Command::Pull(_)
             | Command::ConfirmWithTally(_)

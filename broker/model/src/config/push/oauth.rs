@@ -1,5 +1,7 @@
 //! The OAuth 2 client credentials with which a push gets its tokens (RFC 6749, 4.4).
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -16,6 +18,19 @@ pub const NO_TOKEN: &str = "no OAuth token";
 
 /// The JSON Pointer of the client secret in a queue's configuration.
 pub const CLIENT_SECRET: &str = "/push/oauth/client_secret";
+
+/// Form fields that have a setting of their own, or hold a credential that `form` would show.
+const RESERVED_FIELDS: [&str; 9] = [
+    "audience",
+    "client_assertion",
+    "client_id",
+    "client_secret",
+    "grant_type",
+    "password",
+    "refresh_token",
+    "resource",
+    "scope",
+];
 
 /// The client credentials with which a push gets its bearer tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -40,6 +55,13 @@ pub struct PushOAuth {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 2_048)]
     pub audience: Option<String>,
+    /// The resource to request a token for (RFC 8707), which servers such as AD FS require.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 2_048)]
+    pub resource: Option<String>,
+    /// Further form fields of the token request, at most 16. They are not secret.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub form: BTreeMap<String, String>,
     /// How the client's identifier and secret are sent.
     #[serde(default)]
     pub client_auth: ClientAuth,
@@ -84,6 +106,7 @@ impl PushOAuth {
             ("client_secret", secret),
             ("scope", self.scope.as_ref()),
             ("audience", self.audience.as_ref()),
+            ("resource", self.resource.as_ref()),
         ];
         let (mut problems, most) = (Vec::new(), limit::PUSH_URL_BYTES_MAX);
         let mut add = |field: &str, code, detail: &str| {
@@ -99,6 +122,9 @@ impl PushOAuth {
                     &format!("must have 1 to {most} bytes, on one line"),
                 );
             }
+        }
+        if let Some(detail) = self.form_problem() {
+            add("form", "invalid_value", &detail);
         }
         if !is_endpoint(&self.token_url) {
             add("token_url", "invalid_url", NO_ENDPOINT);
@@ -119,6 +145,31 @@ impl PushOAuth {
             );
         }
         problems
+    }
+
+    fn form_problem(&self) -> Option<String> {
+        if let Some(name) = RESERVED_FIELDS
+            .iter()
+            .find(|name| self.form.contains_key(**name))
+        {
+            return Some(format!(
+                "cannot have `{name}`: the broker sets the grant and the credentials, and `scope`, \
+                 `audience` and `resource` are settings of `oauth`"
+            ));
+        }
+
+        let (fields_max, bytes_max) = (limit::OAUTH_FORM_FIELDS_MAX, limit::PUSH_URL_BYTES_MAX);
+        let is_valid = |text: &String| {
+            (1..=bytes_max).contains(&text.len()) && !text.contains(char::is_control)
+        };
+        if self.form.len() <= fields_max && self.form.keys().chain(self.form.values()).all(is_valid)
+        {
+            return None;
+        }
+        Some(format!(
+            "must have at most {fields_max} fields, whose names and values have 1 to {bytes_max} \
+             bytes on one line"
+        ))
     }
 }
 

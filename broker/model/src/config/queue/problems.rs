@@ -18,6 +18,8 @@ impl QueueConfig {
             .chain(out_of_range(self.partition_ranges()))
             .chain(self.partition_conflict())
             .chain(self.endless())
+            .chain(self.overflow_conflict())
+            .chain(self.rejection_conflict())
             .chain(self.transactions.iter().flat_map(Transactions::problems))
             .chain(self.push.as_deref().into_iter().flat_map(Push::problems))
             .chain(self.labels.problems())
@@ -171,6 +173,43 @@ impl QueueConfig {
         let detail = "`drop_oldest` requires a limit: also set `max_entries` or `max_bytes`";
         let is_endless = self.overflow == Overflow::DropOldest && !has_limit;
         is_endless.then(|| Problem::new("/overflow", "conflicting_settings", detail))
+    }
+
+    /// The first requirement of `overflow: dead_letter` that the queue does not meet.
+    fn overflow_conflict(&self) -> Option<Problem> {
+        if self.overflow != Overflow::DeadLetter {
+            return None;
+        }
+
+        let requirement = if self.kind == QueueKind::Fifo {
+            "would break the order of a FIFO queue: use `refuse`"
+        } else if self.partitions_max() > 1 {
+            "is not available for a partitioned queue: use `refuse`"
+        } else if self.max_entries.or(self.max_bytes).is_none() {
+            "requires a limit: also set `max_entries` or `max_bytes`"
+        } else if self.dead_letter.is_none() {
+            "requires a dead-letter queue: also set `dead_letter`"
+        } else {
+            return None;
+        };
+        let detail = format!("`overflow: dead_letter` {requirement}");
+        Some(Problem::new("/overflow", "conflicting_settings", detail))
+    }
+
+    /// Without a dead-letter queue, an endpoint's bug would delete messages for good.
+    fn rejection_conflict(&self) -> Option<Problem> {
+        let push = self.push.as_deref()?;
+        if push.reject_statuses.is_empty() || self.dead_letter.is_some() {
+            return None;
+        }
+
+        let detail =
+            "requires a dead-letter queue for the rejected messages: also set `dead_letter`";
+        Some(Problem::new(
+            "/push/reject_statuses",
+            "conflicting_settings",
+            detail,
+        ))
     }
 
     /// Lists that are too long.

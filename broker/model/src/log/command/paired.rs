@@ -4,8 +4,8 @@ use super::Confirm;
 use super::{
     Advance, Close, Command, Conclude, CorrectEvents, Deliver, Delivered, Discard, Import, Migrate,
     Publish, Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected,
-    RedriveStep, Replay, Rewind, Send, SetState, Settle, StageState, StartRedo, StartRedrive,
-    StopRedo, StopRedrive, TakeOver, Withhold,
+    RedriveStep, Replay, RetryNow, Rewind, Send, SetState, Settle, StageState, StartRedo,
+    StartRedrive, StopRedo, StopRedrive, TakeOver, Withhold,
 };
 use crate::Timestamp;
 use crate::base::refusal::Refusal;
@@ -60,6 +60,7 @@ paired! {
     RedriveSelected => Redriven(u64),
     RedriveStep => RedriveProgress(RedriveProgress),
     Rewind => Rewound(Rewound),
+    RetryNow => Rewound(Rewound),
     StartRedrive => RedriveTask(RedriveTask),
     StopRedrive => RedriveTask(RedriveTask),
     RedriveParked => ParkedRedriven(ParkedRedriven),

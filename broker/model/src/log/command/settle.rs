@@ -171,6 +171,17 @@ pub struct Rewind {
     pub until: Option<u64>,
 }
 
+/// Ends the delays of entries that have been received before. Needs [`Feature::Pressure`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetryNow {
+    /// The queue.
+    pub queue: QueueId,
+    /// Only entries from this sequence on.
+    pub from: u64,
+    /// Only entries before this sequence; `None` for the queue's next sequence.
+    pub until: Option<u64>,
+}
+
 impl Settle {
     /// Applies one verb to all receipts.
     #[must_use]

@@ -39,6 +39,7 @@ fn catalog(own: PolicyConfig, of_team: PolicyConfig, of_queue: ResourcePolicyCon
     let (name, queue) = named("a", QueueConfig::default());
     let queue = Queue {
         partitioning: Default::default(),
+        tracked_since: None,
         id: QueueId(1),
         group: GroupId::DATA,
         name: name.clone(),

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use millrace_model::FormatVersion;
 use millrace_model::catalog::{Link, Queue};
 use millrace_model::config::link::{Cause, LinkConfig, Parts};
+use millrace_model::config::queue::Overflow;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::log::command::{EventDeduplication, PullKind, PullOrigin};
@@ -153,7 +155,7 @@ impl Messaging<'_> {
                 },
                 origin: PullOrigin {
                     accepted_at: sent_at,
-                    letter: letter.map(|it| Box::new(shortened(it))),
+                    letter: letter.map(|it| Box::new(storable(it, catalog.version))),
                 },
                 receives: shared.map_or(0, |_| past.receives),
                 ttl_ends: past
@@ -187,7 +189,10 @@ impl Messaging<'_> {
         let queues = match local {
             Destination::Queue(name) => {
                 let may_drop = current_config(&catalog, link).drops_oldest(catalog.version);
-                let can_refuse = |it: &&Arc<Queue>| it.is_limited() || it.is_bounded() && !may_drop;
+                let can_refuse = |queue: &&Arc<Queue>| {
+                    let drops = may_drop && queue.settings.config.overflow == Overflow::DropOldest;
+                    queue.is_bounded() && !drops
+                };
                 Vec::from_iter(catalog.queues.get(name).filter(can_refuse))
             }
             Destination::Topic(name) => refusing_queues(&catalog, name),
@@ -313,7 +318,8 @@ fn adopt_letter(
     }
 }
 
-fn shortened(mut letter: DeadLetterOrigin) -> DeadLetterOrigin {
+fn storable(mut letter: DeadLetterOrigin, format: FormatVersion) -> DeadLetterOrigin {
+    letter.death = letter.death.stored_at(format);
     letter.reason = (letter.reason).map(|it| cut(&it, limit::REJECT_REASON_BYTES_MAX));
     letter
 }

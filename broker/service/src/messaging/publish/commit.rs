@@ -118,15 +118,22 @@ impl<'a> Publishing<'a> {
                 plans => plans?,
             };
             permit.grow_to(body_bytes + size::attempt_bytes(admitted.as_ref(), &plans))?;
-            let Draft { proposal, pending } = current.draft(snapshot, plans, refusals);
-            if proposal.payloads.is_empty() {
+            let Draft {
+                proposal,
+                mut pending,
+            } = current.draft(snapshot, plans, refusals);
+            let split = self.options.split;
+            if proposal.payloads.is_empty()
+                || split.is_some_and(|step| step.refuse_together(&mut pending))
+            {
                 return refused(pending);
             }
 
             let group = route.topic.group;
-            let outcome = if route.topic.arriving_from().is_some() || self.is_ordered() {
+            let is_special = self.is_ordered() || split.is_some();
+            let outcome = if route.topic.arriving_from().is_some() || is_special {
                 // Boxed, to keep the future of an ordinary publish small.
-                Box::pin(self.commit_arriving_or_ordered(&route.topic, proposal)).await?
+                Box::pin(self.commit_special(&route.topic, proposal)).await?
             } else {
                 context
                     .commit(group, proposal)
@@ -145,6 +152,25 @@ impl<'a> Publishing<'a> {
                 Err(refusal) => Box::pin(retries.after_refusal(context, refusal)).await?,
             }
         }
+    }
+
+    /// Admits and plans the events without committing them. The plans count in no score.
+    pub(super) async fn plan_ahead(&self) -> Result<Vec<Plan>, ServiceError> {
+        let catalog = self.messaging.context.log().catalog();
+        let route = lookup::live_topic(&catalog, self.topic.name.as_str())?;
+        let snapshot = Snapshot {
+            catalog: &catalog,
+            route,
+            is_repeat: true,
+        };
+
+        if let Some(trial) = Trial::at(&catalog, route) {
+            return Ok(self.route_in_trial(trial, snapshot).await?.1);
+        }
+        let admitted = self.admit(snapshot).await?;
+        self.with_admitted(route, admitted.as_ref())
+            .plan(snapshot)
+            .await
     }
 
     /// Admits and plans each event on the side that it draws.
@@ -223,11 +249,8 @@ impl<'a> Publishing<'a> {
         self.messaging.plan(request).instrument(span)
     }
 
-    async fn commit_arriving_or_ordered(
-        &self,
-        topic: &Topic,
-        proposal: Proposal<Publish>,
-    ) -> PublishResult {
+    /// Commits events that are ordered, a part of a split, or for a topic that is moving.
+    async fn commit_special(&self, topic: &Topic, proposal: Proposal<Publish>) -> PublishResult {
         let Some(from) = topic.arriving_from() else {
             return self.propose(topic.group, proposal).await;
         };
@@ -266,6 +289,10 @@ impl<'a> Publishing<'a> {
                 origin
                     .commit(context, group, events, 0..0, proposal.payloads)
                     .await
+            }
+            None if let Some(step) = self.options.split => {
+                let events = Transferred::Publish(proposal.command);
+                step.commit(context, group, events, proposal.payloads).await
             }
             None if self.options.is_ordered => {
                 let events = Transferred::Publish(proposal.command);

@@ -34,9 +34,10 @@ impl Messaging<'_> {
         published
     }
 
-    /// Within one account the names stay: a publisher must be able to report what blocks it.
-    fn redact_refusal(self, principal: Principal, topic: &Topic, error: &mut ServiceError) {
-        if self.auth().home(principal) == self.context.account() {
+    /// Hides names in the error of a publisher of another account. Within one account they stay: a
+    /// publisher must be able to report what blocks it.
+    pub fn redact_refusal(self, principal: Principal, topic: &Topic, error: &mut ServiceError) {
+        if !principal.who.is_user() || self.auth().home(principal) == self.context.account() {
             return;
         }
         match error {

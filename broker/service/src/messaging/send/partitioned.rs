@@ -46,6 +46,7 @@ impl Sending<'_> {
         }
         (self.check)(&queue)?;
         let (mut items, name) = (self.items(&queue), queue.name.clone());
+        self.check_split_capacity(&queue, &items).await?;
         self.send_items(queue, &mut items).await;
         let errors: Vec<_> = items
             .iter()
@@ -75,6 +76,31 @@ impl Sending<'_> {
             parked: 0,
         };
         Ok(Ok(self.request.slots.iter().map(result).collect()))
+    }
+
+    /// Refuses the first part of a split if one of its partitions is full, because no command spans
+    /// them all. Later parts can go to any partition.
+    async fn check_split_capacity(self, queue: &Queue, items: &[Item]) -> Result<(), ServiceError> {
+        let Some(rest) = self.options.split.and_then(|step| step.rest) else {
+            return Ok(());
+        };
+        if !queue.is_bounded() {
+            return Ok(());
+        }
+
+        let used = BTreeSet::from_iter(items.iter().filter_map(|item| item.next));
+        let partitions = queue
+            .partitions()
+            .filter(|partition| rest.records > 0 || used.contains(&partition.partitioning.index));
+        let full = self
+            .messaging
+            .full_queues(Vec::from_iter(partitions))
+            .await?;
+        if full.is_empty() {
+            Ok(())
+        } else {
+            Err(Refusal::QueueFull(queue.name.to_string()).into())
+        }
     }
 
     /// Finds the results of a batch that was recorded as a whole while the queue had one partition.
@@ -219,6 +245,10 @@ impl Sending<'_> {
                 Some(origin) => {
                     let (events, indexes) = (Transferred::Send(command), indexes.into_iter());
                     Box::pin(origin.commit(context, group, events, indexes, payloads)).await??
+                }
+                None if let Some(step) = self.options.split => {
+                    let (step, events) = (step.without_limits(), Transferred::Send(command));
+                    Box::pin(step.commit(context, group, events, payloads)).await??
                 }
                 None => {
                     context

@@ -244,7 +244,7 @@ fn check_capacity(
         };
         let queue = lookup::queue(catalog, name.as_str())?;
         let config = &queue.settings.config;
-        let refuses = config.overflow == Overflow::Refuse
+        let refuses = config.overflow != Overflow::DropOldest
             && queue.partitions().any(|it| it.target() == home.target());
         // All of them may go to one partition.
         let max = config

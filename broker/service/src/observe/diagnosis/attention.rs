@@ -83,9 +83,10 @@ impl Observe<'_> {
             self.examine_links(scope),
             self.examine_deliveries(scope),
             self.examine_lookups(scope),
+            self.examine_requests(scope),
         );
         let mut unexamined = 0;
-        for (found, left) in <[ExaminedFindings; 5]>::from(parts).into_iter().chain([
+        for (found, left) in <[ExaminedFindings; 6]>::from(parts).into_iter().chain([
             self.examine_topics(scope),
             self.examine_early_drops(scope),
             self.examine_webhooks(scope),

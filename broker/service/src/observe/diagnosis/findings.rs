@@ -165,6 +165,14 @@ impl Facts<'_> {
                 let text = "The queue is full: each new event deletes the oldest message.";
                 (Cause::DropsOldest, Severity::Warn, text.to_owned())
             }
+            _ if let Some(target) = self.overflow_target() => {
+                let text = format!(
+                    "The queue is full: new deliveries go to its dead-letter queue {target}, and \
+                     sends are refused."
+                );
+                evidence.names = vec![target.to_string()];
+                (Cause::Overflows, Severity::Warn, text)
+            }
             _ => {
                 evidence.names.clone_from(&self.refusing);
                 let topics = match self.refusing.join(", ") {
@@ -180,6 +188,12 @@ impl Facts<'_> {
             }
         };
         Some(finding(code, severity, text, evidence).with(MAKE_SPACE))
+    }
+
+    fn overflow_target(&self) -> Option<&Name> {
+        let config = &self.queue.settings.config;
+        let rule = config.dead_letter.as_ref()?;
+        (config.overflow == Overflow::DeadLetter).then_some(&rule.queue)
     }
 
     /// Whether messages have been ready for a while, and none was received.

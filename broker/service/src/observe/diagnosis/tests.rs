@@ -16,6 +16,7 @@ fn name(text: &str) -> Name {
 fn queue(config: QueueConfig) -> Queue {
     Queue {
         partitioning: Default::default(),
+        tracked_since: None,
         id: QueueId::default(),
         group: GroupId::default(),
         name: name("mails"),

@@ -1,4 +1,4 @@
-//! The findings for topics whose incoming webhook accepts nothing.
+//! The findings for topics whose incoming webhook accepts nothing, or stores retries again.
 
 use millrace_model::catalog::Topic;
 use millrace_model::observe::board::StatsKey;
@@ -29,7 +29,9 @@ impl Observe<'_> {
                 .then_some(())?;
             let found = match webhook.usable_secrets(&keys) {
                 0 => closed(name),
-                _ => self.refused_deliveries(topic, scope.now)?,
+                _ => self
+                    .refused_deliveries(topic, scope.now)
+                    .or_else(|| short_window(topic))?,
             };
             Some(found.about(Object::Topic, name))
         });
@@ -75,4 +77,31 @@ fn closed(name: &str) -> Finding {
     let fix = Advice::new("Run {}.", [update]);
     let evidence = Evidence::default();
     finding(Cause::WebhookClosed, Severity::Bad, text, evidence).with(fix)
+}
+
+fn short_window(topic: &Topic) -> Option<Finding> {
+    let (name, config) = (topic.name.as_str(), &topic.settings.config);
+    let retries = config.webhook.as_ref()?.scheme.retry_seconds()?;
+    let window = config.deduplication_seconds;
+    if window >= retries {
+        return None;
+    }
+
+    let text = format!(
+        "topic {name} can store a webhook twice: its deduplication window is {window} s, and the \
+         sender retries for up to {} hours",
+        retries / 3_600
+    );
+    let update = CliCommand::new("topic update")
+        .operands(&[name])
+        .options(&format!("--deduplication-seconds {retries}"));
+    let fix = Advice::new(
+        "Run {}, or set `deduplication_seconds` in its project file.",
+        [update],
+    );
+    let evidence = Evidence {
+        seconds: Some(retries),
+        ..Evidence::default()
+    };
+    Some(finding(Cause::WebhookWindowShort, Severity::Warn, text, evidence).with(fix))
 }

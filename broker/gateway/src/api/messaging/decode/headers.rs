@@ -36,7 +36,10 @@ impl PublishHeaders {
         let key = idempotency_key(headers)?.map(scoped_digest);
         Ok(Self {
             options: Options {
-                deduplication: key.map(|key| deduplication(&key, headers, body, splits)),
+                deduplication: key.map(|key| DeduplicationKey {
+                    key: std::array::from_fn(|at| key[at]),
+                    request: request_digest(headers, body, splits),
+                }),
                 // The first 16 bytes of the digest are the stored key, and the rest is the secret.
                 key_secret: key.map(|key| std::array::from_fn(|at| key[16 + at])),
                 delay_ms: delay_ms(headers)?,
@@ -61,14 +64,9 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Failure> {
     Ok(Some(text))
 }
 
-/// Combines the digest of the key with a digest of the request's `Content-Type`, `ce-` headers and
-/// body, so that reuse of the key for a different request is detected.
-fn deduplication(
-    key: &[u8; 32],
-    headers: &HeaderMap,
-    body: &Bytes,
-    splits: bool,
-) -> DeduplicationKey {
+/// Returns a digest of the request's `Content-Type`, `ce-` headers and body. It tells a retry from
+/// a different request with the same key.
+pub(super) fn request_digest(headers: &HeaderMap, body: &Bytes, splits: bool) -> u64 {
     let mut request = digest::Digester::default();
     let mut parts: Vec<_> = headers
         .iter()
@@ -82,10 +80,7 @@ fn deduplication(
     }
     request.row(if splits { b"split" } else { b"" }, body);
     let request = request.finish().0;
-    DeduplicationKey {
-        key: std::array::from_fn(|at| key[at]),
-        request: u64::from_le_bytes(std::array::from_fn(|at| request[at])),
-    }
+    u64::from_le_bytes(std::array::from_fn(|at| request[at]))
 }
 
 fn delay_ms(headers: &HeaderMap) -> Result<Option<u64>, Failure> {

@@ -24,6 +24,9 @@ use crate::http::call::Call;
 use crate::http::{json, query};
 use crate::problem::Failure;
 use headers::PublishHeaders;
+pub(crate) use split::{Position, Records, is_repeated_by_shippers};
+
+const BATCH_TOO_LARGE: &str = "batch_too_large";
 
 /// All events of a request, in order.
 pub(crate) struct Decoded {
@@ -33,13 +36,12 @@ pub(crate) struct Decoded {
 }
 
 /// How a request carried its events, which decides the form of the response.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     /// One event. If it is refused, so is the request.
     Single,
     /// Several events, each with a result of its own.
     Batch,
-    /// As a batch, from a split body. It has the numbers of the lines, or none for an array.
-    Records(Vec<usize>),
 }
 
 /// The CloudEvents content mode of a request, or `Plain` for a body without attributes.
@@ -49,48 +51,24 @@ enum Mode {
     Structured,
     Binary,
     Plain,
-    /// Records of JSON, with the attributes of binary mode or none.
-    Split,
 }
 
 /// Reads and decodes the body. `resource_path` is the path of the topic or queue, and becomes the
-/// `source` of a plain body. With `splits`, the body has the data of several events.
+/// `source` of a plain body.
 ///
 /// # Errors
 /// Fails only if the whole request is invalid. An invalid event is reported in its own result.
-pub(crate) async fn read(
-    call: &mut Call,
-    resource_path: &str,
-    splits: bool,
-) -> Result<Decoded, Failure> {
-    let mode = match mode(call)? {
-        Mode::Batch | Mode::Structured if splits => {
-            let detail = "applies to a body of data, and not to CloudEvents in JSON";
-            return Err(query::invalid("split", detail));
-        }
-        _ if splits => Mode::Split,
-        mode => mode,
-    };
-    let code = match mode {
-        Mode::Batch | Mode::Split => "batch_too_large",
-        _ => "message_too_large",
+pub(crate) async fn read(call: &mut Call, resource_path: &str) -> Result<Decoded, Failure> {
+    let mode = mode(call)?;
+    let (form, code) = match mode {
+        Mode::Batch => (Form::Batch, BATCH_TOO_LARGE),
+        _ => (Form::Single, "message_too_large"),
     };
     let bytes_max = call.gateway.config().request_bytes_max;
     let body = call.read_body(bytes_max, code).await?;
-    let publish_headers = PublishHeaders::read(call, resource_path, &body, splits)?;
+    let publish_headers = PublishHeaders::read(call, resource_path, &body, false)?;
     let finish = |event: Result<Event, Refused>| Ok(with_trace(event?, &publish_headers));
-    let mut form = if mode == Mode::Batch {
-        Form::Batch
-    } else {
-        Form::Single
-    };
     let events = match mode {
-        Mode::Split => {
-            let body = json::to_utf8(call, body, bytes_max, code)?;
-            let records = split::read(call, resource_path, &publish_headers, &body)?;
-            form = records.form;
-            records.events.into_iter().map(finish).collect()
-        }
         Mode::Batch => {
             let body = json::to_utf8(call, body, bytes_max, code)?;
             let events = batch::read(&body, call.gateway.config().request_events_max)?;
@@ -114,6 +92,20 @@ pub(crate) async fn read(
         form,
         options: publish_headers.options,
     })
+}
+
+/// As [`read`], for a body with the data of several events.
+pub(crate) async fn read_split(call: &mut Call, resource_path: &str) -> Result<Records, Failure> {
+    if matches!(mode(call)?, Mode::Batch | Mode::Structured) {
+        let detail = "applies to a body of data, and not to CloudEvents in JSON";
+        return Err(query::invalid("split", detail));
+    }
+
+    let bytes_max = call.gateway.config().request_bytes_max;
+    let body = call.read_body(bytes_max, BATCH_TOO_LARGE).await?;
+    let publish_headers = PublishHeaders::read(call, resource_path, &body, true)?;
+    let body = json::to_utf8(call, body, bytes_max, BATCH_TOO_LARGE)?;
+    Records::read(call, resource_path, publish_headers, body)
 }
 
 /// Adds the request's trace to the event. The trace does not count as part of the published event.

@@ -8,20 +8,29 @@ use millrace_service::{EventResult, Published};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::messaging::decode::Form;
+use crate::api::messaging::decode::{Form, Position, Records, is_repeated_by_shippers};
 use crate::http::json;
 use crate::problem::{Failure, ProblemDocument};
 use crate::response::Response;
 
 /// The response to a publish.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, ToSchema)]
 pub(crate) struct PublishAnswer<'a> {
-    /// One result per event, in order.
-    messages: Vec<MessageResult<'a>>,
+    /// In a summary, the number of accepted events, including duplicates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) accepted: Option<usize>,
+    /// In a summary, the number of duplicates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) duplicates: Option<usize>,
+    /// In a summary, the number of events that were not accepted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) refused: Option<usize>,
+    /// One result per event, in order. A summary has only those of the first refused events.
+    pub(super) messages: Vec<MessageResult<'a>>,
 }
 
 /// The result of one event: its sequence, or why it was refused.
-#[derive(Serialize, ToSchema)]
+#[derive(Default, Serialize, ToSchema)]
 pub(crate) struct MessageResult<'a> {
     /// The event's id, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,6 +53,9 @@ pub(crate) struct MessageResult<'a> {
     /// With `?split=true`, the line of a refused event, from 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     line: Option<usize>,
+    /// In a summary, the place of a refused event in an array, from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    item: Option<usize>,
     /// Why it was refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<ProblemDocument>,
@@ -97,8 +109,22 @@ impl<'a> MessageResult<'a> {
             deliveries,
             duplicate: accepted.is_some_and(|it| it.is_duplicate),
             subscriptions: event.explained.iter().map(subscription).collect(),
-            line: None,
             error: error.map(|it| Failure::from(it.clone()).document()),
+            ..Self::default()
+        }
+    }
+
+    /// The entry of a refused event in a summary.
+    pub(super) fn refused_at(position: Position, failure: &Failure) -> Self {
+        let (line, item) = match position {
+            Position::Line(number) => (Some(number), None),
+            Position::Item(number) => (None, Some(number)),
+        };
+        Self {
+            line,
+            item,
+            error: Some(failure.document()),
+            ..Self::default()
         }
     }
 }
@@ -116,58 +142,76 @@ fn subscription(explained: &Explained) -> SubscriptionResult<'_> {
     }
 }
 
-/// The response to a refused batch: the problem that decides its status, and all results.
+/// The response to a refused batch: the problem that decides its status, and the results.
 #[derive(Serialize)]
 struct RefusedBatch<'a> {
     #[serde(flatten)]
     problem: ProblemDocument,
-    messages: &'a [MessageResult<'a>],
+    #[serde(flatten)]
+    answer: &'a PublishAnswer<'a>,
 }
 
 /// Builds the response. Its status is 200 if any event was accepted, and otherwise that of the
-/// first problem. For a split body, a problem that a retry can solve always decides it.
+/// first problem.
 ///
 /// # Errors
 /// The event's problem, if the request is not a batch and its event was refused.
 pub(crate) fn respond(
     published: &Published,
-    form: &Form,
+    form: Form,
     target: Target,
 ) -> Result<Response, Failure> {
-    let mut events = published.events();
-    let first_failure = events.find_map(|(_, event)| event.result.as_ref().err().cloned());
-    let first_failure = first_failure.map(Failure::from);
-    if matches!(form, Form::Single)
-        && let Some(failure) = first_failure
-    {
-        return Err(failure);
+    match published.errors().next() {
+        Some(error) if form == Form::Single => Err(error.clone().into()),
+        _ => Ok(batch_response(published, &full_answer(published, target))),
     }
-    let mut messages: Vec<_> = published
-        .events()
-        .map(|(id, event)| MessageResult::new(id, event, target))
-        .collect();
-    if let Form::Records(numbers) = form {
-        for (message, number) in messages.iter_mut().zip(numbers) {
-            message.line = message.error.is_some().then_some(*number);
-        }
-        // Log shippers read only the status, and would never send such a record again.
-        let errors = published
-            .events()
-            .filter_map(|(_, it)| it.result.as_ref().err());
-        let mut failures = errors.map(|it| Failure::from(it.clone()));
-        if let Some(failure) = failures.find(|it| matches!(it.status().as_u16(), 429 | 500..)) {
-            return Ok(refused_batch(&failure, &messages));
-        }
-    }
-    let any_accepted = published.events().any(|(_, event)| event.result.is_ok());
-    Ok(match &first_failure {
-        Some(failure) if !any_accepted => refused_batch(failure, &messages),
-        _ => json::response(StatusCode::OK, &PublishAnswer { messages }),
-    })
 }
 
-fn refused_batch(failure: &Failure, messages: &[MessageResult<'_>]) -> Response {
+/// As [`respond`], with the lines of refused records. A problem that a repeat can solve decides the
+/// status, because log shippers read nothing else.
+pub(super) fn respond_to_split(
+    published: &Published,
+    records: &Records,
+    target: Target,
+) -> Response {
+    let mut answer = full_answer(published, target);
+    for (index, message) in answer.messages.iter_mut().enumerate() {
+        if message.error.is_some()
+            && let Position::Line(number) = records.position(index)
+        {
+            message.line = Some(number);
+        }
+    }
+
+    match published
+        .errors()
+        .find(|error| is_repeated_by_shippers(error.code()))
+    {
+        Some(error) => refused_batch(&error.clone().into(), &answer),
+        None => batch_response(published, &answer),
+    }
+}
+
+fn full_answer(published: &Published, target: Target) -> PublishAnswer<'_> {
+    let results = published.events();
+    PublishAnswer {
+        messages: results
+            .map(|(id, event)| MessageResult::new(id, event, target))
+            .collect(),
+        ..PublishAnswer::default()
+    }
+}
+
+fn batch_response(published: &Published, answer: &PublishAnswer<'_>) -> Response {
+    let any_accepted = published.events().any(|(_, event)| event.result.is_ok());
+    match published.errors().next() {
+        Some(error) if !any_accepted => refused_batch(&error.clone().into(), answer),
+        _ => json::response(StatusCode::OK, answer),
+    }
+}
+
+pub(super) fn refused_batch(failure: &Failure, answer: &PublishAnswer<'_>) -> Response {
     let problem = failure.document();
-    let document = serde_json::to_vec(&RefusedBatch { problem, messages });
+    let document = serde_json::to_vec(&RefusedBatch { problem, answer });
     failure.response_with(document.expect("responses have string keys only"))
 }

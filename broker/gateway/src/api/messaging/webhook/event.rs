@@ -9,20 +9,27 @@ use millrace_model::base::digest::{self, Digester};
 use millrace_model::catalog::Topic;
 use millrace_model::event::Attribute;
 use millrace_model::exact::lossless;
-use millrace_model::{Data, Event, Feature, limit};
+use millrace_model::{Data, Event, Feature, Timestamp, limit};
 use millrace_service::ServiceError;
 use millrace_trust::webhook::{Hash, hmac};
 use percent_encoding::percent_decode;
 use serde_json::{Value, json};
 
-use super::sender::{Body, Challenge, Reply, Rule, Sender};
+use super::sender::{Body, Challenge, Reply, Rule, Sender, Unit};
 use super::signature::{Verified, header};
 use crate::api::messaging::decode::plain;
 use crate::http::call::Call;
+use crate::http::rfc3339;
 use crate::secrets::webhook_keys;
 
 /// The `type` of a delivery that names none.
 const DEFAULT_TYPE: &str = "millrace.webhook";
+
+/// The attribute with the sender's time of the event. `time` is that of its arrival.
+const SENDER_TIME: &str = "sendertime";
+
+/// The start of the year 3000, in milliseconds. A later time was meant in another unit.
+const SENDER_TIME_END_MS: u64 = 32_503_680_000_000;
 
 const JSON: &str = "application/json";
 
@@ -88,6 +95,14 @@ pub(super) fn read(
     event.source = format!("/topics/{}/webhook", topic.name);
     event.kind = DEFAULT_TYPE.to_owned();
     delivery.set_attributes(&sender.rules, &mut event)?;
+    if let Some(time) = sender
+        .event_time
+        .and_then(|(place, unit)| delivery.time(place, unit))
+    {
+        event
+            .extensions
+            .push((SENDER_TIME.to_owned(), Attribute::Text(time)));
+    }
     let mut other_ids = Vec::new();
     if event.id.is_empty() {
         let prefix = if sender.hashes_time {
@@ -216,6 +231,20 @@ impl Delivery<'_> {
         };
         let has_size = (1..=limit::ATTRIBUTE_BYTES_MAX).contains(&text.len());
         (has_size && !text.contains(char::is_control)).then_some(text)
+    }
+
+    /// Returns the time at `place` in the form of RFC 3339, if it is a time.
+    fn time(&self, place: &str, unit: Unit) -> Option<String> {
+        let text = self.value(place)?;
+        let Ok(number) = text.parse::<u64>() else {
+            return Timestamp::read(&text).map(|_| text);
+        };
+
+        let ms = match unit {
+            Unit::Seconds => number.checked_mul(1_000)?,
+            Unit::Milliseconds => number,
+        };
+        (ms < SENDER_TIME_END_MS).then(|| rfc3339::text(Timestamp(ms)))
     }
 
     fn required(&self, place: &str) -> Result<String, ServiceError> {

@@ -17,7 +17,9 @@ pub(super) struct Sender<'a> {
     /// Where the attributes come from. For each name, the first rule that has all its places wins.
     /// Without a rule for `id`, it is a keyed hash.
     pub(super) rules: Vec<Rule<'a>>,
-    /// Whether that hash covers the signed time, and not only the body.
+    /// The place of the time at which the event happened, and how a number there is meant.
+    pub(super) event_time: Option<(&'a str, Unit)>,
+    /// Whether a hash in place of `id` covers the signed time, and not only the body.
     pub(super) hashes_time: bool,
     pub(super) challenge: Option<Challenge<'a>>,
     /// Whether the sender acts on the body of a response, which must then be empty.
@@ -51,6 +53,13 @@ pub(super) enum Time<'a> {
     Header(Vec<&'a str>),
     /// In the item of the signature's header that has this prefix.
     Item(&'a str),
+}
+
+/// The unit of a time since 1970. A time can also be a text in the form of RFC 3339.
+#[derive(Clone, Copy)]
+pub(super) enum Unit {
+    Seconds,
+    Milliseconds,
 }
 
 /// How a body becomes the data of the event.
@@ -172,6 +181,7 @@ fn stripe() -> Sender<'static> {
             rule("source", "https://api.stripe.com", &[]),
             rule("subject", "", &["/data/object/id"]),
         ],
+        event_time: Some(("/created", Unit::Seconds)),
         ..Sender::default()
     }
 }
@@ -194,6 +204,7 @@ fn standard() -> Sender<'static> {
             rule("id", "", &["svix-id"]),
             rule("type", "", &["/type"]),
         ],
+        event_time: Some(("/timestamp", Unit::Seconds)),
         ..Sender::default()
     }
 }
@@ -221,9 +232,13 @@ fn slack() -> Sender<'static> {
             rule("source", "https://slack.com", &[]),
             rule("subject", "", &["/command"]),
             rule("subject", "", &["/event/channel"]),
+            rule("subject", "", &["/event/channel/id"]),
+            rule("subject", "", &["/event/item/channel"]),
+            rule("subject", "", &["/channel/id"]),
             rule("team", "", &["/team_id"]),
             rule("team", "", &["/team/id"]),
         ],
+        event_time: Some(("/event_time", Unit::Seconds)),
         challenge: Some(Challenge {
             when: ("/type", "url_verification"),
             token_from: "/challenge",
@@ -253,7 +268,10 @@ fn shopify() -> Sender<'static> {
             rule("subject", "", &["/id"]),
             rule("shop", "", &["x-shopify-shop-domain"]),
             rule("apiversion", "", &["x-shopify-api-version"]),
+            rule("eventid", "", &["x-shopify-event-id"]),
+            rule("test", "", &["x-shopify-test"]),
         ],
+        event_time: Some(("x-shopify-triggered-at", Unit::Seconds)),
         ..Sender::default()
     }
 }
@@ -293,6 +311,7 @@ fn zoom() -> Sender<'static> {
             rule("source", "https://zoom.us", &[]),
             rule("subject", "", &["/payload/object/id"]),
         ],
+        event_time: Some(("/event_ts", Unit::Milliseconds)),
         challenge: Some(Challenge {
             when: ("/event", "endpoint.url_validation"),
             token_from: "/payload/plainToken",
@@ -320,6 +339,7 @@ fn paddle() -> Sender<'static> {
             rule("source", "https://api.paddle.com", &[]),
             rule("subject", "", &["/data/id"]),
         ],
+        event_time: Some(("/occurred_at", Unit::Seconds)),
         ..Sender::default()
     }
 }

@@ -11,21 +11,15 @@ use super::{Facts, WAITED_MIN, are, became, counted, finding};
 /// After a success, this many failures in a row count as an outage at once.
 const OUTAGE_FAILURES_MIN: usize = 3;
 
+/// An endpoint counts as busy for this long after a 429 or 503. The broker tests its limit sooner.
+const BUSY_MS: u64 = 120_000;
+
 impl Facts<'_> {
     pub(super) fn push_findings(&self, push: &Push) -> Vec<Finding> {
         if push.paused {
             return Vec::from_iter(self.paused());
         }
-        let last_failure = self.pushes.failures.front();
-        let lacks_token =
-            last_failure.is_some_and(|it| it.status.is_none() && it.text.starts_with(NO_TOKEN));
-        let fix = Advice::new(
-            match lacks_token {
-                true => "Check `push.oauth` and the token endpoint. {} shows the failures.",
-                false => "Check the endpoint. {} shows its responses.",
-            },
-            [self.command("attempts", &self.queue.name)],
-        );
+        let fix = self.push_advice(push);
         if let Some(outage) = self
             .outage()
             .or_else(|| self.outage_without_attempts())
@@ -55,12 +49,45 @@ impl Facts<'_> {
             ),
             ..it
         });
-        let slow = self.growing().map(|it| {
-            it.with(
-                "Raise `push.max_in_flight` or `push.max_per_second`, or speed up the endpoint.",
-            )
+        let slow = self.growing().map(|found| {
+            found.with(if self.is_endpoint_busy() {
+                "The endpoint responds with 429 or 503, so the broker sends fewer requests at once \
+                 than `push.max_in_flight`. Raise the endpoint's capacity, or use the format `batch`."
+            } else {
+                "Raise `push.max_in_flight` or `push.max_per_second`, or speed up the endpoint."
+            })
         });
         [retries, poison, slow].into_iter().flatten().collect()
+    }
+
+    /// The advice for the last failure.
+    fn push_advice(&self, push: &Push) -> Advice {
+        let last = self.pushes.failures.front();
+        let text = match last.map(|failure| (failure.status, &failure.text)) {
+            Some((None, text)) if text.starts_with(NO_TOKEN) => {
+                "Check `push.oauth` and the token endpoint. {} shows the failures."
+            }
+            Some((Some(401 | 403), _)) if push.oauth.is_some() => {
+                "The endpoint refuses fresh tokens too, so they are renewed ever more rarely. Check \
+                 `scope`, `audience` and `resource` of `push.oauth`. {} shows the failures."
+            }
+            Some((Some(429), _)) => {
+                "The endpoint limits its requests. Set `push.max_per_second` or \
+                 `push.max_in_flight` to its limit. {} shows the failures."
+            }
+            _ if push.oauth.is_some() || push.headers.is_some() => {
+                "Check the endpoint. {} shows its statuses."
+            }
+            _ => "Check the endpoint. {} shows its responses.",
+        };
+        Advice::new(text, [self.command("attempts", &self.queue.name)])
+    }
+
+    /// Whether the endpoint has recently asked for fewer requests.
+    fn is_endpoint_busy(&self) -> bool {
+        self.pushes.failures.front().is_some_and(|last| {
+            matches!(last.status, Some(429 | 503)) && self.now.since(last.at) < BUSY_MS
+        })
     }
 
     fn paused(&self) -> Option<Finding> {

@@ -1,12 +1,13 @@
-//! The webhook deliveries that a node has recently refused, by topic and cause.
+//! The requests that a node has recently refused, by topic and cause.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
 use crate::base::id::TopicId;
+use crate::{Timestamp, limit};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -33,16 +34,19 @@ impl RefusalCount {
 /// The recent refusals of a topic, by cause.
 pub type RefusalCounts = BTreeMap<String, RefusalCount>;
 
-/// The refusals of each topic, by the hour since 1970.
-type Hours = BTreeMap<u64, BTreeMap<TopicId, RefusalCounts>>;
+/// The recent refusals of several topics.
+pub type RefusalsByTopic = BTreeMap<TopicId, RefusalCounts>;
+
+/// The refusals of each hour since 1970.
+type Hours = BTreeMap<u64, RefusalsByTopic>;
 
 /// The refusals of a node. Causes are error codes, so a sender cannot make this grow.
 #[derive(Debug, Default)]
-pub struct WebhookRefusals(Mutex<Hours>);
+pub struct RecentRefusals(Mutex<Hours>);
 
-impl WebhookRefusals {
-    /// Counts a refused delivery.
-    pub fn record(&self, topic: TopicId, cause: &str, now: Timestamp) {
+impl RecentRefusals {
+    /// Counts a refused request, and returns how many had this topic and cause in this hour.
+    pub fn record(&self, topic: TopicId, cause: &str, now: Timestamp) -> u64 {
         let mut hours = self.recent(now);
         let causes = hours.entry(now.0 / HOUR_MS).or_default().entry(topic);
         let refusal = RefusalCount {
@@ -50,13 +54,24 @@ impl WebhookRefusals {
             last_at: now,
         };
         let counted = causes.or_default().entry(cause.to_owned());
-        counted.or_default().add(refusal);
+        let counted = counted.or_default();
+        counted.add(refusal);
+        counted.count
     }
 
     /// Returns the refusals of the last day.
     #[must_use]
     pub fn of(&self, topic: TopicId, now: Timestamp) -> RefusalCounts {
         sum(self.recent(now).values().filter_map(|it| it.get(&topic)))
+    }
+
+    /// Returns the refusals of the last day, for the topics that had the most.
+    #[must_use]
+    pub fn by_topic(&self, now: Timestamp) -> RefusalsByTopic {
+        let mut topics = Vec::from_iter(sum_by_topic(self.recent(now).values()));
+        let total = |counts: &RefusalCounts| counts.values().map(|cause| cause.count).sum::<u64>();
+        topics.sort_by_key(|(_, counts)| Reverse(total(counts)));
+        topics.into_iter().take(limit::REPORT_COUNTS_MAX).collect()
     }
 
     fn recent(&self, now: Timestamp) -> MutexGuard<'_, Hours> {
@@ -75,13 +90,23 @@ pub fn sum<'c>(parts: impl Iterator<Item = &'c RefusalCounts>) -> RefusalCounts 
     all
 }
 
+/// As [`sum`], for each topic.
+pub fn sum_by_topic<'c>(parts: impl Iterator<Item = &'c RefusalsByTopic>) -> RefusalsByTopic {
+    let mut all = RefusalsByTopic::new();
+    for (topic, counts) in parts.flatten() {
+        let so_far = all.entry(*topic).or_default();
+        *so_far = sum([&*so_far, counts].into_iter());
+    }
+    all
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn refusals_are_summed_by_topic_and_cause_and_forgotten_after_a_day() {
-        let (refusals, at) = (WebhookRefusals::default(), |it| Timestamp(it * HOUR_MS));
+        let (refusals, at) = (RecentRefusals::default(), |it| Timestamp(it * HOUR_MS));
         for (topic, cause, hour) in [(1, "a", 0), (1, "b", 0), (1, "a", 5), (2, "a", 5)] {
             refusals.record(TopicId(topic), cause, at(hour));
         }

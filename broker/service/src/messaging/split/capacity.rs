@@ -1,0 +1,79 @@
+//! Checks the queues that the command of a split's first part does not see: those of later parts,
+//! and the other partitions of a queue.
+
+use std::collections::BTreeSet;
+
+use futures::future::try_join_all;
+use millrace_model::catalog::Queue;
+use millrace_model::messaging::intake::{Intake, Vacancy};
+use millrace_model::{Query, Refusal, limit};
+
+use super::{Split, SplitTarget};
+use crate::{Messaging, ServiceError};
+
+impl Split<'_> {
+    /// Refuses the request if a later part goes to a full queue. Those parts are planned ahead only
+    /// while a queue is full.
+    pub(super) async fn check_later_parts(&self) -> Result<(), ServiceError> {
+        let SplitTarget::Topic { topic, .. } = self.target else {
+            return Ok(());
+        };
+        if self.records.count() <= limit::REQUEST_EVENTS_MAX {
+            return Ok(());
+        }
+
+        let context = self.messaging.context;
+        let catalog = context.full_catalog();
+        let reachable = catalog.reachable(&topic.name.full(context.account()));
+        let mut seen = BTreeSet::new();
+        // As for any publish, the limits of queues in other groups do not count.
+        let limited = reachable
+            .into_iter()
+            .filter(|queue| queue.is_limited() && seen.insert(queue.id))
+            .flat_map(|queue| queue.partitions())
+            .filter(|partition| partition.group == topic.group);
+        let full = self.messaging.full_queues(Vec::from_iter(limited)).await?;
+        if full.is_empty() {
+            return Ok(());
+        }
+
+        for range in self.parts() {
+            let events = self.records.decode(range, self.seed);
+            let reached = self.messaging.queues_reached(topic, events).await?;
+            if let Some(queue) = full.iter().find(|queue| reached.contains(&queue.id)) {
+                let refusal = Refusal::QueueFull(queue.name.to_string()).into();
+                self.messaging
+                    .count_refused(topic, &refusal, self.records.count() as u64);
+                return Err(refusal);
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+}
+
+impl Messaging<'_> {
+    /// Returns those of the queues or partitions that would refuse a new event.
+    pub(in crate::messaging) async fn full_queues(
+        self,
+        queues: Vec<&Queue>,
+    ) -> Result<Vec<&Queue>, ServiceError> {
+        let mut reads = Vec::with_capacity(queues.len());
+        for queue in &queues {
+            reads.push(
+                self.context
+                    .read::<Vacancy>(queue.group, Query::Vacancy(queue.id)),
+            );
+        }
+        let vacancies = try_join_all(reads).await?;
+
+        let mut full = Vec::new();
+        for (queue, vacancy) in queues.into_iter().zip(vacancies) {
+            // A queue that is moving or deleted does not answer, and is left to the command.
+            if vacancy.is_ok_and(|vacancy| !vacancy.takes(Intake::New, 1)) {
+                full.push(queue);
+            }
+        }
+        Ok(full)
+    }
+}
