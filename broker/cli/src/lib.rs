@@ -34,7 +34,7 @@ pub use input::values::JsonArg;
 
 use admin::{cluster, doctor};
 use auth::{account, audit, collaborator, key, login, policy, team, user};
-use catalog::{queue, subscription, topic};
+use catalog::{find, queue, subscription, topic};
 use client::Group;
 use jobs::{link, schedule};
 use messaging::{parked, publish, receive, settle};
@@ -108,6 +108,10 @@ pub enum Command {
     Reject(settle::RejectArgs),
     /// Extend the leases of received events
     Extend(settle::ExtendArgs),
+    /// Find events in all topics, and show where each is now
+    ///
+    /// Exits with 1 if no event matches.
+    Find(find::FindArgs),
     /// Show how a retained event was routed and delivered
     Explain(explain::ExplainArgs),
     /// Show a live view of the busiest queues
@@ -184,6 +188,7 @@ impl Command {
             Self::Release(args) => settle::release(args).await,
             Self::Reject(args) => settle::reject(args).await,
             Self::Extend(args) => settle::extend(args).await,
+            Self::Find(args) => args.run().await,
             Self::Explain(args) => explain::run(args).await,
             Self::Top(args) => top::run(args).await,
             Self::Plugin(args) => plugin::run(args).await,

@@ -6,7 +6,9 @@ mod headers;
 mod ids;
 mod model;
 mod notifiers;
+mod oauth;
 mod origin;
+mod pressure;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

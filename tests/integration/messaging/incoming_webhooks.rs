@@ -1,5 +1,7 @@
 //! Topics that accept signed webhooks. `tests/compat/senders` uses the senders' own libraries.
 
+mod senders;
+
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256, HMAC_SHA512, Key};

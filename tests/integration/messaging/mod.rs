@@ -16,6 +16,7 @@ pub(crate) mod kinds;
 pub(crate) mod leader_hint;
 pub(crate) mod life;
 pub(crate) mod ordering;
+mod overflow;
 pub(crate) mod pauses;
 pub(crate) mod queue_edges;
 pub(crate) mod queues;

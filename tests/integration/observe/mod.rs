@@ -2,6 +2,7 @@
 
 pub(crate) mod alarms;
 pub(crate) mod explained;
+mod find;
 pub(crate) mod history;
 pub(crate) mod incidents;
 pub(crate) mod mails;

@@ -1,7 +1,8 @@
 //! Commands for topics, queues and subscriptions, and for the events that they hold.
 //!
-//! May use `auth` for resource policies, and `messaging` for parked events.
+//! May use `auth` for resource policies, `messaging` for parked events, and `observe` for explanations.
 
+pub(crate) mod find;
 pub(crate) mod queue;
 mod search;
 pub(crate) mod subscription;

@@ -9,7 +9,7 @@ pub(crate) mod push;
 mod redrive;
 mod transaction;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -75,6 +75,14 @@ pub(crate) enum QueueVerb {
     Attempts {
         /// Name of the queue
         name: String,
+    },
+    /// End the delays of events that wait for a retry, and the pauses of a failing push
+    Retry {
+        /// Name of the queue
+        name: String,
+        /// Only the event with this sequence number
+        #[arg(long, value_name = "N")]
+        sequence: Option<u64>,
     },
     /// Count dead letters by source and reason, and redrive or delete a selection
     ///
@@ -146,6 +154,7 @@ impl Verbs for QueueVerb {
             Self::Rewind { name, to, sequence } => rewind(client, out, &name, to, sequence).await,
             Self::Search(search) => search.run(client, out, "queues", message_columns).await,
             Self::Attempts { name } => diagnosis::attempts(client, out, &name).await,
+            Self::Retry { name, sequence } => retry(client, out, &name, sequence).await,
             Self::DeadLetters(letters) => letters.run(client, out).await,
             Self::Prepare(prepare) => prepare.run(client, out).await,
             Self::Commit(end) => end.commit(client, out).await,
@@ -168,6 +177,11 @@ struct Purged {
 #[derive(Deserialize)]
 struct Rewound {
     rewound: u64,
+}
+
+#[derive(Deserialize)]
+struct Retried {
+    retried: u64,
 }
 
 fn counts(name: &str, counters: &Counters) -> String {
@@ -207,6 +221,18 @@ async fn rewind(
     let response = response.map_err(|it| with_advice(it, "queue_full", advice))?;
     let restored = output::count(decode::<Rewound>(&response)?.rewound, "event");
     out.done(&format!("{restored} restored to {name}"), &response)
+}
+
+async fn retry(client: &mut Client, out: Output, name: &str, sequence: Option<u64>) -> Result<()> {
+    let body = Fields::default().with("sequence", sequence);
+    let response = client.post(endpoint(name).then("retry"), &body).await?;
+
+    let sentence = match (decode::<Retried>(&response)?.retried, sequence) {
+        (0, Some(sequence)) => bail!("event {sequence} of {name} is not waiting for a retry"),
+        (0, None) => format!("no event of {name} is waiting for a retry"),
+        (retried, _) => format!("{} of {name} due now", output::count(retried, "event")),
+    };
+    out.done(&sentence, &response)
 }
 
 impl PeekArgs {

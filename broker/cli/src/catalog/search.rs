@@ -87,6 +87,10 @@ impl Scan {
         }
     }
 
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
     /// Fetches the next page, or returns `None` after the last.
     pub(crate) async fn next(
         &mut self,

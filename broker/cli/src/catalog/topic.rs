@@ -1,7 +1,7 @@
 //! `millrace topic`: manages topics, and inspects their retained events.
 
 mod events;
-mod webhook;
+pub(crate) mod webhook;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
@@ -49,7 +49,8 @@ pub(crate) struct TopicConfig {
     /// Accept events from senders that add their own query parameters to the URL
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     ignore_unknown_parameters: Option<bool>,
-    /// Deduplication window for idempotency keys and events, in seconds [default: 300]
+    /// Deduplication window for idempotency keys and events, in seconds [default: 300; for a new
+    /// topic with a webhook, as long as its sender retries]
     #[arg(long, value_name = "S")]
     deduplication_seconds: Option<u64>,
     /// Reject events without a `partitionkey`, for topics that feed FIFO queues
@@ -123,9 +124,6 @@ impl Resource for TopicConfig {
 
     fn fields(&self, current: &Value) -> Result<Fields, Usage> {
         let admission = self.admission.setting(&current["admission"])?;
-        let window = current["deduplication_seconds"].as_u64();
-        self.webhook
-            .check_window(self.deduplication_seconds.or(window));
         Ok(Fields::non_null(self)
             .with("retention_seconds", self.retention_seconds)
             .with("schema", self.schema.as_ref())
@@ -135,6 +133,7 @@ impl Resource for TopicConfig {
     }
 
     async fn note(&self, client: &mut Client, _: Option<&String>, name: &str) {
+        self.webhook.check_window(client, name).await;
         if self.admission.is_given() {
             bypass::note(client, name).await;
         }

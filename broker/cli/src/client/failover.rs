@@ -169,7 +169,7 @@ fn is_read(method: &Method, endpoint: &Endpoint) -> bool {
 
 /// Returns whether a request commits several times, and so can fail after it has had an effect.
 fn commits_in_steps(endpoint: &Endpoint) -> bool {
-    ["/purge", "/redrive", "/rewind"]
+    ["/purge", "/redrive", "/retry", "/rewind"]
         .iter()
         .any(|it| endpoint.as_str().ends_with(it))
 }

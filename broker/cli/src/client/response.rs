@@ -16,7 +16,7 @@ use crate::failure::Problem;
 use crate::output::{self, log_line::LogLine};
 
 /// The largest page that the API returns.
-const PAGE_ITEMS: u32 = 1_000;
+pub(crate) const PAGE_ITEMS: u32 = 1_000;
 
 /// [`queues`] ignores the queues beyond this number.
 const QUEUES_MAX: usize = 100_000;

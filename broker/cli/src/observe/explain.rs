@@ -36,7 +36,7 @@ const COLUMNS: [&str; 7] = [
 ];
 
 #[derive(Deserialize)]
-struct Explanation {
+pub(crate) struct Explanation {
     event: Event,
     accepted_at: String,
     #[serde(default)]
@@ -44,6 +44,14 @@ struct Explanation {
     change: Option<RoutedBy>,
     #[serde(default)]
     unknown: Unknowns,
+}
+
+impl Explanation {
+    /// Whether a message has left its queue, and was not found elsewhere.
+    pub(crate) fn has_gone_message(&self) -> bool {
+        let mut places = self.subscriptions.iter().flat_map(|decision| &decision.to);
+        places.any(|place| place.state.as_deref() == Some("gone") && place.moved_to.is_none())
+    }
 }
 
 #[derive(Deserialize)]
@@ -100,13 +108,9 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
 /// then as an id.
 async fn fetch(client: &mut Client, args: &ExplainArgs) -> Result<(u64, Verbatim)> {
     let ExplainArgs { topic, event, .. } = args;
-    let endpoint = |sequence: u64| {
-        let event = Endpoint::of(["v1", "topics", topic, "events", &sequence.to_string()]);
-        event.query("explain", Some(true))
-    };
     let is_refusal = |problem: &Problem| problem.status < 500;
     let sequence = match event.parse() {
-        Ok(sequence) if !args.id => match client.get_events(endpoint(sequence)).await {
+        Ok(sequence) if !args.id => match client.get_events(endpoint(topic, sequence)).await {
             Err(error) if error.downcast_ref().is_some_and(is_refusal) => {
                 let sequence = find(client, topic, event).await.map_err(|_| error)?;
                 let note =
@@ -118,10 +122,19 @@ async fn fetch(client: &mut Client, args: &ExplainArgs) -> Result<(u64, Verbatim
         },
         _ => find(client, topic, event).await?,
     };
-    Ok((sequence, client.get_events(endpoint(sequence)).await?))
+    Ok((
+        sequence,
+        client.get_events(endpoint(topic, sequence)).await?,
+    ))
 }
 
-fn print_explanation(
+/// The explanation of a retained event.
+pub(crate) fn endpoint(topic: &str, sequence: u64) -> Endpoint {
+    let event = Endpoint::of(["v1", "topics", topic, "events", &sequence.to_string()]);
+    event.query("explain", Some(true))
+}
+
+pub(crate) fn print_explanation(
     out: Output,
     topic: &str,
     sequence: u64,
@@ -215,6 +228,7 @@ fn describe(location: &Location) -> String {
         let why = match (&letter.detail, letter.reason.as_str()) {
             (Some(detail), _) => detail.as_str(),
             (None, "receives") => "too many receives",
+            (None, "overflow") => "its queue was full",
             (None, reason) => reason,
         };
         return format!("a dead letter in {}: {why}{caveat}", describe(current));

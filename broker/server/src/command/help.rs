@@ -16,8 +16,8 @@ const GROUPS: [(&str, &str, &str); 4] = [
     ),
     (
         "Events",
-        "publish send receive ack nack explain parked",
-        "reject extend release schedule",
+        "publish send receive ack find explain parked",
+        "nack reject extend release schedule",
     ),
     (
         "Access",

@@ -22,6 +22,8 @@ enum Overflow {
     Refuse,
     /// Delete the oldest events to free space
     DropOldest,
+    /// Pass deliveries from topics to the dead-letter queue, and reject sends
+    DeadLetter,
 }
 
 #[derive(Debug, Args, Serialize)]

@@ -37,7 +37,7 @@ pub(crate) struct DeadLetterArgs {
     #[arg(long, value_name = "QUEUE")]
     source: Option<String>,
     /// Only those with this reason
-    #[arg(long, value_parser = ["receives", "rejected", "expired"])]
+    #[arg(long, value_parser = ["receives", "rejected", "expired", "overflow"])]
     reason: Option<String>,
     /// Only those rejected with exactly this text; '' for those without one
     #[arg(long, value_name = "TEXT")]

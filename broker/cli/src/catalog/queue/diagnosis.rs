@@ -60,6 +60,7 @@ pub(super) async fn attempts(client: &mut Client, out: Output, name: &str) -> Re
     let columns = [
         "at",
         "sequence",
+        "event_id",
         "attempt",
         "status",
         "duration_ms",

@@ -40,6 +40,9 @@ pub(super) struct PushConfig {
     /// Request timeout, 1 to 300 s [default: 15]
     #[arg(long, value_name = "S")]
     push_timeout_seconds: Option<u32>,
+    /// Statuses that dead-letter an event at once, such as 400,422; `none` removes them
+    #[arg(long, value_name = "STATUS,…", value_parser = parse_statuses)]
+    push_reject_statuses: Option<Statuses>,
     /// Pause pushing; events stay in the queue until this is set to false
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     push_paused: Option<bool>,
@@ -58,6 +61,22 @@ enum Format {
     Batch,
     /// Only the data, with SNS headers
     Sns,
+}
+
+#[derive(Debug, Clone, Serialize)]
+struct Statuses(Vec<u16>);
+
+fn parse_statuses(text: &str) -> Result<Statuses, String> {
+    if text == "none" {
+        return Ok(Statuses(Vec::new()));
+    }
+
+    let statuses: Result<_, _> = text
+        .split(',')
+        .map(|status| status.trim().parse())
+        .collect();
+    let expected = "expected HTTP statuses such as 400,422, or `none`";
+    statuses.map(Statuses).map_err(|_| expected.to_owned())
 }
 
 impl PushConfig {
@@ -80,6 +99,7 @@ impl PushConfig {
             .with("max_in_flight", self.push_max_in_flight)
             .with("max_per_second", self.push_max_per_second)
             .with("timeout_seconds", self.push_timeout_seconds)
+            .with("reject_statuses", self.push_reject_statuses.as_ref())
             .with("paused", self.push_paused)
             .with("oauth", self.oauth.setting(&current["oauth"])?);
         if given.is_empty() {

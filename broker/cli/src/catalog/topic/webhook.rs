@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::client::{Client, Endpoint};
 use crate::failure::{self, Usage};
 use crate::input::values::JsonArg;
 use crate::resource::Fields;
@@ -25,7 +26,7 @@ pub(super) struct WebhookOptions {
 
 const HEADING: &str = "Incoming webhook";
 
-#[derive(Debug, Clone, Copy, ValueEnum, Serialize)]
+#[derive(Debug, Clone, Copy, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Scheme {
     /// GitHub
@@ -49,25 +50,40 @@ enum Scheme {
 }
 
 impl Scheme {
-    /// How long the sender retries a delivery, in words and in seconds.
+    /// How long the sender retries a delivery, in words and in seconds. The broker has the same
+    /// periods, but an older one does not.
     fn retries(self) -> Option<(&'static str, u64)> {
         match self {
             Self::Stripe => Some(("Stripe retries for three days", 3 * 86_400)),
             Self::Paddle => Some(("Paddle retries for three days", 3 * 86_400)),
             Self::Shopify => Some(("Shopify retries for four hours", 4 * 3_600)),
             Self::Zoom => Some(("Zoom retries for up to two hours", 2 * 3_600)),
-            Self::Slack => Some(("Slack retries for up to ten minutes", 600)),
-            Self::Github | Self::Gitlab | Self::Standard | Self::Hmac => None,
+            Self::Slack => Some(("Slack can retry for up to a day", 86_400)),
+            Self::Standard => Some(("Standard Webhooks retry for over three days", 76 * 3_600)),
+            Self::Github | Self::Gitlab | Self::Hmac => None,
         }
     }
 }
 
+/// If a topic's sender retries for longer than its deduplication window, returns the retry period in
+/// words and in seconds.
+pub(crate) fn uncovered_retries(webhook: &Value, window: &Value) -> Option<(&'static str, u64)> {
+    let (words, seconds) = Scheme::deserialize(&webhook["scheme"]).ok()?.retries()?;
+    (window.as_u64()? < seconds).then_some((words, seconds))
+}
+
 impl WebhookOptions {
-    /// Warns if the sender retries for longer than the topic's deduplication window.
-    pub(super) fn check_window(&self, window: Option<u64>) {
-        if let Some((retries, seconds)) = self.webhook.and_then(Scheme::retries)
-            && window.is_none_or(|it| it < seconds)
-        {
+    /// Warns if the sender retries for longer than the window of the topic that was just written.
+    pub(super) async fn check_window(&self, client: &mut Client, topic: &str) {
+        if self.webhook.is_none() {
+            return;
+        }
+        let Ok(stored) = client.get(Endpoint::of(["v1", "topics", topic])).await else {
+            return;
+        };
+
+        let window = &stored["deduplication_seconds"];
+        if let Some((retries, seconds)) = uncovered_retries(&stored["webhook"], window) {
             failure::note(&format!(
                 "{retries}: to store each event once, add --deduplication-seconds {seconds}"
             ));

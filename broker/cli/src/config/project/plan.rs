@@ -111,6 +111,7 @@ pub(super) async fn make(
         together::note_postponed_deletions(&mut items);
     }
     notes.extend(planner.lookup_notes(&items));
+    notes.extend(planner.short_window_notes(&items));
     for item in &mut items {
         planner.add_writes(item);
         item.await_push();

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::{read, read_ca};
 use crate::failure::Usage;
+use crate::input::values::Pair;
 use crate::resource::Fields;
 
 #[derive(Debug, Args)]
@@ -27,6 +28,12 @@ pub(super) struct OAuthOptions {
     /// OAuth audience, for servers that require one; empty for none
     #[arg(long = "push-oauth-audience", value_name = "TEXT")]
     audience: Option<String>,
+    /// OAuth resource (RFC 8707), for servers that require one; empty for none
+    #[arg(long = "push-oauth-resource", value_name = "URI")]
+    resource: Option<String>,
+    /// Further form field of the token request; repeatable. An empty value removes it
+    #[arg(long = "push-oauth-form", value_name = "NAME=VALUE")]
+    form: Vec<Pair>,
     /// Where the client ID and secret are sent [default: basic]
     #[arg(long = "push-oauth-client-auth", value_enum, value_name = "WAY")]
     client_auth: Option<ClientAuth>,
@@ -55,6 +62,8 @@ impl OAuthOptions {
             .with("client_secret", secret.map(read_secret).transpose()?)
             .with("scope", self.scope.as_ref())
             .with("audience", self.audience.as_ref())
+            .with("resource", self.resource.as_ref())
+            .with("form", self.form_over(&current["form"]))
             .with("client_auth", self.client_auth)
             .with(
                 "ca",
@@ -77,6 +86,20 @@ impl OAuthOptions {
             ));
         }
         Ok(Some(setting.into()))
+    }
+
+    /// Applies the given form fields, if any, to the stored ones.
+    fn form_over(&self, stored: &Value) -> Option<Map<String, Value>> {
+        if self.form.is_empty() {
+            return None;
+        }
+
+        let mut form = stored.as_object().cloned().unwrap_or_default();
+        for field in &self.form {
+            form.insert(field.name.clone(), field.value.clone().into());
+        }
+        form.retain(|_, value| *value != "");
+        Some(form)
     }
 }
 

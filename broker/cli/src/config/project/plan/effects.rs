@@ -1,16 +1,17 @@
 //! The effects of a plan on stored data, and what the reviews of all formats share.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
 use serde_json::Value;
 
 use super::Planner;
+use crate::catalog::topic::webhook::uncovered_retries;
 use crate::client::Client;
 use crate::config::change::{Change, Verb};
 use crate::config::fields::{Fields, VERSION};
-use crate::config::key::in_account;
+use crate::config::key::{Key, in_account};
 use crate::config::listing::{ACCOUNTS, TOPICS};
 use crate::config::project::file::{Resource, Rollout};
 use crate::config::project::impact::{Impact, Vocabulary};
@@ -148,5 +149,28 @@ pub(super) async fn add_caveats(
         let describe = async |client: &mut Client| timers::before_change(client, target).await;
         let note = in_account(client, item.key.account.as_ref(), describe).await;
         item.notes.extend(note);
+    }
+}
+
+impl Planner<'_> {
+    /// Warns of the topics whose webhook's sender retries for longer than they deduplicate.
+    pub(super) fn short_window_notes(&self, items: &[Item]) -> Vec<String> {
+        let planned = BTreeMap::from_iter(items.iter().map(|item| (&item.key, &item.result)));
+        let note = |key: &Key| {
+            // A topic that is in sync with the file has no item.
+            let stored = self.state.resources.get(key).map(|stored| &stored.fields);
+            let fields = planned.get(key).copied().or(stored)?;
+
+            let window = fields.get("deduplication_seconds");
+            let (retries, seconds) = uncovered_retries(fields.get("webhook"), window)?;
+            Some(format!(
+                "{retries}, but {} deduplicates for {window} s: to store each event once, set \
+                 `deduplication_seconds: {seconds}`.",
+                key.id()
+            ))
+        };
+
+        let topics = self.project.resources.keys();
+        Vec::from_iter(topics.filter(|key| key.kind == TOPICS).filter_map(note))
     }
 }

@@ -1,0 +1,302 @@
+//! `millrace find`: searches all topics for events, and shows where each one went.
+
+use anyhow::{Result, anyhow};
+use clap::{ArgGroup, Args};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::search::{Conditions, Scan};
+use crate::client::response::{PAGE_ITEMS, Pages, decode};
+use crate::client::{Client, ClientArgs, Endpoint};
+use crate::failure::{self, Problem, Verdict};
+use crate::observe::explain;
+use crate::output::{self, Output, Verbatim};
+use crate::resource::Fields;
+
+/// The attributes that `TEXT` is compared with.
+const ATTRIBUTES: [&str; 4] = ["id", "subject", "partitionkey", "routingkey"];
+
+/// The search of one topic ends after this many matches, each of which is downloaded.
+const MATCHES_MAX: u64 = 10_000;
+
+/// The exit code if nothing matches.
+const NOT_FOUND: u8 = 1;
+
+const GONE: &str = "`gone` means acknowledged, or else expired, purged or otherwise removed.";
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("wanted").required(true).args(["text", "policy", "tags", "keys"])))]
+pub struct FindArgs {
+    /// The whole ID, subject, partitionkey or routingkey of the events
+    text: Option<String>,
+    #[command(flatten)]
+    conditions: Conditions,
+    /// Search only these topics [default: all]
+    #[arg(long, value_name = "TOPIC,…", value_delimiter = ',')]
+    topic: Vec<String>,
+    /// Show this many of the newest matches, up to 1000; Ctrl-C stops the search and shows those
+    /// found
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    limit: u16,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+#[derive(Deserialize)]
+struct Topic {
+    name: String,
+    retention_bytes: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct RetainedEvent {
+    sequence: u64,
+    accepted_at: String,
+}
+
+/// Sorts by the time of acceptance.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Match {
+    accepted_at: Timestamp,
+    topic: String,
+    sequence: u64,
+}
+
+/// A topic that was not searched to its end.
+#[derive(Serialize)]
+struct Unsearched {
+    topic: String,
+    reason: String,
+}
+
+/// The result of the search so far.
+#[derive(Default)]
+struct Found {
+    /// The newest matches, newest first.
+    newest: Vec<Match>,
+    matches: u64,
+    searched_topics: u64,
+    unsearched: Vec<Unsearched>,
+}
+
+/// The output as JSON.
+#[derive(Serialize)]
+struct Report<'a> {
+    items: Vec<Verbatim>,
+    matches: u64,
+    searched_topics: u64,
+    unsearched: &'a [Unsearched],
+}
+
+impl FindArgs {
+    pub(crate) async fn run(self) -> Result<()> {
+        let (mut client, out) = self.client.open()?;
+        let topics = self.topics(&mut client).await?;
+
+        let mut found = Found::default();
+        let mut remaining = topics.into_iter();
+        while let Some(topic) = remaining.next() {
+            let searched = tokio::select! {
+                searched = self.search(&mut client, &topic, &mut found) => searched,
+                _ = tokio::signal::ctrl_c() => {
+                    for topic in [topic].into_iter().chain(remaining) {
+                        found.skip(topic, "the search was interrupted".to_owned());
+                    }
+                    break;
+                }
+            };
+            match searched {
+                Ok(()) => found.searched_topics += 1,
+                // Every topic would refuse the same filter or time.
+                Err(error) if is_invalid_search(&error) => return Err(error),
+                Err(error) => found.skip(topic, format!("{error:#}")),
+            }
+        }
+
+        found.print(&mut client, out).await?;
+        if found.matches == 0 {
+            return Err(Verdict::new(NOT_FOUND, found.nothing()).into());
+        }
+        Ok(())
+    }
+
+    async fn topics(&self, client: &mut Client) -> Result<Vec<Topic>> {
+        let named = self.topic.iter().map(|name| Topic {
+            name: name.clone(),
+            retention_bytes: None,
+        });
+        let mut topics = Vec::from_iter(named);
+        if !topics.is_empty() {
+            return Ok(topics);
+        }
+
+        let advice = "Without the right to list all topics, name them with --topic.";
+        let with_advice = |error| failure::with_advice(error, "forbidden", advice);
+        let mut pages = Pages::new(Endpoint::of(["v1", "topics"]));
+        while let Some(page) = pages.next(client).await.map_err(with_advice)? {
+            for topic in &page {
+                topics.push(decode(topic)?);
+            }
+        }
+        Ok(topics)
+    }
+
+    /// Adds the matches of one topic. Fails unless the whole topic was searched.
+    async fn search(&self, client: &mut Client, topic: &Topic, found: &mut Found) -> Result<()> {
+        if topic.retention_bytes == Some(0) {
+            return Err(anyhow!("it retains no events"));
+        }
+
+        let endpoint = Endpoint::of(["v1", "topics", &topic.name, "search"]);
+        let mut scan = Scan::new(endpoint, None, "searching");
+        let matches_before = found.matches;
+        while let Some(page) = scan.next(client, self.request()).await? {
+            for item in page.into_items("items") {
+                let event: RetainedEvent = decode(&item.view())?;
+                found.matches += 1;
+                found.newest.push(Match {
+                    accepted_at: event.accepted_at.parse()?,
+                    topic: topic.name.clone(),
+                    sequence: event.sequence,
+                });
+            }
+            found.newest.sort_by(|one, other| other.cmp(one));
+            found.newest.truncate(self.limit.into());
+
+            if found.matches - matches_before >= MATCHES_MAX && !scan.has_ended() {
+                return Err(anyhow!(
+                    "the search ended at its {MATCHES_MAX} oldest matches: add --from-time"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn request(&self) -> Fields {
+        let filter = self.text.as_deref().map(filter_for);
+        self.conditions
+            .fields()
+            .with("filter", filter)
+            .with("limit", Some(PAGE_ITEMS))
+    }
+}
+
+/// Builds the filter for `TEXT`. A consumer sees the id `ID#TOPIC/SUBSCRIPTION/N` if the event was
+/// split or delivered again, but the topic has only `ID`.
+fn filter_for(text: &str) -> Value {
+    let mut alternatives = Vec::from_iter(ATTRIBUTES.map(|name| json!({ name: [text] })));
+    for (at, _) in text.match_indices('#') {
+        if text[at..].contains('/') && at > 0 {
+            alternatives.push(json!({"id": [&text[..at]]}));
+        }
+    }
+    json!({"match": {"$or": alternatives}})
+}
+
+fn is_invalid_search(error: &anyhow::Error) -> bool {
+    let problem = error.downcast_ref::<Problem>();
+    problem.is_some_and(|problem| matches!(problem.status, 400 | 401 | 422))
+}
+
+impl Found {
+    fn skip(&mut self, topic: Topic, reason: String) {
+        self.unsearched.push(Unsearched {
+            topic: topic.name,
+            reason,
+        });
+    }
+
+    async fn print(&self, client: &mut Client, out: Output) -> Result<()> {
+        let mut items = Vec::new();
+        let mut has_gone = false;
+        for event in &self.newest {
+            let explanation = explanation_of(client, event).await;
+            if out.is_json() {
+                items.push(explanation);
+            } else {
+                has_gone |= print_event(out, event, &explanation.view())?;
+            }
+        }
+
+        if out.is_json() {
+            return output::write_json(&Report {
+                items,
+                matches: self.matches,
+                searched_topics: self.searched_topics,
+                unsearched: &self.unsearched,
+            });
+        }
+        if has_gone {
+            out.done(GONE, &Value::Null)?;
+        }
+        if self.matches > 0 {
+            out.done(&self.summary(), &Value::Null)?;
+        }
+        for Unsearched { topic, reason } in &self.unsearched {
+            let line = format!("topic {topic} was not searched fully: {reason}");
+            out.done(&output::one_line(&line), &Value::Null)?;
+        }
+        Ok(())
+    }
+
+    fn summary(&self) -> String {
+        let events = output::count(self.matches, "event");
+        let topics = output::count(self.searched_topics, "topic");
+        let shown = self.newest.len() as u64;
+        if shown < self.matches {
+            format!("found {events}, searched {topics}; these are the newest {shown}: see --limit")
+        } else {
+            format!("found {events}, searched {topics}")
+        }
+    }
+
+    fn nothing(&self) -> String {
+        format!(
+            "no retained event matches in {}; `millrace queue search` finds events that were sent \
+             directly to a queue",
+            output::count(self.searched_topics, "searched topic")
+        )
+    }
+}
+
+/// Returns the explanation of an event with its `topic`, or an object with the `error`.
+async fn explanation_of(client: &mut Client, event: &Match) -> Verbatim {
+    let endpoint = explain::endpoint(&event.topic, event.sequence);
+    let mut explanation = client.get_events(endpoint).await.unwrap_or_else(|error| {
+        let members = [
+            ("sequence", json!(event.sequence)),
+            ("error", json!(format!("{error:#}"))),
+        ];
+        Verbatim::Object(
+            members
+                .map(|(name, value)| (name.to_owned(), Verbatim::Other(value)))
+                .into(),
+        )
+    });
+
+    if let Verbatim::Object(members) = &mut explanation {
+        members.insert("topic".to_owned(), Verbatim::Other(json!(event.topic)));
+    }
+    explanation
+}
+
+/// Returns whether one of the event's messages is gone.
+fn print_event(out: Output, event: &Match, explanation: &Value) -> Result<bool> {
+    let Match {
+        topic, sequence, ..
+    } = event;
+    let mut has_gone = false;
+    if let Some(error) = explanation["error"].as_str() {
+        let line = format!("event number {sequence} of {topic} cannot be explained: {error}");
+        out.done(&output::one_line(&line), &Value::Null)?;
+    } else {
+        let explanation: explain::Explanation = decode(explanation)?;
+        explain::print_explanation(out, topic, *sequence, &explanation)?;
+        has_gone = explanation.has_gone_message();
+    }
+
+    output::write(b"\n")?;
+    Ok(has_gone)
+}
