@@ -113,8 +113,14 @@ fn sends_are_whole_also_to_a_partitioned_queue() {
         );
 
         post(&client, QUEUE, &[], &lines(0..1_500)).expect(200);
-        post(&client, QUEUE, &[], &lines(1_500..1_600)).fails(429, "queue_full");
+        post(&client, QUEUE, &[], &lines(0..1_500)).fails(429, "queue_full");
         assert_eq!(counter(&client, "q", "ready"), 1_500);
+
+        // A small request without keys goes to one partition, which may still have capacity.
+        let statuses = [(); 6].map(|()| post(&client, QUEUE, &[], &lines(0..100)).status);
+        let taken = statuses.iter().filter(|status| **status == 200).count() as u64;
+        assert!(taken < partitions, "{statuses:?}");
+        assert_eq!(counter(&client, "q", "ready"), 1_500 + 100 * taken);
     }
 }
 
