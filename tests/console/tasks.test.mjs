@@ -409,6 +409,31 @@ test('a name or the id of an event is found without the mouse', async () => {
   await shows('Routing of event 1')
 })
 
+test('the search box finds events by subject in all topics, and names those it cannot search', async () => {
+  await ask('PUT', '/v1/topics/brief', { retention_bytes: 0 })
+  for (const topic of ['found-a', 'found-b']) {
+    await ask('PUT', `/v1/topics/${topic}`, {})
+    const headers = { 'ce-specversion': '1.0', 'ce-source': '/', 'ce-type': 't' }
+    const published = await fetch(`${server}/v1/topics/${topic}/messages`, {
+      method: 'POST',
+      headers: { ...headers, 'ce-id': `in-${topic}`, 'ce-subject': 'customer-350' },
+    })
+    assert.equal(published.status, 200)
+  }
+
+  await go('queues')
+  await page.getByRole('link', { name: 'orders-eu' }).waitFor()
+  await page.keyboard.press('/')
+  await page.keyboard.type('customer-350')
+  await page.keyboard.press('Enter')
+  await shows('Not searched fully: brief')
+  await page.getByRole('option', { name: /in-found-b/ }).waitFor()
+  await page.getByRole('option', { name: /in-found-a/ }).click()
+  await shows('Routing of event 1')
+
+  for (const topic of ['brief', 'found-a', 'found-b']) await ask('DELETE', `/v1/topics/${topic}`)
+})
+
 test('a broker that is silent is said to be, and figures say how old they are', async () => {
   await go('queues')
   await page.getByRole('link', { name: 'orders-eu' }).waitFor()

@@ -56,6 +56,7 @@ export function diagnose(queue: Queue, sources: string[] = []): Finding {
   }
   if (ratio >= 0.98 && queue.overflow === 'drop_oldest')
     return find('drops_oldest', 'warn', { ratio })
+  if (ratio >= 0.98 && queue.overflow === 'dead_letter') return find('overflows', 'warn', { ratio })
   if (ratio >= 0.98) return find('full', 'bad', { ratio })
   if (isPaused(queue) && messages > 0) {
     return find(push ? 'push_paused' : 'queue_paused', 'warn', { messages })

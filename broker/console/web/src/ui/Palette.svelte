@@ -1,12 +1,13 @@
 <script lang="ts">
-  // Finds a page, a thing by its name, or an event by its id, without the mouse.
+  // Finds a page, a thing by its name, or events by id, subject or key, without the mouse.
   import { onMount, untrack } from 'svelte'
 
   import { call } from '../api/client'
   import { SHOWN_MAX } from '../figures'
-  import { language } from '../language.svelte'
+  import { language, time } from '../language.svelte'
   import { live, ONCE } from '../live.svelte'
   import { link } from '../route.svelte'
+  import type { Found } from '../search/everywhere'
   import Icon, { type IconName } from './Icon.svelte'
 
   let { pages, onclose }: { pages: readonly IconName[]; onclose: () => void } = $props()
@@ -26,6 +27,8 @@
   let at = $state(0)
   let isSearching = $state(false)
   let failure = $state('')
+  let events = $state.raw<Found>()
+  let search: AbortController | undefined
 
   /** Whether there are more names than the broker tells at once: then it looks for those that begin so. */
   let isCut = $state(false)
@@ -64,7 +67,15 @@
     }),
   )
 
+  const eventItem = ({ topic, sequence, id, acceptedAt }: Found['events'][number]): Item => ({
+    icon: 'topics',
+    name: id,
+    detail: `${topic} · ${time(acceptedAt)}`,
+    href: link(['topics', topic], { tab: 'events', id, event: String(sequence) }),
+  })
+
   const found = $derived.by(() => {
+    if (events?.matches) return events.events.map(eventItem)
     const word = wanted.trim().toLowerCase()
     if (!word) return places
     const all = [...(names.data?.items ?? []), ...places].filter((one) =>
@@ -77,7 +88,10 @@
   })
   const isEvent = $derived(at >= found.length)
 
-  onMount(() => dialog.showModal())
+  onMount(() => {
+    dialog.showModal()
+    return () => search?.abort()
+  })
 
   // Before the names have loaded, any name would be taken for the id of an event.
   $effect(() => {
@@ -95,39 +109,42 @@
     event.preventDefault()
   }
 
-  async function choose() {
-    const item = found[at]
-    if (item) {
-      location.hash = item.href
-      dialog.close()
-    } else if (wanted.trim()) await findEvent(wanted.trim())
+  function open(item: Item) {
+    location.hash = item.href
+    dialog.close()
   }
 
-  /** Asks one topic after the other, since each keeps its own events. */
-  async function findEvent(id: string) {
-    isSearching = true
+  async function choose() {
+    const item = found[at]
+    if (item) open(item)
+    else if (wanted.trim()) await findEvent(wanted.trim())
+  }
+
+  function reset() {
+    search?.abort()
+    at = 0
     failure = ''
+    events = undefined
+    isChosen = isSearching = false
+  }
+
+  /** Opens the only match, or lists the newest ones. */
+  async function findEvent(word: string) {
+    reset()
+    at = found.length
+    const { signal } = (search = new AbortController())
+    isSearching = true
     try {
-      const { items } = await call('get', '/v1/topics', { query: { limit: SHOWN_MAX } })
-      for (const { name: topic } of items) {
-        const query = { id, limit: 1 }
-        const kept = await call('get', '/v1/topics/{topic}/events', { path: { topic }, query })
-        const event = kept.items[0]
-        if (!event) continue
-        location.hash = link(['topics', topic], {
-          tab: 'events',
-          id,
-          event: String(event.sequence),
-        })
-        dialog.close()
-        return
-      }
-      failure = text.noEvent
+      const { searchEverywhere } = await import('../search/everywhere')
+      events = await searchEverywhere(word, signal)
+      if (events.matches === 0) failure = text.noEvent
+      else if (events.matches === 1 && events.unsearched.length === 0) open(found[0]!)
+      else at = 0
     } catch (problem) {
+      if (signal.aborted) return
       failure = (problem as Error).message
-    } finally {
-      isSearching = false
     }
+    isSearching = false
   }
 </script>
 
@@ -150,7 +167,7 @@
       autocomplete="off"
       spellcheck="false"
       bind:value={wanted}
-      oninput={() => ((at = 0), (failure = ''), (isChosen = false))}
+      oninput={reset}
       onkeydown={press}
     />
   </div>
@@ -183,6 +200,12 @@
       </li>
     {/if}
   </ul>
+  {#if events && events.matches > events.events.length}
+    <p class="small muted" role="status">{text.newest(events.events.length, events.matches)}</p>
+  {/if}
+  {#if events?.unsearched.length}
+    <p class="small warn" role="status">{text.unsearched(events.unsearched.join(', '))}</p>
+  {/if}
   <footer class="row small muted mid">
     {#each text.keys as [key, what] (key)}<span class="row"><kbd>{key}</kbd>{what}</span>{/each}
   </footer>
@@ -223,6 +246,11 @@
 
   ul {
     padding: 6px;
+  }
+
+  p {
+    padding: 0 18px 10px;
+    overflow-wrap: anywhere;
   }
 
   li > * {

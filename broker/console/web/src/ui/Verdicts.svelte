@@ -2,13 +2,11 @@
   // What each subscription did with an event, and where the event is now.
   import type { Schemas } from '../api/client'
   import { language, whole } from '../language.svelte'
-  import { live, ONCE } from '../live.svelte'
   import Pins from '../pages/lookup/Pins.svelte'
   import { link } from '../route.svelte'
   import { changesText } from '../text/changes'
   import { incidents } from '../text/incidents'
   import { routingText } from '../text/routing'
-  import { traitsOf } from '../traits'
   import Icon, { type IconName } from './Icon.svelte'
   import Unknowns from './Unknowns.svelte'
 
@@ -37,16 +35,6 @@
     unknown: ['info', 'muted'],
   }
 
-  /** The plugin version that had no output. In a pipeline, the reason names it. */
-  const dropperOf = ({ outcome, plugin, reason }: Schemas['DecisionView']) =>
-    outcome === 'dropped' ? (/^stage \d+ \((\S+)\)/.exec(reason ?? '')?.[1] ?? plugin) : undefined
-
-  /** For each decision, whether that plugin has timers, and so holds the event. */
-  const held = live((signal) => {
-    const labels = decisions.map((one) => dropperOf(one)?.split(' | ') ?? [])
-    return Promise.all(labels.map(async (own) => (await traitsOf(own, signal)).hasTimers))
-  }, ONCE)
-
   /** A delivery is no success if its message became a dead letter, or may have. */
   function fateOf({ outcome, to }: Schemas['DecisionView']): string {
     if (outcome !== 'delivered') return outcome
@@ -66,7 +54,7 @@
 {/if}
 <ul>
   {#each decisions as one, at (at)}
-    {@const fate = held.data?.[at] ? 'held' : fateOf(one)}
+    {@const fate = fateOf(one)}
     {@const [icon, tone] = signs[fate] ?? ['alert', 'muted']}
     <li>
       <span class={tone}><Icon name={icon} /></span>

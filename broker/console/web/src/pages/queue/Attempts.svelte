@@ -1,9 +1,12 @@
 <script lang="ts">
   // The recent requests to the endpoint of a push queue.
   import { call } from '../../api/client'
+  import { Deed } from '../../deed.svelte'
   import { language, time, whole } from '../../language.svelte'
   import { live, OFTEN } from '../../live.svelte'
   import { incidents } from '../../text/incidents'
+  import { told } from '../../told.svelte'
+  import Refusal from '../../ui/Refusal.svelte'
   import State from '../../ui/State.svelte'
 
   let { queue }: { queue: string } = $props()
@@ -15,16 +18,31 @@
     (signal) => call('get', '/v1/queues/{queue}/attempts', { path: { queue }, signal }),
     2 * OFTEN,
   )
+  const deed = new Deed()
   let isWhole = $state(false)
+
+  const retryNow = () =>
+    deed.run(async () => {
+      const { retried } = await call('post', '/v1/queues/{queue}/retry', { path: { queue } })
+      told.say(text.retried(retried))
+    })
 </script>
 
 <section class="panel" aria-label={text.title}>
   <header class="row spread wrap">
     <h2>{text.title}</h2>
-    {#if shown.data?.failing_since}
-      <span class="tag bad">{text.failingSince(time(shown.data.failing_since))}</span>
-    {/if}
+    <div class="row wrap">
+      {#if shown.data?.failing_since}
+        <span class="tag bad">{text.failingSince(time(shown.data.failing_since))}</span>
+      {/if}
+      {#if shown.data?.items.some((attempt) => !attempt.ok)}
+        <button class="button small" disabled={deed.isBusy} onclick={retryNow}>
+          {text.retryNow}
+        </button>
+      {/if}
+    </div>
   </header>
+  {#if deed.problem}<Refusal problem={deed.problem} />{/if}
   {#if shown.problem?.status === 403}
     <p class="small muted">{text.forbidden}</p>
   {:else}
@@ -42,6 +60,7 @@
               <tr>
                 <th>{text.time}</th>
                 <th>{text.result}</th>
+                <th class="wide">{text.event}</th>
                 <th class="right mid">{language.text.queues.sequence}</th>
                 <th class="right mid">{text.attempt}</th>
                 <th class="right">{text.duration}</th>
@@ -59,6 +78,7 @@
                       {#if one.response}<code class="muted">{one.response}</code>{/if}
                     </div>
                   </td>
+                  <td class="wide cut mono muted id" title={one.event_id}>{one.event_id ?? '–'}</td>
                   <td class="right mid muted">{one.sequence ?? '–'}</td>
                   <td class="right mid muted">{one.attempt ?? '–'}</td>
                   <td class="right">{whole(one.duration_ms)} ms</td>
@@ -90,6 +110,10 @@
 
   p {
     padding: 0 16px 12px;
+  }
+
+  .id {
+    max-width: 200px;
   }
 
   .result {

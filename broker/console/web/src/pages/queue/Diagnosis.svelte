@@ -18,6 +18,7 @@
   const toSettings: Cause[] = [
     'full',
     'drops_oldest',
+    'overflows',
     'nearly_full',
     'queue_limited',
     'keys_limited',

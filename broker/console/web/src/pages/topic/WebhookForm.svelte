@@ -26,7 +26,8 @@
     paddle: 259_200,
     shopify: 14_400,
     zoom: 7_200,
-    slack: 600,
+    slack: 86_400,
+    standard: 273_600,
   }
 
   const text = $derived(webhookText())

@@ -19,7 +19,10 @@ export const fields = {
     max_partitions: ['Maximum partitions', 'A busy queue gets more partitions, up to this number.'],
     max_entries: ['Messages', 'Maximum number of messages in the queue.'],
     max_bytes: ['Bytes', 'Maximum size of the queue.'],
-    overflow: ['When full', 'Reject new events, or drop the oldest messages.'],
+    overflow: [
+      'When full',
+      'Reject new events, drop the oldest messages, or dead-letter new deliveries.',
+    ],
     max_sent_per_second: ['Send rate limit', 'Events per second, per node.'],
     ignore_unknown_parameters: [
       'Ignore unknown URL parameters',
@@ -30,6 +33,7 @@ export const fields = {
     'dead_letter.expired': ['Include expired', 'Expired messages also become dead letters.'],
     'push.url': ['Endpoint', 'The queue posts its messages to this URL.'],
     'push.format': ['Format', 'How the event is encoded in requests.'],
+    'push.reject_statuses': ['Rejecting statuses', 'They make a dead letter at once, such as 400.'],
     'push.max_in_flight': ['Concurrent requests', 'Maximum number of requests in flight.'],
     'push.paused': ['Paused', 'Messages stay in the queue until push is resumed.'],
     'push.headers': [
@@ -48,6 +52,8 @@ export const fields = {
     ],
     'push.oauth.scope': ['Scopes', 'Separated by spaces.'],
     'push.oauth.audience': ['Audience', 'For servers that require one.'],
+    'push.oauth.resource': ['Resource', 'For servers that require one.'],
+    'push.oauth.form': ['Further form fields', 'A JSON object. They are not secret.'],
     'push.oauth.client_auth': ['Client authentication', 'Where the ID and secret are sent.'],
     'push.oauth.ca': ['Token endpoint’s authority', 'PEM certificates to trust for the token URL.'],
   },

@@ -83,6 +83,18 @@ export const findings: Record<Cause, Words> = {
     title: 'Webhooks are refused',
     why: `${some(it.messages ?? 0, 'request')} within ${age(it)}, and none was accepted. Check the secret.`,
   }),
+  requests_refused: (it) => ({
+    title: 'Whole requests were refused',
+    why: `The last error was ${it.cause}. The sender has probably dropped their events.`,
+  }),
+  webhook_window_short: (it) => ({
+    title: 'Retries can be stored twice',
+    why: `The sender retries for up to ${age(it)}. Raise the topic’s deduplication window.`,
+  }),
+  overflows: () => ({
+    title: 'The queue overflows',
+    why: 'It is full: new deliveries become dead letters, and sends are refused.',
+  }),
   admission_bypassed: (it) => ({
     title: 'Events skip an admission',
     why: `They keep what the admission of ${names(it)} would remove.`,

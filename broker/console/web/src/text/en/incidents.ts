@@ -62,6 +62,9 @@ export const attempts = {
   result: 'Result',
   attempt: 'Attempt',
   duration: 'Duration',
+  event: 'Event',
+  retryNow: 'Retry now',
+  retried: (count: number) => `Waiting retries that are due now: ${count}`,
   none: 'No attempts are recorded. A node keeps them until it restarts.',
   missing: (nodes: number[]) =>
     `Attempts may be missing: no response from node ${nodes.join(', ')}.`,
@@ -73,5 +76,5 @@ export const followed = {
   letterIn: (queue: string) => `a dead letter in ${queue}`,
   nowIn: (queue: string, sequence: number) => `now message ${sequence} in ${queue}`,
   incomplete:
-    'It may be a dead letter. The search was incomplete: a queue is too long or unavailable, or you may not peek at it.',
+    'It may be a dead letter. The search was incomplete: a queue is too long or unavailable, you may not peek at it, or the dead-letter queue was changed.',
 }

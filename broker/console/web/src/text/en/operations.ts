@@ -125,11 +125,13 @@ export const schedules = {
 
 export const find = {
   title: 'Search',
-  placeholder: 'Page, queue, topic or event ID',
+  placeholder: 'Page, queue, topic, or an event’s ID, subject or key',
   page: 'page',
   event: (id: string) => `Trace event “${id}”`,
   searching: 'Searching all topics…',
-  noEvent: 'Not retained by any topic',
+  noEvent: 'No retained event matches',
+  newest: (shown: number, all: number) => `The newest ${shown} of ${all} events.`,
+  unsearched: (topics: string) => `Not searched fully: ${topics}`,
   keys: [
     ['↑ ↓', 'choose'],
     ['⏎', 'open'],

@@ -63,6 +63,7 @@ export const queues = {
     receives: 'too many receives',
     rejected: 'rejected by the consumer',
     expired: 'expired',
+    overflow: 'its queue was full',
   },
   asOf: (at: string) => `as of ${at}`,
   refresh: 'Refresh',

@@ -73,6 +73,15 @@ export const findings: Record<Cause, Words> = {
     title: 'Webhook 被拒绝',
     why: `最近拒绝了 ${count(it)} 个请求，且没有接受任何请求。请检查密钥。`,
   }),
+  requests_refused: (it) => ({
+    title: '整个请求被拒绝',
+    why: `最近的错误是 ${it.cause}。发送方可能已丢弃其中的事件。`,
+  }),
+  webhook_window_short: (it) => ({
+    title: '重试可能被重复存储',
+    why: `发送方最长重试 ${age(it)}。请加大主题的去重窗口。`,
+  }),
+  overflows: () => ({ title: '队列溢出', why: '队列已满：新投递成为死信，直接发送被拒绝。' }),
   admission_bypassed: (it) => ({
     title: '事件绕过了准入',
     why: `${names(it)} 的准入本应删除的内容仍保留在事件中。`,

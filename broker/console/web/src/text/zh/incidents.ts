@@ -58,6 +58,9 @@ export const attempts = {
   result: '结果',
   attempt: '尝试次数',
   duration: '耗时',
+  event: '事件',
+  retryNow: '立即重试',
+  retried: (count: number) => `立即重试的消息：${count}`,
   none: '没有推送记录。节点重启后记录会清空。',
   missing: (nodes: number[]) => `记录可能不完整：节点 ${nodes.join('、')} 没有响应。`,
   forbidden: '查看推送记录需要 queue:peek 权限。',
@@ -67,5 +70,5 @@ export const followed = {
   dead: '已成为死信',
   letterIn: (queue: string) => `${queue} 中的死信`,
   nowIn: (queue: string, sequence: number) => `现为 ${queue} 中的消息 ${sequence}`,
-  incomplete: '它可能已成为死信。搜索未完成：某个队列过长、不可用，或你无权查看。',
+  incomplete: '它可能已成为死信。搜索未完成：某个队列过长、不可用、你无权查看，或死信队列已更换。',
 }

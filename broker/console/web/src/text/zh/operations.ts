@@ -117,11 +117,13 @@ export const schedules = {
 
 export const find = {
   title: '查找',
-  placeholder: '页面、队列、主题，或事件的 id',
+  placeholder: '页面、队列、主题，或事件的 id、subject、键',
   page: '页面',
   event: (id: string) => `事件“${id}”去哪了？`,
   searching: '正在查询所有主题…',
-  noEvent: '没有主题保留它',
+  noEvent: '没有匹配的保留事件',
+  newest: (shown: number, all: number) => `共 ${all} 个事件，显示最新的 ${shown} 个。`,
+  unsearched: (topics: string) => `未完整搜索：${topics}`,
   keys: [
     ['↑ ↓', '选择'],
     ['⏎', '打开'],

@@ -56,7 +56,12 @@ export const queues = {
   readyAt: '再次就绪',
   letterFrom: '死信来源',
   letterWhy: '原因',
-  deaths: { receives: '接收次数过多', rejected: '被消费者拒绝', expired: '已过期' },
+  deaths: {
+    receives: '接收次数过多',
+    rejected: '被消费者拒绝',
+    expired: '已过期',
+    overflow: '队列已满',
+  },
   asOf: (at: string) => `截至 ${at}`,
   refresh: '刷新',
   first: '第一页',
