@@ -80,6 +80,24 @@ fn sends_and_redrives_wait_for_capacity_and_a_delay_is_kept() {
 }
 
 #[test]
+fn a_redrive_with_a_rate_returns_more_than_the_queue_holds() {
+    let broker = Broker::start_with_one_group();
+    let client = broker.client();
+    set_up(&client);
+    for number in 1..=7 {
+        publish(&client, "t", &json!(number));
+    }
+
+    client.post("/v1/queues/dead/redrives", &json!({"per_second": 100}));
+    let mut numbers = Vec::new();
+    eventually("all messages", SOON, || {
+        numbers.extend(drain(&client, "hook"));
+        numbers.len() == 7
+    });
+    assert_eq!(numbers, [1, 2, 3, 4, 5, 6, 7]);
+}
+
+#[test]
 fn it_needs_a_limit_a_dead_letter_queue_and_a_plain_queue() {
     let broker = Broker::start();
     let client = broker.client();

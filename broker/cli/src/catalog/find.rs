@@ -1,5 +1,7 @@
 //! `millrace find`: searches all topics for events, and shows where each one went.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, anyhow};
 use clap::{ArgGroup, Args};
 use jiff::Timestamp;
@@ -23,12 +25,11 @@ const MATCHES_MAX: u64 = 10_000;
 /// The exit code if nothing matches.
 const NOT_FOUND: u8 = 1;
 
-const GONE: &str = "`gone` means acknowledged, or else expired, purged or otherwise removed.";
-
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("wanted").required(true).args(["text", "policy", "tags", "keys"])))]
 pub struct FindArgs {
     /// The whole ID, subject, partitionkey or routingkey of the events
+    #[arg(conflicts_with = "scope")]
     text: Option<String>,
     #[command(flatten)]
     conditions: Conditions,
@@ -210,13 +211,13 @@ impl Found {
 
     async fn print(&self, client: &mut Client, out: Output) -> Result<()> {
         let mut items = Vec::new();
-        let mut has_gone = false;
+        let mut footnotes = BTreeSet::new();
         for event in &self.newest {
             let explanation = explanation_of(client, event).await;
             if out.is_json() {
                 items.push(explanation);
             } else {
-                has_gone |= print_event(out, event, &explanation.view())?;
+                footnotes.extend(print_event(out, event, &explanation.view())?);
             }
         }
 
@@ -228,8 +229,8 @@ impl Found {
                 unsearched: &self.unsearched,
             });
         }
-        if has_gone {
-            out.done(GONE, &Value::Null)?;
+        for footnote in footnotes {
+            out.done(footnote, &Value::Null)?;
         }
         if self.matches > 0 {
             out.done(&self.summary(), &Value::Null)?;
@@ -254,8 +255,9 @@ impl Found {
 
     fn nothing(&self) -> String {
         format!(
-            "no retained event matches in {}; `millrace queue search` finds events that were sent \
-             directly to a queue",
+            "no retained event matches in {}. Only the topic that an event was published to retains \
+             it, as it was then. `millrace queue search` finds events that a plugin has changed, \
+             or that were sent directly to a queue",
             output::count(self.searched_topics, "searched topic")
         )
     }
@@ -282,21 +284,21 @@ async fn explanation_of(client: &mut Client, event: &Match) -> Verbatim {
     explanation
 }
 
-/// Returns whether one of the event's messages is gone.
-fn print_event(out: Output, event: &Match, explanation: &Value) -> Result<bool> {
+/// Returns the footnotes that the event's table needs.
+fn print_event(out: Output, event: &Match, explanation: &Value) -> Result<Vec<&'static str>> {
     let Match {
         topic, sequence, ..
     } = event;
-    let mut has_gone = false;
+    let mut footnotes = Vec::new();
     if let Some(error) = explanation["error"].as_str() {
         let line = format!("event number {sequence} of {topic} cannot be explained: {error}");
         out.done(&output::one_line(&line), &Value::Null)?;
     } else {
         let explanation: explain::Explanation = decode(explanation)?;
         explain::print_explanation(out, topic, *sequence, &explanation)?;
-        has_gone = explanation.has_gone_message();
+        footnotes = explanation.footnotes();
     }
 
     output::write(b"\n")?;
-    Ok(has_gone)
+    Ok(footnotes)
 }

@@ -229,7 +229,10 @@ async fn retry(client: &mut Client, out: Output, name: &str, sequence: Option<u6
 
     let sentence = match (decode::<Retried>(&response)?.retried, sequence) {
         (0, Some(sequence)) => bail!("event {sequence} of {name} is not waiting for a retry"),
-        (0, None) => format!("no event of {name} is waiting for a retry"),
+        (0, None) => format!(
+            "no event of {name} has a retry delay; pushes that were backing off resume now, unless \
+             you have paused them"
+        ),
         (retried, _) => format!("{} of {name} due now", output::count(retried, "event")),
     };
     out.done(&sentence, &response)

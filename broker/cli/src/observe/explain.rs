@@ -46,11 +46,24 @@ pub(crate) struct Explanation {
     unknown: Unknowns,
 }
 
+const GONE: &str = "`gone` means acknowledged, or else expired, purged or otherwise removed.";
+
+const INCOMPLETE: &str = "`not searched fully` means that it may be in a queue that is long, \
+                          unavailable or hidden from you, or in an earlier dead-letter queue.";
+
 impl Explanation {
-    /// Whether a message has left its queue, and was not found elsewhere.
-    pub(crate) fn has_gone_message(&self) -> bool {
-        let mut places = self.subscriptions.iter().flat_map(|decision| &decision.to);
-        places.any(|place| place.state.as_deref() == Some("gone") && place.moved_to.is_none())
+    /// Explains the words that do not speak for themselves.
+    pub(crate) fn footnotes(&self) -> Vec<&'static str> {
+        let mut footnotes = Vec::new();
+        for place in self.subscriptions.iter().flat_map(|decision| &decision.to) {
+            if place.state.as_deref() == Some("gone") && place.moved_to.is_none() {
+                footnotes.push(GONE);
+            }
+            if place.search_incomplete {
+                footnotes.push(INCOMPLETE);
+            }
+        }
+        footnotes
     }
 }
 
@@ -236,7 +249,7 @@ fn describe(location: &Location) -> String {
     let number = location
         .sequence
         .map_or_else(String::new, |it| format!(" {it}"));
-    let state = location.state.as_deref().unwrap_or_default();
+    let state = location.state.as_deref().unwrap_or("unknown to you");
     match location.queue.as_deref() {
         None if state == "parked" => format!("parked{number}"),
         queue => format!("{}{number} ({state}{caveat})", queue.unwrap_or("parked")),
@@ -290,6 +303,7 @@ mod tests {
             text(json!({"queue": "eu", "state": "carried"})),
             "eu (carried)"
         );
+        assert_eq!(text(json!({"queue": "eu"})), "eu (unknown to you)");
         assert_eq!(text(json!({"topic": "audit"})), "topic audit");
         assert_eq!(text(json!({"sequence": 3, "state": "parked"})), "parked 3");
         assert_eq!(

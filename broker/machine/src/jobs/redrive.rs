@@ -116,7 +116,7 @@ impl Machine<dyn Tables> {
             Availability::Ready | Availability::Blocked
                 if !self.has_target(redrive, cursor, entry) =>
             {
-                self.skip_unmovable(redrive, cursor, entry);
+                self.skip_unmovable(redrive, cursor, sequence, entry);
                 return Ok(false);
             }
             Availability::Held | Availability::Blocked => {
@@ -142,17 +142,39 @@ impl Machine<dyn Tables> {
         }
     }
 
-    /// Notes an entry whose target is missing or full. Ends the redrive if nothing else can move.
-    fn skip_unmovable(&self, redrive: &Redrive, cursor: &mut RedriveCursor, entry: &Entry) {
-        cursor.has_leftovers = true;
+    /// Whether a task waits for capacity in this queue. What has overflowed from it is usually more
+    /// than it can hold.
+    pub(super) fn is_awaited_target(&self, id: QueueId) -> bool {
+        let target = self.queues.get(id);
+        target.is_some_and(|queue| queue.can_overflow())
+    }
+
+    /// Notes an entry whose target is missing or full. Ends the pass if nothing else can move.
+    fn skip_unmovable(
+        &self,
+        redrive: &Redrive,
+        cursor: &mut RedriveCursor,
+        sequence: u64,
+        entry: &Entry,
+    ) {
         let source = entry.letter.as_ref().map(|letter| letter.queue);
+        let target = redrive.to.or(source);
+        let is_awaited = target.is_some_and(|id| self.is_awaited_target(id));
+        if is_awaited {
+            cursor.retry_from.get_or_insert(sequence);
+        } else {
+            cursor.has_leftovers = true;
+        }
+
         let newly_full =
             source.filter(|id| self.queues.get(*id).is_some() && !cursor.full.contains(id));
         let can_list_more = cursor.full.len() < limit::REDRIVE_FULL_QUEUES_MAX;
         let has_single_target = redrive.to.is_some();
         if has_single_target || (newly_full.is_some() && !can_list_more) {
             cursor.next = cursor.until;
-            cursor.retry_from = None;
+            if !is_awaited {
+                cursor.retry_from = None;
+            }
         } else if let Some(queue) = newly_full {
             cursor.full.push(queue);
         }

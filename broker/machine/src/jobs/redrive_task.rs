@@ -222,6 +222,7 @@ impl Machine<dyn Tables> {
         } else if let Some(from) = cursor.retry_from.take() {
             // Start another pass at the first entry that had to wait.
             cursor.next = from;
+            cursor.full.retain(|id| !self.is_awaited_target(*id));
             let retry_ms = (cursor.until - from).clamp(RETRY_PAUSE_MS_MIN, RETRY_PAUSE_MS_MAX);
             pause_ms = pause_ms.max(retry_ms);
             None

@@ -55,6 +55,28 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
+    /// Whether an arrival goes to the dead-letter queue of the full queue `id`. One that would not be
+    /// safe there enters the queue beyond its limit.
+    pub(super) fn is_overflow(&self, id: QueueId, arrival: &Arrival) -> bool {
+        let queue = self.queues.get(id).expect("the queue is local");
+        if !queue.overflows_with(arrival) {
+            return false;
+        }
+
+        // A dead letter has no expiry time, so a redrive would deliver this one.
+        let expires_at = arrival.marks.expires_at;
+        if expires_at.is_some_and(|expiry| expiry <= self.state.time) {
+            return false;
+        }
+
+        // A delayed dead letter cannot be redriven, so half of its retention must follow the delay.
+        let rule = queue.rules().dead_letter.as_ref();
+        let target = rule.and_then(|rule| self.queues.get(rule.queue));
+        let retention_ms = target.and_then(|target| target.rules().retention_ms);
+        let delay_ms = arrival.delay_ms.unwrap_or(queue.rules().delay_ms);
+        retention_ms.is_none_or(|retention_ms| delay_ms <= retention_ms / 2)
+    }
+
     /// Passes a delivery through a full queue to its dead-letter queue. Returns the sequence that it
     /// had in the full queue, by which its topic's record finds the dead letter.
     pub(super) fn overflow(&mut self, id: QueueId, arrival: Arrival) -> Result<u64, Fault> {

@@ -15,10 +15,11 @@ impl Machine<dyn Tables> {
     /// Appends to a queue of this group, or passes the event to the partition that has its FIFO
     /// key. Returns the sequence, or 0 if it was passed on.
     pub(crate) fn enqueue(&mut self, id: QueueId, arrival: Arrival) -> Result<u64, Fault> {
-        let queue = self.queues.touch(id).expect("the queue is local");
-        if queue.overflows_with(&arrival) {
+        if self.is_overflow(id, &arrival) {
             return self.overflow(id, arrival);
         }
+
+        let queue = self.queues.touch(id).expect("the queue is local");
         let owner_index = match arrival.marks.lane {
             Some(fifo_key) if queue.rules().is_fifo() => {
                 queue.redirect_partition(&self.tables, fifo_key.0)?

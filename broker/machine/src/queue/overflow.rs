@@ -18,7 +18,7 @@ impl Queue {
         self.rules.overflows && !self.is_closed_to_entries()
     }
 
-    /// Whether this arrival goes to the dead-letter queue. No entry can be removed behind the gap of
+    /// Whether this arrival exceeds the limit and may overflow. No entry can be removed behind the gap of
     /// a move, so there the queue takes it beyond its limit.
     pub(crate) fn overflows_with(&self, arrival: &Arrival) -> bool {
         self.can_overflow()

@@ -138,6 +138,12 @@ impl Pushed {
         rule.is_some_and(|rule| tries >= rule.max_receives)
     }
 
+    /// Whether the queue asks that no message is posted twice, so that no refusal can be excused.
+    fn allows_one_request(&self) -> bool {
+        let transactions = self.queue.settings.config.transactions.as_ref();
+        self.is_last(1) || transactions.is_some_and(|rule| rule.max_queries == 1)
+    }
+
     async fn send(
         &self,
         parcel: &Parcel,
@@ -192,6 +198,7 @@ impl Pushed {
 
         let attempt = self.attempt(&parcel.messages);
         if let Some(Excuse { pause }) = excuse
+            && !self.allows_one_request()
             && matches!(verdict, Verdict::Refused { .. })
             && self.shared.service.messaging().has_uncounted_return()
         {

@@ -362,15 +362,14 @@ impl Messaging<'_> {
         self.context.router().note_refused(topic.id, events);
     }
 
-    /// Counts a request that was refused before its events were known, as one event. With
-    /// `is_likely_lost`, the doctor and the log name it.
-    pub fn note_request_refused(self, topic: &Topic, code: &str, is_likely_lost: bool) {
+    /// Counts a request that was refused before its events were known, as one event.
+    pub fn count_refused_request(self, topic: &Topic, code: &str) {
         self.state.metrics.refused(code, 1);
         self.context.router().note_refused(topic.id, 1);
-        if !is_likely_lost {
-            return;
-        }
+    }
 
+    /// Lets the doctor and the log name a refused request that its sender will not repeat.
+    pub fn note_lost_request(self, topic: &Topic, code: &str) {
         let refusals = self.state.reports.own_request_refusals();
         let count = refusals.record(topic.id, code, self.context.clock().now());
         if count.is_power_of_two() {

@@ -114,6 +114,9 @@ fn a_named_status_rejects_only_its_message_and_the_dead_letter_says_why() {
                 "the%20endpoint%20answered%20404%20Not%20Found"
             ]
         );
+        let diagnosis = said(&broker, &["queue", "diagnose", "hook"]);
+        assert!(!diagnosis.contains("Pushes have failed"), "{diagnosis}");
+
         let posted = endpoint.posted();
         assert!(
             posted

@@ -262,6 +262,19 @@ fn the_doctor_names_a_topic_that_refused_a_whole_request_on_any_node() {
 }
 
 #[test]
+fn the_doctor_names_a_topic_that_refused_every_record_of_a_split() {
+    let broker = Broker::start();
+    let client = broker.client();
+    topic(&client, "t");
+    let doctor = || broker.cli("doctor").run().text();
+
+    post(&client, TOPIC, &[], "1\nplain text").expect(200);
+    assert!(!doctor().contains("topic t refused 1 request"));
+    post(&client, TOPIC, &[], "plain\ntext").expect(400);
+    assert!(doctor().contains("topic t refused 1 request"));
+}
+
+#[test]
 fn before_format_6_a_split_is_an_ordinary_batch() {
     let broker = Broker::start_with_flags(&["--format-version-max", "5"]);
     let client = broker.client();

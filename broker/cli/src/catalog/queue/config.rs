@@ -21,8 +21,10 @@ enum Overflow {
     /// Reject the event with an error to the sender
     Refuse,
     /// Delete the oldest events to free space
+    #[value(alias = "drop_oldest")]
     DropOldest,
     /// Pass deliveries from topics to the dead-letter queue, and reject sends
+    #[value(alias = "dead_letter")]
     DeadLetter,
 }
 

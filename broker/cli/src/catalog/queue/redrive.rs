@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client::job::{Task, TaskState, Wait, wait_for_task};
-use crate::client::response::{Queue, decode};
+use crate::client::response::{Counters, Queue, decode};
 use crate::client::steps::StepCounter;
 use crate::client::{Client, Endpoint};
 use crate::failure;
@@ -61,7 +61,8 @@ impl RedriveArgs {
     async fn move_all(&self, client: &mut Client, out: Output) -> Result<()> {
         let endpoint = super::endpoint(&self.name).then("redrive");
         let limit = self.max.unwrap_or(u64::MAX);
-        let ready_at_start = self.ready_count(client).await.ok().flatten();
+        let counters = self.counters(client).await.ok().flatten();
+        let ready_at_start = counters.map(|counters| counters.ready);
         let steps = StepCounter::new("moving", ready_at_start.map(|it| it.min(limit)));
         let moving = async {
             while steps.count() < limit {
@@ -81,7 +82,16 @@ impl RedriveArgs {
         let moved = steps.count();
         let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
         out.done(&text, &json!({ "moved": moved }))?;
-        let ready_now = self.ready_count(client).await?.unwrap_or(0);
+
+        let (ready_now, delayed) = match self.counters(client).await? {
+            Some(counters) => (counters.ready, counters.delayed),
+            None => (0, 0),
+        };
+        if delayed > 0 && moved < limit {
+            let events = output::count(delayed, "delayed event");
+            failure::note(&format!("{events} cannot be moved before the delay ends"));
+        }
+
         // Redriven events can be dead-lettered again meanwhile, and must not count as left over.
         let not_moved = ready_at_start.unwrap_or(u64::MAX).saturating_sub(moved);
         let left_over = ready_now.min(not_moved);
@@ -105,9 +115,9 @@ impl RedriveArgs {
         format!("{events} moved, and perhaps up to {step} more by the last request; {advice}")
     }
 
-    async fn ready_count(&self, client: &mut Client) -> Result<Option<u64>> {
+    async fn counters(&self, client: &mut Client) -> Result<Option<Counters>> {
         let queue = client.get(super::endpoint(&self.name)).await?;
-        Ok(decode::<Queue>(&queue)?.counters.map(|it| it.ready))
+        Ok(decode::<Queue>(&queue)?.counters)
     }
 
     /// Starts a rate-limited redrive in the broker, and waits for it.
@@ -155,6 +165,7 @@ fn report(out: Output, queue: &str, redrive: &Value) -> Result<()> {
 fn not_moved_error(left: u64) -> anyhow::Error {
     anyhow::anyhow!(
         "{left} events were not moved: they have no source queue, or it is deleted, is full or \
-         rejects them. Use `--to QUEUE` to move them to another queue"
+         rejects them. Use `--to QUEUE` to move them to another queue. With `--per-second N`, the \
+         redrive waits for a full queue that has `overflow: dead_letter`"
     )
 }

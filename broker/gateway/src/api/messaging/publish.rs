@@ -72,7 +72,9 @@ fn note_refused(call: &Call, topic: Option<&Topic>, failure: &Failure) {
 
     let is_from_shipper =
         summary::has_flag(call, "split") || failure.status() == StatusCode::PAYLOAD_TOO_LARGE;
-    let is_likely_lost = is_from_shipper && !decode::is_repeated_by_shippers(failure.code());
-    call.messaging()
-        .note_request_refused(topic, failure.code(), is_likely_lost);
+    let code = failure.code();
+    call.messaging().count_refused_request(topic, code);
+    if is_from_shipper && !decode::is_repeated_by_shippers(code) {
+        call.messaging().note_lost_request(topic, code);
+    }
 }

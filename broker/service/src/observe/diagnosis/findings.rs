@@ -177,7 +177,8 @@ impl Facts<'_> {
                 evidence.names.clone_from(&self.refusing);
                 let topics = match self.refusing.join(", ") {
                     names if names.is_empty() && entries > 1.0 && !self.has_letters => {
-                        " It is over its limit, which does not stop topics in other groups."
+                        " It is over its limit, which does not stop topics in other groups, or the \
+                         rest of a split body."
                             .to_owned()
                     }
                     names if names.is_empty() => names,

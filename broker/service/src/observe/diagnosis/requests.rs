@@ -59,7 +59,7 @@ fn refused_requests(topic: &str, counts: &RefusalCounts, now: u64) -> Option<Fin
             limit::REQUEST_EVENTS_MAX
         )
     } else {
-        "Check its format, compression and URL.".to_owned()
+        "Check its format, compression and URL, and the topic's schema.".to_owned()
     };
     let fix = format!("The sender has probably dropped them. {remedy}");
     let evidence = Evidence {

@@ -29,9 +29,8 @@ pub(crate) async fn store_split(
         if let SplitTarget::Topic { topic, .. } = target {
             published = messaging.redact_published(principal, topic, published);
         }
-        if is_summary {
-            summary.add(&published, |index| records.position(first_index + index));
-        } else {
+        summary.add(&published, |index| records.position(first_index + index));
+        if !is_summary {
             only_part = Some(published);
         }
     };
@@ -47,6 +46,12 @@ pub(crate) async fn store_split(
         } else {
             failure
         });
+    }
+
+    if let SplitTarget::Topic { topic, .. } = target
+        && let Some(code) = summary.permanent_refusal()
+    {
+        messaging.note_lost_request(topic, code);
     }
 
     let kind = match target {

@@ -154,6 +154,14 @@ impl Summary {
         }
     }
 
+    /// Returns the code of the first failure, if no event was accepted and no repeat would help.
+    pub(super) fn permanent_refusal(&self) -> Option<&str> {
+        if self.accepted > 0 || self.retryable.is_some() {
+            return None;
+        }
+        self.first_failure.as_ref().map(Failure::code)
+    }
+
     /// The status is that of the full response.
     pub(super) fn response(self) -> Response {
         let answer = PublishAnswer {

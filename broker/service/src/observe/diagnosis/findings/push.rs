@@ -21,7 +21,7 @@ impl Facts<'_> {
         }
         let fix = self.push_advice(push);
         if let Some(outage) = self
-            .outage()
+            .outage(push)
             .or_else(|| self.outage_without_attempts())
             .or_else(|| self.unanswered())
             .or_else(|| self.never_succeeded())
@@ -117,7 +117,7 @@ impl Facts<'_> {
         })
     }
 
-    fn outage(&self) -> Option<Finding> {
+    fn outage(&self, push: &Push) -> Option<Finding> {
         let (since, last) = (self.pushes.failing_since?, self.pushes.failures.front()?);
         let streak = || self.pushes.failures.iter().filter(|it| it.at >= since);
         let sequence = |it: &PushAttempt| it.message.map(|(sequence, _)| sequence);
@@ -127,10 +127,15 @@ impl Facts<'_> {
         let is_brief =
             streak().count() < OUTAGE_FAILURES_MIN && self.now.since(since) < WAITED_MIN * 1_000;
         let may_work = !self.pushes.successes.is_empty() && (is_one_message || is_brief);
+        let is_rejection = |attempt: &PushAttempt| {
+            let status = attempt.status;
+            status.is_some_and(|status| push.reject_statuses.contains(&status))
+        };
+        let has_rejected_few = streak().count() < OUTAGE_FAILURES_MIN && streak().all(is_rejection);
         let entries = self.counters.entries();
         // After an update, such as of the URL, an empty queue has had no occasion to succeed.
         let is_outdated = entries == 0 && last.at < self.queue.settings.updated_at;
-        if may_work || is_outdated {
+        if may_work || has_rejected_few || is_outdated {
             return None;
         }
         let letters = match self.flow.dead_lettered_since(since.0 / 1_000) {
