@@ -68,12 +68,16 @@ impl Scheme {
 /// If a topic's sender retries for longer than its deduplication window, returns the retry period in
 /// words and in seconds.
 pub(crate) fn uncovered_retries(webhook: &Value, window: &Value) -> Option<(&'static str, u64)> {
-    let (words, seconds) = Scheme::deserialize(&webhook["scheme"]).ok()?.retries()?;
+    let (words, seconds) = sender_retries(webhook)?;
     (window.as_u64()? < seconds).then_some((words, seconds))
 }
 
+fn sender_retries(webhook: &Value) -> Option<(&'static str, u64)> {
+    Scheme::deserialize(&webhook["scheme"]).ok()?.retries()
+}
+
 impl WebhookOptions {
-    /// Warns if the sender retries for longer than the window of the topic that was just written.
+    /// Says whether the window of the topic that was just written covers its sender's retries.
     pub(super) async fn check_window(&self, client: &mut Client, topic: &str) {
         if self.webhook.is_none() {
             return;
@@ -82,12 +86,16 @@ impl WebhookOptions {
             return;
         };
 
-        let window = &stored["deduplication_seconds"];
-        if let Some((retries, seconds)) = uncovered_retries(&stored["webhook"], window) {
-            failure::note(&format!(
-                "{retries}: to store each event once, add --deduplication-seconds {seconds}"
-            ));
-        }
+        let Some((retries, seconds)) = sender_retries(&stored["webhook"]) else {
+            return;
+        };
+
+        let window = stored["deduplication_seconds"].as_u64().unwrap_or_default();
+        failure::note(&if window < seconds {
+            format!("{retries}: to store each event once, add --deduplication-seconds {seconds}")
+        } else {
+            format!("{retries}, which the topic covers with --deduplication-seconds {window}")
+        });
     }
 
     /// Builds the topic's new `webhook`, if an option was given. The rest is kept from `current`.
