@@ -61,15 +61,23 @@ class Call:
 
     driver: "Driver"
     number: int
-    message: dict[str, Any]
+    messages: list[dict[str, Any]]
     running: list[str]
     """The ids of the other messages whose handlers had not been told to finish at its start."""
     is_cancelled: bool = False
     is_finished: bool = False
 
     @property
+    def message(self) -> dict[str, Any]:
+        return self.messages[0]
+
+    @property
     def id(self) -> str:
         return self.message["id"]
+
+    @property
+    def ids(self) -> list[str]:
+        return [message["id"] for message in self.messages]
 
     def finish(self, outcome: str = "ack", **fields: Any) -> None:
         self.is_finished = True
@@ -143,5 +151,6 @@ class Driver(Program):
             self.failures.append((line["id"], line["failure"]))
         else:
             running = [it.id for it in self.calls if not it.is_finished]
-            self.calls.append(call := Call(self, line["call"], line["message"], running))
+            messages = line.get("messages") or [line["message"]]
+            self.calls.append(call := Call(self, line["call"], messages, running))
             self.on_call(call)

@@ -31,6 +31,11 @@ def equal(actual: object, expected: object) -> None:
 
 
 class Scene:
+    # These libraries take `ordered` from the queue's kind, unless it is given.
+    FOLLOW_THE_KIND = frozenset({"cpp"})
+    # In these, a publish returns when it has its result.
+    WITHOUT_PRODUCER = frozenset({"cpp"})
+
     def __init__(
         self, stack: ExitStack, binary: str, language: str, installed: Path, shared: brokers.Node
     ):
@@ -71,7 +76,19 @@ class Scene:
         return driver.ask("connect", **{"urls": self.proxy.urls, **CALM_CLIENT, **options})
 
     def work(self, driver: Driver, queue: str, **options: Any) -> Reply:
-        return driver.ask("work", **{"queue": queue, "lease": CALM_LEASE, **options})
+        """Starts a worker. `ordered=None` asks for the library's default."""
+        if self.language in self.FOLLOW_THE_KIND:
+            # The receive that learns the kind would take a rule that is meant for the next one.
+            options.setdefault("ordered", False)
+        return self.work_batches(driver, queue, **options)
+
+    def work_batches(self, driver: Driver, queue: str, **options: Any) -> Reply:
+        given = {name: value for name, value in options.items() if value is not None}
+        return driver.ask("work", **{"queue": queue, "lease": CALM_LEASE, **given})
+
+    def need_background_producer(self) -> None:
+        if self.language in self.WITHOUT_PRODUCER:
+            raise Skipped("needs a background producer")
 
     def queue(self, name: str = "", **config: Any) -> str:
         name = name or f"q-{uuid.uuid4().hex[:12]}"

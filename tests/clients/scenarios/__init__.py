@@ -1,9 +1,11 @@
 """Importing a module registers its scenarios."""
 
 from . import (
+    batches,
     cluster,
     connecting,
     consuming,
+    handlers,
     leases,
     older,
     package,
@@ -15,5 +17,5 @@ from . import (
 )
 
 # The order in which they start: the longest first.
-_LONG = (cluster, package, leases, producing, consuming, older, connecting)
+_LONG = (cluster, package, handlers, leases, producing, consuming, batches, older, connecting)
 MODULES = [it.__name__ for it in (*_LONG, production, requesting, reporting, payloads)]
