@@ -17,7 +17,7 @@ const WEBHOOK_ALLOWED_RATE: HeaderName = HeaderName::from_static("webhook-allowe
 
 /// The response headers that a web page may read, in addition to the CORS safelist.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "ETag, Retry-After, X-Request-Id, Allow, Accept-Encoding, Millrace-Leader",
+    "ETag, Retry-After, X-Request-Id, Allow, Accept-Encoding, Millrace-Leader, Millrace-Queue-Kind",
 );
 
 /// How long a browser may cache a preflight response, in seconds.

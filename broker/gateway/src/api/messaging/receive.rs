@@ -5,9 +5,9 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use futures::future::Either;
-use http::StatusCode;
-use millrace_model::Timestamp;
+use http::{HeaderName, HeaderValue, StatusCode};
 use millrace_model::ports::Message;
+use millrace_model::{QueueKind, Timestamp};
 use millrace_service::{Attempt, Permit, ReceiveRequest, Received};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -20,6 +20,8 @@ use crate::http::call::Call;
 use crate::http::{json, rfc3339};
 use crate::problem::Failure;
 use crate::response::Response;
+
+const QUEUE_KIND: HeaderName = HeaderName::from_static("millrace-queue-kind");
 
 /// The body of a receive.
 #[derive(Deserialize, ToSchema)]
@@ -112,7 +114,7 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
     call.keep_path_only();
     // Boxed, so that the future of a waiting long poll stays small.
     let waiting = match Box::pin(parse_and_ack(&mut call, body)).await? {
-        ControlFlow::Break(response) => return Ok(leader::add_for_queue(&call, response)),
+        ControlFlow::Break(response) => return Ok(add_headers(&call, response)),
         ControlFlow::Continue(waiting) => waiting,
     };
     let closed = || call.exchange.closed_after_grace(waiting.begun);
@@ -135,10 +137,23 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
         Err(_) if waiting.has_acked => Received::default(),
         received => received?,
     };
-    Ok(leader::add_for_queue(
-        &call,
-        respond(received, &waiting.ack_members),
-    ))
+    Ok(add_headers(&call, respond(received, &waiting.ack_members)))
+}
+
+/// Names the queue's leader and its kind. A worker needs the kind to keep a FIFO queue's order, and
+/// may lack the right to read the queue's settings.
+fn add_headers(call: &Call, mut response: Response) -> Response {
+    if let Some(queue) = call.service().context().known_queue(call.param("queue")) {
+        let kind = match queue.settings.config.kind {
+            QueueKind::Standard => "standard",
+            QueueKind::Fifo => "fifo",
+            QueueKind::Fair => "fair",
+            QueueKind::Priority => "priority",
+        };
+        let kind = HeaderValue::from_static(kind);
+        response.headers_mut().insert(QUEUE_KIND, kind);
+    }
+    leader::add_for_queue(call, response)
 }
 
 /// The state of a receive that has to wait for messages.
