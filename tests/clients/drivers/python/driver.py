@@ -1,6 +1,7 @@
 """Drives the Python library for the conformance suite. ../../README.md has the protocol."""
 
 import base64
+import builtins
 import itertools
 import json
 import os
@@ -11,6 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import asdict
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -51,26 +53,69 @@ def show(message: millrace.Message) -> dict[str, object]:
     return shown | {"attributes": {k: v for k, v in message.event.items() if k != "data"}}
 
 
-def handle(message: millrace.Message) -> None:
+def handle(source: millrace.Queue, given: millrace.Message | list[millrace.Message]) -> None:
     number = next(numbers)
     calls[number] = queue.SimpleQueue()
+    first = given[0] if isinstance(given, list) else given
 
     def report_cancellation() -> None:
         while number in calls:
-            if message.cancelled.wait(1):
+            if first.cancelled.wait(1):
                 return emit(cancelled=number)
 
-    emit(call=number, message=show(message))
+    if isinstance(given, list):
+        emit(call=number, messages=[show(message) for message in given])
+    else:
+        emit(call=number, message=show(given))
     threading.Thread(target=report_cancellation, daemon=True).start()
     order = calls[number].get()
     del calls[number]
+
+    for step in order.get("steps", []):
+        take_step(source, **step)
+    if error := error_for(order):
+        raise wrapped(error) if order.get("wrapped") else error
+
+
+def take_step(source: millrace.Queue, op: str, look: bool = False, **fields: Any) -> None:
+    if op != "publish":
+        getattr(source, op)(*fields.pop("receipts"), **fields)
+    elif look:
+        publish(**fields).exception()
+    else:
+        publish(**fields)
+
+
+def error_for(order: dict[str, Any]) -> Exception | None:
     match order["outcome"]:
         case "fail":
-            raise RuntimeError(order["reason"])
+            return RuntimeError(order["reason"])
         case "retry":
-            raise millrace.Retry(order.get("reason"), seconds=order.get("delay"))
+            return millrace.Retry(order.get("reason"), seconds=order.get("delay"))
         case "reject":
-            raise millrace.Reject(order.get("reason"))
+            return millrace.Reject(order.get("reason"))
+    return None
+
+
+def wrapped(error: Exception) -> Exception:
+    """Python 3.10 has no exception groups."""
+    if sys.version_info < (3, 11):
+        return error
+    else:
+        return builtins.ExceptionGroup("a task failed", [error])
+
+
+def create_worker(queue: str, **options: Any) -> millrace.Worker:
+    if options.pop("on_error", False):
+        options["on_error"] = lambda error, message: emit(failure=str(error), id=message.id)
+    if options.get("ordered") is False:
+        options["unordered"] = True
+
+    source = client.queue(queue)
+    if "batch_max" not in options:
+        return source.work(partial(handle, source), **options)
+    options = {name.removeprefix("batch_"): value for name, value in options.items()}
+    return source.work_batch(partial(handle, source), **options)
 
 
 def connect(urls: list[str] | None = None, token_file: str = "", **options: Any) -> None:
@@ -105,11 +150,14 @@ def begin(op: str, fields: dict[str, Any]) -> Future[Any] | Callable[[], object]
             end = client.flush if op == "flush" else client.close
             return (lambda: counts(end(fields["limit"]))) if "limit" in fields else end
         case "status":
-            return lambda: {"running": worker.running, "connected": worker.connected}
+            names = ("running", "connected", "paused")
+            return lambda: {name: getattr(worker, name) for name in names}
+        case "counts":
+            return lambda: asdict(worker.counts)
+        case "pause" | "resume":
+            getattr(worker, op)()
         case "work":
-            if fields.pop("on_error", False):
-                fields["on_error"] = lambda error, it: emit(failure=str(error), id=it.id)
-            worker = client.queue(fields.pop("queue")).work(handle, **fields)
+            worker = create_worker(**fields)
             return worker.run
         case "finish":
             calls[fields["call"]].put(fields)

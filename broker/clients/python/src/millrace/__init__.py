@@ -21,7 +21,8 @@ from ._errors import (
 )
 from ._events import Accepted, EventOptions, Message
 from ._future import Future
-from ._handlers import Handler
+from ._handlers import BatchHandler, Handler
+from ._jobs import Counts
 from ._producer import Report
 from ._verdicts import Reject, Retry
 from ._version import __version__
@@ -31,10 +32,12 @@ __all__ = [
     "Accepted",
     "AuthError",
     "BadAddress",
+    "BatchHandler",
     "BufferFull",
     "CertificateError",
     "Client",
     "Closed",
+    "Counts",
     "EarlierEventFailed",
     "Error",
     "EventOptions",

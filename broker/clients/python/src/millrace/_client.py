@@ -1,6 +1,5 @@
 """The client, and its topics and queues."""
 
-import inspect
 import math
 import os
 import re
@@ -14,15 +13,16 @@ from . import _errors as errors
 from ._addresses import parse_urls
 from ._errors import Error, LeaseLost
 from ._events import Accepted, EventOptions, Message, build_event, encode_event, key_of
-from ._future import Future
-from ._handlers import ErrorHook, Handler
+from ._future import Future, running
+from ._handlers import BatchHandler, Callbacks, ErrorHook, Handler
 from ._json import Decoder, Encoder, encode
 from ._leases import Leases, cut
 from ._log import warn_of
-from ._options import Seconds, checks_options, whole_seconds
+from ._options import Seconds, checks_options, to_seconds, whole_seconds
 from ._pool import Options
 from ._producer import Report
 from ._receive import Receive
+from ._scope import own, own_settlement
 from ._session import Sessions, drain_if_exiting
 from ._tls import Tls
 from ._tracing import start_send
@@ -134,7 +134,13 @@ class Client:
             while True:
                 try:
                     response = await session.transport.attempt(
-                        method, path, content, fields, wait=wait, progress=retries.progress
+                        method,
+                        path,
+                        content,
+                        fields,
+                        wait=wait,
+                        progress=retries.progress,
+                        expects_object=False,
                     )
                     return response.checked()
                 except Error as error:
@@ -143,9 +149,11 @@ class Client:
                         raise errors.unknown(error) from error
                     await retries.after(error)
 
-        return (
-            session.runtime.submit(call(), cancellable=True) if is_read else session.finish(call())
-        )
+        if is_read:
+            return session.runtime.submit(call(), cancellable=True)
+        future = session.finish(call())
+        own(future)
+        return future
 
     @overload
     def flush(self) -> None: ...
@@ -265,7 +273,8 @@ class _Destination:
                 end_span(error)
             raise
         if end_span:
-            future.add_done_callback(lambda it: end_span(it.exception()))
+            future._watch(lambda sent: end_span(sent._error()))
+        own(future)
         drain_if_exiting()
         return future
 
@@ -308,30 +317,56 @@ class Queue(_Destination):
         grace: float = 20,
         on_error: ErrorHook | None = None,
         until_empty: bool = False,
+        unordered: bool = False,
     ) -> Worker:
         """A worker that acks a message if `handler` returns, and nacks it if that raises.
 
-        Set `ordered` for a FIFO queue. `lease` replaces the queue's `visibility_seconds`, and is
-        extended while a handler runs. A handler is cancelled after `handler_timeout`, and `grace`
-        after a stop. `on_error(error, message)` takes the handler's errors instead of the log.
-        With `until_empty`, the worker runs until no message is ready.
+        The ack waits for the handler's sends, and a failure that it has not looked at is its error.
+        For a FIFO queue set `ordered`, or `unordered` if you need no order. `lease` replaces the
+        queue's `visibility_seconds`, and is extended while a handler runs. A handler is cancelled
+        after `handler_timeout`, and `grace` after a stop. `on_error(error, message)` takes the
+        handler's errors instead of the log. With `until_empty`, the worker runs until no message
+        is ready.
         """
-        if not callable(handler):
-            raise TypeError("the handler must be a function that takes a message")
-        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
-            raise TypeError("the handler cannot be a generator: calling one does not run it")
-        if not (isinstance(concurrency, int) and 1 <= concurrency <= 1000):
-            raise ValueError("concurrency must be an integer from 1 to 1000")
-        if not (isinstance(lease, int) and 3 <= lease <= 43_200):
-            raise ValueError("lease must be an integer from 3 to 43200")
-        if not (handler_timeout > 0 and grace >= 0):
-            raise ValueError("handler_timeout must be positive, and grace cannot be negative")
-        if on_error is not None and (
-            not callable(on_error) or inspect.iscoroutinefunction(on_error)
-        ):
-            raise TypeError("on_error must be a plain function that takes an error and a message")
-        options = Options(concurrency, ordered, lease, handler_timeout, grace, until_empty)
-        return Worker(self._client._sessions, self.name, self._path, handler, on_error, options)
+        callbacks = Callbacks(handler, takes_batches=False, on_error=on_error)
+        options = Options(
+            concurrency, ordered, unordered, lease, handler_timeout, grace, until_empty
+        )
+        return Worker(self._client._sessions, self.name, self._path, callbacks, options)
+
+    @checks_options
+    def work_batch(
+        self,
+        handler: BatchHandler,
+        *,
+        max: int = 100,
+        wait: Seconds = 1,
+        concurrency: int = 1,
+        ordered: bool = False,
+        lease: int = 30,
+        handler_timeout: float = 3600,
+        grace: float = 20,
+        on_error: ErrorHook | None = None,
+        until_empty: bool = False,
+        unordered: bool = False,
+    ) -> Worker:
+        """Like `work`, but `handler` takes a list of up to `max` messages.
+
+        A batch starts when it is full, or `wait` seconds after its first message has arrived. The
+        handler's outcome applies to the messages that it has not settled itself. The batches of a
+        FIFO queue keep its order, unless you set `unordered`.
+        """
+        wait = to_seconds(wait)
+        if not (isinstance(max, int) and 1 <= max <= 1000):
+            raise ValueError("max must be an integer from 1 to 1000")
+        if not 0 <= wait < math.inf:
+            raise ValueError("wait must be finite, and cannot be negative")
+
+        callbacks = Callbacks(handler, takes_batches=True, on_error=on_error)
+        options = Options(
+            concurrency, ordered, unordered, lease, handler_timeout, grace, until_empty, max, wait
+        )
+        return Worker(self._client._sessions, self.name, self._path, callbacks, options)
 
     @checks_options
     def receive(
@@ -399,4 +434,13 @@ class Queue(_Destination):
                 is_unknown = retries.in_doubt and verb not in ("ack", "extend")
                 raise errors.unknown(error) if is_unknown else error
 
-        return session.finish(call())
+        # The worker must know of a verdict before the handler returns, and before the broker does.
+        ended: Future[None] = running()
+        is_verdict = verb != "extend"
+        if is_verdict:
+            session.hand_over(self._path, verb, set(receipts), ended)
+
+        future = session.finish(call())
+        future._when_done(lambda: ended.set_result(None))
+        own_settlement(future, receipts if is_verdict else ())
+        return future

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from . import _errors as errors
 from ._addresses import Address, ip_address, join
-from ._errors import BadAddress, CertificateError, Error, Unavailable
+from ._errors import CertificateError, Error, Unavailable
 from ._http import Connection, NotHttp, RawResponse
 from ._loop import monotonic, within
 from ._tls import Tls
@@ -48,6 +48,8 @@ class Request:
     wait: float
     """The time that the broker may take on purpose."""
     progress: Progress
+    expects_object: bool = True
+    """Whether the broker's successful response is always a JSON object."""
 
 
 class Connections:
@@ -82,6 +84,8 @@ class Connections:
         except OSError as cause:
             if connection and isinstance(cause, TimeoutError):
                 progress.timeouts = min(progress.timeouts + 1, 10)
+                # What has cut this connection silently has probably cut the idle ones too.
+                self.close()
             error = self._error(cause, is_sent=connection is not None)
             errors.drop_tracebacks(cause)
         except BaseException:
@@ -175,9 +179,10 @@ class Connections:
                 detail = f"{url} refused the client's certificate: {reason}; check `cert`"
                 return CertificateError(detail)
             if not is_sent and re.search("WRONG_VERSION|RECORD_LAYER_FAILURE", reason):
-                return BadAddress(f"{url} does not speak TLS; check the scheme and the port")
+                return errors.foreign(f"{url} does not speak TLS; check the scheme and the port")
         elif isinstance(cause, NotHttp):
-            return BadAddress(f"{url} does not speak HTTP; check the port, or use https")
+            detail = f"{url} does not speak HTTP; check the port, or use https"
+            return errors.foreign(detail, in_doubt=True)
         elif isinstance(cause, ConnectionError) and cause.errno:
             reason = os.strerror(cause.errno)
         if not is_sent:

@@ -37,6 +37,8 @@ class BadAddress(Error):
     """A URL is invalid, or what answers there is not a Millrace broker."""
 
     code = "bad_address"
+    # What it means instead at an address that is known to be right.
+    _outage: "Unavailable | None" = None
 
 
 class CertificateError(Error):
@@ -128,6 +130,14 @@ def from_problem(problem: Mapping[str, Any], request_id: str | None, retry_after
     error.pointer, error.retry_after = problem.get("pointer") or None, retry_after
     error._transient = kind is not AuthError and (status in (408, 429) or status >= 500)
     error._in_doubt = status >= 500 and status not in (503, 507)
+    return error
+
+
+def foreign(detail: str, status: int | None = None, *, in_doubt: bool = False) -> BadAddress:
+    """The error for a response that is not a broker's. `detail` ends with advice after a `;`."""
+    error = BadAddress(detail, status=status)
+    error._outage = Unavailable(detail.rpartition(";")[0], status=status)
+    error._outage._in_doubt = in_doubt
     return error
 
 

@@ -79,6 +79,9 @@ def build_event(
     for name, value in options.items():
         if value is not None and name not in ("delay", "extensions"):
             event[_RENAMED.get(name, name)] = value
+    # An attribute's integer has 32 bits, and the ids of a database often have more.
+    if isinstance(key := event.get("partitionkey"), int) and not -(2**31) <= key < 2**31:
+        event["partitionkey"] = str(key)
     if (delay := options.get("delay")) is not None:
         due = now + timedelta(seconds=to_seconds(delay))
         event["deliverat"] = due.isoformat(timespec="milliseconds")
@@ -119,6 +122,13 @@ def _data_of(event: Mapping[str, Any]) -> Any:
     return data
 
 
+class _Cancellation(threading.Event):
+    """`if message.cancelled:` would always be true for a plain event."""
+
+    def __bool__(self) -> bool:
+        return self.is_set()
+
+
 class Message:
     """A leased message."""
 
@@ -142,7 +152,7 @@ class Message:
         """The number of this attempt, from 1."""
         self.dead_letter: Mapping[str, Any] | None = received.get("dead_letter")
         """The origin of a dead letter, with `queue`, `reason` and `detail`."""
-        self.cancelled = threading.Event()
+        self.cancelled: threading.Event = _Cancellation()
         """Set when the handler should stop. The worker then ignores its outcome."""
 
     @classmethod
@@ -181,7 +191,7 @@ class Message:
 
     def __setstate__(self, state: Mapping[str, Any]) -> None:
         """A copy does not learn of a later cancellation."""
-        vars(self).update(state, cancelled=threading.Event())
+        vars(self).update(state, cancelled=_Cancellation())
         if state["cancelled"]:
             self.cancelled.set()
 

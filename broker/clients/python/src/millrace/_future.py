@@ -30,11 +30,15 @@ class Future(concurrent.futures.Future[T]):
         self._outcomes: list[_Outcome] = []  # The first counts.
         self._callbacks: list[Callable[[], object]] = []
         self._unclaimed: Callable[[T], None] | None = None
+        # Whether the application has taken the outcome, or will get it in a callback.
+        self._is_observed = False
 
     def __await__(self) -> Generator[Any, None, T]:
+        was_observed = self._is_observed
         try:
             return (yield from asyncio.wrap_future(self).__await__())
         except asyncio.CancelledError:
+            self._is_observed = was_observed
             # The result may have arrived too late for the task that waited for it.
             if self._unclaimed and not self.cancel() and not self.exception():
                 self._unclaimed(self.result())
@@ -65,6 +69,7 @@ class Future(concurrent.futures.Future[T]):
             self._wait(timeout)
         if self._outcomes[0] is _CANCELLED:
             raise concurrent.futures.CancelledError
+        self._is_observed = True
         return self._outcomes[0][1]
 
     def set_result(self, result: T) -> None:
@@ -80,12 +85,20 @@ class Future(concurrent.futures.Future[T]):
         if getattr(fn, "__module__", None) == "asyncio.tasks" and (loop := running_loop()):
             self._when_done(functools.partial(_call_on, loop, self, fn))
         else:
-            self._when_done(functools.partial(_call, self, fn))
+            self._is_observed = True
+            self._watch(fn)
 
     def remove_done_callback(self, fn: Callable[["Future[T]"], object]) -> int:
         """Returns how many callbacks were removed."""
         added = [it for it in self._callbacks.copy() if getattr(it, "args", ())[-1:] == (fn,)]
         return sum(map(self._withdraw, added))
+
+    def _error(self) -> BaseException | None:
+        """The failure so far. Unlike `exception`, this does not count as the application's look."""
+        return self._outcomes[0][1] if self._outcomes else None
+
+    def _watch(self, callback: Callable[["Future[T]"], object]) -> None:
+        self._when_done(functools.partial(_call, self, callback))
 
     def _when_done(self, callback: Callable[[], object]) -> None:
         self._callbacks.append(callback)

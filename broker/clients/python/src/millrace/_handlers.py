@@ -1,86 +1,75 @@
 """Runs a worker's handler on threads or on the application's event loop."""
 
 import asyncio
-import concurrent.futures
 import contextvars
 import inspect
 import queue
-import traceback
-from collections.abc import Callable, KeysView, ValuesView
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from types import AsyncGeneratorType, GeneratorType
+from dataclasses import dataclass
 from typing import Any
 
 from ._events import Message
 from ._leases import cut
 from ._log import Throttle
 from ._loop import is_green, start_thread
+from ._outcomes import INTERRUPTED, SUCCESS, Outcome, describe, outcome_of
+from ._returned import complete, work_in
+from ._scope import Scope
 from ._tracing import Processing
-from ._verdicts import Reject, Retry
 
 Handler = Callable[[Message], object]
+BatchHandler = Callable[[list[Message]], object]
 ErrorHook = Callable[[BaseException, Message], object]
-# The route that settles a message, and the fields of its request.
-Verdict = tuple[str, dict[str, Any]]
 _Call = Callable[[], None] | None
-# Holds the owner of a handler until that returns, since tasks that it starts inherit its context.
-_owners: contextvars.ContextVar[list[object]] = contextvars.ContextVar("millrace_owners")
 
 
-def is_in_handler(owner: object) -> bool:
-    return owner in _owners.get([])
+@dataclass(frozen=True)
+class Callbacks:
+    """The application's functions."""
+
+    handler: Callable[[Any], object]
+    takes_batches: bool
+    on_error: ErrorHook | None
+
+    def __post_init__(self) -> None:
+        handler = self.handler
+        if not callable(handler):
+            raise TypeError("the handler must be a function that takes a message")
+        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError("the handler cannot be a generator: calling one does not run it")
+
+        hook = self.on_error
+        if hook is not None and (not callable(hook) or inspect.iscoroutinefunction(hook)):
+            raise TypeError("on_error must be a plain function that takes an error and a message")
 
 
-_LAZY = (GeneratorType, AsyncGeneratorType, map, filter)
-_COLLECTIONS = (list, tuple, set, frozenset, ValuesView, KeysView)
-# Bounds the search of a result, which may contain itself.
-_DEPTH_MAX = 4
+@dataclass(slots=True)
+class _Invocation:
+    messages: Sequence[Message]
+    scope: Scope
+    span: Processing
+    report: Callable[[Outcome], None]
 
-
-def _is_work(result: object) -> bool:
-    return inspect.isawaitable(result) or isinstance(result, (concurrent.futures.Future, *_LAZY))
-
-
-def _work_in(result: object, depth: int = 0) -> list[Any]:
-    """What a handler has returned that may not have finished."""
-    if result is None or depth > _DEPTH_MAX:
-        return []
-    if _is_work(result):
-        return [result]
-    # A dictionary of futures has them as its keys or as its values.
-    parts = [*result, *result.values()] if isinstance(result, dict) else result
-    if not isinstance(parts, _COLLECTIONS):
-        return []
-    return [work for it in parts for work in _work_in(it, depth + 1)]
-
-
-async def _complete(result: object) -> None:
-    for work in _work_in(result):
-        if isinstance(work, _LAZY):
-            raise TypeError("the handler returned a generator, whose code has not run")
-        if inspect.isawaitable(work):
-            await _complete(await work)
-            continue
-        wrapped = asyncio.wrap_future(work)
+    def end(self, outcome: Outcome) -> None:
+        self.scope.is_open = False
         try:
-            await _complete(await asyncio.shield(wrapped))
-        except asyncio.CancelledError:
-            # An executor cannot interrupt its work, which keeps the slot like any handler.
-            if not work.cancel():
-                await asyncio.wait([wrapped])
-            raise
+            self.span.end()
+        finally:
+            self.report(outcome)
 
 
 class Handlers:
     """Created on the application's loop, and used from the I/O thread."""
 
-    def __init__(
-        self, handler: Handler, on_error: ErrorHook | None, queue_name: str, owner: object
-    ) -> None:
-        self._on_error, self._failures = on_error, Throttle()
-        self._handler, self._queue_name, self._owner = handler, queue_name, owner
-        self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
-        self._is_async = inspect.iscoroutinefunction(handler)
+    def __init__(self, callbacks: Callbacks, queue_name: str, client: object) -> None:
+        self._callbacks = callbacks
+        self._queue_name = queue_name
+        self._client = client
+        self._failures = Throttle()
+        self._loop = asyncio.get_running_loop()
+        self._context = contextvars.copy_context()
+        self._is_async = inspect.iscoroutinefunction(callbacks.handler)
         # eventlet does not patch the faster one, which would block all greenlets.
         self._calls: queue.Queue[_Call] | queue.SimpleQueue[_Call] = (
             queue.Queue() if is_green() else queue.SimpleQueue()
@@ -88,33 +77,31 @@ class Handlers:
         self._threads = 0
         # Set on the application's loop when the worker's own task is cancelled.
         self.is_abandoned = False
+        # By the first message of each call.
         self._tasks: dict[Message, asyncio.Task[None]] = {}
 
-    def start(self, message: Message, running: int, report: Callable[[Verdict], None]) -> None:
+    def start(
+        self, messages: Sequence[Message], running: int, report: Callable[[Outcome], None]
+    ) -> None:
         """Calls the handler, and then `report` on any thread. `running` includes this call."""
-        context, owners = self._context.copy(), [self._owner]
-        context.run(_owners.set, owners)
-        span = Processing(self._queue_name, message)
-
-        def done(verdict: Verdict) -> None:
-            owners.clear()
-            try:
-                span.end()
-            finally:
-                report(verdict)
+        span = Processing(self._queue_name, messages, is_batch=self._callbacks.takes_batches)
+        invocation = _Invocation(messages, Scope(self._client), span, report)
+        context = self._context.copy()
+        context.run(invocation.scope.enter)
 
         if self._is_async:
-            context.run(self._on_loop, message, span, None, done)
+            context.run(self._on_loop, invocation, None)
             return
         if running > self._threads:
             self._threads += 1
             start_thread(self._serve, "millrace-handler")
-        self._calls.put(lambda: context.run(self._call, message, span, done))
+        self._calls.put(lambda: context.run(self._on_thread, invocation))
 
-    def cancel(self, message: Message) -> None:
-        message.cancelled.set()
+    def cancel(self, messages: Sequence[Message]) -> None:
+        for message in messages:
+            message.cancelled.set()
         with suppress(RuntimeError):
-            self._loop.call_soon_threadsafe(self._cancel_task, message)
+            self._loop.call_soon_threadsafe(self._cancel_task, messages[0])
 
     def close(self) -> None:
         self._failures.flush()
@@ -126,31 +113,36 @@ class Handlers:
             call()
             del call
 
-    def _call(self, message: Message, span: Processing, done: Callable[[Verdict], None]) -> None:
-        try:
-            with span.current():
-                result = self._handler(message)
-                # Such as a lambda around an `async def`, whose work has not begun yet.
-                if work := _work_in(result):
-                    self._on_loop(message, span, work, done)
-                    return
-        except BaseException as error:  # noqa: BLE001 - any failure must settle the message
-            done(self._verdict(message, error))
-        else:
-            done(("ack", {}))
+    def _call_handler(self, messages: Sequence[Message]) -> object:
+        argument = list(messages) if self._callbacks.takes_batches else messages[0]
+        return self._callbacks.handler(argument)
 
-    def _on_loop(
-        self, message: Message, span: Processing, begun: Any, done: Callable[[Verdict], None]
-    ) -> None:
-        verdict: Verdict = ("release", {})
+    def _on_thread(self, invocation: _Invocation) -> None:
+        try:
+            with invocation.span.current():
+                result = self._call_handler(invocation.messages)
+                # Such as a lambda around an `async def`, whose work has not begun yet.
+                if work := work_in(result):
+                    self._on_loop(invocation, work)
+                    return
+                invocation.scope.wait(invocation.messages[0].cancelled)
+        except BaseException as error:  # noqa: BLE001 - any failure must settle the message
+            invocation.end(self._outcome_of(invocation, error))
+        else:
+            invocation.end(SUCCESS)
+
+    def _on_loop(self, invocation: _Invocation, begun: Any) -> None:
+        first = invocation.messages[0]
+        outcome = INTERRUPTED
         failure: BaseException | None = None
 
         async def call() -> None:
-            nonlocal verdict, failure
+            nonlocal outcome, failure
             try:
-                with span.current():
-                    await _complete(begun or self._handler(message))
-                verdict = ("ack", {})
+                with invocation.span.current():
+                    await complete(begun or self._call_handler(invocation.messages))
+                    await invocation.scope.wait_on_loop()
+                outcome = SUCCESS
             except BaseException as error:
                 failure = error
                 if isinstance(error, KeyboardInterrupt | GeneratorExit):
@@ -158,21 +150,23 @@ class Handlers:
 
         # A callback, since a task that is cancelled before its first step runs no code.
         def finish(_: object) -> None:
-            if self._was_interrupted(self._tasks.pop(message), failure):
-                done(("release", {}))
+            if self._was_interrupted(self._tasks.pop(first), failure):
+                invocation.end(INTERRUPTED)
+            elif failure is None:
+                invocation.end(outcome)
             else:
-                done(verdict if failure is None else self._verdict(message, failure))
+                invocation.end(self._outcome_of(invocation, failure))
 
         def start() -> None:
-            self._tasks[message] = self._loop.create_task(call())
-            self._tasks[message].add_done_callback(finish)
-            if message.cancelled.is_set():
-                self._cancel_task(message)
+            self._tasks[first] = self._loop.create_task(call())
+            self._tasks[first].add_done_callback(finish)
+            if first.cancelled.is_set():
+                self._cancel_task(first)
 
         try:
             self._loop.call_soon_threadsafe(start)
         except RuntimeError:  # The application has closed its loop.
-            done(verdict)
+            invocation.end(INTERRUPTED)
 
     def _was_interrupted(self, task: "asyncio.Task[None]", failure: BaseException | None) -> bool:
         """Whether a handler ended because its own task was cancelled, and not a child of it."""
@@ -181,31 +175,31 @@ class Handlers:
         # Some timeouts leave the count raised, so it says too little without one of these.
         return is_cancelled and (self.is_abandoned or isinstance(failure, asyncio.CancelledError))
 
-    def _cancel_task(self, message: Message) -> None:
-        if task := self._tasks.get(message):
+    def _cancel_task(self, first: Message) -> None:
+        if task := self._tasks.get(first):
             task.cancel()
 
-    def _verdict(self, message: Message, error: BaseException) -> Verdict:
-        if isinstance(error, Reject):
-            return "reject", {"reason": cut(error.reason)}
-        if isinstance(error, Retry):
-            return "nack", {"delay_seconds": error.seconds, "reason": cut(error.reason)}
-        if not message.cancelled.is_set():
-            self._report(message, error)
-        return "nack", {"reason": cut(_describe(error))}
+    def _outcome_of(self, invocation: _Invocation, error: BaseException) -> Outcome:
+        """Reports the error of a handler, unless it is a verdict or follows a cancellation."""
+        outcome = outcome_of(error)
+        messages = invocation.messages
+        if not outcome.is_failure or messages[0].cancelled.is_set():
+            return outcome
 
-    def _report(self, message: Message, error: BaseException) -> None:
-        culprit = "the handler"
-        if self._on_error:
+        settled = invocation.scope.settled
+        failed = [message for message in messages if message.receipt not in settled]
+        if not self._callbacks.on_error:
+            self._log("the handler", (failed or messages)[0], error)
+            return outcome
+
+        for message in failed or messages[:1]:
             try:
-                self._on_error(error, message)
-                return
+                self._callbacks.on_error(error, message)
             except BaseException as failure:  # noqa: BLE001 - it must not change the verdict
-                culprit, error = "the on_error hook", failure
-        text = _describe(error)
+                self._log("the on_error hook", message, failure)
+        return outcome
+
+    def _log(self, culprit: str, message: Message, error: BaseException) -> None:
+        text = describe(error)
         subject = f"{culprit} of {self._queue_name} raised {cut(text)}"
         self._failures.warn(subject, message, hash(text), error)
-
-
-def _describe(error: BaseException) -> str:
-    return "".join(traceback.format_exception_only(type(error), error)).strip()

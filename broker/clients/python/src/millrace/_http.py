@@ -158,7 +158,7 @@ class Connection(asyncio.Protocol):
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             # The parser's error is dropped, since a response may echo the token.
             broken = ConnectionError("the response is malformed")
-            self.close(broken if self._speaks_http else NotHttp())
+            self.close(broken if self._speaks_http or data.startswith(b"HTTP/") else NotHttp())
 
     def eof_received(self) -> None:
         framing = self._response.headers.keys() & {b"content-length", b"transfer-encoding"}

@@ -25,7 +25,11 @@ class Leases:
     """The leases of one queue. `timeout` bounds each attempt."""
 
     def __init__(self, transport: Transport, path: str, timeout: float | None = None) -> None:
-        self._transport, self._path, self._timeout = transport, path, timeout
+        self.path = path
+        self._transport = transport
+        self._timeout = timeout
+        self.kind = ""
+        """The queue's kind, once a receive has named it."""
         self.is_reachable: bool | None = None
         """Whether a broker served the latest attempt. None until the first has ended."""
 
@@ -42,7 +46,7 @@ class Leases:
         try:
             response = await self._transport.attempt(
                 "POST",
-                f"{self._path}/{verb}",
+                f"{self.path}/{verb}",
                 body,
                 timeout=self._timeout,
                 wait=fields.get("wait_seconds") or 0,
@@ -65,6 +69,7 @@ class Leases:
         """Makes one attempt. Returns the messages, and the acks that failed."""
         response = await self.post("receive", fields, progress, is_urgent=is_urgent)
         messages = [Message(it) for it in response.field("messages")]
+        self.kind = response.queue_kind
         if messages and (decoder := self._transport.settings.decoder):
             exact = decode_verbatim(response.content)["messages"]
             for message, it in zip(messages, exact, strict=True):
@@ -74,7 +79,7 @@ class Leases:
     async def count_ready(self) -> int:
         """Makes one attempt. A caller that may not read the queue gets 0."""
         try:
-            response = await self._transport.attempt("GET", self._path, None, timeout=self._timeout)
+            response = await self._transport.attempt("GET", self.path, None, timeout=self._timeout)
             return int(response.field("counters")["ready"])
         except Error as error:
             if error.status == 403:

@@ -18,7 +18,8 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 # The wrapper hides the clock from freezegun, which would stop all timeouts and leases.
 monotonic: Callable[[], float] = functools.partial(time.monotonic)
-_io_threads: set[int] = set()
+# With their processes, since a thread of a forked child can get the number of one of its parent.
+_io_threads: set[tuple[int, int]] = set()
 
 
 def is_green() -> bool:
@@ -35,12 +36,12 @@ def running_loop() -> asyncio.AbstractEventLoop | None:
 
 
 def is_io_thread() -> bool:
-    return threading.get_ident() in _io_threads
+    return (os.getpid(), threading.get_ident()) in _io_threads
 
 
 @contextmanager
 def as_io_thread() -> Iterator[None]:
-    _io_threads.add(ident := threading.get_ident())
+    _io_threads.add(ident := (os.getpid(), threading.get_ident()))
     try:
         yield
     finally:
@@ -132,7 +133,3 @@ async def within(seconds: float, work: Coroutine[Any, Any, T]) -> T:
     if not task.done():
         raise TimeoutError("timed out")
     return task.result()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_io_threads.clear)

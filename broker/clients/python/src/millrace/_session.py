@@ -2,21 +2,23 @@
 
 import asyncio
 import atexit
+import concurrent.futures
 import math
 import os
-from collections.abc import Coroutine
+from collections.abc import Collection, Coroutine
 from contextlib import suppress
 from typing import Any, TypeVar
 
 from . import _errors as errors
 from ._errors import Closed
+from ._exits import drain_at_end_of_child
 from ._future import Future, all_done, running
-from ._handlers import is_in_handler
 from ._log import log
 from ._loop import is_io_thread, within
 from ._pool import Pool
 from ._producer import Producer, Report
 from ._runtime import Runtime
+from ._scope import is_in_handler
 from ._transport import Settings, Transport
 
 T = TypeVar("T")
@@ -24,16 +26,25 @@ T = TypeVar("T")
 NOTICE_SECONDS = 1
 # How long they wait for cancelled receives to give their messages back.
 CLEANUP_SECONDS = 5
+# A child keeps its parent's sessions here, so that no finalizer touches their shared sockets.
 _open: set["Session"] = set()
-_inherited: list["Session"] = []
 _forks = 0
 _is_exiting = False
+
+
+def _process() -> tuple[int, int]:
+    """Tells a process from its ancestors.
+
+    A server that forks in C runs no hook, and a process id alone can be used again.
+    """
+    return os.getpid(), _forks
 
 
 class Session:
     """A thread, its connections, and the work that has not finished."""
 
     def __init__(self, settings: Settings) -> None:
+        self.process = _process()
         self.runtime, self.transport = Runtime(), Transport(settings)
         self.producer = Producer(self.runtime, self.transport)
         self.pools: dict[Pool, Future[None]] = {}
@@ -59,6 +70,14 @@ class Session:
         self.runtime.call(_track, self._requests, future)
         drain_if_exiting()
         return future
+
+    def hand_over(
+        self, path: str, verb: str, receipts: Collection[str], request: Future[None]
+    ) -> None:
+        """Tells a queue's workers that the application settles these messages itself."""
+        for pool in self.pools.copy():
+            if pool.leases.path == path:
+                self.runtime.call(pool.hand_over, verb, receipts, request)
 
     def track_cleanup(self, future: Future[None]) -> None:
         _track(self._cleanups, future)
@@ -139,22 +158,25 @@ class Sessions:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        # By the number of forks. `setdefault` decides a race, where a lock could deadlock a signal
-        # handler. None stands for a client that was closed before its first use.
-        self._sessions: dict[int, Session | None] = {}
+        # By process. `setdefault` decides a race, where a lock could deadlock a signal handler.
+        # None stands for a client that was closed before its first use.
+        self._sessions: dict[tuple[int, int], Session | None] = {}
         self._is_closed = False
 
     def __del__(self) -> None:
         """A client that nobody closed must not keep its thread."""
-        if session := self._sessions.get(_forks):
+        if session := self._sessions.get(_process()):
             session.close()
 
     def current(self) -> Session:
-        if _forks not in self._sessions and not self._is_closed:
+        process = _process()
+        if process not in self._sessions and not self._is_closed:
+            drain_at_end_of_child(_drain_at_exit)
             _open.add(new := Session(self._settings))
-            if self._sessions.setdefault(_forks, new) is not new:
+            if self._sessions.setdefault(process, new) is not new:
                 new.close()
-        session = self._sessions.get(_forks)
+
+        session = self._sessions.get(process)
         if not session or session.closed.done():
             raise Closed("the client is closed")
         return session
@@ -163,7 +185,7 @@ class Sessions:
         if is_in_handler(self):
             raise RuntimeError("a handler cannot close its client; stop the worker")
         self._is_closed = True
-        session = self._sessions.setdefault(_forks, None)
+        session = self._sessions.setdefault(_process(), None)
         if session and not session.closed.done():
             session.close(limit)
             return session.closed
@@ -172,31 +194,31 @@ class Sessions:
         return nothing
 
 
-def _drain_at_exit() -> None:
+def _drain_at_exit(limit: float | None = None) -> None:
     global _is_exiting
     _is_exiting = True
-    drain_if_exiting()
+    drain_if_exiting(limit)
 
 
-def drain_if_exiting() -> None:
+def drain_if_exiting(limit: float | None = None) -> None:
     """Nothing would wait for the calls of exit hooks that run after ours, so they wait here."""
     if not _is_exiting or is_io_thread():
         return
+
     for session in _open.copy():
+        if session.process != _process():
+            continue
         if session.runtime.was_interrupted:
             session.close()
-        with suppress(Closed):
-            session.runtime.submit(session.drain("the exit")).result()
+        with suppress(Closed, concurrent.futures.TimeoutError):
+            session.runtime.submit(session.drain("the exit")).result(limit)
 
 
-def _forget_after_fork() -> None:
-    """The parent sends what was buffered. Finalizers must not touch the sockets that it shares."""
+def _count_fork() -> None:
     global _forks
     _forks += 1
-    _inherited.extend(_open)
-    _open.clear()
 
 
 atexit.register(_drain_at_exit)
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_forget_after_fork)
+    os.register_at_fork(after_in_child=_count_fork)

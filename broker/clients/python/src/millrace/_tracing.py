@@ -1,6 +1,6 @@
 """Producer and consumer spans, if OpenTelemetry is installed."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any
 
@@ -46,11 +46,19 @@ def start_send(
     return end
 
 
+def _trace_of(message: Message) -> Any:
+    headers = {"traceparent": message.traceparent, "tracestate": message.tracestate}
+    carrier = {name: str(value) for name, value in headers.items() if value}
+    return _propagator.extract(carrier, context.Context())
+
+
 class Processing:
     """The span of a handler's call, which may begin on a thread and go on in a task."""
 
-    def __init__(self, queue: str, message: Message) -> None:
-        self._queue, self._message = queue, message
+    def __init__(self, queue: str, messages: Sequence[Message], *, is_batch: bool) -> None:
+        self._queue = queue
+        self._messages = messages
+        self._is_batch = is_batch
         self._span: Any = None
 
     def current(self) -> AbstractContextManager[object]:
@@ -58,15 +66,29 @@ class Processing:
         if not _is_installed:
             return nullcontext()
         if self._span is None:
-            queue, message = self._queue, self._message
-            headers = {"traceparent": message.traceparent, "tracestate": message.tracestate}
-            carrier = {name: str(value) for name, value in headers.items() if value}
-            parent = _propagator.extract(carrier, context.Context())
-            attributes = _attributes(queue, "process", message.id)
-            self._span = _tracer.start_span(
-                f"process {queue}", parent, trace.SpanKind.CONSUMER, attributes
-            )
+            self._span = self._start_batch() if self._is_batch else self._start_single()
         return self._recording()
+
+    def _start_single(self) -> Any:
+        message = self._messages[0]
+        attributes = _attributes(self._queue, "process", message.id)
+        name = f"process {self._queue}"
+        return _tracer.start_span(name, _trace_of(message), trace.SpanKind.CONSUMER, attributes)
+
+    def _start_batch(self) -> Any:
+        """A span has only one parent, so that of a batch links to the traces of its messages."""
+        links = [
+            trace.Link(trace.get_current_span(_trace_of(message)).get_span_context())
+            for message in self._messages
+            if message.traceparent
+        ]
+        attributes: dict[str, str | int] = {**_attributes(self._queue, "process", "")}
+        del attributes["messaging.message.id"]
+        attributes["messaging.batch.message_count"] = len(self._messages)
+
+        name = f"process {self._queue}"
+        kind = trace.SpanKind.CONSUMER
+        return _tracer.start_span(name, context.Context(), kind, attributes, links)
 
     @contextmanager
     def _recording(self) -> Iterator[None]:

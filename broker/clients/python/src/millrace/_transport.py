@@ -11,7 +11,7 @@ from typing import Any
 from . import _errors as errors
 from ._addresses import Address
 from ._connections import USER_AGENT, Connections, Progress, Request
-from ._errors import AuthError, BadAddress, CertificateError, Error
+from ._errors import AuthError, BadAddress, CertificateError, Error, Unavailable
 from ._http import RawResponse
 from ._json import Decoder, decode
 from ._log import warn_of
@@ -36,6 +36,18 @@ class Settings:
     decoder: Decoder | None
 
 
+class Contact:
+    """Whether a broker has answered. From then on, a foreign response is a proxy's in an outage."""
+
+    has_answered = False
+
+    def judge(self, error: Error) -> Error:
+        if self.has_answered and isinstance(error, BadAddress) and error._outage:
+            error._outage._url = error._url
+            return error._outage
+        return error
+
+
 @dataclass(slots=True)
 class Response:
     url: str
@@ -45,6 +57,8 @@ class Response:
     retry_after: float
     error: Error | None
     leader: str
+    queue_kind: str
+    contact: "Contact"
 
     def checked(self) -> Any:
         if self.error:
@@ -54,7 +68,8 @@ class Response:
     def field(self, name: str) -> Any:
         """A member that every successful response of this route has."""
         if not isinstance(self.checked(), dict) or name not in self.body:
-            raise BadAddress(f"{self.url} does not respond as a Millrace broker; check the URL")
+            raise self.contact.judge(_foreign_success(self.url))
+        self.contact.has_answered = True
         return self.body[name]
 
 
@@ -71,6 +86,7 @@ class Transport:
         self._nodes = Nodes(len(settings.addresses), settings.follow_leader)
         self._lookups: set[asyncio.Task[None]] = set()
         self._dropped: dict[str, float] = {}
+        self._contact = Contact()
 
     def close(self) -> None:
         for connections in self._connections:
@@ -97,6 +113,7 @@ class Transport:
         wait: float = 0,
         progress: Progress | None = None,
         is_urgent: bool = False,
+        expects_object: bool = True,
     ) -> Response:
         """Sends a request to one node. Raises if there is no response from a broker.
 
@@ -106,7 +123,8 @@ class Transport:
         fields = self._headers | ({"content-type": "application/json"} if body else {})
         fields.update(headers or ())
         limit = timeout or self.settings.request_timeout
-        request = Request(method, path, body, fields, limit, wait, progress or Progress())
+        progress = progress or Progress()
+        request = Request(method, path, body, fields, limit, wait, progress, expects_object)
         if is_urgent or wait:
             return await self._authenticate(request)
         async with self._turns:
@@ -169,7 +187,7 @@ class Transport:
                 warn_of("a request", error)
                 continue
             failure = response.error
-            if failure and ((failure.status or 0) >= 500 or isinstance(failure, BadAddress)):
+            if isinstance(failure, Unavailable | BadAddress):
                 self._nodes.failed(node)
             elif not failure:
                 for unknown in self._nodes.hinted(node, path, response.leader):
@@ -190,10 +208,19 @@ class Transport:
 
     async def _exchange(self, node: int, request: Request) -> Response:
         connections = self._connections[node]
-        return _read(connections.url, request.method, await connections.send(request))
+        try:
+            raw = await connections.send(request)
+        except BadAddress as error:
+            raise self._contact.judge(error) from None
+        return _read(connections.url, request, raw, self._contact)
 
 
-def _read(url: str, method: str, raw: RawResponse) -> Response:
+def _foreign_success(url: str) -> BadAddress:
+    detail = f"{url} does not respond as a Millrace broker; check the URL"
+    return errors.foreign(detail, in_doubt=True)
+
+
+def _read(url: str, request: Request, raw: RawResponse, contact: Contact) -> Response:
     status, request_id = raw.status, raw.header(b"x-request-id") or None
     after, content = raw.header(b"retry-after"), b"".join(raw.pieces)
     retry_after = float(after) if after.isdecimal() else 0.0
@@ -204,7 +231,7 @@ def _read(url: str, method: str, raw: RawResponse) -> Response:
     error = None
     if status >= 400 and isinstance(body, dict) and isinstance(body.get("code"), str):
         error = errors.from_problem(body | {"status": status}, request_id, retry_after)
-    elif status >= 400 and method == "HEAD":
+    elif status >= 400 and request.method == "HEAD":
         detail = "a response to HEAD has no details; use GET to see them"
         problem = {"code": f"http_{status}", "status": status, "detail": detail}
         error = errors.from_problem(problem, request_id, retry_after)
@@ -218,11 +245,19 @@ def _read(url: str, method: str, raw: RawResponse) -> Response:
         error = BadAddress(detail, status=status)
     elif status >= 300 and status != 304:
         detail = f"{url} answers {status}, and not as a Millrace broker; check the URL"
-        error = BadAddress(detail, status=status)
+        error = errors.foreign(detail, status)
+    elif request.expects_object and not isinstance(body, dict):
+        error = _foreign_success(url)
+
+    if request_id and isinstance(body, dict) and (not error or error.code == body.get("code")):
+        contact.has_answered = True
     if error:
         error._url = url
+        error = contact.judge(error)
+
     leader = raw.header(b"millrace-leader")
-    return Response(url, content, body, request_id, retry_after, error, leader)
+    kind = raw.header(b"millrace-queue-kind")
+    return Response(url, content, body, request_id, retry_after, error, leader, kind, contact)
 
 
 def backoff(failures: int) -> float:

@@ -1,8 +1,10 @@
 """The exceptions with which a handler chooses what happens to its message."""
 
+import functools
 import math
 from datetime import timedelta
 
+from ._log import log
 from ._options import checks_options, to_seconds
 
 DELAY_SECONDS_MAX = 3_162_240_000
@@ -18,6 +20,10 @@ class Retry(Exception):
         seconds = None if seconds is None else to_seconds(seconds)
         if seconds is not None and not 0 <= seconds <= DELAY_SECONDS_MAX:
             raise ValueError(f"seconds must be 0 to {DELAY_SECONDS_MAX}")
+        # Taking it as the delay would change what `Retry(response.status)` does.
+        if seconds is None and isinstance(reason, int | float | timedelta):
+            _warn_of_numeric_reason()
+
         super().__init__(reason)
         self.reason = None if reason is None else str(reason)
         self.seconds = None if seconds is None else math.ceil(seconds)
@@ -29,3 +35,9 @@ class Reject(Exception):
     def __init__(self, reason: str | None = None) -> None:
         super().__init__(reason)
         self.reason = None if reason is None else str(reason)
+
+
+@functools.cache
+def _warn_of_numeric_reason() -> None:
+    """The cache makes it warn once."""
+    log("the first argument of Retry is its reason: for a delay, write Retry(seconds=60)")

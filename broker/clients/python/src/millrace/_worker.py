@@ -10,7 +10,8 @@ from typing import Any
 
 from ._errors import Error
 from ._future import Future
-from ._handlers import ErrorHook, Handler, Handlers
+from ._handlers import Callbacks, Handlers
+from ._jobs import Counts
 from ._loop import Loop, is_green, running_loop
 from ._pool import Options, Pool
 from ._runtime import Runtime
@@ -51,16 +52,14 @@ class Worker:
     """Calls a handler for the messages of a queue. `Queue.work` creates it, and it runs once."""
 
     def __init__(
-        self,
-        sessions: Sessions,
-        queue: str,
-        path: str,
-        handler: Handler,
-        on_error: ErrorHook | None,
-        options: Options,
+        self, sessions: Sessions, queue: str, path: str, callbacks: Callbacks, options: Options
     ) -> None:
-        self._sessions, self._queue, self._path = sessions, queue, path
-        self._handler, self._on_error, self._options = handler, on_error, options
+        self._sessions = sessions
+        self._queue = queue
+        self._path = path
+        self._callbacks = callbacks
+        self._options = options
+        self._is_paused = False
         self._is_stopped = False
         self._pool: tuple[Runtime, Pool] | None = None
 
@@ -75,6 +74,16 @@ class Worker:
         """Whether it is running, and a broker has served its latest request."""
         return self.running and self._pool is not None and self._pool[1].is_connected
 
+    @property
+    def paused(self) -> bool:
+        """Whether `pause` was called, and `resume` not since."""
+        return self._is_paused
+
+    @property
+    def counts(self) -> Counts:
+        """Its acks, nacks and rejects so far."""
+        return self._pool[1].settler.counts if self._pool else Counts()
+
     def run(self) -> None:
         """Works until `stop`, or on the main thread until SIGINT or SIGTERM.
 
@@ -88,11 +97,13 @@ class Worker:
         if self._pool:
             raise RuntimeError("a worker runs only once: call `work` again")
         session = self._sessions.current()
-        handlers = Handlers(self._handler, self._on_error, self._queue, self._sessions)
+        handlers = Handlers(self._callbacks, self._queue, self._sessions)
         pool = Pool(session.runtime, session.transport, self._path, self._options, handlers)
         self._pool = (session.runtime, pool)
         if self._is_stopped:
             return
+
+        pool.is_paused = self._is_paused
         ended = _running[self] = session.pools[pool] = session.runtime.submit(pool.run())
         ended._when_done(lambda: (session.pools.pop(pool), _running.pop(self, None)))
         try:
@@ -103,6 +114,24 @@ class Worker:
             with suppress(Error):
                 await ended
             raise
+
+    def pause(self) -> None:
+        """Stops receiving, and releases the messages that have not started. Running handlers go on.
+
+        Returns at once, so a handler can call it.
+        """
+        self._set_paused(True)
+
+    def resume(self) -> None:
+        """Ends a pause."""
+        self._set_paused(False)
+
+    def _set_paused(self, is_paused: bool) -> None:
+        self._is_paused = is_paused
+        if self._pool:
+            runtime, pool = self._pool
+            # It reads the flag then, so that the last of several threads decides for both.
+            runtime.call(lambda: pool.set_paused(self._is_paused))
 
     def stop(self, grace: float | None = None) -> None:
         """Stops receiving, and cancels the handlers that still run after `grace` seconds.

@@ -1,0 +1,99 @@
+"""The calls that a handler has begun, for which its ack waits."""
+
+import asyncio
+import concurrent.futures
+import contextvars
+import functools
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Any
+
+from ._future import Future
+
+# How often a thread that waits for its handler's calls checks for a cancellation.
+_CHECK_SECONDS = 0.5
+
+
+class Scope:
+    """One call of a handler. Tasks that the handler starts inherit it with their context."""
+
+    def __init__(self, client: object) -> None:
+        self.client = client
+        self.is_open = True
+        # The receipts that the handler has settled itself.
+        self.settled: set[str] = set()
+        # The calls that are unfinished or have failed, and whether a failure is the handler's.
+        self._calls: dict[Future[Any], bool] = {}
+
+    def enter(self) -> None:
+        _current.set(self)
+
+    def add(self, future: Future[Any], *, can_fail: bool) -> None:
+        def forget_if_harmless() -> None:
+            if not (can_fail and future._error()):
+                self._calls.pop(future, None)
+
+        self._calls[future] = can_fail
+        future._when_done(forget_if_harmless)
+
+    def wait(self, cancelled: threading.Event) -> None:
+        """Blocks until the calls have ended, and raises a failure that nobody has looked at."""
+        while unfinished := self._unfinished():
+            for future in unfinished:
+                while not (future.done() or cancelled.is_set()):
+                    with suppress(concurrent.futures.TimeoutError):
+                        future._wait(_CHECK_SECONDS)
+            if cancelled.is_set():
+                return
+        self._raise_ignored_failure()
+
+    async def wait_on_loop(self) -> None:
+        """Like `wait`. Awaiting the futures themselves would count as looking at them."""
+        loop = asyncio.get_running_loop()
+        while unfinished := self._unfinished():
+            for future in unfinished:
+                if not future.done():
+                    ended = asyncio.Event()
+                    future._when_done(functools.partial(_set_on, loop, ended))
+                    await ended.wait()
+        self._raise_ignored_failure()
+
+    def _unfinished(self) -> list[Future[Any]]:
+        return [future for future in self._calls.copy() if not future.done()]
+
+    def _raise_ignored_failure(self) -> None:
+        for future, can_fail in self._calls.copy().items():
+            if can_fail and not future._is_observed and (error := future._error()):
+                raise error
+
+
+_current: contextvars.ContextVar[Scope | None] = contextvars.ContextVar("millrace", default=None)
+
+
+def _open_scope() -> Scope | None:
+    scope = _current.get()
+    return scope if scope and scope.is_open else None
+
+
+def is_in_handler(client: object) -> bool:
+    scope = _open_scope()
+    return scope is not None and scope.client is client
+
+
+def own(future: Future[Any]) -> None:
+    """Makes a call part of the running handler, if there is one."""
+    if scope := _open_scope():
+        scope.add(future, can_fail=True)
+
+
+def own_settlement(future: Future[None], receipts: Iterable[str]) -> None:
+    """Like `own`, but a failure is only logged: the message then returns when its lease ends."""
+    if scope := _open_scope():
+        scope.add(future, can_fail=False)
+        scope.settled.update(receipts)
+
+
+def _set_on(loop: asyncio.AbstractEventLoop, event: asyncio.Event) -> None:
+    with suppress(RuntimeError):  # The loop is closed.
+        loop.call_soon_threadsafe(event.set)
