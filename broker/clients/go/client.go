@@ -19,7 +19,8 @@ type Client struct {
 	ctx     context.Context
 	abandon context.CancelFunc
 
-	orphans orphans
+	orphans      orphans
+	openVerdicts openVerdicts
 
 	mu      sync.Mutex
 	closing chan struct{}

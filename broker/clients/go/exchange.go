@@ -25,20 +25,16 @@ type response struct {
 	body       []byte
 	requestID  string
 	leader     string // The number of the node to which the request was forwarded.
+	queueKind  string // Only a receive names it, and not that of an older broker.
 	retryAfter time.Duration
 	err        *Error
+	isProblem  bool // The body is an error document of the broker.
+	wasSent    bool // Without a status: whether the request had a connection.
 }
 
-// decode reads a successful response. The broker always sends the list, which is part of target.
-func decode[T any](r *response, target any, list *[]T) *Error {
-	if r.err == nil && (json.Unmarshal(r.body, target) != nil || *list == nil) {
-		return notABroker()
-	}
-	return r.err
-}
-
-func notABroker() *Error {
-	return failure(ErrBadAddress, "the response is not from a Millrace broker; check the URL")
+// decodeInto returns a request's decode. The broker always sends the list, a part of target.
+func decodeInto[T any](target any, list *[]T) func([]byte) bool {
+	return func(body []byte) bool { return json.Unmarshal(body, target) == nil && *list != nil }
 }
 
 var errSilence = errors.New("timed out")
@@ -109,7 +105,8 @@ func exchange(caller context.Context, conns *http.Transport, node string, r requ
 	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
 		err = errSilence
 	}
-	return &response{err: connectionError(node, err, connected.Load())}
+	wasSent := connected.Load()
+	return &response{err: connectionError(node, err, wasSent), wasSent: wasSent}
 }
 
 // watch ends a long poll with a half-close. Unlike a close, that lets a response on its way arrive.
@@ -137,6 +134,7 @@ func interpret(node, method string, answer *http.Response, body []byte) *respons
 	status := answer.StatusCode
 	r := &response{status: status, body: body, requestID: answer.Header.Get("X-Request-Id")}
 	r.leader = answer.Header.Get("Millrace-Leader")
+	r.queueKind = answer.Header.Get("Millrace-Queue-Kind")
 	// This gives 0 for a date, and its maximum for a number that is too large.
 	seconds, _ := strconv.ParseUint(answer.Header.Get("Retry-After"), 10, 32)
 	r.retryAfter = time.Duration(seconds) * time.Second
@@ -149,6 +147,7 @@ func interpret(node, method string, answer *http.Response, body []byte) *respons
 	case status >= 400 && json.Unmarshal(body, &document) == nil && document.Code != "":
 		document.Status = status
 		r.err = document.toError(r)
+		r.isProblem = true
 	case status >= 400 && method == http.MethodHead:
 		const detail = "a response to HEAD has no details; use GET to see them"
 		r.err = bare(detail)

@@ -10,16 +10,25 @@ import (
 )
 
 // Handler processes a message. Returning nil acks it. An error or a panic nacks it, with its text
-// as the reason; see also [RetryAfter] and [Reject].
+// as the reason; see also [Retry], [RetryAfter] and [Reject].
 //
 // The context has the values of the one given to [Worker.Run], the message's trace, and the
 // deadline of HandlerTimeout. It also ends when the lease is lost or the grace is over. Once it
 // has ended, the outcome is ignored.
+//
+// After a return of nil, the handler counts as running until the sends and other calls with an
+// effect that were begun with its context, or one derived from it, have their results.
 type Handler func(ctx context.Context, message *Message) error
 
+// BatchHandler is like a [Handler] for several messages. Its outcome is the verdict of each one
+// that it has not settled itself, as with [Queue.Reject]. Its context has no message's trace.
+type BatchHandler func(ctx context.Context, messages []*Message) error
+
 // ErrorHandler gets each error and panic of a [Handler], on its goroutine and with its context,
-// before the message is nacked. It does not get [RetryAfter], [Reject] or the error of the ended
+// before the message is nacked. It does not get a retry, a reject or the error of the ended
 // context. If it panics, that is logged and changes nothing.
+//
+// For a [BatchHandler], it is called for each message that the handler has not settled itself.
 type ErrorHandler interface {
 	HandleError(ctx context.Context, message *Message, err error)
 }
@@ -31,6 +40,11 @@ type ErrorFunc func(ctx context.Context, message *Message, err error)
 func (f ErrorFunc) HandleError(ctx context.Context, message *Message, err error) {
 	f(ctx, message, err)
 }
+
+// Retry returns an error with which a handler gets its message again after the queue's
+// retry_seconds. Unlike other errors, it is not logged and does not slow the worker down. The
+// reason may be nil.
+func Retry(reason error) error { return &decision{"nack", nil, reason} }
 
 // RetryAfter returns an error with which a handler gets its message again after a delay, instead
 // of the queue's retry_seconds. The reason may be nil.
@@ -79,22 +93,31 @@ func (p *panicError) Format(out fmt.State, verb rune) {
 
 var errGoexit = errors.New("the handler did not return")
 
-// call runs the handler and reports its verdict, even if it panics or ends its goroutine.
-func (w *Worker) call(ctx context.Context, message *Message, report func(_ verdict, late bool)) {
-	outcome, failed := verdict{verb: "nack", Reason: errGoexit.Error()}, errGoexit
+// ending is how a call of the handler has ended.
+type ending struct {
+	outcome   verdict
+	hasFailed bool // With an error or a panic, and not with a retry or reject.
+	isLate    bool
+}
+
+// call runs the handler and reports its ending, even if it panics or ends its goroutine.
+func (w *Worker) call(ctx context.Context, jobs []*job, report func(ending)) {
+	outcome := verdict{verb: "nack", Reason: errGoexit.Error()}
+	failed := errGoexit
 	defer func() {
 		if value := recover(); value != nil {
 			failed = &panicError{value, debug.Stack()}
 			outcome.Reason = failed.Error()
 		}
 		// The hook may end the goroutine too.
-		defer report(outcome, errors.Is(ctx.Err(), context.DeadlineExceeded))
+		defer report(ending{outcome, failed != nil, errors.Is(ctx.Err(), context.DeadlineExceeded)})
 		if failed != nil {
-			w.handleError(ctx, message, failed)
+			w.handleError(ctx, jobs, failed)
 		}
 	}()
+
 	var decided *decision
-	switch err := w.handler(ctx, message); {
+	switch err := w.runHandler(ctx, jobs); {
 	case err == nil:
 		outcome, failed = verdict{verb: "ack"}, nil
 	case errors.As(err, &decided):
@@ -107,17 +130,42 @@ func (w *Worker) call(ctx context.Context, message *Message, report func(_ verdi
 	}
 }
 
-func (w *Worker) handleError(ctx context.Context, message *Message, err error) {
+// runHandler also waits for the calls that the handler has begun.
+func (w *Worker) runHandler(ctx context.Context, jobs []*job) error {
+	messages := make([]*Message, len(jobs))
+	for at, j := range jobs {
+		messages[at] = j.message
+	}
+
+	ctx, calls := withOwnCalls(ctx)
+	if err := w.handler(ctx, messages); err != nil {
+		return err
+	}
+	return calls.await(ctx)
+}
+
+func (w *Worker) handleError(ctx context.Context, jobs []*job, err error) {
+	affected := jobs
+	if w.takesBatches {
+		affected = filter(jobs, func(j *job) bool { return j.ownVerb.Load() == nil })
+	}
+	if w.options.OnError == nil || len(affected) == 0 {
+		w.logError("a handler failed", jobs[0].message, err)
+		return
+	}
+
+	for _, j := range affected {
+		w.callHook(ctx, j.message, err)
+	}
+}
+
+func (w *Worker) callHook(ctx context.Context, message *Message, err error) {
 	defer func() {
 		if value := recover(); value != nil {
 			w.logError("OnError failed", message, &panicError{value, debug.Stack()})
 		}
 	}()
-	if w.options.OnError != nil {
-		w.options.OnError.HandleError(ctx, message, err)
-	} else {
-		w.logError("a handler failed", message, err)
-	}
+	w.options.OnError.HandleError(ctx, message, err)
 }
 
 func (w *Worker) logError(subject string, message *Message, err error) {

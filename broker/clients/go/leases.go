@@ -76,48 +76,59 @@ func (l leases) post(ctx context.Context, verb string, body any, r request) *res
 	return answer
 }
 
-// receive makes one attempt, and also returns the acks that failed.
-func (l leases) receive(
-	ctx context.Context, body receiveBody, r request,
-) ([]*Message, []failedReceipt, *Error) {
-	var answer struct {
+// delivery is the result of a receive.
+type delivery struct {
+	messages   []*Message
+	failedAcks []failedReceipt
+	queueKind  string
+}
+
+// receive makes one attempt.
+func (l leases) receive(ctx context.Context, body receiveBody, r request) (delivery, *Error) {
+	var decoded struct {
 		Messages []received
 		Failed   []failedReceipt
 	}
 	r.wait = time.Duration(greatest(body.Wait, 0)) * time.Second
-	if err := decode(l.post(ctx, "receive", body, r), &answer, &answer.Messages); err != nil {
-		return nil, nil, err
+	r.decode = decodeInto(&decoded, &decoded.Messages)
+	answer := l.post(ctx, "receive", body, r)
+	if answer.err != nil {
+		return delivery{}, answer.err
 	}
-	messages := make([]*Message, len(answer.Messages))
-	for at, it := range answer.Messages {
-		messages[at] = it.message()
+
+	messages := make([]*Message, len(decoded.Messages))
+	for at, raw := range decoded.Messages {
+		messages[at] = raw.message()
 		messages[at].unmarshal = l.transport.config.Unmarshal
 	}
-	return messages, answer.Failed, nil
+	return delivery{messages, decoded.Failed, answer.queueKind}, nil
 }
 
 // ready makes one attempt to count the ready messages. It counts none without the permission.
 func (l leases) ready(ctx context.Context) (int64, *Error) {
+	var queue struct{ Counters *struct{ Ready int64 } }
 	r := request{method: http.MethodGet, path: l.path, timeout: l.timeout, urgent: true}
+	r.decode = func(body []byte) bool {
+		return json.Unmarshal(body, &queue) == nil && queue.Counters != nil
+	}
 	answer := l.transport.attempt(ctx, r)
 	if answer.status == http.StatusForbidden {
 		return 0, nil
 	}
+
 	l.health.finished(answer.err)
-	var queue struct{ Counters *struct{ Ready int64 } }
 	if answer.err != nil {
 		return 0, answer.err
-	} else if json.Unmarshal(answer.body, &queue) != nil || queue.Counters == nil {
-		return 0, notABroker()
 	}
 	return queue.Counters.Ready, nil
 }
 
 // apply makes one attempt.
 func (l leases) apply(ctx context.Context, v verdict, r request) ([]failedReceipt, *Error) {
-	var answer struct{ Failed []failedReceipt }
-	err := decode(l.post(ctx, v.verb, v, r), &answer, &answer.Failed)
-	return answer.Failed, err
+	var decoded struct{ Failed []failedReceipt }
+	r.decode = decodeInto(&decoded, &decoded.Failed)
+	answer := l.post(ctx, v.verb, v, r)
+	return decoded.Failed, answer.err
 }
 
 // settle repeats the request until each receipt has a result, and returns the lost leases.

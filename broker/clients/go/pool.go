@@ -7,45 +7,6 @@ import (
 	"time"
 )
 
-// How long the message of a cancelled handler stays leased, so that the handler can return first.
-const windDown = 5 * time.Second
-
-// job is a message. It occupies a slot until its lease is over and its handler has returned.
-type job struct {
-	message      *Message
-	receipt, key string    // Copies, since the handler may change its message.
-	renewed      time.Time // When the request that set the lease was sent. It began no earlier.
-	since        time.Time // When it arrived, and then when its handler started.
-
-	handler handlerState
-	lease   leaseState
-	cancel  context.CancelFunc
-	// How to settle it when its cancelled handler returns, and when to stop waiting for that.
-	parting   verdict
-	partingAt time.Time
-	outcome   verdict // Set once it is settling.
-}
-
-type handlerState int
-
-const (
-	unstarted handlerState = iota
-	running
-	cancelled // It still runs, and its outcome will be ignored.
-	returned
-)
-
-type leaseState int
-
-const (
-	held     leaseState = iota
-	settling            // Its verdict waits for a request or a response.
-	over
-)
-
-func (j *job) isLeased() bool  { return j.lease != over }
-func (j *job) isRunning() bool { return j.handler == running || j.handler == cancelled }
-
 // pool is a running worker. One goroutine owns its state. Requests and handlers run in others,
 // and send it a function that applies their result. After each change, review starts what is due.
 type pool struct {
@@ -61,15 +22,21 @@ type pool struct {
 	giveUpAt  time.Time
 	err       *Error
 
-	jobs      []*job
-	acks      []*job // Those that wait for a request.
+	batches   []*batch // Oldest first.
+	jobs      []*job   // Those that are leased.
+	acks      []*job   // Those that wait for a request.
 	acking    bool
 	verdicts  []*job // The releases, nacks and rejects that wait for a request, oldest first.
 	sending   bool   // A request for some of those is in flight.
 	receiver  receiver
 	extension activity
+	slowdown  slowdown
+
+	isOrdered bool // It ends if the worker follows the kind, and the queue is not FIFO.
+	isPaused  bool // As of this review.
 
 	hasLoggedHeldBack bool
+	hasLoggedDisorder bool
 }
 
 // activity is a kind of request of which one is in flight at a time.
@@ -92,7 +59,9 @@ func runPool(ctx context.Context, w *Worker) *Error {
 		},
 		polls: t.newPollLine(w.stopped),
 	}
+	p.isOrdered = w.options.Ordered || p.followsKind()
 	defer func() {
+		client.openVerdicts.withdraw(w.queue.path, p.jobs)
 		endHandlers()
 		endRequests()
 		p.requests.Wait()
@@ -177,6 +146,10 @@ func (p *pool) warn(message string, reason any) {
 
 func (p *pool) isStopping() bool { return p.state.Load() != working }
 
+func (p *pool) followsKind() bool {
+	return p.takesBatches && !p.options.Ordered && !p.options.Unordered
+}
+
 func (p *pool) review() {
 	graceEnds, isStopped := p.stopState()
 	p.now = time.Now()
@@ -186,10 +159,17 @@ func (p *pool) review() {
 	} else if isStopped {
 		p.state.Store(draining)
 	}
+	p.isPaused = p.Paused()
+
 	for _, j := range p.jobs {
-		p.reviewJob(j)
+		p.reviewLease(j)
 	}
-	p.jobs = filter(p.jobs, func(j *job) bool { return j.isLeased() || j.isRunning() })
+	for _, b := range p.batches {
+		p.reviewBatch(b)
+	}
+	p.jobs = filter(p.jobs, (*job).isLeased)
+	p.batches = filter(p.batches, (*batch).isAlive)
+
 	p.startHandlers()
 	p.receiveIfDue()
 	p.ackIfDue()
@@ -200,100 +180,20 @@ func (p *pool) review() {
 	}
 }
 
-func (p *pool) reviewJob(j *job) {
-	if j.lease != held {
-		return
-	}
-	timedOut := p.reached(j.since.Add(p.options.HandlerTimeout))
-	switch {
-	case p.reached(j.renewed.Add(p.options.Lease)):
-		p.lose(j, "it could not be extended in time")
-	case j.handler == unstarted:
-		if p.isStopping() || timedOut {
-			p.settle(j, verdict{verb: "release"})
-		}
-	case j.handler == cancelled:
-		if p.reached(j.partingAt) {
-			p.settle(j, j.parting)
-		}
-	case timedOut:
-		p.timeOut(j)
-	case p.state.Load() == cancelling:
-		p.dismiss(j, verdict{verb: "release"})
-		j.cancel()
-	}
-}
-
-// timeOut leaves the handler's context to its deadline, so that its error is DeadlineExceeded.
-func (p *pool) timeOut(j *job) {
-	reason := fmt.Sprint("the handler timed out after ", p.options.HandlerTimeout)
-	p.warn("cancelling a handler", reason)
-	p.dismiss(j, verdict{verb: "nack", Reason: reason})
-}
-
-func (p *pool) dismiss(j *job, parting verdict) {
-	j.handler, j.parting, j.partingAt = cancelled, parting, p.now.Add(windDown)
-	p.reached(j.partingAt)
-}
-
-func (p *pool) lose(j *job, why string) {
-	j.lease = over
-	p.warn("lost a lease", why)
-	if j.isRunning() {
-		j.handler = cancelled
-		j.cancel()
-	}
-}
-
-func (p *pool) startHandlers() {
-	// The broker frees a key when its lease ends, although a cancelled handler may still run.
-	// Messages that a subscription delivered without a key are ordered too, under its name.
-	busy := map[string]bool{}
-	for _, j := range p.jobs {
-		if p.options.Ordered && j.isRunning() && (j.key != "" || j.handler == cancelled) {
-			busy[j.key] = true
-		}
-	}
-	for _, j := range p.jobs {
-		if j.handler == unstarted && j.lease == held && !busy[j.key] {
-			busy[j.key] = p.options.Ordered && j.key != ""
-			p.start(j)
-		}
-	}
-}
-
-func (p *pool) start(j *job) {
-	deadline := p.now.Add(p.options.HandlerTimeout)
-	ctx, cancel := context.WithDeadline(WithTrace(p.handlerCtx, j.message.Trace), deadline)
-	j.handler, j.since, j.cancel = running, p.now, cancel
-	p.reached(deadline)
-	go p.call(ctx, j.message, func(outcome verdict, late bool) {
-		cancel()
-		p.report(func() {
-			if late && j.handler == running {
-				p.timeOut(j) // It saw its deadline before a review did.
-			}
-			if j.handler == cancelled {
-				outcome = j.parting // Returning does not mean that it has done its work.
-			}
-			if j.handler = returned; j.lease == held {
-				p.settle(j, outcome)
-			}
-		})
-	})
-}
-
-// freeSlots does not count a message whose ack can go with the receive.
-func (p *pool) freeSlots() int { return p.options.Concurrency - len(p.jobs) + len(p.acks) }
-
 func (p *pool) isStuck() bool {
-	var latest time.Time
 	for _, j := range p.jobs {
-		if j.lease == settling {
+		if j.isSettling() {
 			return false
 		}
-		if j.isRunning() && j.since.After(latest) {
-			latest = j.since
+	}
+
+	var latest time.Time
+	for _, b := range p.batches {
+		if b.handler == unstarted && !b.isBlocked {
+			return false
+		}
+		if b.isRunning() && b.since.After(latest) {
+			latest = b.since
 		}
 	}
 	return !latest.IsZero() && p.freeSlots() <= 0 &&
@@ -304,6 +204,13 @@ func (p *pool) isFinished() bool {
 	if !p.isStopping() {
 		return false
 	}
+	// A handler that has settled its own messages has its grace too.
+	for _, b := range p.batches {
+		if b.handler == running {
+			return false
+		}
+	}
+
 	leased := filter(p.jobs, (*job).isLeased)
 	receiving := p.receiver.busy || p.receiver.mayHoldLeases
 	if len(leased) == 0 && !receiving {
@@ -326,10 +233,10 @@ func (p *pool) isFinished() bool {
 	return true
 }
 
-func filter(jobs []*job, keep func(*job) bool) (kept []*job) {
-	for _, j := range jobs {
-		if keep(j) {
-			kept = append(kept, j)
+func filter[T any](items []T, keep func(T) bool) (kept []T) {
+	for _, item := range items {
+		if keep(item) {
+			kept = append(kept, item)
 		}
 	}
 	return kept

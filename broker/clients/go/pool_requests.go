@@ -17,7 +17,8 @@ const (
 
 type receiver struct {
 	activity
-	polling bool // The request in flight may wait.
+	polling  bool      // The request in flight may wait.
+	waitEnds time.Time // Of the request in flight.
 	// The name of a receive. A response uses it up: after a release, it would repeat a receipt.
 	attempt       string
 	mayHoldLeases bool // An attempt under this name may have leased messages.
@@ -30,8 +31,7 @@ func (p *pool) receiveIfDue() {
 	switch {
 	case r.busy:
 	case !p.isStopping():
-		mayBeDone := p.options.UntilEmpty && r.failures == 0 && len(p.jobs) == len(p.acks)
-		if p.freeSlots() > 0 && (mayBeDone && !r.heldBack || p.reached(r.notBefore)) {
+		if !p.isPaused && p.room() > 0 && p.isReceiveDue() && p.passSlowdown() {
 			p.receive()
 		}
 	case r.mayHoldLeases && (!r.recovering || p.reached(r.notBefore)):
@@ -41,63 +41,110 @@ func (p *pool) receiveIfDue() {
 	}
 }
 
+func (p *pool) isReceiveDue() bool {
+	r := &p.receiver
+	mayBeDone := p.options.UntilEmpty && r.failures == 0 && !r.heldBack &&
+		p.freeSlots() == p.options.Concurrency
+	return mayBeDone || p.reached(r.notBefore)
+}
+
 func (p *pool) receive() {
-	r, acks := &p.receiver, p.acks
-	body := receiveBody{
-		Max: greatest(p.freeSlots(), 1), Lease: seconds(p.options.Lease), Ack: receiptsOf(acks),
-	}
-	if p.options.Ordered {
-		if p.leases.transport.supports("max_per_key") {
-			body.MaxPerKey = 1
-		} else {
-			body.Max = 1
-		}
-	}
+	// The room depends on the acks that are still waiting.
+	limit := greatest(p.room(), 1)
+	acks := p.takeAcks()
+	body := p.nextReceiveBody(limit, acks)
 	how := request{urgent: true}
-	// Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
-	if len(acks) == 0 && !p.isStopping() && !p.options.UntilEmpty {
-		body.Wait, how.poll = least(body.Lease/3, pollSecondsMax), p.polls
+	if body.Wait > 0 {
+		how.poll = p.polls
 	}
-	// A name costs the acks a commit of their own, so a busy unordered worker goes without.
-	if p.options.Ordered || body.Wait > 0 || r.mayHoldLeases {
-		setDefault(&r.attempt, newUUID())
-		body.Attempt = r.attempt
-	}
+
+	r := &p.receiver
+	r.busy = true
+	r.polling = body.Wait > 0
+	r.waitEnds = p.now.Add(time.Duration(body.Wait) * time.Second)
 	// A message that it holds now may return to the queue, or unblock its key, after this receive.
-	heldNone := len(p.jobs) == 0
-	p.acks, r.busy, r.polling = nil, true, body.Wait > 0
+	heldNone := len(p.batches) == 0
+
 	p.spawn(func(ctx context.Context) func() {
 		sent := time.Now()
-		messages, failed, err := p.leases.receive(ctx, body, how)
+		delivered, err := p.leases.receive(ctx, body, how)
 		return func() {
 			if err != nil {
 				p.send(acks, verdict{verb: "ack"}, true)
 				p.receiveFailed(body, err)
 				return
 			}
-			p.confirm(acks, failed)
-			failures := r.failures
-			*r = receiver{}
-			if p.options.UntilEmpty && len(messages) == 0 {
-				if r.notBefore = sent.Add(pollInterval); heldNone && !p.isStopping() {
-					r.failures = failures // The backoff grows while only the counting fails.
-					p.stopUnlessReady()
-				}
-			} else if body.Wait > 0 && len(messages) == 0 {
-				r.notBefore = sent.Add(pollInterval)
-				// An interrupted poll can come back empty although the leader has leased.
-				if isClosed(p.stopped) {
-					r.attempt, r.mayHoldLeases = body.Attempt, true
-				}
-			}
-			for _, m := range messages {
-				p.jobs = append(p.jobs, &job{
-					message: m, receipt: m.Receipt, key: m.Key,
-					renewed: sent, since: time.Now(),
-				})
+
+			p.confirm(acks, delivered.failedAcks)
+			p.warnOfDisorder(delivered.queueKind)
+			p.admit(delivered.messages, sent)
+			if len(delivered.messages) == 0 {
+				p.receivedNothing(body, sent, heldNone)
+			} else {
+				p.receiver = receiver{}
 			}
 		}
 	})
+}
+
+func (p *pool) nextReceiveBody(limit int, acks []*job) receiveBody {
+	body := receiveBody{Max: limit, Lease: seconds(p.options.Lease), Ack: receiptsOf(acks)}
+	if p.isOrdered && p.leases.transport.supports("max_per_key") {
+		body.MaxPerKey = p.options.Max
+	} else if p.isOrdered && !p.keepsResponsesWhole() {
+		body.Max = 1
+	}
+
+	// Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
+	if len(acks) == 0 && !p.isStopping() && !p.options.UntilEmpty {
+		body.Wait = least(body.Lease/3, pollSecondsMax)
+	}
+	// The poll asks for what a batch lacks, so it should end when that batch starts.
+	if b := p.filling(); b != nil {
+		remaining := b.since.Add(p.options.Wait).Sub(p.now)
+		body.Wait = least(body.Wait, greatest(seconds(remaining), 1))
+	}
+
+	// A name costs the acks a commit of their own, so a busy unordered worker goes without.
+	if r := &p.receiver; p.isOrdered || body.Wait > 0 || r.mayHoldLeases {
+		setDefault(&r.attempt, newUUID())
+		body.Attempt = r.attempt
+	}
+	return body
+}
+
+func (p *pool) receivedNothing(body receiveBody, sent time.Time, heldNone bool) {
+	r := &p.receiver
+	failures := r.failures
+	*r = receiver{}
+
+	switch {
+	case p.options.UntilEmpty:
+		r.notBefore = sent.Add(pollInterval)
+		if heldNone && !p.isStopping() {
+			r.failures = failures // The backoff grows while only the counting fails.
+			p.stopUnlessReady()
+		}
+	case body.Wait > 0:
+		r.notBefore = sent.Add(pollInterval)
+		// An interrupted poll can come back empty although the leader has leased.
+		if isClosed(p.stopped) {
+			r.attempt = body.Attempt
+			r.mayHoldLeases = true
+		}
+	}
+}
+
+func (p *pool) warnOfDisorder(queueKind string) {
+	hasChosen := p.takesBatches || p.options.Ordered || p.options.Unordered
+	if queueKind != "fifo" || p.options.Concurrency == 1 || hasChosen || p.hasLoggedDisorder {
+		return
+	}
+
+	p.hasLoggedDisorder = true
+	const message = "millrace: this is a FIFO queue, but messages of one key may run at the " +
+		"same time; set Ordered, or Unordered if that is intended"
+	p.leases.transport.log.out.Warn(message, "queue", p.queue.name)
 }
 
 // stopUnlessReady follows an empty receive, which a limit, a pause or a busy key can cause too.
@@ -129,6 +176,8 @@ func (p *pool) receiveFailed(body receiveBody, err *Error) {
 	switch {
 	case body.MaxPerKey > 0 && p.leases.transport.dropIfUnsupported("max_per_key", err):
 		// The next attempt goes without it, under the same name.
+	case body.MaxPerKey > 0 && err.Code == "conflicting_settings" && p.followsKind():
+		p.isOrdered = false
 	case r.recovering && !err.transient:
 		r.mayHoldLeases = false
 		p.warnOfLeases(err)
@@ -170,21 +219,36 @@ func (p *pool) confirm(acks []*job, failed []failedReceipt) {
 }
 
 func (p *pool) settle(j *job, outcome verdict) {
-	j.lease, j.outcome = settling, outcome
+	j.outcome = outcome
+	p.count(outcome.verb)
+
 	if outcome.verb == "ack" {
+		j.lease = ackDue
 		p.acks = append(p.acks, j)
 	} else {
+		j.lease = settling
 		p.verdicts = append(p.verdicts, j)
 	}
 }
 
+// takeAcks returns the oldest waiting acks, as many as one request can carry.
+func (p *pool) takeAcks() []*job {
+	count := least(len(p.acks), receiptsMax)
+	taken := p.acks[:count]
+	p.acks = append([]*job(nil), p.acks[count:]...)
+
+	for _, j := range taken {
+		j.lease = settling
+	}
+	return taken
+}
+
 // ackIfDue gives acks a request of their own, unless a receive is about to leave.
 func (p *pool) ackIfDue() {
-	receiveFollows := p.receiver.busy && !p.receiver.polling && !p.isStopping()
-	if len(p.acks) == 0 || p.acking || receiveFollows {
-		return
+	receiveFollows := p.receiver.busy && !p.receiver.polling && !p.isStopping() && !p.isPaused
+	if len(p.acks) > 0 && !p.acking && !receiveFollows {
+		p.sendWhileBusy(p.takeAcks(), &p.acking)
 	}
-	p.sendOldest(&p.acks, &p.acking)
 }
 
 // sendVerdictsIfDue makes one request at a time, since more could starve the extensions.
@@ -193,16 +257,23 @@ func (p *pool) sendVerdictsIfDue() {
 		// Releases go first: they share one request, and cost an attempt if a stop gives up.
 		isRelease := func(at int) bool { return p.verdicts[at].outcome.verb == "release" }
 		sort.SliceStable(p.verdicts, func(a, b int) bool { return isRelease(a) && !isRelease(b) })
-		p.sendOldest(&p.verdicts, &p.sending)
+		p.sendWhileBusy(p.takeVerdicts(), &p.sending)
 	}
 }
 
-// sendOldest settles the first waiting job and all with the same outcome. It sets busy meanwhile.
-func (p *pool) sendOldest(waiting *[]*job, busy *bool) {
-	outcome := (*waiting)[0].outcome
+// takeVerdicts returns the first waiting job and all with the same outcome.
+func (p *pool) takeVerdicts() []*job {
+	outcome := p.verdicts[0].outcome
 	same := func(j *job) bool { return reflect.DeepEqual(j.outcome, outcome) }
-	jobs := filter(*waiting, same)
-	*waiting, *busy = filter(*waiting, func(j *job) bool { return !same(j) }), true
+	taken := filter(p.verdicts, same)
+	p.verdicts = filter(p.verdicts, func(j *job) bool { return !same(j) })
+	return taken
+}
+
+// sendWhileBusy settles jobs that have the same outcome, and sets busy meanwhile.
+func (p *pool) sendWhileBusy(jobs []*job, busy *bool) {
+	outcome := jobs[0].outcome
+	*busy = true
 	p.spawn(func(ctx context.Context) func() {
 		apply := p.sendNow(ctx, jobs, outcome, false)
 		return func() {
@@ -274,7 +345,7 @@ func (p *pool) renew(jobs []*job, codes map[string]string, sent time.Time) bool 
 	for _, j := range jobs {
 		switch code := codes[j.receipt]; {
 		// If it is being settled, that request reports the loss or has caused it.
-		case code == "", isLost(code) && j.lease == settling:
+		case code == "", isLost(code) && j.isSettling():
 			j.renewed = sent
 		case !isLost(code):
 			complete = false

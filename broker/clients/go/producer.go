@@ -29,6 +29,7 @@ type producer struct {
 // entry is an event in the buffer. It is apart from Pending, which must not keep the body alive.
 type entry struct {
 	result    *Pending
+	owner     *ownCalls   // Of the handler that sent it, if one did.
 	admitted  chan *Error // Gets nil when it enters the buffer, or why it never will.
 	body      []byte
 	key       string
@@ -153,6 +154,7 @@ func (p *producer) finish(s *sender, entries []*entry) {
 			}
 		}
 		close(e.result.done)
+		e.owner.endSend(e.result)
 	}
 	for path := range p.outside {
 		p.admit(path)

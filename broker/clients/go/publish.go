@@ -3,6 +3,7 @@ package millrace
 import (
 	"context"
 	"net/url"
+	"sync/atomic"
 )
 
 // Topic is a topic of the broker.
@@ -23,6 +24,9 @@ func (t *Topic) Publish(ctx context.Context, event Event) (Accepted, error) {
 
 // PublishAsync puts an event into the buffer. It waits only while that is full, and ctx bounds
 // only this wait. The event's data may be changed once it returns.
+//
+// If ctx comes from a handler's context, the handler's ack waits for the event. A failure that
+// [Pending.Wait] has not returned is then the handler's error.
 func (t *Topic) PublishAsync(ctx context.Context, event Event) (*Pending, error) {
 	return t.client.submit(ctx, t.path, event)
 }
@@ -42,6 +46,7 @@ type Pending struct {
 	done     chan struct{}
 	accepted Accepted
 	err      *Error
+	takers   atomic.Int32 // The calls of Wait that have got the result, or are waiting for it.
 }
 
 // Done is closed when the event has its result.
@@ -50,10 +55,12 @@ func (p *Pending) Done() <-chan struct{} { return p.done }
 // Wait returns the result. If ctx ends first, the error is [ErrOutcomeUnknown], since the event
 // is still on its way. Wait can be called again.
 func (p *Pending) Wait(ctx context.Context) (Accepted, error) {
+	p.takers.Add(1)
 	select {
 	case <-p.done:
 	case <-ctx.Done():
 		if !isClosed(p.done) {
+			p.takers.Add(-1)
 			return Accepted{}, unknown(interrupted(ctx))
 		}
 	}
@@ -61,6 +68,9 @@ func (p *Pending) Wait(ctx context.Context) (Accepted, error) {
 }
 
 func (c *Client) publish(ctx context.Context, path string, event Event) (Accepted, error) {
+	// The result must not count as ignored before Wait has begun.
+	defer beginCall(ctx).end()
+
 	pending, err := c.submit(ctx, path, event)
 	if err != nil {
 		return Accepted{}, err
@@ -76,6 +86,11 @@ func (c *Client) submit(ctx context.Context, path string, event Event) (*Pending
 	if err != nil {
 		return nil, err
 	}
+
+	e.owner = beginCall(ctx)
 	pending, err := c.producer.add(ctx, path+"/messages", e)
+	if err != nil {
+		e.owner.end()
+	}
 	return pending, err.orNil()
 }

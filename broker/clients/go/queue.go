@@ -8,6 +8,9 @@ import (
 
 // Queue is a queue of the broker. The methods that settle messages fail with [ErrLeaseLost] if
 // leases have ended. Durations are rounded up to seconds, and reasons are cut to 256 bytes.
+//
+// An ack, nack, reject or release of a message whose handler is running in a worker of the same
+// client is that message's verdict. The worker then neither extends nor settles it.
 type Queue struct {
 	client     *Client
 	name, path string
@@ -54,6 +57,12 @@ func (q *Queue) Release(ctx context.Context, receipts ...string) error {
 func (q *Queue) leases() leases { return leases{transport: q.client.transport, path: q.path} }
 
 func (q *Queue) settle(ctx context.Context, v verdict, receipts []string) error {
+	defer beginCall(ctx).end()
+	// With an ended context nothing is sent, so the worker must still settle the messages.
+	if v.verb != "extend" && ctx.Err() == nil {
+		q.client.openVerdicts.claim(q.path, v.verb, receipts)
+	}
+
 	tries := q.client.retries(0)
 	lost, err := q.leases().settle(ctx, v, receipts, tries)
 	if err != nil || len(lost) == 0 {

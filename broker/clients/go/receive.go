@@ -72,9 +72,9 @@ func (q *Queue) startReceive(
 		tries := q.client.retries(wait)
 		tries.readOnly = true
 		for call.err == nil {
-			messages, _, err := q.leases().receive(requestCtx, call.body, request{})
+			delivered, err := q.leases().receive(requestCtx, call.body, request{})
 			if err == nil {
-				call.messages, call.mayHoldLeases = messages, false
+				call.messages, call.mayHoldLeases = delivered.messages, false
 				return
 			}
 			call.lastFailure.Store(err)
@@ -143,8 +143,9 @@ func (q *Queue) releaseAll(call *receiveCall) *Error {
 	setDefault(&lease, defaultLease)
 	tries := &retries{deadline: time.Now().Add(least(lease, q.client.transport.config.Timeout))}
 	for body.Wait = 0; call.mayHoldLeases; {
-		var err *Error
-		if messages, _, err = q.leases().receive(ctx, body, request{}); err == nil {
+		delivered, err := q.leases().receive(ctx, body, request{})
+		if err == nil {
+			messages = delivered.messages
 			break
 		}
 		if err = tries.after(ctx, err); err != nil {

@@ -112,6 +112,10 @@ func (c *Client) Do(ctx context.Context, r Request, result any) error {
 	case http.MethodPut, http.MethodDelete:
 		r.Idempotent = true
 	}
+	if !tries.readOnly {
+		defer beginCall(ctx).end()
+	}
+
 	answer := c.transport.attempt(ctx, prepared)
 	for ; answer.err != nil; answer = c.transport.attempt(ctx, prepared) {
 		prepared.noteFailure(answer.err)

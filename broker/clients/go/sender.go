@@ -1,7 +1,6 @@
 package millrace
 
 import (
-	"encoding/json"
 	"net/http"
 	"time"
 )
@@ -124,8 +123,10 @@ func (s *sender) deliver(batch []*entry) {
 	r.body = append(r.body, ']')
 	r.body[0] = '['
 	for {
+		var body sendResponse
+		r.decode = decodeInto(&body, &body.Messages)
 		answer := t.attempt(ctx, r)
-		results, err := readResults(answer, len(batch), tries.inDoubt)
+		results, err := readResults(answer, body, len(batch), tries.inDoubt)
 		if err == nil {
 			for _, result := range results {
 				// The transport logs only a request that fails as a whole.
@@ -175,15 +176,15 @@ type eventResult struct {
 	err   *Error
 }
 
-// readResults returns the result of each event, or the error of the request as a whole.
-func readResults(answer *response, count int, inDoubt bool) ([]eventResult, *Error) {
-	var body struct{ Messages []eventResult }
+type sendResponse struct{ Messages []eventResult }
+
+// readResults returns the result of each event, or the error of the request as a whole. The body
+// is that of a success.
+func readResults(
+	answer *response, body sendResponse, count int, inDoubt bool,
+) ([]eventResult, *Error) {
 	// An error has results too, if the broker got as far as the events.
-	if answer.err == nil {
-		if err := decode(answer, &body, &body.Messages); err != nil {
-			return nil, err
-		}
-	} else if json.Unmarshal(answer.body, &body) != nil || body.Messages == nil {
+	if answer.err != nil && !decodeInto(&body, &body.Messages)(answer.body) {
 		return nil, answer.err
 	}
 	if len(body.Messages) != count {

@@ -29,6 +29,7 @@ type transport struct {
 	turns        chan struct{}
 	nodes        *nodes
 	closed       atomic.Bool
+	hasMetBroker atomic.Bool // One of the URLs has answered as a broker.
 	dropped      cooldowns
 
 	lookups    context.Context
@@ -45,6 +46,8 @@ type request struct {
 	poll         *pollLine
 	timeouts     int    // The earlier attempts that timed out.
 	onSent       func() // If set, it is called when the request has been written.
+	// If set, it reads the body of a success, and reports whether that is a broker's.
+	decode func(body []byte) bool
 }
 
 // uploadTime is how long the body may still be on its way, hidden by buffers.
@@ -227,6 +230,7 @@ func (t *transport) send(ctx context.Context, r request, as credentials) *respon
 	for tried := 1; ; tried++ {
 		answer := exchange(ctx, conns.using(as.tls), urls[node], r)
 		answer.node = urls[node]
+		isForeign := t.checkOrigin(r, answer)
 		if answer.err == nil {
 			for _, unknown := range t.nodes.hinted(node, r.path, answer.leader) {
 				go t.lookUp(unknown, header)
@@ -235,12 +239,16 @@ func (t *transport) send(ctx context.Context, r request, as credentials) *respon
 		if answer.err == nil || ctx.Err() != nil {
 			return answer
 		}
+		// What has cut this connection silently has probably cut the idle ones too.
+		if errors.Is(answer.err.cause, errSilence) {
+			t.conns.close()
+		}
 		// The broker's final refusals go to the caller at once, and some are expected.
 		isRefusal := !answer.err.transient && errors.Is(answer.err, ErrRefused)
 		if isHungUp := r.poll != nil && isClosed(r.poll.hangUp); !isRefusal && !isHungUp {
 			t.logFailure(urls[node], r, answer.err)
 		}
-		if answer.status == 0 || answer.status >= 500 || answer.err.kind == ErrBadAddress {
+		if answer.status == 0 || answer.status >= 500 || isForeign {
 			t.nodes.failed(node)
 		}
 		// One node with a bad certificate is no reason to give up on the others.

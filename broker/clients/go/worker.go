@@ -30,6 +30,30 @@ type WorkerOptions struct {
 	UntilEmpty bool
 	// OnError gets the errors and panics of the handler, instead of the log. See [ErrorFunc].
 	OnError ErrorHandler
+	// Unordered says that a FIFO queue's order is not needed. Without it or Ordered, a worker that
+	// runs a FIFO queue concurrently logs a warning, and a batch worker follows the queue's kind.
+	Unordered bool
+}
+
+// BatchOptions are the options of a batch worker. A field with its zero value gets the default.
+type BatchOptions struct {
+	// WorkerOptions apply to whole batches: Concurrency is the number of batches at a time.
+	WorkerOptions
+	// Max is the most messages in a batch: 1 to 1000, by default 100.
+	Max int
+	// Wait is how long a batch waits for more after its first message, by default 1 s. A negative
+	// value means no wait.
+	Wait time.Duration
+}
+
+func (o *BatchOptions) complete() *Error {
+	setDefault(&o.Max, 100)
+	setDefault(&o.Wait, time.Second)
+	o.Wait = greatest(o.Wait, 0)
+	if o.Max < 1 || o.Max > receiptsMax {
+		return failure(ErrInvalidArgument, "Max must be from 1 to %d", receiptsMax)
+	}
+	return o.WorkerOptions.complete()
 }
 
 func (o *WorkerOptions) complete() *Error {
@@ -44,6 +68,8 @@ func (o *WorkerOptions) complete() *Error {
 		return failure(ErrInvalidArgument, "Lease must be from 3 s to 12 h")
 	case o.HandlerTimeout < 0:
 		return failure(ErrInvalidArgument, "HandlerTimeout cannot be negative")
+	case o.Ordered && o.Unordered:
+		return failure(ErrInvalidArgument, "Ordered and Unordered exclude each other")
 	}
 	o.Lease = time.Duration(seconds(o.Lease)) * time.Second
 	return nil
@@ -82,13 +108,17 @@ func (h *health) finished(err *Error) {
 
 // Worker calls a handler for the messages of a queue. It runs once.
 type Worker struct {
-	queue   *Queue
-	handler Handler
-	options WorkerOptions
-	state   atomic.Int32 // A workerState.
-	health  health
-	stopped chan struct{} // Closed by the first stop.
-	wake    chan struct{} // Notified by each stop.
+	queue        *Queue
+	handler      BatchHandler // A single message is a batch of one.
+	options      BatchOptions
+	takesBatches bool
+	state        atomic.Int32 // A workerState.
+	paused       atomic.Bool
+	health       health
+	stopped      chan struct{} // Closed by the first stop.
+	wake         chan struct{} // Notified by each stop, pause and resumption.
+
+	acks, nacks, rejects atomic.Int64
 
 	mu         sync.Mutex
 	graceEnds  time.Time // Zero before the first stop.
@@ -97,9 +127,28 @@ type Worker struct {
 
 // Worker returns a worker for the queue. [Worker.Run] checks the options and starts it.
 func (q *Queue) Worker(handler Handler, options WorkerOptions) *Worker {
+	worker := q.newWorker(BatchOptions{WorkerOptions: options, Max: 1, Wait: -1})
+	if handler != nil {
+		worker.handler = func(ctx context.Context, messages []*Message) error {
+			return handler(ctx, messages[0])
+		}
+	}
+	return worker
+}
+
+// BatchWorker returns a worker whose handler takes several messages at once. It keeps the order of
+// a FIFO queue unless Unordered is set: running batches share no key, and after a nack or release
+// the batch's later messages with that key are released.
+func (q *Queue) BatchWorker(handler BatchHandler, options BatchOptions) *Worker {
+	worker := q.newWorker(options)
+	worker.handler = handler
+	worker.takesBatches = true
+	return worker
+}
+
+func (q *Queue) newWorker(options BatchOptions) *Worker {
 	return &Worker{
-		queue: q, handler: handler, options: options,
-		stopped: make(chan struct{}), wake: make(chan struct{}, 1),
+		queue: q, options: options, stopped: make(chan struct{}), wake: make(chan struct{}, 1),
 	}
 }
 
@@ -149,6 +198,40 @@ func (w *Worker) Running() bool {
 // request, or its first long poll is still waiting. After an outage, it becomes true with the next
 // response, which an idle worker gets within 20 s.
 func (w *Worker) Connected() bool { return w.Running() && w.health.state.Load() == reachable }
+
+// Pause keeps the worker from receiving and from starting handlers, and releases the messages that
+// have not started. Running handlers go on. It returns at once, so a handler can call it.
+func (w *Worker) Pause() {
+	w.paused.Store(true)
+	notify(w.wake)
+}
+
+// Resume ends a pause.
+func (w *Worker) Resume() {
+	w.paused.Store(false)
+	notify(w.wake)
+}
+
+// Paused reports whether [Worker.Pause] was called, and [Worker.Resume] not since.
+func (w *Worker) Paused() bool { return w.paused.Load() }
+
+// Counts are the verdicts for a worker's messages, whether or not the broker has confirmed them.
+// They include those that a handler gave itself, and the nack after HandlerTimeout.
+type Counts struct{ Acks, Nacks, Rejects int64 }
+
+// Counts returns the verdicts so far, also after the worker has ended.
+func (w *Worker) Counts() Counts { return Counts{w.acks.Load(), w.nacks.Load(), w.rejects.Load()} }
+
+func (w *Worker) count(verb string) {
+	switch verb {
+	case "ack":
+		w.acks.Add(1)
+	case "nack":
+		w.nacks.Add(1)
+	case "reject":
+		w.rejects.Add(1)
+	}
+}
 
 // Stop ends the receiving, and cancels the handlers that still run after grace. It returns at
 // once, so a handler can call it. A later call can shorten the grace.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"os"
@@ -25,17 +26,21 @@ type command struct {
 	Op, Topic, Queue, Outcome, Reason, Method, Path string
 	Token, CA, Cert, Key                            string
 	URLs, Receipts                                  []string
-	Ordered, Idempotent                             bool
+	Idempotent, Look, Wrapped                       bool
+	Ordered                                         *bool
+	Steps                                           []command
 	Header                                          string
 	Timeout, Lease, Wait                            seconds
 	Grace, Delay, Limit                             *seconds
-	TokenFile                                       string  `json:"token_file"`
-	RequestTimeout                                  seconds `json:"request_timeout"`
-	HandlerTimeout                                  seconds `json:"handler_timeout"`
-	BufferBytes                                     int     `json:"buffer_bytes"`
-	FollowLeader                                    *bool   `json:"follow_leader"`
-	UntilEmpty                                      bool    `json:"until_empty"`
-	OnError                                         bool    `json:"on_error"`
+	TokenFile                                       string   `json:"token_file"`
+	RequestTimeout                                  seconds  `json:"request_timeout"`
+	HandlerTimeout                                  seconds  `json:"handler_timeout"`
+	BufferBytes                                     int      `json:"buffer_bytes"`
+	FollowLeader                                    *bool    `json:"follow_leader"`
+	UntilEmpty                                      bool     `json:"until_empty"`
+	OnError                                         bool     `json:"on_error"`
+	BatchMax                                        *int     `json:"batch_max"`
+	BatchWait                                       *seconds `json:"batch_wait"`
 	Body                                            json.RawMessage
 	Event                                           struct {
 		ID, Type, Source, Subject, Key, Traceparent, Tracestate string
@@ -51,6 +56,17 @@ type command struct {
 type seconds int64
 
 func (s seconds) duration() time.Duration { return time.Duration(s) * time.Second }
+
+// option gives the library a negative value for zero, which would mean its default.
+func (s *seconds) option() time.Duration {
+	if s == nil {
+		return 0
+	}
+	if *s == 0 {
+		return -1
+	}
+	return s.duration()
+}
 
 // ErrRefused is last, since other kinds match it too.
 var kinds = []struct {
@@ -144,13 +160,24 @@ func obey(c command) {
 		}
 		c.reply(nil, nil)
 	case "status":
-		c.reply(object{"running": worker.Running(), "connected": worker.Connected()}, nil)
+		c.reply(object{
+			"running": worker.Running(), "connected": worker.Connected(), "paused": worker.Paused(),
+		}, nil)
+	case "counts":
+		counts := worker.Counts()
+		c.reply(object{"acks": counts.Acks, "nacks": counts.Nacks, "rejects": counts.Rejects}, nil)
+	case "pause":
+		worker.Pause()
+		c.reply(nil, nil)
+	case "resume":
+		worker.Resume()
+		c.reply(nil, nil)
 	case "finish":
 		order, _ := calls.LoadAndDelete(c.Call)
 		order.(chan command) <- c
 		c.reply(nil, nil)
 	default:
-		go func(client *millrace.Client) { c.reply(block(client, c)) }(client)
+		go func(client *millrace.Client) { c.reply(block(ctx, client, c)) }(client)
 	}
 }
 
@@ -171,7 +198,7 @@ func connect(c command) (err error) {
 	return err
 }
 
-func publish(c command) {
+func submit(ctx context.Context, client *millrace.Client, c command) (*millrace.Pending, error) {
 	e := c.Event
 	event := millrace.Event{
 		ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Subject, Key: e.Key,
@@ -191,11 +218,14 @@ func publish(c command) {
 	case e.Base64 != nil:
 		event.Data = e.Base64
 	}
-	submit := client.Queue(c.Queue).SendAsync
 	if c.Topic != "" {
-		submit = client.Topic(c.Topic).PublishAsync
+		return client.Topic(c.Topic).PublishAsync(ctx, event)
 	}
-	pending, err := submit(ctx, event)
+	return client.Queue(c.Queue).SendAsync(ctx, event)
+}
+
+func publish(c command) {
+	pending, err := submit(ctx, client, c)
 	if err != nil {
 		c.reply(nil, err)
 		return
@@ -212,13 +242,12 @@ func publish(c command) {
 
 func work(c command) {
 	options := millrace.WorkerOptions{
-		Concurrency: c.Concurrency, Ordered: c.Ordered, UntilEmpty: c.UntilEmpty,
+		Concurrency: c.Concurrency, UntilEmpty: c.UntilEmpty, Grace: c.Grace.option(),
 		Lease: c.Lease.duration(), HandlerTimeout: c.HandlerTimeout.duration(),
 	}
-	if c.Grace != nil {
-		if options.Grace = c.Grace.duration(); options.Grace == 0 {
-			options.Grace = -1
-		}
+	if c.Ordered != nil {
+		options.Ordered = *c.Ordered
+		options.Unordered = !*c.Ordered
 	}
 	if c.OnError {
 		hook := func(_ context.Context, message *millrace.Message, err error) {
@@ -226,13 +255,28 @@ func work(c command) {
 		}
 		options.OnError = millrace.ErrorFunc(hook)
 	}
+
+	queue := client.Queue(c.Queue)
+	scripted := handler{client, c.Queue}
+	if c.BatchMax == nil {
+		worker = queue.Worker(scripted.handleOne, options)
+	} else {
+		batches := millrace.BatchOptions{
+			WorkerOptions: options, Max: *c.BatchMax, Wait: c.BatchWait.option(),
+		}
+		if batches.Max == 0 {
+			batches.Max = -1 // Zero would mean the default.
+		}
+		worker = queue.BatchWorker(scripted.handleBatch, batches)
+	}
+
 	running, stop := context.WithCancel(ctx)
-	worker, stopWorker = client.Queue(c.Queue).Worker(handle, options), stop
+	stopWorker = stop
 	go func(worker *millrace.Worker) { c.reply(nil, worker.Run(running)) }(worker)
 }
 
 // block makes the calls that wait for their result.
-func block(client *millrace.Client, c command) (any, error) {
+func block(ctx context.Context, client *millrace.Client, c command) (any, error) {
 	queue := client.Queue(c.Queue)
 	switch c.Op {
 	case "flush":
@@ -293,17 +337,68 @@ func report(call func(context.Context) (millrace.Report, error), limit seconds) 
 	return object{"failed": it.Failed, "pending": it.Pending}, err
 }
 
-func handle(ctx context.Context, message *millrace.Message) error {
-	number, order := numbers.Add(1), make(chan command, 1)
+// handler does what the runner says, with the client and the queue of its worker.
+type handler struct {
+	client *millrace.Client
+	queue  string
+}
+
+func (h handler) handleOne(ctx context.Context, message *millrace.Message) error {
+	return h.handle(ctx, object{"message": show(message)})
+}
+
+func (h handler) handleBatch(ctx context.Context, messages []*millrace.Message) error {
+	var shown []object
+	for _, message := range messages {
+		shown = append(shown, show(message))
+	}
+	return h.handle(ctx, object{"messages": shown})
+}
+
+func (h handler) handle(ctx context.Context, announcement object) error {
+	number := numbers.Add(1)
+	order := make(chan command, 1)
 	calls.Store(number, order)
-	emit(object{"call": number, "message": show(message)})
-	var c command
+	announcement["call"] = number
+	emit(announcement)
+
+	var finish command
 	select {
-	case c = <-order:
+	case finish = <-order:
 	case <-ctx.Done():
 		emit(object{"cancelled": number})
-		c = <-order
+		finish = <-order
 	}
+
+	for _, step := range finish.Steps {
+		if err := h.take(ctx, step); err != nil {
+			return err
+		}
+	}
+
+	err := finish.outcome()
+	if err != nil && finish.Wrapped {
+		// Like errors.Join of one error, which Go 1.19 lacks.
+		return fmt.Errorf("%w", err)
+	}
+	return err
+}
+
+func (h handler) take(ctx context.Context, step command) error {
+	if step.Op != "publish" {
+		step.Queue = h.queue
+		_, err := block(ctx, h.client, step)
+		return err
+	}
+
+	pending, err := submit(ctx, h.client, step)
+	if err == nil && step.Look {
+		_, _ = pending.Wait(ctx)
+	}
+	return err
+}
+
+func (c command) outcome() error {
 	switch reason := errors.New(c.Reason); {
 	case c.Outcome == "ack":
 		return nil
@@ -311,6 +406,8 @@ func handle(ctx context.Context, message *millrace.Message) error {
 		return millrace.Reject(reason)
 	case c.Outcome == "retry" && c.Delay != nil:
 		return millrace.RetryAfter(c.Delay.duration(), reason)
+	case c.Outcome == "retry":
+		return millrace.Retry(reason)
 	default:
 		return reason
 	}
