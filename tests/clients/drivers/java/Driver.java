@@ -1,4 +1,5 @@
 import com.google.gson.Gson;
+import com.google.gson.JsonArray;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
@@ -123,6 +124,8 @@ public final class Driver {
             case "connect" -> connect(it);
             case "stop" -> it.time("grace").ifPresentOrElse(worker::stop, worker::stop);
             case "finish" -> orders(it.number("call").orElseThrow()).add(it);
+            case "pause" -> worker.pause();
+            case "resume" -> worker.resume();
             case "ping" -> { }
             default -> {
                 return call(it);
@@ -133,25 +136,20 @@ public final class Driver {
 
     private CompletableFuture<?> call(Fields it) {
         MessageQueue queue = it.text("queue").map(client::queue).orElse(null);
-        List<String> receipts = it.list("receipts").orElse(null);
         Duration lease = it.time("lease").orElse(null);
         Client current = client;
         return switch (it.orNull("op")) {
-            case "publish" -> (queue == null ? client.topic(it.orNull("topic")).publish(event(it))
-                : queue.send(event(it))).thenApply(Driver::show);
+            case "publish" -> publish(it).thenApply(Driver::show);
             case "flush" -> CompletableFuture.supplyAsync(() -> flush(current, it), OWN_THREAD);
             case "close" -> CompletableFuture.supplyAsync(() -> close(current, it), OWN_THREAD);
-            case "status" -> CompletableFuture.completedFuture(
-                object("running", worker.isRunning(), "connected", worker.isConnected()));
+            case "status" -> CompletableFuture.completedFuture(object("running", worker.isRunning(),
+                "connected", worker.isConnected(), "paused", worker.isPaused()));
+            case "counts" -> CompletableFuture.completedFuture(show(worker.counts()));
             case "work" -> work(queue, it);
             case "receive" -> queue
                 .receive(it.number("max").orElseThrow(), it.time("wait").orElseThrow(), lease)
                 .thenApply(messages -> messages.stream().map(Driver::show).toArray());
-            case "ack" -> queue.ack(receipts);
-            case "nack" -> queue.nack(receipts, it.time("delay").orElse(null), it.orNull("reason"));
-            case "reject" -> queue.reject(receipts, it.orNull("reason"));
-            case "extend" -> queue.extend(receipts, lease);
-            case "release" -> queue.release(receipts);
+            case "ack", "nack", "reject", "extend", "release" -> settle(queue, it);
             case "request" -> request(it);
             default -> throw new IllegalStateException("unknown command " + it);
         };
@@ -203,7 +201,11 @@ public final class Driver {
     }
 
     private CompletableFuture<?> work(MessageQueue queue, Fields it) {
-        Worker.Builder builder = queue.worker(this::handle);
+        Duration batchWait = it.time("batch_wait").orElse(Duration.ofSeconds(1));
+        Worker.Builder builder = it.number("batch_max")
+            .map(max -> queue.batchWorker(max, batchWait, messages -> handleBatch(queue, messages)))
+            .orElseGet(() -> queue.worker(message -> handle(queue, message)));
+
         it.number("concurrency").ifPresent(builder::concurrency);
         it.flag("ordered").ifPresent(builder::ordered);
         it.time("lease").ifPresent(builder::lease);
@@ -222,27 +224,82 @@ public final class Driver {
         return calls.computeIfAbsent(call, number -> new LinkedBlockingQueue<>());
     }
 
-    private void handle(Message message) throws IOException {
+    private void handle(MessageQueue queue, Message message) throws IOException {
         int number = numbers.incrementAndGet();
         emit("call", number, "message", show(message));
-        Fields order = null;
-        while (order == null) {
+        finish(queue, awaitOrder(number, message));
+    }
+
+    private void handleBatch(MessageQueue queue, List<Message> messages) throws IOException {
+        int number = numbers.incrementAndGet();
+        emit("call", number, "messages", messages.stream().map(Driver::show).toArray());
+        finish(queue, awaitOrder(number, messages.get(0)));
+    }
+
+    private Fields awaitOrder(int number, Message message) {
+        while (true) {
             try {
-                order = orders(number).take();
+                Fields order = orders(number).take();
+                calls.remove(number);
+                return order;
             } catch (InterruptedException e) {
                 if (message.isCancelled()) {
                     emit("cancelled", number);
                 }
             }
         }
-        calls.remove(number);
-        String reason = order.orNull("reason");
-        switch (order.orNull("outcome")) {
-            case "fail" -> throw new IOException(reason);
-            case "retry" -> throw new RetryException(reason, order.time("delay").orElse(null));
-            case "reject" -> throw new RejectException(reason);
-            default -> { }
+    }
+
+    private void finish(MessageQueue queue, Fields order) throws IOException {
+        for (JsonElement step : order.get("steps").orElse(new JsonArray()).getAsJsonArray()) {
+            takeStep(queue, new Fields(step.getAsJsonObject()));
         }
+
+        String reason = order.orNull("reason");
+        RuntimeException verdict = switch (order.orNull("outcome")) {
+            case "fail" -> throw new IOException(reason);
+            case "retry" -> new RetryException(reason, order.time("delay").orElse(null));
+            case "reject" -> new RejectException(reason);
+            default -> null;
+        };
+        if (verdict != null) {
+            throw order.flag("wrapped").orElse(false) ? new CompletionException(verdict) : verdict;
+        }
+    }
+
+    private void takeStep(MessageQueue queue, Fields step) {
+        if (!step.orNull("op").equals("publish")) {
+            settle(queue, step);
+            return;
+        }
+
+        CompletableFuture<Accepted> result = publish(step);
+        if (step.flag("look").orElse(false)) {
+            try {
+                result.join();
+            } catch (CompletionException e) {
+                // The handler has seen the failure, and goes on.
+            }
+        }
+    }
+
+    private CompletableFuture<Accepted> publish(Fields command) {
+        Event event = event(command);
+        return command.text("queue").map(name -> client.queue(name).send(event))
+            .orElseGet(() -> client.topic(command.orNull("topic")).publish(event));
+    }
+
+    private static CompletableFuture<Void> settle(MessageQueue queue, Fields command) {
+        List<String> receipts = command.list("receipts").orElseThrow();
+        String reason = command.orNull("reason");
+        return switch (command.orNull("op")) {
+            case "ack" -> queue.ack(receipts);
+            case "nack" -> queue.nack(receipts, command.time("delay").orElse(null), reason);
+            case "reject" -> queue.reject(receipts, reason);
+            case "extend" -> queue.extend(receipts, command.time("lease").orElseThrow());
+            case "release" -> queue.release(receipts);
+            default -> throw new IllegalStateException("unknown command " + command);
+        };
     }
 
     private static Event event(Fields command) {
@@ -267,6 +324,10 @@ public final class Driver {
             }
         }
         return builder.build();
+    }
+
+    private static JsonObject show(Worker.Counts counts) {
+        return object("acks", counts.acks(), "nacks", counts.nacks(), "rejects", counts.rejects());
     }
 
     private static JsonObject show(Report it) {

@@ -19,6 +19,7 @@ import java.io.IOException;
 import java.lang.reflect.Field;
 import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
+import java.sql.Timestamp;
 import java.time.DateTimeException;
 import java.time.Duration;
 import java.time.Instant;
@@ -108,6 +109,11 @@ final class Adapters implements TypeAdapterFactory {
             TypeAdapter<Object> own = gson.getDelegateAdapter(this, token);
             return adapter(own::write, in -> parse(in, type, it -> constant(own, it))).nullSafe();
         }
+        // By its name, since the module java.sql may be absent.
+        if (type.getName().equals("java.sql.Timestamp")) {
+            TypeAdapter<Object> own = gson.getDelegateAdapter(this, token);
+            return adapter(own::write, textOr(own, type, text -> timestamp(own, text)));
+        }
         Function<String, Object> number = Numbers.reader(type);
         boolean isCalendar = type == Calendar.class || type == GregorianCalendar.class;
         if (number == null && type != byte[].class && type != Date.class && !isCalendar) {
@@ -138,6 +144,15 @@ final class Adapters implements TypeAdapterFactory {
     private static Object constant(TypeAdapter<Object> own, String name) {
         return Optional.ofNullable(own.fromJsonTree(new JsonPrimitive(name)))
             .orElseThrow(() -> new IllegalArgumentException("no such constant"));
+    }
+
+    /** Gson would keep only the milliseconds. */
+    private static Object timestamp(TypeAdapter<Object> own, String text) {
+        try {
+            return Timestamp.from(OffsetDateTime.parse(text).toInstant());
+        } catch (DateTimeException e) {
+            return own.fromJsonTree(new JsonPrimitive(text));
+        }
     }
 
     private static String iso(Calendar time) {

@@ -55,10 +55,10 @@ final class Calls {
     }
 
     /** Runs a call that cannot be cancelled, and that a flush waits for. */
-    synchronized <T> CompletableFuture<T> change(Callable<T> call, boolean isLongPoll) {
+    synchronized <T> Result<T> change(Callable<T> call, boolean isLongPoll) {
         Result<T> result = begin(Kind.CHANGE);
         (isLongPoll ? threads : requests).execute(() -> run(call, result));
-        return result.future;
+        return result;
     }
 
     /** Runs a call that a close ends, and that a cancellation of its future may interrupt. */
@@ -89,7 +89,7 @@ final class Calls {
     Report flush(double deadline) throws InterruptedException {
         List<Result<?>> awaited = changes();
         Time.await(CompletableFuture.allOf(
-            awaited.stream().map(it -> it.future).toArray(CompletableFuture[]::new)), deadline);
+            awaited.stream().map(Result::reported).toArray(CompletableFuture[]::new)), deadline);
         return report(pending(awaited));
     }
 
@@ -104,7 +104,7 @@ final class Calls {
     void drain(double deadline) {
         int waiting = awaitEvents(Math.min(deadline, Time.now() + SILENT_SECONDS));
         if (waiting > 0) {
-            Log.LOGGER.log(Level.WARNING, "close is waiting for " + waiting + " buffered events");
+            Log.write(Level.WARNING, "close is waiting for " + waiting + " buffered events");
         }
         // Callbacks may publish further events.
         do {
@@ -127,7 +127,7 @@ final class Calls {
         requests.shutdownNow();
         callbacks.close();
         if (abandoned > 0) {
-            Log.LOGGER.log(Level.WARNING, "close gave up on " + abandoned + " buffered events");
+            Log.write(Level.WARNING, "close gave up on " + abandoned + " buffered events");
         }
         return abandoned;
     }

@@ -32,6 +32,7 @@ public final class Client implements AutoCloseable {
         calls = new Calls(options.executor);
         transport = new Transport(settings);
         producer = new Producer(transport, calls, tracing, options.bufferBytes);
+        ExitWatch.add(calls);
     }
 
     /** A client with the defaults, which come from the variables of the CLI. */
@@ -81,7 +82,8 @@ public final class Client implements AutoCloseable {
                 }
             }
         };
-        return request.isRead() ? calls.read(call, wait > 0, true) : calls.change(call, wait > 0);
+        return request.isRead() ? calls.read(call, wait > 0, true)
+            : calls.change(call, wait > 0).handOver(true);
     }
 
     /** Waits until the events and changes submitted so far have their results. */
@@ -116,6 +118,8 @@ public final class Client implements AutoCloseable {
             isClosing = true;
             running = List.copyOf(workers);
         }
+        ExitWatch.remove(calls);
+
         running.forEach(Worker::stop);
         // The other half is for releasing the messages, and for the buffered events.
         running.forEach(worker -> worker.pool.stop(Math.max(0, deadline - Time.now()) / 2));
@@ -136,6 +140,16 @@ public final class Client implements AutoCloseable {
     /** When a call that begins now stops retrying. */
     double deadline() {
         return Time.now() + transport.settings.timeout();
+    }
+
+    /** Tells the workers of a queue that the application settles these messages itself. */
+    void announceVerdict(String path, Settlement how, List<String> receipts) {
+        List<Pool> pools;
+        synchronized (workers) {
+            pools = workers.stream().map(worker -> worker.pool)
+                .filter(pool -> pool.leases.path().equals(path)).toList();
+        }
+        pools.forEach(pool -> pool.takeOwnVerdict(how, new HashSet<>(receipts)));
     }
 
     void start(Worker worker) {

@@ -28,14 +28,18 @@ final class Exchange {
         private static final long serialVersionUID = 1;
     }
 
+    /** A member of every successful response, and a refusal that needs no warning, or nulls. */
+    record Expected(String member, String refusal) { }
+
     /** What the attempts of a call share. {@code onSend} runs before the first byte of each. */
-    record Call(Request request, Patience patience, Runnable onSend) {
+    record Call(Request request, Patience patience, Runnable onSend, Expected expected) {
         Call(Request request, Patience patience) {
-            this(request, patience, () -> { });
+            this(request, patience, () -> { }, new Expected(null, null));
         }
     }
 
     private final HttpClients clients;
+    private final Contact contact;
     private final Address node;
     /** That of {@code MILLRACE_PROXY}, or null. */
     private final Proxies.Route proxy;
@@ -45,8 +49,9 @@ final class Exchange {
     private boolean isSent;
     private boolean hasEnded;
 
-    Exchange(HttpClients clients, Address node, Call call) {
+    Exchange(HttpClients clients, Contact contact, Address node, Call call) {
         this.clients = clients;
+        this.contact = contact;
         this.node = node;
         this.call = call;
         proxy = clients.proxies.choose(node.host());
@@ -67,13 +72,14 @@ final class Exchange {
                 throw new BadAddress("the proxy for " + node + " wants a valid password; the JDK "
                     + "sends one for https only with -Djdk.http.auth.tunneling.disabledSchemes=");
             }
-            return new Response(node.toString(), request.method, response.statusCode(),
-                response.headers(), response.body());
+            return new Response(node.toString(), call, contact, response);
         } catch (InterruptedException e) {
             throw isSent ? new InterruptedAfterSending() : e;
         } catch (TimeoutException e) {
             if (isSent) {
                 call.patience.timedOut();
+                // Whatever has cut this connection silently has probably cut the idle ones too.
+                clients.retire(client);
             }
             throw classify(e);
         } catch (ExecutionException | UncheckedIOException e) {
@@ -142,9 +148,11 @@ final class Exchange {
                 return new CertificateError(
                     node + " refused the client's certificate: " + text + "; check `cert`");
             } else if (isTls && !isSent && text.contains("nrecognized SSL message")) {
-                return new BadAddress(node + " does not speak TLS; check the scheme and the port");
+                return contact.foreignResponse(
+                    node + " does not speak TLS", "check the scheme and the port", false);
             } else if (isSent && text.matches(NOT_HTTP)) {
-                return new BadAddress(node + " does not speak HTTP; check the port, or use https");
+                return contact.foreignResponse(
+                    node + " does not speak HTTP", "check the port, or use https", true);
             } else if (cause instanceof UnresolvedAddressException) {
                 reason = "the host is unknown";
             }

@@ -29,6 +29,7 @@ final class HttpClients {
         private final SSLContext tls;
         private final Thread[] threads;
         private int users = 1;
+        private boolean isRetired;
 
         private Shared(HttpClient http, SSLContext tls, Thread[] threads) {
             this.http = http;
@@ -61,13 +62,18 @@ final class HttpClients {
         if (isClosed()) {
             throw new Closed();
         }
-        if (current.tls != tls) {
+        if (current.tls != tls || current.isRetired) {
             Shared previous = current;
             current = build(tls);
             previous.release();
         }
         current.users++;
         return current;
+    }
+
+    /** Gives later requests a new HTTP client, since the JDK's cannot drop its idle connections. */
+    synchronized void retire(Shared client) {
+        client.isRetired = true;
     }
 
     boolean isClosed() {

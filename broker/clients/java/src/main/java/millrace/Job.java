@@ -1,32 +1,23 @@
 package millrace;
 
-import java.util.Arrays;
 import java.util.List;
 
-/**
- * A worker's message. It occupies a slot until its lease is over and its handler has returned. The
- * pool's monitor guards it.
- */
+/** A worker's message and its lease. The pool's monitor guards it. */
 final class Job {
-    enum Stage { WAITING, RUNNING, RETURNED }
-
-    enum Lease { HELD, SETTLING, ENDED }
+    /** An ack that is {@code ACK_QUEUED} waits for a request, and may go with the next receive. */
+    enum Lease { HELD, ACK_QUEUED, SETTLING, ENDED }
 
     final Message message;
+    final Batch batch;
     /** When the request that last set the lease was sent. The broker's lease began no earlier. */
     double renewed;
-    /** When it arrived, and then when its handler started. */
-    double since = Time.now();
-    Stage stage = Stage.WAITING;
     Lease lease = Lease.HELD;
-    /** The handler's thread, while the handler runs on it. */
-    Thread thread;
-    /** How to settle it when its cancelled handler returns, and when to stop waiting for that. */
-    Settlement parting;
-    double partingDue;
+    /** The verdict that the application has given it, or null. */
+    Settlement ownVerdict;
 
-    Job(Message message, double sent) {
+    Job(Message message, Batch batch, double sent) {
         this.message = message;
+        this.batch = batch;
         renewed = sent;
     }
 
@@ -34,8 +25,9 @@ final class Job {
         return jobs.stream().map(job -> job.message.receipt()).toList();
     }
 
-    boolean holdsSlot() {
-        return isLeased() || isRunning();
+    /** Whether it has its lease, and no verdict yet. */
+    boolean isHeld() {
+        return lease == Lease.HELD;
     }
 
     boolean isLeased() {
@@ -43,30 +35,10 @@ final class Job {
     }
 
     boolean isSettling() {
-        return lease == Lease.SETTLING;
-    }
-
-    boolean isRunning() {
-        return stage == Stage.RUNNING;
-    }
-
-    /** Whether its handler is inside {@code System.exit}, which never returns. */
-    boolean isExiting() {
-        return thread != null && Arrays.stream(thread.getStackTrace()).anyMatch(frame ->
-            frame.getClassName().equals("java.lang.Runtime")
-                && frame.getMethodName().equals("exit"));
+        return isLeased() && !isHeld();
     }
 
     void endLease() {
         lease = Lease.ENDED;
-    }
-
-    void cancel() {
-        if (isRunning() && !message.isCancelled) {
-            message.isCancelled = true;
-            if (thread != null) {
-                thread.interrupt();
-            }
-        }
     }
 }

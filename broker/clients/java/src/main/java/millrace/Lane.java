@@ -165,7 +165,9 @@ final class Lane implements Runnable {
             String target = path + "/messages" + (isOrdered ? "?ordered=true" : "");
             try {
                 var request = new Request("POST", target, headers, body, true);
-                Response response = attempt(new Call(request, patience, () -> doubt(batch, true)));
+                var expected = new Exchange.Expected("messages", null);
+                Response response =
+                    attempt(new Call(request, patience, () -> doubt(batch, true), expected));
                 judge(batch, outcomes(response, retries.inDoubt), retries.inDoubt);
                 return;
             } catch (MillraceException error) {

@@ -9,6 +9,7 @@ import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import millrace.Exchange.Expected;
 import millrace.MillraceException.BadAddress;
 import millrace.MillraceException.Unavailable;
 
@@ -35,13 +36,19 @@ record Leases(Transport transport, String path, double limit, Health health) {
 
     /** Makes one attempt to receive. */
     Response receive(JsonObject fields, long wait) throws InterruptedException {
+        return receive(fields, wait, null);
+    }
+
+    /** The same, without a warning if the broker refuses it with this code. */
+    Response receive(JsonObject fields, long wait, String refusal) throws InterruptedException {
         fields.addProperty("wait_seconds", wait);
-        return post("receive", fields, wait);
+        return post("receive", fields, wait, new Expected("messages", refusal));
     }
 
     /** Makes one attempt to learn whether messages are ready. False if it may not ask. */
     boolean hasReady() throws InterruptedException {
-        Response response = send(Request.builder("GET", path).build(), 0);
+        Request request = Request.builder("GET", path).build();
+        Response response = send(request, 0, new Expected("counters", null));
         if (response.status() == 403) {
             return false;
         }
@@ -68,7 +75,7 @@ record Leases(Transport transport, String path, double limit, Health health) {
         if (inDoubt && how.equals(Settlement.ACK)) {
             fields.addProperty("late", true);
         }
-        return codes(post(how.verb(), fields, 0).list("failed"));
+        return codes(post(how.verb(), fields, 0, new Expected("failed", null)).list("failed"));
     }
 
     /** Repeats the request until each receipt has a result. Returns the codes of lost leases. */
@@ -116,16 +123,18 @@ record Leases(Transport transport, String path, double limit, Health health) {
             ? Settlement.nack(0L, null) : Settlement.nack(how.seconds(), null);
     }
 
-    private Response post(String verb, JsonObject fields, long wait) throws InterruptedException {
+    private Response post(String verb, JsonObject fields, long wait, Expected expected)
+            throws InterruptedException {
         fields.entrySet().removeIf(field -> field.getValue().isJsonNull());
         var request = new Request("POST", path + "/" + verb, Map.of(), Json.encode(fields), true);
-        return send(request, wait);
+        return send(request, wait, expected);
     }
 
-    private Response send(Request request, long wait) throws InterruptedException {
+    private Response send(Request request, long wait, Expected expected)
+            throws InterruptedException {
         try {
             Response response = transport.attempt(
-                new Exchange.Call(request, new Patience(limit, wait), health::sending));
+                new Exchange.Call(request, new Patience(limit, wait), health::sending, expected));
             health.finished(!response.isNodeFailure());
             return response;
         } catch (MillraceException error) {

@@ -1,12 +1,13 @@
 package millrace;
 
 import java.lang.System.Logger;
+import java.lang.System.LoggerFinder;
 import java.util.LinkedHashMap;
 import java.util.Map;
 
 /** Warnings, each at most once in a while, so that an outage does not flood the log. */
 final class Log {
-    static final Logger LOGGER = System.getLogger("millrace");
+    private static final Logger LOGGER = System.getLogger("millrace");
     private static final double QUIET_SECONDS = 10;
     private static final int CAUSES_MAX = 1000;
     private static final int CAUSE_LENGTH_MAX = 300;
@@ -15,6 +16,42 @@ final class Log {
     private final Map<String, Quiet> recent = new LinkedHashMap<>();
 
     private record Quiet(double until, long skipped) { }
+
+    /** A class of its own, which is not loaded where the module {@code java.logging} is absent. */
+    private static final class JdkLogging {
+        static boolean hasHandlers() {
+            var logger = java.util.logging.Logger.getLogger(LOGGER.getName());
+            while (logger != null && logger.getHandlers().length == 0) {
+                logger = logger.getUseParentHandlers() ? logger.getParent() : null;
+            }
+            return logger != null;
+        }
+    }
+
+    static void write(Logger.Level level, String text) {
+        write(level, text, null);
+    }
+
+    private static void write(Logger.Level level, String text, Throwable trace) {
+        LOGGER.log(level, text, trace);
+
+        // Asked afterwards, so that a race repeats a line instead of losing it.
+        if (level.getSeverity() >= Logger.Level.WARNING.getSeverity() && hasLoggingEnded()) {
+            System.err.println("millrace: " + text);
+            if (trace != null) {
+                trace.printStackTrace();
+            }
+        }
+    }
+
+    /** The JDK's logging removes its handlers in a shutdown hook, while workers still run. */
+    private static boolean hasLoggingEnded() {
+        if (!Shutdown.hasBegun()) {
+            return false;
+        }
+        Module backend = LoggerFinder.getLoggerFinder().getClass().getModule();
+        return "java.logging".equals(backend.getName()) && !JdkLogging.hasHandlers();
+    }
 
     /** Repeats of {@code what} are only counted, whatever their reason. */
     void warn(String what, String why) {
@@ -37,7 +74,7 @@ final class Log {
                 recent.remove(recent.keySet().iterator().next());
             }
         }
-        LOGGER.log(Logger.Level.WARNING, text + (last == null ? "" : repeats(last)), trace);
+        write(Logger.Level.WARNING, text + (last == null ? "" : repeats(last)), trace);
     }
 
     /** Logs the counts that no later warning has reported. */
@@ -49,7 +86,7 @@ final class Log {
         }
         left.forEach((cause, quiet) -> {
             if (quiet.skipped > 0) {
-                LOGGER.log(Logger.Level.WARNING, cause + repeats(quiet));
+                write(Logger.Level.WARNING, cause + repeats(quiet));
             }
         });
     }

@@ -5,6 +5,7 @@ import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
@@ -13,9 +14,13 @@ import millrace.MillraceException.OutcomeUnknown;
 
 /**
  * A queue, from {@link Client#queue}. The methods that take receipts fail with {@link LeaseLost} if
- * leases have ended. Durations are rounded up to whole seconds.
+ * leases have ended. Their durations are rounded up to whole seconds. If a worker of this client
+ * is handling a message, an ack, nack, reject or release replaces the worker's verdict.
  */
 public final class MessageQueue {
+    private static final int BATCH_MAX = 100;
+    private static final Duration BATCH_WAIT = Duration.ofSeconds(1);
+
     private final Client client;
     private final String name;
     private final Leases leases;
@@ -39,7 +44,34 @@ public final class MessageQueue {
 
     /** Begins a worker that calls the handler for the messages of this queue. */
     public Worker.Builder worker(Handler handler) {
-        return new Worker.Builder(client, name, leases.path(), handler);
+        Objects.requireNonNull(handler);
+
+        // The span includes the wait for the handler's sends, and their failure.
+        Handler owning = message -> OwnCalls.run(message, () -> handler.handle(message));
+        BatchHandler traced = messages -> client.tracing.process(name, messages.get(0), owning);
+        return new Worker.Builder(client, leases.path(), traced, null);
+    }
+
+    /** Like {@link #batchWorker(int, Duration, BatchHandler)}, with 100 messages and a second. */
+    public Worker.Builder batchWorker(BatchHandler handler) {
+        return batchWorker(BATCH_MAX, BATCH_WAIT, handler);
+    }
+
+    /**
+     * Begins a worker whose handler takes up to {@code max} messages, from 1 to 1,000. A batch
+     * starts when it is full, or {@code wait} after its first message. On a FIFO queue it is
+     * {@link Worker.Builder#ordered} by default.
+     */
+    public Worker.Builder batchWorker(int max, Duration wait, BatchHandler handler) {
+        Objects.requireNonNull(handler);
+        if (max < 1 || max > Leases.RECEIPTS_MAX) {
+            throw new IllegalArgumentException("a batch must have from 1 to 1000 messages");
+        }
+
+        var batching = new Worker.Batching(max, Time.seconds(wait, "wait"));
+        BatchHandler owning =
+            messages -> OwnCalls.run(messages.get(0), () -> handler.handle(messages));
+        return new Worker.Builder(client, leases.path(), owning, batching);
     }
 
     /** Like {@link #receive(int, Duration, Duration)}, with the queue's own lease time. */
@@ -95,8 +127,12 @@ public final class MessageQueue {
 
     private CompletableFuture<Void> settle(Settlement how, Collection<String> receipts) {
         List<String> copy = List.copyOf(receipts);
+        if (how.isVerdict()) {
+            client.announceVerdict(leases.path(), how, copy);
+        }
+
         var retries = new Retries(client.deadline(), true);
-        return client.calls.change(() -> {
+        Result<Void> result = client.calls.change(() -> {
             Map<String, String> lost = leases.settle(how, copy, retries);
             if (lost.isEmpty()) {
                 return null;
@@ -107,5 +143,6 @@ public final class MessageQueue {
             boolean isUnknown = retries.inDoubt && !Set.of("ack", "extend").contains(how.verb());
             throw isUnknown ? new OutcomeUnknown(error) : error;
         }, false);
+        return result.handOver(false);
     }
 }

@@ -3,53 +3,50 @@ package millrace;
 import java.lang.System.Logger.Level;
 import java.math.BigDecimal;
 import java.util.ArrayList;
-import java.util.Comparator;
-import java.util.EnumSet;
 import java.util.HashSet;
-import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.TimeUnit;
-import millrace.Job.Lease;
-import millrace.Job.Stage;
+import java.util.stream.Stream;
+import millrace.Batch.Stage;
+import millrace.Invoker.Outcome;
 import millrace.MillraceException.HandlersStuck;
 import millrace.MillraceException.OutcomeUnknown;
 
 /**
- * The messages of a running worker: it starts and cancels their handlers, and extends and settles
- * their leases. Its monitor guards all state, and is never held during a request or a handler.
- * {@link #review} makes all decisions that depend on time, and runs after every change.
+ * The messages of a running worker: it forms their batches, starts and cancels their handlers, and
+ * decides their verdicts. Its monitor guards all state, and is never held during a request or a
+ * handler. {@link #review} makes all decisions that depend on time, and runs after every change.
  */
 final class Pool {
-    /** How long the message of a cancelled handler stays leased, so that it can return first. */
-    private static final double WIND_DOWN_SECONDS = 5;
     /** After a release, the message would end the next process too, and never be dead-lettered. */
     private static final Settlement EXITED = Settlement.nack(null, "the handler called exit");
 
-    record Options(int concurrency, boolean isOrdered, long lease, double handlerTimeout,
-        double grace, boolean untilEmpty) { }
+    /** {@code UNSTATED} keeps no order, but warns of a FIFO queue. */
+    enum Order { BY_KEY, NONE, UNSTATED, AS_QUEUE }
+
+    record Options(int concurrency, Order order, long lease, double handlerTimeout, double grace,
+        boolean untilEmpty, int batchMax, double batchWait) { }
 
     private enum State { RUNNING, STOPPING, ENDED }
 
-    /** The requests of which one at a time is in flight. */
-    private enum Duty { ACK, VERDICT, EXTEND }
-
     final Options options;
     final Leases leases;
+    final Settler settler;
+    final Pace pace;
+    /** A worker that follows the queue's kind is ordered until the broker refuses that. */
+    volatile boolean isOrdered;
     private final Invoker invoker;
     private final Receiver receiver;
     private final ExecutorService tasks = Threads.growing("worker", true);
     // Daemons, since a handler that hangs must not block the exit.
     private final ExecutorService handlers = Threads.growing("handler", true);
-    private final List<Job> jobs = new ArrayList<>();
-    private final List<Job> acks = new ArrayList<>();
-    /** The releases, nacks and rejects that wait for a request, oldest first. */
-    private final Map<Settlement, List<Job>> verdicts = new LinkedHashMap<>();
-    private final Set<Duty> inFlight = EnumSet.noneOf(Duty.class);
+    /** Oldest first. Only the last can be filling. */
+    private final List<Batch> batches = new ArrayList<>();
     private volatile State state = State.RUNNING;
+    private volatile boolean isPaused;
     private double graceEnds = Time.NEVER;
     private Throwable failure;
 
@@ -57,6 +54,9 @@ final class Pool {
         this.leases = leases;
         this.options = options;
         this.invoker = invoker;
+        isOrdered = options.order == Order.BY_KEY || options.order == Order.AS_QUEUE;
+        pace = new Pace(leases.path());
+        settler = new Settler(this);
         receiver = new Receiver(this, leases);
     }
 
@@ -70,11 +70,10 @@ final class Pool {
             while (!hasEnded()) {
                 double due = review(Time.now());
                 if (isStopping()) {
-                    List<Job> leased = leased();
-                    if (leased.isEmpty() && receiver.hasEnded()) {
-                        break;
-                    }
-                    if (leased.stream().allMatch(Job::isSettling)) {
+                    if (batches.stream().allMatch(batch -> batch.isDecided)) {
+                        if (leased().findAny().isEmpty() && receiver.hasEnded()) {
+                            break;
+                        }
                         giveUp = Math.min(giveUp, Time.now() + patience);
                     }
                     if (Time.now() >= giveUp) {
@@ -87,6 +86,7 @@ final class Pool {
         } catch (InterruptedException | RuntimeException | Error e) {
             fail(e);
         }
+
         end();
         invoker.log.flush();
         return failure;
@@ -95,16 +95,16 @@ final class Pool {
     /** Ends the worker now. Leases that are not settled run out by themselves. */
     synchronized void end() {
         if (!hasEnded()) {
-            warnOfLeftovers(leased().size());
+            warnOfLeftovers(leased().count());
             state = State.ENDED;
-            jobs.forEach(Job::cancel);
+            batches.forEach(batch -> batch.cancel(Settlement.RELEASE));
             tasks.shutdownNow();
             handlers.shutdown();
             notifyAll();
         }
     }
 
-    private void warnOfLeftovers(int unsettled) {
+    private void warnOfLeftovers(long unsettled) {
         if (unsettled > 0) {
             leases.warn("stopped", unsettled + " are unsettled");
         }
@@ -116,32 +116,55 @@ final class Pool {
     synchronized void stop(double grace) {
         state = hasEnded() ? State.ENDED : State.STOPPING;
         graceEnds = Math.min(graceEnds, Time.now() + grace);
-        for (Job job : jobs) {
-            if (job.lease == Lease.HELD && job.isExiting()) {
-                settle(job, EXITED);
+        for (Batch batch : batches) {
+            if (!batch.isDecided && batch.isExiting()) {
+                decide(batch, EXITED);
             }
         }
         notifyAll();
+    }
+
+    /** Stops the worker because of a permanent error. */
+    synchronized void fail(Throwable error) {
+        if (failure == null && !hasEnded()) {
+            // The cause says more than that the outcome is unknown.
+            failure = error instanceof OutcomeUnknown ? error.getCause() : error;
+            Log.write(Level.ERROR, "the worker of " + leases.path() + " stops: " + failure);
+        }
+        stop(options.grace);
+    }
+
+    synchronized void setPaused(boolean value) {
+        isPaused = value;
+        notifyAll();
+    }
+
+    boolean isPaused() {
+        return isPaused;
     }
 
     boolean isStopping() {
         return state != State.RUNNING;
     }
 
+    boolean hasEnded() {
+        return state == State.ENDED;
+    }
+
     synchronized boolean isIdle() {
-        return jobs.stream().noneMatch(Job::holdsSlot);
+        return batches.stream().allMatch(Batch::isOver);
+    }
+
+    synchronized Worker.Counts counts() {
+        return settler.counts();
     }
 
     /** A close waits for the handlers, so one of them would wait for itself. */
     synchronized void refuseHandler() {
-        if (jobs.stream().anyMatch(job -> job.thread == Thread.currentThread())) {
+        if (batches.stream().anyMatch(batch -> batch.thread == Thread.currentThread())) {
             throw new IllegalStateException(
                 "a handler cannot close its client or worker; stop the worker");
         }
-    }
-
-    boolean hasEnded() {
-        return state == State.ENDED;
     }
 
     /** Waits for a change, or until the time. */
@@ -149,44 +172,7 @@ final class Pool {
         TimeUnit.NANOSECONDS.timedWait(this, Time.nanosUntil(Math.min(until, Time.now() + 60)));
     }
 
-    /** A message whose ack can go with the receive no longer counts. */
-    synchronized int freeSlots() {
-        int taken = (int) jobs.stream().filter(Job::holdsSlot).count();
-        return options.concurrency - taken + acks.size();
-    }
-
-    synchronized List<Job> takeAcks() {
-        List<Job> taken = List.copyOf(acks);
-        acks.clear();
-        return taken;
-    }
-
-    /** Takes the response to a receive that was sent at this time, with these acks. */
-    synchronized void received(
-            List<Message> messages, double sent, List<Job> carried, Map<String, String> failed) {
-        var again = new ArrayList<Job>();
-        for (Job job : carried) {
-            String code = failed.get(job.message.receipt());
-            if (code == null) {
-                job.endLease();
-            } else if (Leases.isLost(code)) {
-                lose(job, "it ended before the ack");
-            } else {
-                again.add(job);
-            }
-        }
-        repeatAcks(again);
-        messages.forEach(message -> jobs.add(new Job(message, sent)));
-        notifyAll();
-    }
-
-    synchronized void repeatAcks(List<Job> unconfirmed) {
-        if (!unconfirmed.isEmpty()) {
-            spawn(() -> send(unconfirmed, Settlement.ACK, true, () -> { }));
-        }
-    }
-
-    private void spawn(Time.Wait task) {
+    void spawn(Time.Wait task) {
         if (hasEnded()) {
             return;
         }
@@ -199,230 +185,259 @@ final class Pool {
         });
     }
 
-    /** Stops the worker because of a permanent error. */
-    synchronized void fail(Throwable error) {
-        if (failure == null && !hasEnded()) {
-            // The cause says more than that the outcome is unknown.
-            failure = error instanceof OutcomeUnknown ? error.getCause() : error;
-            Log.LOGGER.log(Level.ERROR, "the worker of " + leases.path() + " stops: " + failure);
-        }
-        stop(options.grace);
+    /** The caller holds the monitor. */
+    Stream<Job> leased() {
+        return batches.stream().flatMap(batch -> batch.jobs.stream()).filter(Job::isLeased);
     }
 
-    private List<Job> leased() {
-        return jobs.stream().filter(Job::isLeased).toList();
+    /** The batch that takes further messages. */
+    synchronized Optional<Batch> filling(double now) {
+        if (batches.isEmpty()) {
+            return Optional.empty();
+        }
+        return Optional.of(batches.get(batches.size() - 1)).filter(last -> last.isFilling(now));
+    }
+
+    /** How many messages a receive may ask for. */
+    synchronized int room() {
+        int takenSlots = (int) batches.stream().filter(Batch::holdsSlot).count();
+        int inFreeSlots = Math.max(options.concurrency - takenSlots, 0) * options.batchMax;
+        int inFilling =
+            filling(Time.now()).map(batch -> options.batchMax - batch.jobs.size()).orElse(0);
+
+        // A response can have several messages of a key, which must stay in one batch.
+        if (isOrdered && options.batchMax > 1) {
+            return inFilling > 0 ? inFilling : Math.min(inFreeSlots, options.batchMax);
+        }
+        return Math.min(inFilling + inFreeSlots, Leases.RECEIPTS_MAX);
+    }
+
+    /** Takes the messages of a receive that was sent at this time. */
+    synchronized void add(List<Message> messages, double sent) {
+        double now = Time.now();
+        Batch batch = filling(now).orElse(null);
+        for (Message message : messages) {
+            if (batch == null) {
+                batch = new Batch(now + options.batchWait);
+                batches.add(batch);
+            }
+
+            batch.jobs.add(new Job(message, batch, sent));
+            if (batch.jobs.size() == options.batchMax) {
+                batch.stopFilling(now);
+                batch = null;
+            }
+        }
+        notifyAll();
+    }
+
+    /** Lets the batch that is filling start as it is. */
+    synchronized void stopFilling() {
+        double now = Time.now();
+        filling(now).ifPresent(batch -> batch.stopFilling(now));
+        notifyAll();
+    }
+
+    /** Makes the application's call the verdict of those messages whose handlers are running. */
+    synchronized void takeOwnVerdict(Settlement how, Set<String> receipts) {
+        for (Batch batch : batches) {
+            for (Job job : batch.jobs) {
+                if (batch.isRunning() && job.isHeld() && receipts.contains(job.message.receipt())) {
+                    settler.leaveToApplication(job, how);
+                }
+            }
+        }
+    }
+
+    /** Gives up the whole batch of a message whose lease has ended. */
+    synchronized void lose(Job job, String why) {
+        leases.warn("lost a lease of", why);
+        job.endLease();
+
+        Batch batch = job.batch;
+        batch.cancel(Settlement.RELEASE);
+        if (!batch.isRunning() || batch.jobs.stream().noneMatch(Job::isHeld)) {
+            decide(batch, Settlement.RELEASE);
+        }
+        notifyAll();
     }
 
     /** Starts whatever is due. Returns when to look again. */
     private double review(double now) {
-        startHandlers(now);
         double due = Time.NEVER;
-        for (Job job : jobs) {
-            due = Math.min(due, review(job, now));
+        for (Batch batch : batches) {
+            due = Math.min(due, reviewLeases(batch, now));
         }
-        if (jobs.removeIf(job -> !job.holdsSlot())) {
+        startHandlers(now);
+        for (Batch batch : batches) {
+            due = Math.min(due, reviewCall(batch, now));
+        }
+        if (batches.removeIf(Batch::isOver)) {
             notifyAll();
         }
-        if (!acks.isEmpty() && !receiver.takesAcks() && inFlight.add(Duty.ACK)) {
-            List<Job> batch = takeAcks();
-            spawn(() -> send(batch, Settlement.ACK, false, () -> inFlight.remove(Duty.ACK)));
+
+        // Without room no receive leaves, as when the batch of these acks also has nacks.
+        if (settler.hasAcks() && (!receiver.takesAcks() || room() == 0)) {
+            settler.startAcks();
         }
-        // One request at a time, since more could starve the extensions under a rate limit.
-        if (!verdicts.isEmpty() && inFlight.add(Duty.VERDICT)) {
-            // Releases go first: they share one request, and cost an attempt if a stop gives up.
-            Settlement next = verdicts.containsKey(Settlement.RELEASE)
-                ? Settlement.RELEASE : verdicts.keySet().iterator().next();
-            List<Job> batch = verdicts.remove(next);
-            spawn(() -> send(batch, next, false, () -> inFlight.remove(Duty.VERDICT)));
-        }
-        if (!inFlight.contains(Duty.EXTEND)) {
-            if (now >= extensionDue()) {
-                inFlight.add(Duty.EXTEND);
-                spawn(this::extend);
-            } else {
-                due = Math.min(due, extensionDue());
-            }
-        }
-        if (now >= stuckAt()) {
+        settler.startVerdicts();
+        due = Math.min(due, settler.startExtension(now));
+
+        double stuckAt = stuckAt();
+        if (now >= stuckAt) {
             fail(new HandlersStuck(leases.path()));
             return now;
         }
-        return Math.min(due, stuckAt());
+        return Math.min(due, stuckAt);
     }
 
-    private double review(Job job, double now) {
-        if (job.lease != Lease.HELD) {
-            return Time.NEVER;
+    /** Gives up the leases that have run out. Returns when the next one does. */
+    private double reviewLeases(Batch batch, double now) {
+        double due = Time.NEVER;
+        for (Job job : batch.jobs) {
+            double leaseEnds = job.renewed + options.lease;
+            if (job.isHeld() && now >= leaseEnds) {
+                lose(job, "it could not be extended in time");
+            } else if (job.isHeld()) {
+                due = Math.min(due, leaseEnds);
+            }
         }
-        double leaseEnds = job.renewed + options.lease;
-        double timeEnds = job.since + options.handlerTimeout;
-        if (now >= leaseEnds) {
-            lose(job, "it could not be extended in time");
-            return Time.NEVER;
-        }
-        if (job.isRunning() && job.parting == null && now >= Math.min(timeEnds, graceEnds)) {
-            job.parting = now >= timeEnds ? timedOut()
-                : job.isExiting() ? EXITED : Settlement.RELEASE;
-            job.partingDue = now + WIND_DOWN_SECONDS;
-            job.cancel();
-        }
-        double due = job.parting != null ? job.partingDue
-            : isStopping() && !job.isRunning() ? now : Math.min(timeEnds, graceEnds);
-        if (now >= due) {
-            settle(job, job.parting != null ? job.parting : Settlement.RELEASE);
-            return Time.NEVER;
-        }
-        return Math.min(due, leaseEnds);
+        return due;
     }
 
-    private Settlement timedOut() {
+    /** Cancels or gives up a call whose time is over. Returns when to look again. */
+    private double reviewCall(Batch batch, double now) {
+        if (batch.isDecided) {
+            return Time.NEVER;
+        }
+
+        double timeEnds = batch.since + options.handlerTimeout;
+        if (batch.isWaiting()) {
+            if (isStopping() || isPaused || now >= timeEnds) {
+                decide(batch, Settlement.RELEASE);
+                return Time.NEVER;
+            }
+            return batch.isFilling(now) ? batch.since : timeEnds;
+        }
+
+        if (!batch.isCancelled()) {
+            if (now >= timeEnds) {
+                timeOut(batch);
+            } else if (now >= graceEnds) {
+                batch.cancel(batch.isExiting() ? EXITED : Settlement.RELEASE);
+            } else {
+                return Math.min(timeEnds, graceEnds);
+            }
+        }
+
+        if (now < batch.partingDue) {
+            return batch.partingDue;
+        }
+        decide(batch, batch.parting);
+        return Time.NEVER;
+    }
+
+    private void timeOut(Batch batch) {
         BigDecimal seconds = BigDecimal.valueOf(options.handlerTimeout).stripTrailingZeros();
         String reason = "the handler timed out after " + seconds.toPlainString() + " s";
         leases.warn("cancelling a handler of", reason);
-        return Settlement.nack(null, reason);
-    }
 
-    private double extensionDue() {
-        return jobs.stream().filter(Job::isLeased).mapToDouble(job -> job.renewed)
-            .min().orElse(Time.NEVER) + options.lease / 3.0;
+        batch.hasTimedOut = true;
+        batch.cancel(Settlement.nack(null, reason));
+        pace.failed(batch.jobs.size());
     }
 
     /** When to give up on handlers that keep every slot from other messages. */
     private double stuckAt() {
-        if (isStopping() || freeSlots() > 0 || jobs.stream().anyMatch(Job::isSettling)) {
+        if (isStopping() || room() > 0 || leased().anyMatch(Job::isSettling)) {
             return Time.NEVER;
         }
-        return jobs.stream().filter(Job::isRunning).mapToDouble(job -> job.since)
+        return batches.stream().filter(Batch::isRunning).mapToDouble(batch -> batch.since)
             .max().orElse(Time.NEVER)
-            + options.handlerTimeout + Math.max(options.grace, WIND_DOWN_SECONDS);
+            + options.handlerTimeout + Math.max(options.grace, Batch.WIND_DOWN_SECONDS);
     }
 
     private void startHandlers(double now) {
-        // The broker frees a key when its lease ends, although a cancelled handler may still run.
-        // Messages that a subscription delivered without a key are ordered too, under its name.
-        var busy = new HashSet<Optional<String>>();
-        for (Job job : jobs) {
-            if (job.isRunning() && (job.message.key().isPresent() || job.message.isCancelled)) {
-                busy.add(job.message.key());
-            }
+        if (isStopping() || isPaused || batches.stream().noneMatch(Batch::isWaiting)) {
+            return;
         }
-        for (Job job : jobs) {
-            Optional<String> key = job.message.key();
-            boolean isFresh = job.lease == Lease.HELD && now < job.renewed + options.lease;
-            if (isStopping() || job.stage != Stage.WAITING || !isFresh
-                    || options.isOrdered && busy.contains(key)) {
+
+        List<Batch> running = batches.stream().filter(Batch::isRunning).toList();
+        var busyKeys = new HashSet<Optional<String>>();
+        if (isOrdered) {
+            running.forEach(batch -> batch.addBusyKeys(busyKeys));
+        }
+
+        // A poll that was meant to fill a batch can return after that has taken the last slot.
+        int freeSlots = options.concurrency - running.size();
+        for (Batch batch : batches) {
+            boolean isReady = batch.isWaiting() && !batch.isFilling(now);
+            if (freeSlots == 0 || !isReady || batch.hasAnyKey(busyKeys)) {
                 continue;
             }
-            job.stage = Stage.RUNNING;
-            job.since = now;
-            if (key.isPresent()) {
-                busy.add(key);
+
+            freeSlots--;
+            batch.stage = Stage.RUNNING;
+            batch.since = now;
+            if (isOrdered) {
+                batch.addBusyKeys(busyKeys);
             }
-            handlers.execute(() -> handle(job));
+            handlers.execute(() -> handle(batch));
         }
     }
 
-    private void handle(Job job) {
+    private void handle(Batch batch) {
         synchronized (this) {
-            job.thread = Thread.currentThread();
-            if (job.message.isCancelled) {
-                job.thread.interrupt();
+            batch.thread = Thread.currentThread();
+            if (batch.isCancelled()) {
+                batch.thread.interrupt();
             }
         }
+
         // Stays if even describing the failure fails.
-        Settlement outcome = Settlement.nack(null, null);
+        var outcome = new Outcome(Settlement.nack(null, null), true);
         try {
-            outcome = invoker.call(job.message);
+            outcome = invoker.call(batch.messages(), () -> withoutOwnVerdict(batch));
         } finally {
-            finish(job, outcome);
+            finish(batch, outcome);
         }
     }
 
-    private synchronized void finish(Job job, Settlement outcome) {
-        job.stage = Stage.RETURNED;
-        job.thread = null;
-        if (job.lease == Lease.HELD) {
-            // A cancelled handler that returns has not necessarily done its work.
-            settle(job, job.parting != null ? job.parting : outcome);
+    private synchronized List<Message> withoutOwnVerdict(Batch batch) {
+        return batch.jobs.stream().filter(job -> job.ownVerdict == null)
+            .map(job -> job.message).toList();
+    }
+
+    private synchronized void finish(Batch batch, Outcome outcome) {
+        batch.stage = Stage.RETURNED;
+        batch.thread = null;
+
+        if (outcome.isError() && !batch.isCancelled()) {
+            pace.failed(batch.jobs.size());
+        } else if (!batch.hasTimedOut) {
+            pace.restore();
         }
+
+        // A cancelled handler that returns has not necessarily done its work.
+        decide(batch, batch.isCancelled() ? batch.parting : outcome.verdict());
         notifyAll();
     }
 
-    private void lose(Job job, String why) {
-        leases.warn("lost a lease of", why);
-        job.endLease();
-        job.cancel();
-        notifyAll();
-    }
+    /** Gives the verdict to each message that has none. */
+    private void decide(Batch batch, Settlement verdict) {
+        batch.isDecided = true;
 
-    private void settle(Job job, Settlement how) {
-        job.lease = Lease.SETTLING;
-        if (how.equals(Settlement.ACK)) {
-            acks.add(job);
-        } else {
-            verdicts.computeIfAbsent(how, key -> new ArrayList<>()).add(job);
-        }
-    }
-
-    /** Settles the jobs, and runs {@code then} under the monitor. */
-    private void send(List<Job> batch, Settlement how, boolean inDoubt, Runnable then) {
-        var retries = new Retries(Time.NEVER, true);
-        retries.inDoubt = inDoubt;
-        try {
-            Map<String, String> lost = leases.settle(how, Job.receipts(batch), retries);
-            if (!lost.isEmpty() && (how.equals(Settlement.ACK) || !retries.inDoubt)) {
-                leases.warn("lost a lease of", "it ended before the " + how.verb());
+        // In order, no message may overtake an earlier one of its key that returns to the queue.
+        var returningKeys = new HashSet<Optional<String>>();
+        for (Job job : batch.jobs) {
+            Optional<String> key = job.message.key();
+            Settlement given = job.ownVerdict;
+            if (job.isHeld()) {
+                given = returningKeys.contains(key) ? Settlement.RELEASE : verdict;
+                settler.settle(job, given);
             }
-        } catch (InterruptedException | RuntimeException | Error e) {
-            // Before the leases end, which could complete a stop without the error.
-            fail(e);
-        }
-        synchronized (this) {
-            batch.forEach(Job::endLease);
-            then.run();
-            notifyAll();
-        }
-    }
-
-    /** Extends all leases. Each attempt takes the oldest of those that are held then. */
-    private void extend() throws InterruptedException {
-        for (int failures = 1; ; failures++) {
-            double sent = Time.now();
-            List<Job> held;
-            synchronized (this) {
-                // Unconfirmed acks can take the leases beyond the concurrency.
-                held = leased().stream().sorted(Comparator.comparingDouble(job -> job.renewed))
-                    .limit(Leases.RECEIPTS_MAX).toList();
-            }
-            try {
-                if (!held.isEmpty()) {
-                    var how = Settlement.extend(options.lease);
-                    renew(held, leases.attempt(how, Job.receipts(held), false), sent);
-                }
-            } catch (MillraceException error) {
-                if (!error.isTransient) {
-                    fail(error);
-                }
-            }
-            synchronized (this) {
-                if (Time.now() < extensionDue()) {
-                    inFlight.remove(Duty.EXTEND);
-                    notifyAll();
-                    return;
-                }
-            }
-            Thread.sleep((long) (1000 * Math.min(Time.backoff(failures), options.lease / 12.0)));
-        }
-    }
-
-    private synchronized void renew(List<Job> held, Map<String, String> failed, double sent) {
-        for (Job job : held) {
-            String code = failed.get(job.message.receipt());
-            // If it is being settled, that request reports the loss or has caused it.
-            if (code == null || Leases.isLost(code) && job.isSettling()) {
-                job.renewed = sent;
-            } else if (Leases.isLost(code) && job.isLeased()) {
-                lose(job, code);
+            if (isOrdered && given != null && given.returnsMessage()) {
+                returningKeys.add(key);
             }
         }
     }

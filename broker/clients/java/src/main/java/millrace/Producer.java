@@ -59,16 +59,16 @@ final class Producer {
     CompletableFuture<Accepted> publish(String name, String path, Event event) {
         if (event.bypassesCodec && transport.settings.codec() != Codec.standard()
                 && !hasWarnedOfCodec.getAndSet(true)) {
-            Log.LOGGER.log(Level.WARNING, "Event.json ignores the client's codec; use Event.of");
+            Log.write(Level.WARNING, "Event.json ignores the client's codec; use Event.of");
         }
         JsonObject json = event.stamp();
         Consumer<Throwable> endSpan = json.has("traceparent") ? failure -> { }
             : tracing.send(name, Json.text(json, "id"), json::addProperty);
         try {
-            var future = add(path, Json.encode(event.write(json, transport.settings.codec())),
+            var result = add(path, Json.encode(event.write(json, transport.settings.codec())),
                 Json.text(json, "partitionkey"), json.has("data_base64"));
-            future.whenComplete((accepted, failure) -> endSpan.accept(failure));
-            return future;
+            result.watch().whenComplete((accepted, failure) -> endSpan.accept(failure));
+            return result.handOver(true);
         } catch (RuntimeException e) {
             endSpan.accept(e);
             throw e;
@@ -116,7 +116,7 @@ final class Producer {
         return used == 0 || used + size - capacity <= (holdsLittle ? capacity : 0);
     }
 
-    private CompletableFuture<Accepted> add(String path, byte[] body, String key, boolean isBytes) {
+    private Result<Accepted> add(String path, byte[] body, String key, boolean isBytes) {
         long size = body.length + EVENT_OVERHEAD;
         var waiter = new Waiter(path, key);
         lock.lock();
@@ -126,14 +126,13 @@ final class Producer {
                 room.await();
             }
             if (waiter.error != null) {
-                calls.countFailure(waiter.error);
-                return CompletableFuture.failedFuture(waiter.error);
+                return Result.failed(calls, waiter.error);
             }
             Result<Accepted> result = calls.begin(Result.Kind.EVENT);
             used += size;
             held.merge(path, size, Long::sum);
             lanes.computeIfAbsent(path, this::startLane).add(body, key, isBytes, result);
-            return result.future;
+            return result;
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             throw new BufferFull();

@@ -5,6 +5,7 @@ import java.lang.System.Logger.Level;
 import java.util.List;
 import java.util.UUID;
 import millrace.MillraceException.Unavailable;
+import millrace.Pool.Order;
 
 /** Receives messages for the free slots of a pool, whose monitor also guards this state. */
 final class Receiver {
@@ -17,6 +18,12 @@ final class Receiver {
      * so a stop gives the poll this long.
      */
     private static final double POLL_AGE_MIN = 1;
+    /** How the broker refuses {@code max_per_key} on a standard queue. */
+    private static final String NOT_FIFO = "conflicting_settings";
+
+    /** What a receive asks for and carries, and the pool's state when it was sent. */
+    private record Plan(
+        double sent, int max, long waitSeconds, List<Job> acks, boolean wasIdle, boolean isSlow) { }
 
     private final Pool pool;
     private final Leases leases;
@@ -33,6 +40,7 @@ final class Receiver {
     /** Whether the latest receive found nothing while the worker held nothing. */
     private boolean isDrained;
     private boolean hasLoggedHeldBack;
+    private boolean hasWarnedOfOrder;
 
     Receiver(Pool pool, Leases leases) {
         this.pool = pool;
@@ -42,7 +50,7 @@ final class Receiver {
 
     /** Whether a receive leaves soon, so that acks need no request of their own. */
     boolean takesAcks() {
-        return takesAcks;
+        return takesAcks && !pool.isPaused();
     }
 
     boolean hasEnded() {
@@ -76,11 +84,12 @@ final class Receiver {
 
     private void receiveUntilStopped() throws InterruptedException {
         int failures = 0;
-        while (awaitSlot()) {
+        for (Plan plan = awaitTurn(); plan != null; plan = awaitTurn()) {
             double next;
             try {
-                next = receive();
-                if (options.untilEmpty() && isDrained && !pool.isStopping()) {
+                next = receive(plan);
+                boolean isActive = !pool.isStopping() && !pool.isPaused();
+                if (options.untilEmpty() && isDrained && isActive) {
                     stopUnlessReady();
                 }
                 failures = 0;
@@ -101,22 +110,36 @@ final class Receiver {
             pool.stop(options.grace());
         } else if (!hasLoggedHeldBack) {
             hasLoggedHeldBack = true;
-            Log.LOGGER.log(Level.INFO,
+            Log.write(Level.INFO,
                 "the worker of " + leases.path() + " waits for ready messages that are held back");
         }
     }
 
-    /** Returns false at a stop. */
-    private boolean awaitSlot() throws InterruptedException {
+    /** Waits until a receive may leave. Returns null at a stop. */
+    private Plan awaitTurn() throws InterruptedException {
         synchronized (pool) {
-            takesAcks = true;
-            while (!pool.isStopping() && pool.freeSlots() <= 0) {
-                pool.await(Time.NEVER);
+            awaitRoom();
+            if (pool.pace.isSlow()) {
+                double pauseEnds = Time.now() + pool.pace.nextPause();
+                leaveAcks();
+                while (!pool.isStopping() && pool.pace.isSlow() && Time.now() < pauseEnds) {
+                    pool.await(pauseEnds);
+                }
+                awaitRoom();
             }
+
             if (pool.isStopping()) {
                 leaveAcks();
+                return null;
             }
-            return !pool.isStopping();
+            return plan();
+        }
+    }
+
+    private void awaitRoom() throws InterruptedException {
+        takesAcks = true;
+        while (!pool.isStopping() && (pool.isPaused() || pool.room() == 0)) {
+            pool.await(Time.NEVER);
         }
     }
 
@@ -142,7 +165,7 @@ final class Receiver {
         try {
             while (mayHoldLeases && !pool.hasEnded()) {
                 try {
-                    receive();
+                    receive(plan());
                 } catch (MillraceException error) {
                     retries.after(error);
                 }
@@ -158,69 +181,122 @@ final class Receiver {
     }
 
     /** Makes one attempt. Returns the earliest time for the next. */
-    private double receive() throws InterruptedException {
-        var fields = new JsonObject();
-        double sent = Time.now();
-        List<Job> acks;
-        long wait;
-        boolean wasIdle;
+    private double receive(Plan plan) throws InterruptedException {
+        JsonObject fields = fields(plan);
+        try {
+            return take(plan, post(fields, plan.waitSeconds));
+        } catch (MillraceException error) {
+            mayHoldLeases |= fields.has("attempt") && (error.inDoubt || error.status == 503);
+            pool.settler.repeatAcks(plan.acks);
+            if (!fields.has("max_per_key")) {
+                throw error;
+            }
+
+            if (error.code().equals(NOT_FIFO)) {
+                if (options.order() == Order.AS_QUEUE) {
+                    pool.isOrdered = false;
+                    return 0;
+                }
+                error.detail = "an ordered worker needs a FIFO queue: " + error.detail;
+            }
+            // The caller repeats the request without the feature, and under the same name.
+            error.isTransient |= leases.transport().dropIfUnsupported("max_per_key", error);
+            throw error;
+        }
+    }
+
+    private Plan plan() {
         synchronized (pool) {
-            wasIdle = pool.isIdle();
-            fields.addProperty("max", Math.max(pool.freeSlots(), 1));
-            acks = pool.takeAcks();
-            // Acks are confirmed at once. A poll is short, since leases count from its start.
-            wait = !acks.isEmpty() || pool.isStopping() || options.untilEmpty()
-                ? 0 : Math.min(options.lease() / 3, POLL_SECONDS_MAX);
+            double now = Time.now();
+            boolean isSlow = pool.pace.isSlow();
+            int max = isSlow ? 1 : Math.max(pool.room(), 1);
+            List<Job> acks = pool.settler.takeAcks();
+
+            // Acks are confirmed at once.
+            boolean mayWait = acks.isEmpty() && !pool.isStopping() && !options.untilEmpty();
+            long wait = mayWait ? pollSeconds(now) : 0;
             if (wait > 0) {
                 polling = Thread.currentThread();
-                pollSent = sent;
+                pollSent = now;
                 leaveAcks();
             }
+            return new Plan(now, max, wait, acks, pool.isIdle(), isSlow);
         }
+    }
+
+    /** A poll is short, since leases count from its start, and ends with the batch it fills. */
+    private long pollSeconds(double now) {
+        double untilStart = pool.filling(now).map(batch -> batch.since - now).orElse(Time.NEVER);
+        long longest = Math.min(options.lease() / 3, POLL_SECONDS_MAX);
+        return Math.min(longest, (long) Math.ceil(untilStart));
+    }
+
+    private JsonObject fields(Plan plan) {
+        var fields = new JsonObject();
+        fields.addProperty("max", plan.max);
         fields.addProperty("visibility_seconds", options.lease());
-        if (!acks.isEmpty()) {
-            fields.add("ack", Json.GSON.toJsonTree(Job.receipts(acks).toArray(String[]::new)));
+        if (!plan.acks.isEmpty()) {
+            fields.add("ack", Json.GSON.toJsonTree(Job.receipts(plan.acks).toArray(String[]::new)));
         }
+
         // A name costs the acks a commit of their own, so a busy unordered worker goes without.
-        if (options.isOrdered() || wait > 0 || mayHoldLeases) {
+        if (pool.isOrdered || plan.waitSeconds > 0 || mayHoldLeases) {
             attempt = attempt != null ? attempt : UUID.randomUUID().toString();
             fields.addProperty("attempt", attempt);
         }
-        if (options.isOrdered()) {
-            boolean isSupported = leases.transport().supports("max_per_key");
-            fields.addProperty(isSupported ? "max_per_key" : "max", 1);
+
+        if (pool.isOrdered && leases.transport().supports("max_per_key")) {
+            fields.addProperty("max_per_key", options.batchMax());
+        } else if (pool.isOrdered) {
+            fields.addProperty("max", 1);
         }
-        try {
-            Response response = post(fields, wait);
-            List<Message> messages = leases.messages(response);
-            // An interrupted poll can come back empty although the leader has leased.
-            mayHoldLeases = wait > 0 && messages.isEmpty() && pool.isStopping();
-            // After a release, the same name would repeat a receipt.
-            attempt = mayHoldLeases ? attempt : null;
-            synchronized (pool) {
-                takesAcks = !pool.isStopping();
-                pool.received(messages, sent, acks, Leases.codes(response.optionalList("failed")));
+        return fields;
+    }
+
+    /** Gives the messages to the pool. Returns the earliest time for the next receive. */
+    private double take(Plan plan, Response response) {
+        List<Message> messages = leases.messages(response);
+        warnOfLostOrder(response);
+
+        // An interrupted poll can come back empty although the leader has leased.
+        mayHoldLeases = plan.waitSeconds > 0 && messages.isEmpty() && pool.isStopping();
+        // After a release, the same name would repeat a receipt.
+        attempt = mayHoldLeases ? attempt : null;
+
+        synchronized (pool) {
+            takesAcks = !pool.isStopping();
+            pool.settler.confirmAcks(plan.acks, Leases.codes(response.optionalList("failed")));
+            if (plan.isSlow) {
+                // Its message is a batch by itself, so that a failure costs one attempt.
+                pool.stopFilling();
             }
-            isDrained = wasIdle && messages.isEmpty();
-            return messages.isEmpty() && acks.isEmpty() ? sent + POLL_INTERVAL : 0;
-        } catch (MillraceException error) {
-            mayHoldLeases |= fields.has("attempt") && (error.inDoubt || error.status == 503);
-            pool.repeatAcks(acks);
-            if (fields.has("max_per_key")) {
-                if (error.code().equals("conflicting_settings")) {
-                    error.detail = "an ordered worker needs a FIFO queue: " + error.detail;
-                }
-                // The caller repeats the request without the feature, and under the same name.
-                error.isTransient |= leases.transport().dropIfUnsupported("max_per_key", error);
+            pool.add(messages, plan.sent);
+            if (plan.isSlow || options.untilEmpty() && messages.isEmpty()) {
+                pool.stopFilling();
             }
-            throw error;
+        }
+
+        isDrained = plan.wasIdle && messages.isEmpty();
+        return messages.isEmpty() && plan.acks.isEmpty() ? plan.sent + POLL_INTERVAL : 0;
+    }
+
+    private void warnOfLostOrder(Response response) {
+        if (options.order() != Order.UNSTATED || options.concurrency() == 1 || hasWarnedOfOrder) {
+            return;
+        }
+        if (response.headers().allValues("millrace-queue-kind").contains("fifo")) {
+            hasWarnedOfOrder = true;
+            Log.write(Level.WARNING, leases.path() + " is a FIFO queue, but its worker handles "
+                + "messages of one key at the same time; set ordered(true) to keep their order, "
+                + "or ordered(false) if none is intended");
         }
     }
 
     /** Absorbs the interrupt with which {@link #endPoll} ends the request. */
     private Response post(JsonObject fields, long wait) throws InterruptedException {
+        boolean asksForKind = options.order() == Order.AS_QUEUE && pool.isOrdered;
         try {
-            return leases.receive(fields, wait);
+            return leases.receive(fields, wait, asksForKind ? NOT_FIFO : null);
         } catch (InterruptedException e) {
             if (pool.hasEnded()) {
                 throw e;

@@ -6,10 +6,13 @@ import com.google.gson.JsonNull;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParseException;
 import com.google.gson.JsonParser;
+import com.google.gson.JsonPrimitive;
 import java.net.http.HttpHeaders;
+import java.net.http.HttpResponse;
 import java.nio.charset.StandardCharsets;
 import java.util.Objects;
 import java.util.Set;
+import millrace.Exchange.Call;
 import millrace.MillraceException.BadAddress;
 
 /** The response to a {@link Request}. */
@@ -22,13 +25,19 @@ public final class Response {
     private final HttpHeaders headers;
     private final byte[] bytes;
     private final JsonElement json;
+    private final boolean isForeign;
 
-    Response(String url, String method, int status, HttpHeaders headers, byte[] bytes) {
-        this.status = status;
-        this.headers = headers;
-        this.bytes = bytes;
+    Response(String url, Call call, Contact contact, HttpResponse<byte[]> response) {
+        status = response.statusCode();
+        headers = response.headers();
+        bytes = response.body();
         json = parse();
-        error = classify(url, method);
+
+        isForeign = isForeign(call, contact);
+        error = isForeign ? foreignError(url, contact) : classify(url, call.request().method);
+        if (provesBroker(call)) {
+            contact.make();
+        }
     }
 
     /** The HTTP status. */
@@ -53,7 +62,7 @@ public final class Response {
 
     /** Whether another node might do better. */
     boolean isNodeFailure() {
-        return status >= 500 || error instanceof BadAddress;
+        return status >= 500 || isForeign;
     }
 
     Response checked() {
@@ -120,26 +129,63 @@ public final class Response {
         }
     }
 
+    private boolean isSuccess() {
+        return status < 300 || status == 304;
+    }
+
+    /** Gateways have errors in JSON too, whose {@code code} is a number. */
+    private boolean isProblem() {
+        return status >= 400 && json instanceof JsonObject body
+            && body.get("code") instanceof JsonPrimitive code && code.isString();
+    }
+
+    private boolean provesBroker(Call call) {
+        if (!isSuccess() || isForeign) {
+            return isProblem();
+        }
+        return call.expected().member() != null
+            || json.isJsonObject() && headers.firstValue("x-request-id").isPresent();
+    }
+
+    /** Whether it is neither a broker's, nor an error with a meaning that a proxy may give. */
+    private boolean isForeign(Call call, Contact contact) {
+        if (!isSuccess()) {
+            boolean hasNoBody = status >= 400 && call.request().method.equals("HEAD");
+            return !isProblem() && !hasNoBody && status < 500 && !PROXY_REFUSALS.contains(status);
+        }
+
+        String member = call.expected().member();
+        if (member != null) {
+            return !(json instanceof JsonObject body && body.has(member));
+        }
+        // The application may call any route, but none of the API answers with a page.
+        return contact.isMade() && call.request().path.startsWith("/v1/")
+            && headers.firstValue("content-type").orElse("").startsWith("text/html");
+    }
+
+    private MillraceException foreignError(String url, Contact contact) {
+        MillraceException foreign = contact.foreignResponse(
+            url + " answers " + status + ", and not as a Millrace broker", "check the URL",
+            status < 300);
+        foreign.status = status;
+        return foreign;
+    }
+
     private MillraceException classify(String url, String method) {
-        if (status < 300 || status == 304) {
+        if (isSuccess()) {
             return null;
         }
-        if (status >= 400 && json instanceof JsonObject body && Json.text(body, "code") != null) {
-            return problem(status, body);
+        if (isProblem()) {
+            return problem(status, json.getAsJsonObject());
         }
-        if (status >= 400 && method.equals("HEAD")) {
+        if (method.equals("HEAD")) {
             return problem(
                 status, "http_" + status, "a response to HEAD has no details; use GET to see them");
         }
-        if (status >= 500 || PROXY_REFUSALS.contains(status)) {
-            var failure = problem(status, "http_" + status, "a proxy at " + url + " failed");
-            // Only the broker's own 503 promises that nothing has happened.
-            failure.inDoubt = status >= 500;
-            return failure;
-        }
-        var stranger = new BadAddress(
-            url + " answers " + status + ", and not as a Millrace broker; check the URL");
-        stranger.status = status;
-        return stranger;
+
+        var failure = problem(status, "http_" + status, "a proxy at " + url + " failed");
+        // Only the broker's own 503 promises that nothing has happened.
+        failure.inDoubt = status >= 500;
+        return failure;
     }
 }

@@ -6,6 +6,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 import millrace.MillraceException.Closed;
 import millrace.MillraceException.OutcomeUnknown;
 
@@ -22,6 +23,10 @@ final class Result<T> {
     private final AtomicBoolean isDecided = new AtomicBoolean();
     private final Calls calls;
     private final boolean isNested;
+    /** Whether the application has taken the outcome, or added a callback. */
+    private volatile boolean isSeen;
+    /** How many dependents of the future are the library's own, at most. */
+    private final AtomicInteger watchers = new AtomicInteger();
 
     /** A thread that waits for it takes the outcome itself, since the callbacks may all be busy. */
     private final class View extends CompletableFuture<T> {
@@ -30,8 +35,35 @@ final class Result<T> {
             return kind == Kind.READ && super.cancel(mayInterrupt);
         }
 
+        /** Every method that adds a callback calls this. */
+        @Override
+        public <U> CompletableFuture<U> newIncompleteFuture() {
+            isSeen = true;
+            return super.newIncompleteFuture();
+        }
+
+        /** Another stage calls this to compose or combine with this one. */
+        @Override
+        public CompletableFuture<T> toCompletableFuture() {
+            isSeen = true;
+            return this;
+        }
+
+        @Override
+        public boolean isCompletedExceptionally() {
+            seeIfDone();
+            return super.isCompletedExceptionally();
+        }
+
+        @Override
+        public T getNow(T valueIfAbsent) {
+            seeIfDone();
+            return super.getNow(valueIfAbsent);
+        }
+
         @Override
         public T join() {
+            isSeen = true;
             either().join();
             report();
             return super.join();
@@ -43,6 +75,7 @@ final class Result<T> {
                 either().get();
                 report();
             }
+            isSeen = true;
             return super.get();
         }
 
@@ -53,12 +86,19 @@ final class Result<T> {
                 either().get(timeout, unit);
                 report();
             }
+            isSeen = true;
             return super.get();
+        }
+
+        private void seeIfDone() {
+            if (isDone()) {
+                isSeen = true;
+            }
         }
 
         /** The application may also complete or cancel this future. */
         private CompletableFuture<?> either() {
-            return anyOf(outcome, this).exceptionally(error -> null);
+            return anyOf(outcome, watch()).exceptionally(error -> null);
         }
     }
 
@@ -66,6 +106,49 @@ final class Result<T> {
         this.calls = calls;
         this.kind = kind;
         isNested = calls.callbacks.isCurrent();
+    }
+
+    /** An event that has failed before it entered the buffer. */
+    static <T> Result<T> failed(Calls calls, Throwable error) {
+        var result = new Result<T>(calls, Kind.EVENT);
+        result.isDecided.set(true);
+        calls.countFailure(error);
+        result.outcome.completeExceptionally(error);
+        result.report();
+        return result;
+    }
+
+    /** The future, for one dependent that is not the application's. */
+    CompletableFuture<T> watch() {
+        watchers.incrementAndGet();
+        return future;
+    }
+
+    /** Completes with the future. Unlike {@code allOf}, this adds just one dependent to it. */
+    CompletableFuture<?> reported() {
+        return CompletableFuture.anyOf(watch(), new CompletableFuture<>());
+    }
+
+    /** Gives the future to the application. Callbacks that were added so far are the library's. */
+    CompletableFuture<T> handOver(boolean canFailHandler) {
+        isSeen = false;
+        OwnCalls.add(this, canFailHandler);
+        return future;
+    }
+
+    /** The failure, if there is one and the application has not looked at it. Otherwise null. */
+    Throwable unseenFailure() {
+        if (!outcome.isCompletedExceptionally()) {
+            return null;
+        }
+        // In this order, since completing the future turns its dependents into the flag.
+        boolean isLookedAt = hasForeignDependents() || isSeen;
+        return isLookedAt ? null : outcome.handle((value, error) -> error).join();
+    }
+
+    /** {@code allOf} and {@code anyOf} call no method of their futures, and show only in this. */
+    private boolean hasForeignDependents() {
+        return future.getNumberOfDependents() > watchers.get();
     }
 
     /** Only the first outcome counts. */
@@ -101,6 +184,16 @@ final class Result<T> {
         return isDecided.get();
     }
 
+    /** Unlike {@link #isDone}, this is true only once the outcome can be read. */
+    boolean hasOutcome() {
+        return outcome.isDone();
+    }
+
+    /** Runs no callback. */
+    void awaitInterruptibly() throws InterruptedException {
+        Time.await(outcome, Time.NEVER);
+    }
+
     /** Waits for the outcome, also if the thread is interrupted. Runs no callback. */
     void await(double deadline) {
         Time.uninterruptibly(() -> Time.await(outcome, deadline));
@@ -125,6 +218,10 @@ final class Result<T> {
         if (!outcome.isDone()) {
             return;
         }
+        if (outcome.isCompletedExceptionally() && hasForeignDependents()) {
+            isSeen = true;
+        }
+
         try {
             future.complete(outcome.join());
         } catch (CompletionException e) {

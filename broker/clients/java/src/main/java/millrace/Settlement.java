@@ -31,4 +31,13 @@ record Settlement(String verb, Long seconds, String reason) {
     static Settlement extend(long lease) {
         return new Settlement("extend", lease, null);
     }
+
+    boolean isVerdict() {
+        return !verb.equals("extend");
+    }
+
+    /** Whether the message will be received again. */
+    boolean returnsMessage() {
+        return verb.equals("nack") || verb.equals("release");
+    }
 }

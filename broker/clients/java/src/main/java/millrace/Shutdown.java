@@ -15,6 +15,16 @@ final class Shutdown {
 
     private Shutdown() { }
 
+    /** Whether the JVM is shutting down. It tells that only by refusing to change its hooks. */
+    static boolean hasBegun() {
+        try {
+            Runtime.getRuntime().removeShutdownHook(new Thread());
+            return false;
+        } catch (IllegalStateException e) {
+            return true;
+        }
+    }
+
     static synchronized void enter(Client client) {
         if (RUNS.isEmpty()) {
             hook = new Thread(Shutdown::stopAll, "millrace-shutdown");
@@ -40,13 +50,15 @@ final class Shutdown {
             clients = new LinkedHashSet<>(RUNS);
         }
         List<Worker> workers = List.copyOf(WORKERS);
+        workers.forEach(worker -> clients.add(worker.client));
+        clients.forEach(client -> ExitWatch.remove(client.calls));
+
         workers.forEach(Worker::stop);
         workers.forEach(Worker::close);
-        workers.forEach(worker -> clients.add(worker.client));
         for (Client client : clients) {
             int waiting = client.calls.awaitEvents(Time.now() + Calls.SILENT_SECONDS);
             if (waiting > 0) {
-                // The JDK's logging has a hook of its own, which has removed its handlers by now.
+                // Not in the log, since any logging may have ended in a hook of its own.
                 System.err.println("millrace: exit is waiting for " + waiting + " buffered events");
             }
             Time.uninterruptibly(client::flush);

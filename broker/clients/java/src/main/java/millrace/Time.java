@@ -34,6 +34,24 @@ final class Time {
         }
     }
 
+    /** Like {@link Future#get}, but no interrupt ends the wait. Keeps the thread's flag. */
+    static Object getUninterruptibly(Future<?> future) throws ExecutionException {
+        boolean wasInterrupted = false;
+        try {
+            while (true) {
+                try {
+                    return future.get();
+                } catch (InterruptedException e) {
+                    wasInterrupted = true;
+                }
+            }
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
     /** Waits until the future is done in any way, or until the time. */
     static void await(Future<?> future, double until) throws InterruptedException {
         try {

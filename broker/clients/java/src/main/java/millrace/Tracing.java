@@ -18,7 +18,7 @@ public interface Tracing {
 
     /**
      * Calls the handler, on the handler's thread. Wrap the call in a consumer span whose parent is
-     * in {@link Message#attribute}, and let its exceptions pass.
+     * in {@link Message#attribute}, and let its exceptions pass. Batch handlers do without.
      */
     default void process(String queue, Message message, Handler handler) throws Exception {
         handler.handle(message);

@@ -49,6 +49,7 @@ final class Transport {
     final Settings settings;
     final Log log = new Log();
     private final Nodes nodes;
+    private final Contact contact = new Contact();
     private final Map<String, Double> droppedUntil = new ConcurrentHashMap<>();
     /** Calls token functions, and looks up nodes. */
     private final ExecutorService background = Threads.growing("background", true);
@@ -170,7 +171,8 @@ final class Transport {
             if (response.error == null) {
                 response.headers().firstValue("millrace-leader")
                     .ifPresent(leader -> lookUp(nodes.hinted(node, path, leader), credentials));
-            } else if (!UNSUPPORTED.contains(response.error.code())) {
+            } else if (!UNSUPPORTED.contains(response.error.code())
+                    && !response.error.code().equals(call.expected().refusal())) {
                 String where = " failed at " + settings.urls.get(node) + ": ";
                 log.warn(where + response.error.code(),
                     call.request().summary() + where + response.error.getMessage(), null);
@@ -211,6 +213,6 @@ final class Transport {
         if (credentials.token != null) {
             builder.setHeader("authorization", "Bearer " + credentials.token);
         }
-        return new Exchange(clients, url, call).run(credentials.tls, builder);
+        return new Exchange(clients, contact, url, call).run(credentials.tls, builder);
     }
 }

@@ -5,12 +5,18 @@ import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.function.BiConsumer;
+import millrace.Pool.Order;
 
 /** Calls a handler for the messages of a queue, and extends their leases meanwhile. */
 public final class Worker implements AutoCloseable {
     final Pool pool;
     final Client client;
     final Result<Void> end;
+
+    /** A worker's verdicts so far, whether or not the broker has confirmed them. */
+    public record Counts(long acks, long nacks, long rejects) { }
+
+    record Batching(int max, double waitSeconds) { }
 
     private Worker(Client client, Pool pool) {
         this.pool = pool;
@@ -29,6 +35,26 @@ public final class Worker implements AutoCloseable {
      */
     public boolean isConnected() {
         return isRunning() && pool.leases.health().isConnected();
+    }
+
+    /** Its verdicts, including those that its handlers gave themselves. Also after its end. */
+    public Counts counts() {
+        return pool.counts();
+    }
+
+    /** Starts no further call, and releases the messages that wait. Running calls go on. */
+    public void pause() {
+        pool.setPaused(true);
+    }
+
+    /** Ends a {@link #pause}. */
+    public void resume() {
+        pool.setPaused(false);
+    }
+
+    /** Whether {@link #pause} was called, and {@link #resume} not since. */
+    public boolean isPaused() {
+        return pool.isPaused();
     }
 
     /** Like {@link #stop(Duration)}, with the builder's grace period. */
@@ -64,24 +90,28 @@ public final class Worker implements AutoCloseable {
         end.join();
     }
 
-    /** The options of a worker, from {@link MessageQueue#worker}. */
+    /** The options of a worker, from {@link MessageQueue#worker} or {@code batchWorker}. */
     public static final class Builder {
         private final Client client;
         private final String path;
-        private final Handler handler;
+        private final BatchHandler handler;
+        private final boolean takesBatches;
+        private final Batching batching;
         private int concurrency = 1;
-        private boolean isOrdered;
+        private Order order;
         private long lease = 30;
         private double handlerTimeout = 3600;
         private double grace = 20;
         private boolean untilEmpty;
         private BiConsumer<Throwable, Message> onError;
 
-        Builder(Client client, String queue, String path, Handler handler) {
-            Objects.requireNonNull(handler);
+        Builder(Client client, String path, BatchHandler handler, Batching batching) {
             this.client = client;
             this.path = path;
-            this.handler = message -> client.tracing.process(queue, message, handler);
+            this.handler = handler;
+            takesBatches = batching != null;
+            this.batching = takesBatches ? batching : new Batching(1, 0);
+            order = takesBatches ? Order.AS_QUEUE : Order.UNSTATED;
         }
 
         /** Handlers at a time, each on its own thread: from 1, the default, to 1,000. */
@@ -93,9 +123,13 @@ public final class Worker implements AutoCloseable {
             return this;
         }
 
-        /** One message of a key at a time. Set it for FIFO queues, and only for those. */
+        /**
+         * One call for a key at a time, which needs a FIFO queue. False says that no order is
+         * intended. Without either, a batch worker follows the queue's kind, and another worker
+         * keeps no order, and warns if that breaks the order of a FIFO queue.
+         */
         public Builder ordered(boolean value) {
-            isOrdered = value;
+            order = value ? Order.BY_KEY : Order.NONE;
             return this;
         }
 
@@ -133,7 +167,8 @@ public final class Worker implements AutoCloseable {
 
         /**
          * Takes each error of the handler instead of the log, on the handler's thread and before
-         * the nack. A retry, a reject and the outcome of a cancelled handler are no errors.
+         * the nack. A retry, a reject and the outcome of a cancelled handler are no errors. For a
+         * batch, it is called with each message that the handler has not settled itself.
          */
         public Builder onError(BiConsumer<Throwable, Message> hook) {
             onError = Objects.requireNonNull(hook);
@@ -144,9 +179,11 @@ public final class Worker implements AutoCloseable {
         public Worker start() {
             // A frozen node must leave time to try the others before a lease ends.
             double limit = Math.min(client.transport.settings.requestTimeout(), lease / 6.0);
-            var pool = new Pool(new Leases(client.transport, path, limit, new Health()),
-                new Pool.Options(concurrency, isOrdered, lease, handlerTimeout, grace, untilEmpty),
-                new Invoker(path, handler, onError));
+            var leases = new Leases(client.transport, path, limit, new Health());
+            var options = new Pool.Options(concurrency, order, lease, handlerTimeout, grace,
+                untilEmpty, batching.max, batching.waitSeconds);
+            var pool = new Pool(leases, options, new Invoker(path, handler, takesBatches, onError));
+
             var worker = new Worker(client, pool);
             client.start(worker);
             return worker;

@@ -6,6 +6,7 @@ import static org.junit.Assert.assertFalse;
 import static org.junit.Assert.assertThrows;
 import static org.junit.Assert.assertTrue;
 
+import com.google.gson.Gson;
 import com.google.gson.JsonSyntaxException;
 import com.google.gson.annotations.SerializedName;
 import com.google.gson.reflect.TypeToken;
@@ -13,6 +14,7 @@ import java.io.IOException;
 import java.lang.reflect.Type;
 import java.math.BigDecimal;
 import java.math.BigInteger;
+import java.sql.Timestamp;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
@@ -166,6 +168,16 @@ public class CodecTest {
         assertEquals(Optional.of("k"), message.key());
         var error = assertThrows(IllegalArgumentException.class, () -> message.data(List.class));
         assertEquals("[7]", error.getCause().getMessage());
+    }
+
+    @Test
+    public void aTimestampKeepsItsMicrosecondsAndItsOlderFormIsRead() {
+        Timestamp precise = Timestamp.from(Instant.parse("2027-01-02T03:04:05.123456Z"));
+        assertEquals(precise, Message.of(precise).data(Timestamp.class));
+
+        Timestamp whole = Timestamp.valueOf("2027-01-02 03:04:05");
+        Message older = Message.of(Event.rawJson(new Gson().toJson(whole)).build());
+        assertEquals(whole, older.data(Timestamp.class));
     }
 
     @Test

@@ -13,6 +13,7 @@ import java.net.http.HttpRequest;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.FutureTask;
 import javax.net.ssl.SSLContext;
@@ -50,8 +51,8 @@ public class ConnectionTest extends ScriptedServer {
     public void newCertificatesCloseTheOldConnectionsAfterTheirRequests() throws Exception {
         var clients = new HttpClients(new Proxies(name -> null, false), SSLContext.getDefault());
         String url = "http://127.0.0.1:" + server.getLocalPort();
-        var exchange =
-            new Exchange(clients, Address.of(url), new Exchange.Call(POST, new Patience(100, 0)));
+        var exchange = new Exchange(
+            clients, new Contact(), Address.of(url), new Exchange.Call(POST, new Patience(100, 0)));
         var result = new FutureTask<>(
             () -> exchange.run(SSLContext.getDefault(), HttpRequest.newBuilder(URI.create(url))));
         new Thread(result).start();
@@ -86,6 +87,29 @@ public class ConnectionTest extends ScriptedServer {
             assertEquals(204, result.join().status());
         }
         last.awaitClose();
+    }
+
+    @Test
+    public void aTimeoutDropsTheIdleConnections() throws Exception {
+        try (Client client = builder().requestTimeout(Duration.ofSeconds(3)).build()) {
+            var results = List.of(client.request(POST), client.request(POST));
+            List<Call> idle = List.of(take(), take());
+            for (Call call : idle) {
+                call.write(NO_CONTENT);
+            }
+            results.forEach(CompletableFuture::join);
+
+            // One of them gets this request, and stays silent.
+            var read = client.request(Request.builder("GET", "/v1/any").build());
+            take().write(NO_CONTENT);
+            read.join();
+
+            int used = 0;
+            for (Call call : idle) {
+                used += call.socket().getInputStream().readAllBytes().length > 0 ? 1 : 0;
+            }
+            assertEquals(1, used);
+        }
     }
 
     @Test

@@ -1,0 +1,13 @@
+package millrace;
+
+import java.util.List;
+
+/** What a {@link Worker} does with several messages at once. It may block. */
+@FunctionalInterface
+public interface BatchHandler {
+    /**
+     * Like {@link Handler#handle}. The outcome is the verdict of each message that the handler has
+     * not settled itself, as with {@link MessageQueue#reject}. The list is never empty.
+     */
+    void handle(List<Message> messages) throws Exception;
+}
