@@ -2,8 +2,8 @@
 // class exists once and `instanceof` holds. Bundlers get the ES modules for both, through the
 // condition `module`, since an ES module bundle cannot `require` the modules of Node.js.
 
-import { execFileSync } from 'node:child_process'
-import { rmSync, writeFileSync } from 'node:fs'
+import { execFileSync, execSync } from 'node:child_process'
+import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import process from 'node:process'
 
@@ -13,6 +13,13 @@ const require = createRequire(import.meta.url)
 function compile(...flags) {
   const tsc = require.resolve('typescript/bin/tsc')
   execFileSync(process.execPath, [tsc, ...flags], { stdio: 'inherit' })
+}
+
+// `npm install FOLDER` runs this script, but does not install the folder's own tools. The flags
+// override what that outer npm passes on in the environment.
+if (!existsSync('node_modules/typescript')) {
+  const flags = '--prefix . --global=false --include=dev --ignore-scripts --no-audit --no-fund'
+  execSync(`npm ci ${flags}`, { stdio: ['ignore', 'ignore', 'inherit'] })
 }
 
 rmSync('dist', { recursive: true, force: true })

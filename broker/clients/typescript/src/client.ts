@@ -1,14 +1,17 @@
 // The client, and its topics and queues.
 
-import { LeaseLostError, outcomeUnknown, TooLargeError, withBase64Hint } from './errors.js'
+import { LeaseLostError, MillraceError, outcomeUnknown, TooLargeError } from './errors.js'
+import { withBase64Hint } from './errors.js'
 import { bytesOf, encodeEvent, newEvent } from './events.js'
 import type { Accepted, EventOptions, Message } from './events.js'
-import type { Handler } from './handler.js'
+import { checkHandler, type BatchHandler, type Handler } from './handler.js'
+import { owned } from './handling.js'
 import type { RawJson } from './json.js'
-import { clientSettings, type ClientOptions, type WorkOptions } from './options.js'
+import { batchSettings, clientSettings, workSettings } from './options.js'
+import type { BatchOptions, ClientOptions, WorkOptions } from './options.js'
 import type { Report } from './producer.js'
 import { receive, type ReceiveOptions } from './receive.js'
-import { request, type RequestOptions } from './request.js'
+import { isRead, request, type RequestOptions } from './request.js'
 import { Routes, type Verdict } from './routes.js'
 import { Session, type FlushOptions } from './session.js'
 import { checkOptions, isOptions } from './spelling.js'
@@ -42,7 +45,8 @@ export class Client {
    * cannot send unchanged as one request with one JSON response, such as a stream.
    */
   request<T = unknown>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
-    return request(this.#session, method, path, options)
+    const response = request<T>(this.#session, method, path, options)
+    return isRead(method) ? response : owned(response)
   }
 
   /** Resolves when no event waits for room in the buffer. Await it between unawaited publishes. */
@@ -73,6 +77,9 @@ export class Client {
     return this.close()
   }
 }
+
+const receiptOf = (message: Message | string) =>
+  typeof message === 'string' ? message : message.receipt
 
 function pathOf(kind: string, name: string): string {
   // A URL resolves these, which would make a request one for another route.
@@ -107,11 +114,14 @@ export class Topic<T = unknown> {
 
   /** Publishes a JSON value, `RawJson`, text or bytes. Concurrent calls share a request. */
   publish(data?: T | RawJson, options: EventOptions = {}): Promise<Accepted> {
-    return produce(this.#session, 'topics', this.name, data, options)
+    return owned(produce(this.#session, 'topics', this.name, data, options))
   }
 }
 
-/** The methods that settle messages reject with `LeaseLostError` if leases have ended. */
+/**
+ * The methods that settle messages reject with `LeaseLostError` if leases have ended. For the
+ * message of a running handler, they replace the verdict of its worker.
+ */
 export class Queue<T = unknown> {
   readonly name: string
   readonly #session: Session
@@ -126,12 +136,24 @@ export class Queue<T = unknown> {
 
   /** Like `Topic.publish`. */
   send(data?: T | RawJson, options: EventOptions = {}): Promise<Accepted> {
-    return produce(this.#session, 'queues', this.name, data, options)
+    return owned(produce(this.#session, 'queues', this.name, data, options))
   }
 
   /** A worker, which starts when you call its `run`. */
   work(handler: Handler<T>, options: WorkOptions = {}): Worker<T> {
-    return new Worker(this.#session, this.name, this.#routes.path, handler, options)
+    const settings = workSettings(options, this.#log)
+    checkHandler(handler)
+
+    const handleFirst: BatchHandler<T> = (messages, signal) => handler(messages[0], signal)
+    return new Worker(this.#session, this.name, this.#routes.path, handleFirst, settings)
+  }
+
+  /** Like `work`, but each call of the handler gets up to `max` messages. */
+  workBatch(handler: BatchHandler<T>, options: BatchOptions = {}): Worker<T> {
+    const settings = batchSettings(options, this.#log)
+    checkHandler(handler)
+
+    return new Worker(this.#session, this.name, this.#routes.path, handler, settings)
   }
 
   /** Leases messages. Nothing extends these leases. */
@@ -141,50 +163,70 @@ export class Queue<T = unknown> {
 
   /** Deletes the messages. */
   ack(messages: Receipts): Promise<void> {
-    return this.#settle(messages, { verb: 'ack' })
+    return this.#settle(messages, () => ({ verb: 'ack' }))
   }
 
   /** Returns the messages after the delay, by default the queue's `retry_seconds`. */
-  async nack(messages: Receipts, options: { delaySeconds?: number; reason?: string } = {}) {
-    checkOptions('nack', options, ['delaySeconds', 'reason'], this.#log)
-    const { delaySeconds, reason } = options
-    return this.#settle(messages, { verb: 'nack', delay_seconds: delaySeconds, reason })
+  nack(
+    messages: Receipts, options: { delaySeconds?: number; reason?: string } = {},
+  ): Promise<void> {
+    return this.#settle(messages, () => {
+      checkOptions('nack', options, ['delaySeconds', 'reason'], this.#log)
+      return { verb: 'nack', delay_seconds: options.delaySeconds, reason: options.reason }
+    })
   }
 
   /** Dead-letters the messages, or deletes them if there is no dead-letter queue. */
-  async reject(messages: Receipts, options: { reason?: string } = {}): Promise<void> {
-    checkOptions('reject', options, ['reason'], this.#log)
-    return this.#settle(messages, { verb: 'reject', reason: options.reason })
+  reject(messages: Receipts, options: { reason?: string } = {}): Promise<void> {
+    return this.#settle(messages, () => {
+      checkOptions('reject', options, ['reason'], this.#log)
+      return { verb: 'reject', reason: options.reason }
+    })
   }
 
   /** Makes the leases end `leaseSeconds` from now. */
-  async extend(messages: Receipts, options: { leaseSeconds: number }): Promise<void> {
-    checkOptions('extend', options, ['leaseSeconds'], this.#log)
-    return this.#settle(messages, { verb: 'extend', visibility_seconds: options.leaseSeconds })
+  extend(messages: Receipts, options: { leaseSeconds: number }): Promise<void> {
+    return this.#settle(messages, () => {
+      checkOptions('extend', options, ['leaseSeconds'], this.#log)
+      return { verb: 'extend', visibility_seconds: options.leaseSeconds }
+    })
   }
 
   /** Returns messages that were not tried, so that their receive does not count. */
   release(messages: Receipts): Promise<void> {
-    return this.#settle(messages, { verb: 'release' })
+    return this.#settle(messages, () => ({ verb: 'release' }))
   }
 
   get #log() {
     return this.#session.transport.settings.log
   }
 
-  #settle(messages: Receipts, verdict: Verdict): Promise<void> {
-    return this.#session.track(async () => {
-      const receipts = [messages].flat().map((it) => (typeof it === 'string' ? it : it.receipt))
-      const { transport } = this.#session
-      const retries = transport.retries(now() + transport.settings.timeout)
-      const lost = await this.#routes.settle(receipts, verdict, retries)
-      if (!lost.length) return
-      const detail = `${lost.length} of ${receipts.length} receipts have no lease`
-      const error = new LeaseLostError(detail, { code: lost[0].code })
-      error.receipts = lost.map((it) => it.receipt)
-      // An attempt without a response may be what ended the leases.
-      const isUnknown = retries.inDoubt && verdict.verb !== 'ack' && verdict.verb !== 'extend'
-      throw isUnknown ? outcomeUnknown(error) : error
+  /** `readVerdict` is a function, so that invalid options reject the call and do not throw. */
+  #settle(messages: Receipts, readVerdict: () => Verdict): Promise<void> {
+    const settled = this.#session.track(() => {
+      const verdict = readVerdict()
+      const receipts = [messages].flat().map(receiptOf)
+      const request = this.#sendVerdict(receipts, verdict)
+      if (verdict.verb !== 'extend') this.#session.claim(receipts, verdict.verb, request)
+      return request
     })
+
+    // A call with invalid arguments gives no verdict, so a handler that ignores it must not ack.
+    return owned(settled, (error) => !(error instanceof MillraceError))
+  }
+
+  async #sendVerdict(receipts: string[], verdict: Verdict): Promise<void> {
+    const { transport } = this.#session
+    const retries = transport.retries(now() + transport.settings.timeout)
+    const lost = await this.#routes.settle(receipts, verdict, retries)
+    if (!lost.length) return
+
+    const detail = `${lost.length} of ${receipts.length} receipts have no lease`
+    const error = new LeaseLostError(detail, { code: lost[0].code })
+    error.receipts = lost.map((failure) => failure.receipt)
+
+    // An attempt without a response may be what ended the leases.
+    const isUnknown = retries.inDoubt && verdict.verb !== 'ack' && verdict.verb !== 'extend'
+    throw isUnknown ? outcomeUnknown(error) : error
   }
 }

@@ -69,13 +69,17 @@ export class Connections {
     } catch (error) {
       return log.warn('keeping the previous certificates', error)
     }
-    for (const agent of this.#agents) {
+    for (const [node, agent] of this.#agents.entries()) {
       // Busy connections close after their response.
       agent.maxFreeSockets = 0
-      for (const socket of Object.values(agent.freeSockets).flat()) socket?.destroy()
+      this.dropIdle(node)
     }
     this.#agents = this.#newAgents()
     this.generation++
+  }
+
+  dropIdle(node: number): void {
+    for (const socket of Object.values(this.#agents[node].freeSockets).flat()) socket?.destroy()
   }
 
   close(): void {

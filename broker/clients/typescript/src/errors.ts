@@ -48,6 +48,8 @@ export class MillraceError extends Error {
 export class BadAddressError extends MillraceError {
   protected static override label = 'BadAddressError'
   protected static override code = 'bad_address'
+  /** @internal Whether the request was sent, and its response was not HTTP. */
+  isGarbled = false
 }
 /** A certificate cannot be read, or the client or the broker does not trust the other's. */
 export class CertificateError extends MillraceError {

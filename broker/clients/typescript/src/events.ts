@@ -100,7 +100,9 @@ export function newEvent(options: EventOptions): CloudEvent {
     time: new Date().toISOString(),
     ...extensions,
   }
-  const more = { subject, partitionkey: key, datacontenttype: contentType, traceparent, tracestate }
+  // As a number, the broker takes only 32 bits.
+  const partitionkey = Number.isFinite(key) || typeof key === 'bigint' ? String(key) : key
+  const more = { subject, partitionkey, datacontenttype: contentType, traceparent, tracestate }
   for (const [name, value] of Object.entries(more)) if (value != null) event[name] = value
   if (delaySeconds != null) {
     event.deliverat = new Date(Date.now() + delaySeconds * 1000).toISOString()

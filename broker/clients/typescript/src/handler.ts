@@ -2,12 +2,14 @@
 
 import { inspect, types } from 'node:util'
 import type { Message } from './events.js'
+import { Handling } from './handling.js'
 import type { Log } from './log.js'
-import { check, type WorkOptions } from './options.js'
+import { check, type WorkSettings } from './options.js'
+import { finishReturned } from './returned.js'
 import type { Verdict } from './routes.js'
 import type { Session } from './session.js'
 import { checkOptions } from './spelling.js'
-import { traced } from './tracing.js'
+import { traced, tracedBatch } from './tracing.js'
 
 /**
  * Returning acks the message, and throwing nacks it. `signal` is aborted when the lease is lost or
@@ -15,10 +17,17 @@ import { traced } from './tracing.js'
  */
 export type Handler<T = unknown> = (message: Message<T>, signal: AbortSignal) => unknown
 
+/** Like `Handler`. Its outcome is the verdict of each message that it has not settled itself. */
+export type BatchHandler<T = unknown> = (messages: Message<T>[], signal: AbortSignal) => unknown
+
+/** @internal How a call has ended. `Retry` and `Reject` are no failures. */
+export interface Outcome {
+  verdict: Verdict
+  hasFailed: boolean
+}
+
 const DELAY_SECONDS_MAX = 3_162_240_000
 const CAUSES_MAX = 10
-// How many arrays and plain objects may enclose the work that a handler returns.
-const DEPTH_MAX = 8
 
 /** Throw this in a handler to get the message again, by default after `retry_seconds`. */
 export class Retry extends Error {
@@ -74,49 +83,34 @@ function logError(log: Log, subject: string, message: Message, thrown: unknown):
   log.warn(subject, detail, chain.map(summaryOf).join(', caused by '))
 }
 
-function verdictOf(thrown: unknown): Verdict {
-  if (thrown instanceof Reject) return { verb: 'reject', reason: textOf(() => thrown.message) }
-  if (thrown instanceof Retry) {
-    const reason = textOf(() => thrown.message)
-    return { verb: 'nack', reason, delay_seconds: thrown.delaySeconds }
-  }
-  return { verb: 'nack', reason: summaryOf(thrown) }
-}
-
-const isThenable = (it: object) => typeof (it as { then?: unknown }).then === 'function'
-
-/** The members of an array or a plain object, without calling getters. */
-function membersOf(value: object): unknown[] {
-  if (Array.isArray(value)) return value
-  // Under Jest, there is more than one `Object.prototype`.
-  const prototype: unknown = Object.getPrototypeOf(value)
-  if (prototype && Object.getPrototypeOf(prototype)) return []
-  return Object.values(Object.getOwnPropertyDescriptors(value)).map((it): unknown => it.value)
-}
-
 /**
- * Waits for the work that a handler returns, as in `items.map(async …)` or `{ a: save() }`, and
- * refuses work that has not started. `seen` has the least depth at which each object was found.
+ * The `Retry` or `Reject` that was thrown, also in an `AggregateError` that has nothing else. A
+ * `cause` does not count: whoever wraps a verdict in a new error has decided against it.
  */
-async function finish(returned: unknown, depth = 0, seen?: Map<object, number>): Promise<void> {
-  const result = await returned
-  if (Object(result) !== result) return
-  const depths = seen ?? new Map<object, number>()
-  const pending: Promise<void>[] = []
-  let hasGenerator = false
-  const visit = (member: unknown, at: number): void => {
-    if (Object(member) !== member) return
-    const value = member as object
-    if ((depths.get(value) ?? Infinity) <= at) return
-    depths.set(value, at)
-    if (types.isGeneratorObject(value)) hasGenerator = true
-    else if (isThenable(value)) pending.push(finish(value, at, depths))
-    else if (at < DEPTH_MAX) for (const it of membersOf(value)) visit(it, at + 1)
+function findVerdict(thrown: unknown, depth = 0): Retry | Reject | undefined {
+  if (thrown instanceof Retry || thrown instanceof Reject) return thrown
+  if (!(thrown instanceof AggregateError) || depth >= CAUSES_MAX) return undefined
+  if (!Array.isArray(thrown.errors)) return undefined
+
+  const verdicts = thrown.errors.map((error) => findVerdict(error, depth + 1))
+  if (verdicts.includes(undefined)) return undefined
+
+  // While one part may still succeed, the message must come back.
+  return verdicts.find((verdict) => verdict instanceof Retry) ?? verdicts[0]
+}
+
+function verdictOf(thrown: Retry | Reject): Verdict {
+  const reason = textOf(() => thrown.message)
+  if (thrown instanceof Retry) return { verb: 'nack', reason, delay_seconds: thrown.delaySeconds }
+  return { verb: 'reject', reason }
+}
+
+/** @internal */
+export function checkHandler(handler: unknown): void {
+  if (typeof handler !== 'function') throw new TypeError('the handler must be a function')
+  if (types.isGeneratorFunction(handler)) {
+    throw new TypeError('the handler cannot be a generator: calling one does not run it')
   }
-  visit(result, depth)
-  // All at once, since a rejection that nothing waits for yet would end the process.
-  await Promise.all(pending)
-  if (hasGenerator) throw new TypeError('the handler returned a generator, whose code has not run')
 }
 
 /** @internal Calls the handler of one worker, and reports its errors. */
@@ -124,41 +118,69 @@ export class Caller<T> {
   constructor(
     private readonly session: Session,
     private readonly queue: string,
-    private readonly handler: Handler<T>,
-    private readonly onError: WorkOptions['onError'],
-  ) {
-    if (typeof handler !== 'function') throw new TypeError('the handler must be a function')
-    if (types.isGeneratorFunction(handler)) {
-      throw new TypeError('the handler cannot be a generator: calling one does not run it')
-    }
-  }
+    private readonly handler: BatchHandler<T>,
+    private readonly options: WorkSettings,
+  ) {}
 
-  async call(message: Message<T>, signal: AbortSignal): Promise<Verdict> {
-    const { handler, session } = this
+  /** `isSettled` says whether the application has settled the message at an index itself. */
+  async call(
+    messages: Message<T>[], signal: AbortSignal, isSettled: (index: number) => boolean,
+  ): Promise<Outcome> {
+    const { queue, options } = this
+    const work = async (): Promise<Outcome> => {
+      try {
+        await this.#run(messages, signal)
+        return { verdict: { verb: 'ack' }, hasFailed: false }
+      } catch (thrown) {
+        const wanted = findVerdict(thrown)
+        if (wanted) return { verdict: verdictOf(wanted), hasFailed: false }
+
+        if (!signal.aborted) this.#report(thrown, messages, isSettled)
+        throw thrown
+      }
+    }
+
     try {
-      return await traced('process', this.queue, message.event, async (): Promise<Verdict> => {
-        try {
-          await session.handle(this, () => finish(handler(message, signal)))
-          return { verb: 'ack' }
-        } catch (thrown) {
-          if (thrown instanceof Retry || thrown instanceof Reject) return verdictOf(thrown)
-          if (!signal.aborted) void this.#report(thrown, message)
-          throw thrown
-        }
-      })
+      if (options.isBatched) return await tracedBatch(queue, messages, work)
+      return await traced('process', queue, messages[0].event, work)
     } catch (thrown) {
-      return verdictOf(thrown)
+      return { verdict: { verb: 'nack', reason: summaryOf(thrown) }, hasFailed: true }
     }
   }
 
-  async #report(thrown: unknown, message: Message): Promise<void> {
-    const { onError, queue } = this
-    const { log } = this.session.transport.settings
-    if (!onError) return logError(log, `the handler of ${queue} threw`, message, thrown)
+  get #log(): Log {
+    return this.session.transport.settings.log
+  }
+
+  #run(messages: Message<T>[], signal: AbortSignal): Promise<void> {
+    const { handler } = this
+    const handling = new Handling([this.session, this], this.#logIgnored)
+    // The handler may change its array.
+    return handling.run(() => finishReturned(handler([...messages], signal), handling), signal)
+  }
+
+  readonly #logIgnored = (error: unknown): void => {
+    const subject = `a call that the handler of ${this.queue} did not wait for has failed`
+    this.#log.warn(subject, summaryOf(error))
+  }
+
+  #report(thrown: unknown, messages: Message[], isSettled: (index: number) => boolean): void {
+    const { onError, isBatched } = this.options
+    const affected = isBatched ? messages.filter((_, index) => !isSettled(index)) : messages
+    if (!onError || !affected.length) {
+      const example = affected[0] ?? messages[0]
+      return logError(this.#log, `the handler of ${this.queue} threw`, example, thrown)
+    }
+
+    for (const message of affected) void this.#callOnError(thrown, message)
+  }
+
+  async #callOnError(thrown: unknown, message: Message): Promise<void> {
+    const { onError } = this.options
     try {
-      await onError(thrown, message)
+      await onError?.(thrown, message)
     } catch (error) {
-      logError(log, `onError of ${queue} threw`, message, error)
+      logError(this.#log, `onError of ${this.queue} threw`, message, error)
     }
   }
 }

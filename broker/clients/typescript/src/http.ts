@@ -20,6 +20,8 @@ export interface Request {
   path: string
   body?: Buffer
   headers?: Record<string, string>
+  /** A member that every successful response of the broker has. */
+  expects?: string
   /** How long the node may be silent. */
   timeout?: number
   /** How much longer the broker may take on purpose. */
@@ -44,6 +46,10 @@ export class Response {
   readonly error?: MillraceError
   /** The number of the node to which the request was forwarded. */
   readonly leader?: number
+  /** The kind of the queue that a receive has read. */
+  readonly queueKind?: string
+  readonly status: number
+  readonly #isHtml: boolean
 
   constructor(readonly url: string, method: string, incoming: http.IncomingMessage, bytes: Buffer) {
     const { statusCode: status = 0, headers } = incoming
@@ -51,6 +57,9 @@ export class Response {
     this.origin = { requestId: headers['x-request-id']?.toString(), retryAfterSeconds }
     const leader = headers['millrace-leader']?.toString()
     if (leader && /^\d+$/.test(leader)) this.leader = Number(leader)
+    this.queueKind = headers['millrace-queue-kind']?.toString()
+    this.status = status
+    this.#isHtml = headers['content-type']?.startsWith('text/html') ?? false
     this.body = bytes.length ? bytes : undefined
     try {
       if (headers['content-type']?.includes('json')) {
@@ -77,6 +86,16 @@ export class Response {
       const detail = `${url} answers ${status}, and not as a Millrace broker; check the URL`
       this.error = new BadAddressError(detail, { status })
     }
+  }
+
+  /** Who has answered. A proxy's own error, such as 502 or 413, says nothing about the address. */
+  senderFor(request: Request): 'broker' | 'foreign' | 'unknown' {
+    if (this.error instanceof BadAddressError) return 'foreign'
+    if (this.error) return this.error.code.startsWith('http_') ? 'unknown' : 'broker'
+    if (request.expects) return this.member(request.expects) === undefined ? 'foreign' : 'broker'
+
+    if (this.#isHtml && request.path.startsWith('/v1/')) return 'foreign'
+    return this.origin.requestId ? 'broker' : 'unknown'
   }
 
   member<T>(name: string): T | undefined {
@@ -215,7 +234,8 @@ function connectionError(
     return new BadAddressError(`${url} does not speak TLS; check the scheme and the port`)
   }
   if (cause.code === 'HPE_INVALID_CONSTANT') {
-    return new BadAddressError(`${url} does not speak HTTP; check the port, or use https`)
+    const error = new BadAddressError(`${url} does not speak HTTP; check the port, or use https`)
+    return Object.assign(error, { isGarbled: true })
   }
   const what = isSent ? 'no response from' : 'cannot connect to'
   return Object.assign(new UnavailableError(`${what} ${url}: ${reason}`), { inDoubt: isSent })

@@ -11,6 +11,10 @@ export interface Lease {
   /** When the request that last set the lease was sent. The broker's lease began no earlier. */
   renewed: number
   isSettling: boolean
+  /** Whether its ack waits for a request. */
+  isAckQueued: boolean
+  /** Whether the application settles it, so that it is no longer extended. */
+  isHandedOver: boolean
 }
 
 const ACK: Verdict = { verb: 'ack' }
@@ -21,7 +25,7 @@ export class Leases {
   /** Rings when a lease begins, begins to be settled, or ends. */
   readonly changed = new Bell()
   /** The acks that no request carries yet. */
-  readonly acks: Lease[] = []
+  readonly #acks: Lease[] = []
   /** The releases, nacks and rejects that wait for a request, oldest first, by their JSON. */
   readonly #verdicts = new Map<string, { verdict: Verdict; leases: Lease[] }>()
   /** Wakes the extensions, which only a new lease can make due sooner. */
@@ -37,8 +41,13 @@ export class Leases {
     private readonly fail: (error: unknown) => void,
   ) {}
 
-  hold(receipt: string, renewed: number): Lease {
-    const lease = { receipt, renewed, changed: new Bell(), isSettling: false }
+  get hasAcks(): boolean {
+    return this.#acks.length > 0
+  }
+
+  hold(receipt: string, renewed: number, changed: Bell): Lease {
+    const lease: Lease =
+      { receipt, renewed, changed, isSettling: false, isAckQueued: false, isHandedOver: false }
     this.held.add(lease)
     this.#rescheduled.ring()
     this.changed.ring()
@@ -51,18 +60,47 @@ export class Leases {
     return this.held.has(lease)
   }
 
-  settle(lease: Lease, verdict: Verdict): void {
-    lease.isSettling = true
-    if (verdict.verb === 'ack') this.acks.push(lease)
-    else {
+  settle(leases: Lease[], verdict: Verdict): void {
+    if (!leases.length) return
+    for (const lease of leases) {
+      lease.isSettling = true
+      lease.isAckQueued = verdict.verb === 'ack'
+    }
+
+    if (verdict.verb === 'ack') {
+      this.#acks.push(...leases)
+      void this.#sendAcks()
+    } else {
       const key = JSON.stringify(verdict)
       const batch = this.#verdicts.get(key) ?? { verdict, leases: [] }
-      batch.leases.push(lease)
+      batch.leases.push(...leases)
       this.#verdicts.set(key, batch)
+      void this.#sendVerdicts()
     }
-    void this.#sendAcks()
-    void this.#sendVerdicts()
     this.changed.ring()
+  }
+
+  /** Holds the leases only until the application's own request for them has ended. */
+  handOver(leases: Lease[], request: Promise<unknown>): void {
+    for (const lease of leases) {
+      lease.isSettling = true
+      lease.isHandedOver = true
+    }
+
+    const end = () => leases.forEach((lease) => this.#end(lease))
+    request.then(end, end)
+  }
+
+  /** The acks for a receive to carry. Those beyond its limit get a request of their own. */
+  takeAcks(): Lease[] {
+    const acks = this.#dequeueAcks(RECEIPTS_MAX)
+    this.flushAcks()
+    return acks
+  }
+
+  /** Sends the waiting acks now, although a receive is expected. */
+  flushAcks(): void {
+    if (this.hasAcks) void this.#send(this.#dequeueAcks(), ACK)
   }
 
   /** Gives up all leases, which then expire at the broker. */
@@ -94,7 +132,7 @@ export class Leases {
   async keepExtending(): Promise<void> {
     let failures = 0
     while (!this.ended.aborted) {
-      const due = Math.min(...Array.from(this.held, (it) => it.renewed)) + this.seconds / 3
+      const due = this.#oldestRenewal() + this.seconds / 3
       if (now() < due) {
         failures = 0
         await this.#rescheduled.wait(due)
@@ -103,7 +141,8 @@ export class Leases {
       if (failures) await sleep(Math.min(backoff(failures), this.seconds / 12), this.ended)
       failures++
       try {
-        if (this.held.size) await this.#extend()
+        // More leases than one request takes are extended without a pause.
+        if (await this.#extend()) failures = 0
       } catch (error) {
         assertOurs(error)
         if (!error.transient) this.fail(error)
@@ -111,8 +150,20 @@ export class Leases {
     }
   }
 
-  async #extend(): Promise<void> {
-    const leases = [...this.held].sort((a, b) => a.renewed - b.renewed).slice(0, RECEIPTS_MAX)
+  #oldestRenewal(): number {
+    let oldest = Infinity
+    for (const lease of this.held) {
+      if (!lease.isHandedOver) oldest = Math.min(oldest, lease.renewed)
+    }
+    return oldest
+  }
+
+  /** Extends the oldest leases. Returns whether the broker had a final answer for each. */
+  async #extend(): Promise<boolean> {
+    const extensible = [...this.held].filter((lease) => !lease.isHandedOver)
+    const leases = extensible.sort((a, b) => a.renewed - b.renewed).slice(0, RECEIPTS_MAX)
+    if (!leases.length) return true
+
     const fields = { receipts: leases.map((it) => it.receipt), visibility_seconds: this.seconds }
     const sent = now()
     const response = await this.routes.post('extend', fields, { urgent: true })
@@ -123,12 +174,19 @@ export class Leases {
       if (!code || (isLost(code) && lease.isSettling)) lease.renewed = sent
       else if (isLost(code)) this.#end(lease, code)
     }
+    return [...codes.values()].every(isLost)
+  }
+
+  #dequeueAcks(max = Infinity): Lease[] {
+    const acks = this.#acks.splice(0, max)
+    for (const lease of acks) lease.isAckQueued = false
+    return acks
   }
 
   async #sendAcks(): Promise<void> {
-    while (this.acks.length && !this.#isReceiveNear && !this.#isAcking) {
+    while (this.hasAcks && !this.#isReceiveNear && !this.#isAcking) {
       this.#isAcking = true
-      await this.#send(this.acks.splice(0), ACK)
+      await this.#send(this.#dequeueAcks(), ACK)
       this.#isAcking = false
     }
   }

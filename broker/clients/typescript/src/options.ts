@@ -38,7 +38,10 @@ export interface ClientOptions extends Codec {
 export interface WorkOptions {
   /** Handlers at a time: 1. */
   concurrency?: number
-  /** One message of a key at a time. Set it for FIFO queues, and only for those. */
+  /**
+   * One message of a key at a time, which needs a FIFO queue. `false` says that no order is
+   * intended. By default `work` keeps no order, and `workBatch` follows the queue's kind.
+   */
   ordered?: boolean
   /** Replaces the queue's `visibility_seconds`, and is extended while a handler runs: 30. */
   leaseSeconds?: number
@@ -48,6 +51,14 @@ export interface WorkOptions {
   graceSeconds?: number
   /** Takes each error of the handler in place of the log. It cannot change the nack. */
   onError?(this: void, error: unknown, message: Message): unknown
+}
+
+/** `concurrency` counts batches. */
+export interface BatchOptions extends WorkOptions {
+  /** The most messages in a batch, up to 1000: 100. */
+  max?: number
+  /** How long after its first message a batch starts although it is not full: 1. */
+  waitSeconds?: number
 }
 
 const CLIENT_OPTIONS: (keyof ClientOptions)[] = [
@@ -97,21 +108,42 @@ export function clientSettings(options: ClientOptions) {
 }
 
 /** @internal */
-export type WorkSettings = ReturnType<typeof workSettings>
+export type WorkSettings = ReturnType<typeof sharedSettings>
+
+const isWithin = (value: number, min: number, max: number) =>
+  Number.isInteger(value) && value >= min && value <= max
 
 /** @internal */
-export function workSettings(options: WorkOptions, log: Log) {
+export function workSettings(options: WorkOptions, log: Log): WorkSettings {
   checkOptions('work', options, WORK_OPTIONS, log)
-  const { concurrency = 1, ordered = false, leaseSeconds = 30 } = options
+  return sharedSettings(options)
+}
+
+/** @internal */
+export function batchSettings(options: BatchOptions, log: Log): WorkSettings {
+  checkOptions('workBatch', options, [...WORK_OPTIONS, 'max', 'waitSeconds'], log)
+  const { max = 100, waitSeconds = 1 } = options
+  check(isWithin(max, 1, 1000), 'max must be an integer from 1 to 1000')
+  check(waitSeconds >= 0, 'waitSeconds cannot be negative')
+
+  const batchWaitSeconds = Number(waitSeconds)
+  return { ...sharedSettings(options), isBatched: true, batchMax: max, batchWaitSeconds }
+}
+
+function sharedSettings(options: WorkOptions) {
+  const { concurrency = 1, leaseSeconds = 30 } = options
   const { handlerTimeoutSeconds = 3600, graceSeconds = 20, onError } = options
   checkFunctions({ onError })
-  const within = (it: number, min: number, max: number) =>
-    Number.isInteger(it) && it >= min && it <= max
-  check(within(concurrency, 1, 1000), 'concurrency must be an integer from 1 to 1000')
-  check(within(leaseSeconds, 3, 43_200), 'leaseSeconds must be an integer from 3 to 43200')
+  check(isWithin(concurrency, 1, 1000), 'concurrency must be an integer from 1 to 1000')
+  check(isWithin(leaseSeconds, 3, 43_200), 'leaseSeconds must be an integer from 3 to 43200')
   check(handlerTimeoutSeconds > 0, 'handlerTimeoutSeconds must be positive')
   check(graceSeconds >= 0, 'graceSeconds cannot be negative')
-  return { concurrency, ordered, leaseSeconds, handlerTimeoutSeconds, graceSeconds, onError }
+
+  return {
+    concurrency, leaseSeconds, handlerTimeoutSeconds, graceSeconds, onError,
+    ordered: options.ordered ?? undefined,
+    isBatched: false, batchMax: 1, batchWaitSeconds: 0,
+  }
 }
 
 /** The errors do not quote a URL, which could contain a secret. */

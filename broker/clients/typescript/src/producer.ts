@@ -5,6 +5,7 @@ import { randomUUID } from 'node:crypto'
 import { assertOurs, BufferFullError, EarlierEventFailedError, fromProblem } from './errors.js'
 import { ClosedError, MillraceError, outcomeUnknown, type Problem } from './errors.js'
 import type { Accepted } from './events.js'
+import { cancelWarningAtExit, warnAtExit } from './exit.js'
 import type { Response } from './http.js'
 import { askedPause, backoff, Bell, nextTurn, now } from './time.js'
 import type { Transport } from './transport.js'
@@ -171,8 +172,20 @@ export class Producer {
   #open(path: string): Destination {
     const destination = new Destination(this, path)
     this.#destinations.set(path, destination)
-    void this.#scope.runInAsyncScope(() => destination.run(() => this.#destinations.delete(path)))
+    warnAtExit(this.#warnOfExit)
+
+    const onIdle = () => {
+      this.#destinations.delete(path)
+      if (!this.#destinations.size) cancelWarningAtExit(this.#warnOfExit)
+    }
+    void this.#scope.runInAsyncScope(() => destination.run(onIdle))
     return destination
+  }
+
+  readonly #warnOfExit = (): void => {
+    if (!this.pending) return
+    const detail = `${this.pending} buffered events may be lost; await \`client.close()\` first`
+    this.transport.settings.log.warn('exiting', detail)
   }
 }
 
@@ -251,12 +264,13 @@ class Destination {
       'content-type': 'application/cloudevents-batch+json',
       'idempotency-key': randomUUID(),
     }
+    const expects = 'messages'
     const keys = batch.flatMap((it) => it.key ?? [])
     let query = new Set(keys).size < keys.length ? '?ordered=true' : ''
     const retries = this.#transport.retries(Math.max(...batch.map((it) => this.#deadline(it))))
     for (;;) {
       try {
-        const request = { method: 'POST', path: this.path + query, body, headers }
+        const request = { method: 'POST', path: this.path + query, body, headers, expects }
         const response = await this.#transport.attempt({ ...request, timeouts: retries.timeouts })
         const results = readResults(response, retries.inDoubt)
         const refusal = results.filter(isError).find((it) => it.transient)

@@ -27,6 +27,9 @@ const OPTIONS = ['body', 'query', 'headers', 'idempotent', 'waitSeconds', 'signa
 const OWN_HEADERS =
   /^(accept-encoding|connection|content-length|expect|host|transfer-encoding|upgrade)$/
 
+/** @internal Whether a request with this method has no effect. */
+export const isRead = (method: string) => /^(GET|HEAD|OPTIONS)$/i.test(method)
+
 /** @internal */
 export async function request<T>(
   session: Session, method: string, path: string, options: RequestOptions,
@@ -40,8 +43,8 @@ export async function request<T>(
     path += (path.includes('?') ? '&' : '?') + [name, value].map(encodeURIComponent).join('=')
   }
   method = method.toUpperCase()
-  const isRead = ['GET', 'HEAD', 'OPTIONS'].includes(method)
-  const { body: value, signal, idempotent = isRead || /^(PUT|DELETE)$/.test(method) } = options
+  const harmless = isRead(method)
+  const { body: value, signal, idempotent = harmless || /^(PUT|DELETE)$/.test(method) } = options
   // Bytes are copied, so that every attempt sends the same ones.
   const body = value === undefined ? undefined : Buffer.from(bytesOf(value) ?? stringify(value))
   const headers: Record<string, string> = {}
@@ -50,7 +53,7 @@ export async function request<T>(
   const refused = obstacle(method, path, headers)
   check(!refused, `cannot send this unchanged as one request with one JSON response: ${refused}`)
   const deadline = now() + transport.settings.timeout + wait
-  const retries = transport.retries(deadline, { signal, harmless: isRead })
+  const retries = transport.retries(deadline, { signal, harmless })
   const attempt = async () => {
     try {
       const sent = { method, path, body, headers, wait, signal, timeouts: retries.timeouts }
@@ -62,7 +65,7 @@ export async function request<T>(
       throw failure?.inDoubt && !idempotent ? outcomeUnknown(failure) : error
     }
   }
-  return isRead ? retries.run(attempt) : session.track(() => retries.run(attempt))
+  return harmless ? retries.run(attempt) : session.track(() => retries.run(attempt))
 }
 
 /** Why a call cannot be sent unchanged as one request with one JSON response, if it cannot. */

@@ -46,14 +46,17 @@ export class Routes {
   /** Makes one attempt. */
   post(verb: string, fields: object, options?: Partial<Request>): Promise<Response> {
     const body = Buffer.from(JSON.stringify(fields))
-    return this.#attempt({ method: 'POST', path: `${this.path}/${verb}`, body, ...options })
+    const path = `${this.path}/${verb}`
+    const expects = verb === 'receive' ? 'messages' : 'failed'
+    return this.#attempt({ method: 'POST', path, body, expects, ...options })
   }
 
   /** Makes one attempt. Undefined if the caller may not read the queue, or `signal` is aborted. */
   async countReady(signal: AbortSignal): Promise<number | undefined> {
     let response: Response
     try {
-      response = await this.#attempt({ method: 'GET', path: this.path, signal, urgent: true })
+      const request = { method: 'GET', path: this.path, expects: 'counters' }
+      response = await this.#attempt({ ...request, signal, urgent: true })
     } catch (error) {
       if (signal.aborted) return undefined
       throw error

@@ -1,9 +1,10 @@
 // What the topics, queues and workers of a client share, and how it ends.
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { ClosedError } from './errors.js'
+import { isAwaitedBy } from './handling.js'
 import { check, type Settings } from './options.js'
 import { Producer, type Report } from './producer.js'
+import type { Verdict } from './routes.js'
 import { checkOptions } from './spelling.js'
 import { endsWithin, nextTurn } from './time.js'
 import { Transport } from './transport.js'
@@ -13,21 +14,19 @@ export interface FlushOptions {
   timeoutSeconds?: number
 }
 
-interface Supervised {
+/** @internal What a session needs of a running worker. */
+export interface Supervised {
   stop(): void
   /** Shortens the grace of a stop. */
   hurry(graceSeconds: number): void
   /** Ends the worker without waiting for its handlers or settling its messages. */
   abandon(): void
+  /** Tells the worker that the application settles these receipts with this request. */
+  claim(receipts: readonly string[], verb: Verdict['verb'], request: Promise<unknown>): void
 }
-
-type Handling = { session?: Session; caller?: object }
 
 // A close that takes longer says what it waits for.
 const QUIET_CLOSE_SECONDS = 1
-
-/** Has the session of a handler until that returns, since what it starts inherits its context. */
-const handling = new AsyncLocalStorage<Handling>()
 
 /** @internal */
 export class Session {
@@ -58,19 +57,9 @@ export class Session {
     return ended.finally(() => this.#workers.delete(worker))
   }
 
-  /** Runs a handler, in which a close would wait for itself. */
-  async handle(caller: object, call: () => unknown): Promise<unknown> {
-    const store: Handling = { session: this, caller }
-    try {
-      return await handling.run(store, call)
-    } finally {
-      store.session = store.caller = undefined
-    }
-  }
-
-  /** Whether the current code runs in a handler that this caller has called. */
-  isHandling(caller: object): boolean {
-    return handling.getStore()?.caller === caller
+  /** Makes the application's verdict that of every running handler's message among the receipts. */
+  claim(receipts: readonly string[], verb: Verdict['verb'], request: Promise<unknown>): void {
+    for (const worker of this.#workers.keys()) worker.claim(receipts, verb, request)
   }
 
   async flush(): Promise<void> {
@@ -80,7 +69,7 @@ export class Session {
   }
 
   close(): Promise<void> {
-    if (handling.getStore()?.session === this) {
+    if (isAwaitedBy(this)) {
       return Promise.reject(new Error('a handler cannot close its client; stop the worker'))
     }
     return (this.#closing ??= this.#close())

@@ -7,9 +7,9 @@ const ALIASES = new Map([
   ['server', { option: 'urls', calls: ['Client'] }],
   ['seconds', { option: 'delaySeconds', calls: ['Retry', 'nack', 'event'] }],
   ['limit', { option: 'timeoutSeconds', calls: ['flush', 'close'] }],
-  ['visibility', { option: 'leaseSeconds', calls: ['work', 'receive', 'extend'] }],
-  ['maxmessages', { option: 'max', calls: ['receive'] }],
-  ['errorhandler', { option: 'onError', calls: ['work'] }],
+  ['visibility', { option: 'leaseSeconds', calls: ['work', 'workBatch', 'receive', 'extend'] }],
+  ['maxmessages', { option: 'max', calls: ['receive', 'workBatch'] }],
+  ['errorhandler', { option: 'onError', calls: ['work', 'workBatch'] }],
   ['partitionkey', { option: 'key', calls: ['event'] }],
 ])
 

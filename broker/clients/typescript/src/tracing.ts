@@ -111,8 +111,38 @@ export async function traced<T>(
   // Without a tracer, the parent's trace is still passed on.
   const current = span ?? (parent.getValue(SPAN) as Span | undefined)
   if (isSend && current) inject(event, current.spanContext())
+  return inSpan(api, parent.setValue(SPAN, current), span, work)
+}
+
+/** Runs `work` in a span that links to the trace of each message, since it has no one parent. */
+export function tracedBatch<T>(
+  queue: string, messages: readonly { event: CloudEvent }[], work: () => Promise<T>,
+): Promise<T> {
+  const api = registry()
+  if (!api) return work()
+
+  const links = messages.flatMap(({ event }) => {
+    const producer = contextOf(event).getValue(SPAN) as Span | undefined
+    return producer ? [{ context: producer.spanContext() }] : []
+  })
+  const attributes = {
+    'messaging.system': 'millrace',
+    'messaging.destination.name': queue,
+    'messaging.operation.type': 'process',
+    'messaging.batch.message_count': messages.length,
+  }
+
+  const root = new Context()
+  const options = { kind: KINDS.process, attributes, links }
+  const span = api.trace?.getTracer('millrace').startSpan(`process ${queue}`, options, root)
+  return inSpan(api, root.setValue(SPAN, span), span, work)
+}
+
+async function inSpan<T>(
+  api: Registry, context: Context, span: Span | undefined, work: () => T | Promise<T>,
+): Promise<T> {
   try {
-    return await (api.context ? api.context.with(parent.setValue(SPAN, current), work) : work())
+    return await (api.context ? api.context.with(context, work) : work())
   } catch (error) {
     if (error instanceof Error) span?.recordException(error)
     span?.setStatus({ code: STATUS_ERROR })

@@ -3,7 +3,7 @@
 import { setMaxListeners } from 'node:events'
 import { Connections } from './connections.js'
 import { assertOurs, AuthError, BadAddressError, CertificateError, ClosedError } from './errors.js'
-import { MillraceError } from './errors.js'
+import { MillraceError, UnavailableError } from './errors.js'
 import { exchange, type Request, type Response } from './http.js'
 import { destinationOf, Nodes } from './nodes.js'
 import type { Settings } from './options.js'
@@ -25,6 +25,7 @@ export class Transport {
   readonly #queued: (() => void)[] = []
   readonly #nodes: Nodes
   #active = 0
+  #hasReachedBroker = false
 
   constructor(settings: Settings) {
     this.#settings = settings
@@ -157,7 +158,7 @@ export class Transport {
       if (this.isClosed) throw new ClosedError('the client is closed')
       const node = this.#nodes.choose(path)
       try {
-        const response = await exchange(this.#connections, node, { ...request, headers })
+        const response = await this.#exchange(node, { ...request, headers })
         const { error, leader } = response
         // Other refusals are final, and the caller gets them.
         if (error?.transient) this.warnOfFailure(response.url, path, error)
@@ -170,6 +171,8 @@ export class Transport {
       } catch (error) {
         signal?.throwIfAborted()
         assertOurs(error)
+        // What has cut one connection silently has probably cut the idle ones too.
+        if (error.timedOut) this.#connections.dropIdle(node)
         // A poll that was ended on purpose says nothing about its node.
         if (hangUp?.aborted && error.transient && !error.timedOut) throw error
         this.warnOfFailure(this.#connections.describe(node), path, error)
@@ -178,6 +181,27 @@ export class Transport {
         if (error.transient || tried >= tries) throw error
       }
     }
+  }
+
+  /** Once a broker has answered, the addresses are right, and a foreign response is an outage. */
+  async #exchange(node: number, request: Request & { timeout: number }): Promise<Response> {
+    const outage = (what: string, inDoubt: boolean) => {
+      const detail = `${this.#connections.describe(node)} ${what}, and not as a Millrace broker`
+      return Object.assign(new UnavailableError(detail), { inDoubt })
+    }
+
+    let response: Response
+    try {
+      response = await exchange(this.#connections, node, request)
+    } catch (error) {
+      if (!(error instanceof BadAddressError && this.#hasReachedBroker)) throw error
+      throw outage('answers in another protocol', error.isGarbled)
+    }
+
+    const sender = response.senderFor(request)
+    this.#hasReachedBroker ||= sender === 'broker'
+    if (sender !== 'foreign' || !this.#hasReachedBroker) return response
+    throw outage(`answers ${response.status}`, response.status < 300)
   }
 
   /** Asks a URL for its node's number. If that fails, the number stays unknown. */

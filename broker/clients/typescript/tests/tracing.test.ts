@@ -59,3 +59,14 @@ test('only an error marks a span as failed, and requests start no traces', async
   const { UNSET, ERROR } = SpanStatusCode
   assert.deepEqual(spans.slice(3).map((it) => it.status.code), [UNSET, UNSET, ERROR])
 })
+
+test('the span of a batch links to the spans of its events', async () => {
+  const queue = await newQueue()
+  const exporter = record()
+  await Promise.all([queue.send(), queue.send()])
+  await queue.workBatch(() => {}, { max: 2 }).run({ untilEmpty: true })
+
+  const [first, second, batch] = exporter.getFinishedSpans()
+  const linked = batch.links.map((link) => link.context.spanId)
+  assert.deepEqual(linked, [first, second].map((span) => span.spanContext().spanId))
+})

@@ -3,7 +3,7 @@
 import { readFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { Client, MillraceError, RawJson, Reject, Retry } from 'millrace'
-import type { EventOptions, Message, Worker } from 'millrace'
+import type { EventOptions, Message, Worker, WorkOptions } from 'millrace'
 
 type Event = EventOptions &
   Partial<Record<'json' | 'text' | 'base64' | 'content_type', string>> & { delay?: number }
@@ -16,11 +16,13 @@ type Command = Record<'op' | 'queue' | 'method' | 'path' | 'outcome', string> &
   Partial<Record<'timeout' | 'request_timeout' | 'buffer_bytes' | 'max' | 'wait', number>> &
   Partial<Record<'concurrency' | 'handler_timeout' | 'grace' | 'delay' | 'limit', number>> &
   Partial<Record<'ordered' | 'idempotent' | 'follow_leader', boolean>> &
-  Partial<Record<'until_empty' | 'on_error', boolean>> & {
+  Partial<Record<'batch_max' | 'batch_wait', number>> &
+  Partial<Record<'until_empty' | 'on_error' | 'wrapped' | 'look', boolean>> & {
     urls: string[]
     receipts: string[]
     event: Event
     body?: unknown
+    steps?: Command[]
   }
 
 const calls = new Map<number, (order: Command) => void>()
@@ -51,14 +53,49 @@ function describe(error: Error) {
   return { kind, code, status, pointer, request_id: requestId, text: message }
 }
 
-async function handle(message: Message, signal: AbortSignal) {
+/** Announces a call with `shown`, and does what its `finish` says. */
+async function handle(queue: string, shown: object, signal: AbortSignal) {
   const call = calls.size + 1
-  emit({ call, message: show(message) })
+  emit({ call, ...shown })
   signal.addEventListener('abort', () => emit({ cancelled: call }))
-  const { outcome, reason, delay } = await new Promise<Command>((it) => calls.set(call, it))
+  const finish = await new Promise<Command>((resolve) => calls.set(call, resolve))
+
+  for (const step of finish.steps ?? []) {
+    const result = step.op === 'publish' ? publish(step) : operations[step.op]({ ...step, queue })
+    if (step.look) await (result as Promise<unknown>).catch(() => {})
+  }
+
+  const { outcome, reason, delay, wrapped } = finish
+  if (outcome === 'ack') return
   if (outcome === 'fail') throw new Error(reason)
-  if (outcome === 'retry') throw new Retry({ delaySeconds: delay, reason })
-  if (outcome === 'reject') throw new Reject(reason)
+
+  const isRetry = outcome === 'retry'
+  const verdict = isRetry ? new Retry({ delaySeconds: delay, reason }) : new Reject(reason)
+  if (wrapped) await Promise.any([Promise.reject(verdict)])
+  throw verdict
+}
+
+function newWorker(command: Command): Worker {
+  const queue = client.queue(command.queue)
+  const options: WorkOptions = {
+    concurrency: command.concurrency,
+    ordered: command.ordered,
+    leaseSeconds: command.lease,
+    handlerTimeoutSeconds: command.handler_timeout,
+    graceSeconds: command.grace,
+    onError: command.on_error ? (error, { id }) => emit({ failure: String(error), id }) : undefined,
+  }
+
+  if (command.batch_max === undefined) {
+    return queue.work(
+      (message, signal) => handle(queue.name, { message: show(message) }, signal),
+      options,
+    )
+  }
+  return queue.workBatch(
+    (messages, signal) => handle(queue.name, { messages: messages.map(show) }, signal),
+    { ...options, max: command.batch_max, waitSeconds: command.batch_wait },
+  )
 }
 
 function publish({ topic, queue, event }: Command) {
@@ -90,18 +127,14 @@ const operations: Record<string, (it: Command) => unknown> = {
   publish,
   flush: ({ limit }) => (limit == null ? client.flush() : counts('flush', limit)),
   close: ({ limit }) => (limit == null ? client.close() : counts('close', limit)),
-  work(it) {
-    worker = client.queue(it.queue).work(handle, {
-      concurrency: it.concurrency,
-      ordered: it.ordered,
-      leaseSeconds: it.lease,
-      handlerTimeoutSeconds: it.handler_timeout,
-      graceSeconds: it.grace,
-      onError: it.on_error ? (error, { id }) => emit({ failure: String(error), id }) : undefined,
-    })
-    return worker.run({ untilEmpty: it.until_empty })
+  work(command) {
+    worker = newWorker(command)
+    return worker.run({ untilEmpty: command.until_empty })
   },
-  status: () => ({ running: worker.running, connected: worker.connected }),
+  status: () => ({ running: worker.running, connected: worker.connected, paused: worker.paused }),
+  counts: () => worker.counts,
+  pause: () => worker.pause(),
+  resume: () => worker.resume(),
   stop: (it) => worker.stop({ graceSeconds: it.grace }),
   finish: (it) => calls.get(it.call)!(it),
   async receive({ queue, max, wait, lease }) {

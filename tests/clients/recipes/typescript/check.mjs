@@ -66,6 +66,25 @@ test('the Express server is healthy, works on both queues, and ends on SIGTERM',
   }
 })
 
+test('threads handle their messages, fail the bad one, and end on SIGTERM', async (t) => {
+  const client = new Client()
+  const path = '/v1/queues/hashes'
+  await client.request('PUT', path, { body: { retry_seconds: [600] } })
+  for (const data of [{ text: 'a' }, {}, { text: 'b' }]) await client.queue('hashes').send(data)
+
+  const program = spawn(process.execPath, ['threads.js'], { stdio: ['ignore', 'pipe', 'ignore'] })
+  t.after(() => program.kill('SIGKILL'))
+  let output = ''
+  program.stdout.on('data', (text) => (output += text))
+  await until(async () => (await client.request('GET', path)).counters.delayed)
+
+  program.kill('SIGTERM')
+  assert.deepEqual(await once(program, 'close'), [0, null])
+  const { counters } = await client.request('GET', path)
+  assert.deepEqual([counters.ready, counters.leased, counters.delayed], [0, 0, 1])
+  assert.equal(output.match(/^hashed /gm).length, 2)
+})
+
 for (const [format, extension] of [['cjs', 'cjs'], ['esm', 'mjs']]) {
   test(`a minified ${format} bundle keeps its traces, error names and classes`, () => {
     writeFileSync('required.cjs', "module.exports = require('millrace')")
