@@ -58,3 +58,15 @@ class Tracing(WithQueue, unittest.TestCase):
         self.queue.work(handle, until_empty=True).run()
         (span,) = [it for it in self.exporter.get_finished_spans() if it.kind.name == "CONSUMER"]
         self.assertEqual(span.status.status_code.name, "UNSET")
+
+    def test_the_span_of_a_batch_links_to_its_messages(self):
+        self.exporter.clear()
+        for name in "ab":
+            self.queue.send(name).result()
+        self.queue.work_batch(len, until_empty=True).run()
+
+        spans = self.exporter.get_finished_spans()
+        (batch,) = [span for span in spans if span.kind.name == "CONSUMER"]
+        sends = {span.context.span_id for span in spans if span.kind.name == "PRODUCER"}
+        self.assertEqual({link.context.span_id for link in batch.links}, sends)
+        self.assertEqual(batch.attributes["messaging.batch.message_count"], 2)

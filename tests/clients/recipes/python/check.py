@@ -97,6 +97,71 @@ def fastapi() -> None:
         eventually("the bill", lambda: "billed 1234567890123456.99" in Path("output").read_text())
 
 
+def uwsgi() -> None:
+    """uWSGI forks in C, after the application has used its client."""
+    Path("used.py").write_text(
+        "from wsgi import application\n"
+        "from shop.events import client\n"
+        "client.request('GET', '/v1/me').result()\n"
+    )
+    Path("launch.py").write_text("import pyuwsgi\npyuwsgi.run()\n")
+    options = "--master --processes 2 --enable-threads --die-on-term --disable-logging"
+    before = mailed()
+    with serving(f"launch {options} --module used --http-socket fd://{{}}") as url:
+        for _ in range(ORDERS):
+            assert call("POST", f"{url}/orders", b"total=40") == 200
+    with running("django mail"):
+        eventually("all mails", lambda: mailed() == before + ORDERS)
+
+
+def send(queue: str, data: object) -> None:
+    url = f"{os.environ['MILLRACE_SERVER']}/v1/queues/{queue}/messages"
+    assert call("POST", url, json.dumps(data).encode(), **JSON) == 200
+
+
+def is_empty(queue: str) -> bool:
+    url = f"{os.environ['MILLRACE_SERVER']}/v1/queues/{queue}/messages"
+    with build_opener(ProxyHandler({})).open(url, timeout=PATIENCE) as response:
+        return not json.load(response)["items"]
+
+
+def batches() -> None:
+    for sale in ({"total": 40}, {}, {"total": 2}):
+        send("sales", sale)
+    with running("load"):
+        eventually("all sales", lambda: is_empty("sales"))
+    with closing(sqlite3.connect("sales.db")) as database:
+        assert database.execute("select sum(total) from sales").fetchone() == (42,)
+
+
+def process_pool() -> None:
+    """A signal to the whole group ends it in good order, and a killed child with an error."""
+    for is_killed in (False, True):
+        command = [sys.executable, "resize.py"]
+        with subprocess.Popen(command, stderr=subprocess.PIPE, start_new_session=True) as worker:
+            try:
+                send("images", "a.png")
+                eventually("the image", lambda: is_empty("images"))
+                if is_killed:
+                    os.kill(pool_child(worker.pid), signal.SIGKILL)
+                    send("images", "b.png")
+                else:
+                    os.killpg(worker.pid, signal.SIGTERM)
+                log = worker.communicate(timeout=PATIENCE)[1].decode()
+            finally:
+                worker.kill()
+        assert (worker.returncode, "BrokenProcessPool" in log) == (int(is_killed), is_killed), log
+    assert not is_empty("images")
+
+
+def pool_child(parent: int) -> int:
+    for listing in Path(f"/proc/{parent}/task").glob("*/children"):
+        for child in listing.read_text().split():
+            if "spawn_main" in Path(f"/proc/{child}/cmdline").read_text():
+                return int(child)
+    raise AssertionError("the pool has no child")
+
+
 def unit_tests() -> None:
     subprocess.check_call([sys.executable, "-m", "pytest", "-q", "test_app.py"])
 
@@ -106,8 +171,8 @@ os.chdir(sys.argv[2])
 for name, code in RECIPE.findall(readme):
     Path(name).parent.mkdir(parents=True, exist_ok=True)
     Path(name).write_text(code)
-for queue in ("mail", "invoices"):
+for queue in ("mail", "invoices", "sales", "images"):
     assert call("PUT", f"{os.environ['MILLRACE_SERVER']}/v1/queues/{queue}", b"{}", **JSON) < 300
-for check in (django, fastapi, unit_tests):
+for check in (django, uwsgi, fastapi, batches, process_pool, unit_tests):
     check()
     print(f"{check.__name__}: passed", flush=True)
