@@ -232,11 +232,12 @@ impl Batcher {
         let abandoned = self.abandoned.clone();
         loop {
             call.has_left.store(false, Relaxed);
-            let attempt = self.transport.attempt(&call);
-            let Some(answer) = abandoned.run_until_cancelled(attempt).await else {
+            let read = |answer| results(answer, batch.len(), retries.in_doubt);
+            let attempt = self.transport.attempt(&call, read);
+            let Some(attempted) = abandoned.run_until_cancelled(attempt).await else {
                 return self.abandon(batch, retries.in_doubt || call.has_left.load(Relaxed));
             };
-            let error = match answer.and_then(|it| results(it, batch.len(), retries.in_doubt)) {
+            let error = match attempted {
                 Ok(results) => return self.judge(batch, results, retries.in_doubt),
                 Err(error) => error,
             };

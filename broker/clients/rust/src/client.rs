@@ -13,7 +13,7 @@ use crate::event::Event;
 use crate::leases::{Leases, Verdict};
 use crate::ledger::Report;
 use crate::message::Message;
-use crate::producer::{Pending, Producer};
+use crate::producer::{DropWarning, Pending, Producer};
 use crate::receive::{Arguments, Receives};
 use crate::request::{Request, escape};
 use crate::retry::{FOREVER, Retries};
@@ -29,6 +29,7 @@ pub struct Client {
     producer: Arc<Producer>,
     receives: Arc<Receives>,
     workers: Workers,
+    _drop_warning: Arc<DropWarning>,
 }
 
 impl fmt::Debug for Client {
@@ -43,6 +44,7 @@ impl Client {
         let producer = Arc::new(Producer::new(transport.clone(), buffer_bytes));
         let workers = Workers::default();
         Self {
+            _drop_warning: Arc::new(DropWarning(producer.clone())),
             transport,
             producer,
             receives: Arc::new(Receives::new(workers.clone())),
@@ -149,6 +151,9 @@ impl Topic {
 /// A queue.
 ///
 /// The methods that settle fail with [`ErrorKind::LeaseLost`] if leases have ended.
+///
+/// An `ack`, `nack`, `reject` or `release` of a message that a worker of this client is handling
+/// is its verdict from the first poll on. The worker then neither extends nor settles it.
 #[derive(Clone, Debug)]
 pub struct Queue {
     client: Client,
@@ -234,7 +239,15 @@ impl Queue {
 
     async fn settle(&self, receipts: &[impl AsRef<str>], verdict: Verdict) -> Result<()> {
         self.client.producer.ledger.check_open()?;
-        let owned = receipts.iter().map(|it| it.as_ref().to_owned()).collect();
+        let owned: Vec<_> = receipts
+            .iter()
+            .map(|receipt| receipt.as_ref().to_owned())
+            .collect();
+        if !matches!(verdict, Verdict::Extend(_)) {
+            let inboxes = &self.client.workers.inboxes;
+            inboxes.announce(&self.leases.path, &owned, &verdict);
+        }
+
         let mut retries = Retries::until(Instant::now() + self.client.transport.timeout, true);
         let lost = self.leases.settle(&verdict, owned, &mut retries).await?;
         let Some(first) = lost.first() else {

@@ -1,4 +1,5 @@
-//! The pool of connections, which is replaced when a certificate changes on disk.
+//! The pool of connections, which is replaced when a certificate changes on disk, or when
+//! one of them times out.
 
 use std::fs;
 use std::path::PathBuf;
@@ -30,6 +31,8 @@ type Contents = [Result<Vec<u8>, String>; 3];
 
 struct Current {
     http: Arc<reqwest::Client>,
+    /// What `http` was built from.
+    in_use: Contents,
     /// Also if they were unusable, so that each change is tried and logged once.
     contents: Contents,
     checked: Instant,
@@ -45,6 +48,7 @@ impl Connector {
         let contents = settings.read();
         let current = Mutex::new(Current {
             http: Arc::new(settings.build(&contents)?),
+            in_use: contents.clone(),
             contents,
             checked: Instant::now(),
         });
@@ -65,6 +69,18 @@ impl Connector {
         self.not_older_than(Duration::ZERO)
     }
 
+    /// Gives up the idle connections of this pool, unless it is already replaced.
+    ///
+    /// reqwest cannot close those of a single node. Requests in flight go on.
+    pub(crate) fn replace(&self, pool: &Arc<reqwest::Client>) {
+        let mut current = lock(&self.current);
+        if Arc::ptr_eq(&current.http, pool)
+            && let Ok(http) = self.settings.build(&current.in_use)
+        {
+            current.http = Arc::new(http);
+        }
+    }
+
     fn not_older_than(&self, age: Duration) -> Arc<reqwest::Client> {
         let mut current = lock(&self.current);
         if self.settings.is_tls && current.checked.elapsed() >= age {
@@ -72,7 +88,10 @@ impl Connector {
             let contents = self.settings.read();
             if contents != current.contents {
                 match self.settings.build(&contents) {
-                    Ok(http) => current.http = Arc::new(http),
+                    Ok(http) => {
+                        current.http = Arc::new(http);
+                        current.in_use = contents.clone();
+                    }
                     Err(error) => {
                         let text = "keeping the previous certificates";
                         tracing::warn!(target: "millrace_client", "{text}: {error}");

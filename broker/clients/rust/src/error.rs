@@ -145,6 +145,11 @@ impl Error {
         error
     }
 
+    pub(crate) fn sender_failed() -> Self {
+        let detail = "the task that was sending the event has failed";
+        Self::new(ErrorKind::OutcomeUnknown, detail)
+    }
+
     /// The final error of a request, given whether any attempt may have taken effect.
     pub(crate) fn unknown_if(self, in_doubt: bool) -> Self {
         if !in_doubt {
@@ -158,6 +163,12 @@ impl Error {
             cause: Some(Arc::new(self)),
             ..Self::new(ErrorKind::OutcomeUnknown, detail)
         }
+    }
+
+    /// Whether a working node has refused the request.
+    pub(crate) fn is_refusal(&self) -> bool {
+        let is_foreign = matches!(self.kind, ErrorKind::BadAddress | ErrorKind::Unavailable);
+        !is_foreign && self.status.is_some_and(|status| status < 500)
     }
 
     /// The pause that the broker asked for. A 503 speaks for one node only, and a full queue may

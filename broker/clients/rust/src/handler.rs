@@ -7,13 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, iter};
 
+use tokio_util::sync::CancellationToken;
+
 use crate::leases::Verdict;
 use crate::log::Log;
 use crate::message::Message;
+use crate::sends::Sends;
 use crate::telemetry::Span;
 use crate::transport::BoxFuture;
 
-pub(crate) type Handler = Box<dyn Fn(Message) -> BoxFuture<Result<(), Failure>> + Send + Sync>;
+/// Makes the call for a batch. The token is the worker's own, which no handler can cancel.
+pub(crate) type Handler =
+    Box<dyn Fn(Vec<Message>, CancellationToken) -> BoxFuture<Result<(), Failure>> + Send + Sync>;
 
 type AnyError = dyn StdError + Send + Sync;
 type Hook = Box<dyn Fn(&AnyError, &Message) + Send + Sync>;
@@ -60,6 +65,11 @@ impl Failure {
         }
     }
 
+    /// Whether it is an error or a panic, rather than a deliberate retry or reject.
+    pub(crate) fn is_unexpected(&self) -> bool {
+        self.unexpected.is_some()
+    }
+
     pub(crate) fn panicked(payload: &(dyn Any + Send)) -> Self {
         format!("the handler panicked: {}", panic_text(payload)).into()
     }
@@ -92,19 +102,22 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    /// The message is needed only if there is a hook.
-    pub(crate) fn report(&self, path: &str, failure: &Failure, message: Option<&Message>) {
+    /// Calls the hook for each message. Without either, it logs the error once.
+    pub(crate) fn report(&self, path: &str, failure: &Failure, messages: &[&Message]) {
         let Some((kind, error)) = &failure.unexpected else {
             return;
         };
-        let mut text = format!("a handler failed: {}", failure.reason().unwrap_or(kind));
-        if let Some((hook, message)) = self.hook.as_ref().zip(message) {
-            match catch_unwind(AssertUnwindSafe(|| hook(&**error, message))) {
-                Ok(()) => return,
-                Err(panic) => text += &format!("; on_error panicked: {}", panic_text(&*panic)),
+        let text = format!("a handler failed: {}", failure.reason().unwrap_or(kind));
+        let (Some(hook), [_, ..]) = (&self.hook, messages) else {
+            return self.log.warn(path, (kind, &text), &text);
+        };
+
+        for message in messages {
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| hook(&**error, message))) {
+                let text = format!("{text}; on_error panicked: {}", panic_text(&*panic));
+                self.log.warn(path, (kind, &text), &text);
             }
         }
-        self.log.warn(path, (kind, &text), &text);
     }
 }
 
@@ -123,19 +136,53 @@ impl fmt::Debug for Reporter {
 /// None of the application's code runs before a future is polled, so a task catches all panics.
 pub(crate) fn erase<H, F>(queue: Arc<str>, handler: H) -> Handler
 where
-    H: Fn(Message) -> F + Send + Sync + 'static,
+    H: Fn(Vec<Message>) -> F + Send + Sync + 'static,
     F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
     let handler = Arc::new(handler);
-    Box::new(move |message| {
-        let (queue, handler) = (queue.clone(), handler.clone());
+    Box::new(move |messages, cancellation| {
+        let queue = queue.clone();
+        let handler = handler.clone();
         Box::pin(async move {
-            let span = Span::process(&queue, &message);
-            let result = span.around(move || handler(message)).await;
-            result.inspect_err(|it| {
-                let text = it.reason().filter(|_| it.unexpected.is_some());
-                span.fail(text.unwrap_or("not handled"));
-            })
+            let start_span = |message| Span::process(&queue, message);
+            let spans: Vec<_> = messages.iter().map(start_span).collect();
+            let call = move || call_and_await_sends(move || handler(messages), cancellation);
+
+            // The messages of a batch belong to different traces, so it runs in none of them.
+            let result = match &spans[..] {
+                [span] => span.around(call).await,
+                _ => call().await,
+            };
+
+            if let Err(failure) = &result {
+                let text = match failure.reason() {
+                    Some(reason) if failure.is_unexpected() => reason,
+                    _ => "not handled",
+                };
+                spans.iter().for_each(|span| span.fail(text));
+            }
+            result
         })
     })
+}
+
+/// A failed send that the handler has ignored becomes its error.
+async fn call_and_await_sends<F>(
+    handler: impl FnOnce() -> F,
+    cancellation: CancellationToken,
+) -> Result<(), Failure>
+where
+    F: Future<Output = Result<(), Failure>>,
+{
+    let sends = Sends::default();
+    sends.track(async { handler().await }).await?;
+
+    // The outcome of a cancelled call is ignored, so it need not wait.
+    match cancellation
+        .run_until_cancelled(sends.ignored_failure())
+        .await
+    {
+        Some(Some(error)) => Err(error.into()),
+        Some(None) | None => Ok(()),
+    }
 }

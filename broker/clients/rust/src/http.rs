@@ -108,8 +108,12 @@ impl Answer {
 
     /// Whether the node has failed, rather than served or refused the request.
     pub(crate) fn is_faulty(&self) -> bool {
-        let kind = self.error.as_ref().map(Error::kind);
-        self.response.status >= 500 || kind == Some(ErrorKind::BadAddress)
+        self.error.as_ref().is_some_and(|error| !error.is_refusal())
+    }
+
+    /// Whether it is an error in the broker's own format.
+    pub(crate) fn is_problem(&self) -> bool {
+        self.response.status >= 400 && self.response.json::<Problem>().is_ok()
     }
 
     pub(crate) fn success(self) -> Result<Response> {
@@ -119,6 +123,19 @@ impl Answer {
     /// Parses the JSON body of a successful response, or returns the error of a failed one.
     pub(crate) fn parse<T: DeserializeOwned>(self) -> Result<T> {
         self.success()?.json().map_err(|_| not_a_broker())
+    }
+}
+
+/// What a foreign response means where a broker is known to be. One that is not HTTP has no status.
+pub(crate) fn outage(node: &str, status: Option<u16>) -> Error {
+    let detail = match status {
+        Some(status) => format!("{node} answers {status}, and not as a Millrace broker"),
+        None => format!("{node} does not answer with HTTP"),
+    };
+    Error {
+        status,
+        in_doubt: !matches!(status, Some(300..500)),
+        ..Error::new(ErrorKind::Unavailable, detail)
     }
 }
 

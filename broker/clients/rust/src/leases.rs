@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Health;
+use crate::http::Answer;
 use crate::message::Leased;
 use crate::retry::{Retries, seconds};
 use crate::transport::{Call, Feature, Transport};
@@ -47,6 +48,9 @@ pub(crate) struct Received {
     /// Of the acks that went with the receive.
     #[serde(default)]
     pub(crate) failed: Vec<Failed>,
+    /// Older brokers do not name the queue's kind.
+    #[serde(skip)]
+    pub(crate) is_fifo: bool,
 }
 
 #[derive(Deserialize)]
@@ -88,7 +92,16 @@ impl Leases {
     ) -> Result<Received> {
         let mut call = self.call("receive", fields);
         call.has_left = has_left;
-        self.attempt(call).await
+
+        let read = |answer: Answer| {
+            let kind = answer.response.headers.get("millrace-queue-kind");
+            let is_fifo = kind.is_some_and(|kind| kind == "fifo");
+            Ok(Received {
+                is_fifo,
+                ..answer.parse()?
+            })
+        };
+        self.attempt(call, read).await
     }
 
     /// Makes one attempt to count the ready messages. It counts none without the permission.
@@ -98,7 +111,7 @@ impl Leases {
             is_urgent: true,
             ..Call::new(Method::GET, self.path.to_string())
         };
-        match self.attempt::<Described>(call).await {
+        match self.attempt(call, Answer::parse::<Described>).await {
             Err(error) if error.status == Some(403) => Ok(0),
             result => result.map(|it| it.counters.ready),
         }
@@ -173,15 +186,15 @@ impl Leases {
     }
 
     async fn post<T: DeserializeOwned>(&self, verb: &str, fields: Value) -> Result<T> {
-        self.attempt(self.call(verb, fields)).await
+        self.attempt(self.call(verb, fields), Answer::parse).await
     }
 
-    async fn attempt<T: DeserializeOwned>(&self, call: Call) -> Result<T> {
-        let result = self.transport.attempt(&call).await;
+    async fn attempt<T>(&self, call: Call, read: impl FnOnce(Answer) -> Result<T>) -> Result<T> {
+        let result = self.transport.attempt(&call, read).await;
         if let Some(health) = &self.health {
-            health.record(result.as_ref().is_ok_and(|it| !it.is_faulty()));
+            health.record(result.as_ref().err().is_none_or(Error::is_refusal));
         }
-        result?.parse()
+        result
     }
 
     /// Fields that are null are left out.

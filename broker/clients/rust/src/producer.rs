@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -14,6 +14,7 @@ use crate::event::Event;
 use crate::ledger::{Ledger, Report};
 use crate::linger::Linger;
 use crate::room::Room;
+use crate::sends::{Attention, OwnSend};
 use crate::sync::lock;
 use crate::telemetry::Span;
 use crate::transport::Transport;
@@ -23,16 +24,50 @@ const EVENT_OVERHEAD: usize = 2048;
 const LINGERS_MAX: usize = 1000;
 
 /// The result of an event in the buffer. Dropping it does not withdraw the event.
+///
+/// If a handler drops it without its result, a failure of the event fails the handler's call.
 #[derive(Debug)]
-pub struct Pending(oneshot::Receiver<Result<Accepted>>);
+pub struct Pending {
+    result: oneshot::Receiver<Result<Accepted>>,
+    /// Of a handler's send, until its result is taken.
+    attention: Option<Attention>,
+}
 
 impl Future for Pending {
     type Output = Result<Accepted>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let detail = "the task that was sending the event has failed";
-        let result = Pin::new(&mut self.0).poll(context);
-        result.map(|it| it.unwrap_or_else(|_| Err(Error::new(ErrorKind::OutcomeUnknown, detail))))
+        if let Some(attention) = &self.attention {
+            attention.set(true);
+        }
+
+        let result = ready!(Pin::new(&mut self.result).poll(context));
+        self.attention = None;
+        Poll::Ready(result.unwrap_or_else(|_| Err(Error::sender_failed())))
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        if let Some(attention) = &self.attention {
+            attention.set(false);
+        }
+    }
+}
+
+/// Shared by a client's clones. The last one is usually dropped because `main` returns.
+pub(crate) struct DropWarning(pub(crate) Arc<Producer>);
+
+impl Drop for DropWarning {
+    fn drop(&mut self) {
+        let count = Arc::strong_count(&self.0.unfinished) - 1;
+        if count > 0 {
+            tracing::warn!(
+                target: "millrace_client",
+                "a client was dropped with {count} buffered events, which are lost if the process \
+                 ends now; await `close` first"
+            );
+        }
     }
 }
 
@@ -44,6 +79,8 @@ pub(crate) struct Producer {
     /// Of the idle destinations whose last wait was a miss, for their next burst.
     lingers: Mutex<HashMap<String, Linger>>,
     abandoned: CancellationToken,
+    /// Each event holds a clone. Unlike its entry in the ledger, that goes before its result.
+    unfinished: Arc<()>,
 }
 
 impl Producer {
@@ -55,6 +92,7 @@ impl Producer {
             destinations: Mutex::default(),
             lingers: Mutex::default(),
             abandoned: CancellationToken::new(),
+            unfinished: Arc::default(),
         }
     }
 
@@ -82,7 +120,11 @@ impl Producer {
         let room = place.take(body.len() + EVENT_OVERHEAD).await;
         let room = room.inspect_err(|error| span.fail(error))?;
         let entry = self.ledger.enter().inspect_err(|error| span.fail(error))?;
-        let (reply, pending) = oneshot::channel();
+
+        let (reply, result) = oneshot::channel();
+        let unfinished = self.unfinished.clone();
+        let own_send = OwnSend::begin();
+        let attention = own_send.as_ref().map(|send| send.attention.clone());
         let finish = move |mut result: Result<Accepted>| {
             if let Err(error) = &mut result {
                 if is_bytes && error.kind == ErrorKind::TooLarge {
@@ -91,13 +133,24 @@ impl Producer {
                 entry.fail(error);
                 span.fail(error);
             }
+
+            drop(unfinished);
+            if let Some(own_send) = own_send {
+                own_send.finish(result.as_ref().err());
+            }
             // The caller need not wait for the result.
             let _ = reply.send(result);
             drop((room, entry));
         };
+
         let event = Buffered::new(body, key, Box::new(finish));
-        place.unless_failed(|| self.dispatch(path, event))?;
-        Ok(Pending(pending))
+        let dispatched = place.unless_failed(|| self.dispatch(path, event));
+        if let Some(attention) = &attention {
+            // The caller gets this error, so it is not ignored.
+            attention.set(dispatched.is_err());
+        }
+        dispatched?;
+        Ok(Pending { result, attention })
     }
 
     fn dispatch(self: &Arc<Self>, path: &str, event: Buffered) {

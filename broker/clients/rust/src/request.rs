@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use reqwest::Method;
-use reqwest::header::{ACCEPT, HeaderName, HeaderValue};
+use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderName, HeaderValue};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
-use crate::http::{Answer, Response};
+use crate::http::{Answer, Response, not_a_broker};
 use crate::json::to_json;
 use crate::ledger::Ledger;
 use crate::retry::{FOREVER, Retries};
@@ -69,6 +69,18 @@ fn obstacle(call: &Call) -> Option<&'static str> {
         ),
     ];
     obstacles.into_iter().find(|it| it.0).map(|it| it.1)
+}
+
+/// Any success counts, except a web page in place of the API, such as a proxy's during maintenance.
+fn read_response(answer: Answer, path: &str) -> Result<Response> {
+    let response = answer.success()?;
+
+    let media_type = response.headers.get(CONTENT_TYPE);
+    let is_page = media_type.is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
+    if is_page && path.starts_with("/v1/") {
+        return Err(not_a_broker());
+    }
+    Ok(response)
 }
 
 /// A call of any route except a stream.
@@ -171,12 +183,8 @@ impl Request {
         let deadline = Instant::now() + self.transport.timeout + call.wait;
         let mut retries = Retries::until(deadline, !call.method.is_safe());
         loop {
-            match self
-                .transport
-                .attempt(&call)
-                .await
-                .and_then(Answer::success)
-            {
+            let read = |answer| read_response(answer, &call.path);
+            match self.transport.attempt(&call, read).await {
                 Ok(response) => return Ok(response),
                 Err(error) if error.in_doubt && !self.is_idempotent => {
                     return Err(error.unknown_if(true));

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::background::Background;
 use crate::connector::Connector;
 use crate::error::{Error, ErrorKind, Result};
-use crate::http::{Answer, Patience, exchange};
+use crate::http::{Answer, Patience, exchange, outage};
 use crate::log::Log;
 use crate::nodes::Nodes;
 use crate::sync::lock;
@@ -116,6 +116,8 @@ pub(crate) struct Transport {
     connector: Connector,
     token: Option<Token>,
     nodes: Arc<Mutex<Nodes>>,
+    /// Whether any URL has answered as a broker. A foreign response is then an outage.
+    has_met_broker: AtomicBool,
     turns: Semaphore,
     dropped: Mutex<HashMap<Feature, Instant>>,
     log: Log,
@@ -145,6 +147,7 @@ impl Transport {
             limit: request_timeout.min(timeout / 3),
             connector,
             token,
+            has_met_broker: AtomicBool::new(false),
             turns: Semaphore::new(CONCURRENT_REQUESTS),
             dropped: Mutex::default(),
             log: Log::default(),
@@ -186,8 +189,41 @@ impl Transport {
             .warn(path, cause, format_args!("{subject}: {error}"));
     }
 
-    /// Sends a request to one node. Fails only if there is no response.
-    pub(crate) async fn attempt(&self, call: &Call) -> Result<Answer> {
+    /// Sends a request to one node. `read` fails with `BadAddress` if the body is not a broker's.
+    pub(crate) async fn attempt<T>(
+        &self,
+        call: &Call,
+        read: impl FnOnce(Answer) -> Result<T>,
+    ) -> Result<T> {
+        let (index, answer) = self.send_with_credentials(call).await?;
+        let status = answer.response.status;
+        let is_problem = answer.is_problem();
+
+        let result = read(answer);
+        match &result {
+            Err(error) if self.is_outage(error) => {
+                let error = outage(&self.urls[index], Some(status));
+                self.warn_of_attempt(index, call, &error);
+                lock(&self.nodes).failed(index);
+                return Err(error);
+            }
+            Err(_) if !is_problem => {}
+            _ => self.has_met_broker.store(true, Relaxed),
+        }
+        result
+    }
+
+    fn is_outage(&self, error: &Error) -> bool {
+        error.kind == ErrorKind::BadAddress && self.has_met_broker.load(Relaxed)
+    }
+
+    fn warn_of_attempt(&self, index: usize, call: &Call, error: &Error) {
+        let subject = format!("an attempt at {} failed", self.urls[index]);
+        self.warn_of(&subject, call.route(), error);
+    }
+
+    /// Returns the response with the index of its URL. Fails only if there is no response.
+    async fn send_with_credentials(&self, call: &Call) -> Result<(usize, Answer)> {
         // A URL resolves these, which would make the request one for another route.
         if call.route().split('/').any(|it| matches!(it, "." | "..")) {
             return Err(Error::invalid("a name cannot be . or .."));
@@ -206,7 +242,9 @@ impl Transport {
         let result = self.send(call, &used, limit).await;
         // The token or a certificate may have been rotated while the request was on its way.
         let token = match &result {
-            Ok(it) if it.response.status == 401 => self.token(limit).await.inspect_err(warn)?,
+            Ok((_, answer)) if answer.response.status == 401 => {
+                self.token(limit).await.inspect_err(warn)?
+            }
             Err(error) if error.kind == ErrorKind::Certificate => used.token.clone(),
             _ => return result,
         };
@@ -249,15 +287,33 @@ impl Transport {
         Ok(Some(token.to_owned()))
     }
 
-    async fn send(&self, call: &Call, with: &Credentials, limit: Duration) -> Result<Answer> {
+    async fn send(
+        &self,
+        call: &Call,
+        with: &Credentials,
+        limit: Duration,
+    ) -> Result<(usize, Answer)> {
         let mut untried = lock(&self.nodes).tries(&call.path);
         loop {
             let index = lock(&self.nodes).choose(&call.path);
             let work = self.exchange(index, call, with, limit);
             let ended = self.background.run(work).await;
             let mut result = ended.unwrap_or_else(|it| Err(Error::unanswered(it.to_string())));
+
+            let failure = match &mut result {
+                Ok(answer) => answer.error.as_mut(),
+                Err(error) => Some(error),
+            };
+            if let Some(error) = failure.filter(|error| self.is_outage(error)) {
+                *error = outage(&self.urls[index], error.status);
+            }
+
             if let Err(error) = &mut result {
-                call.timeouts.fetch_add(error.is_timeout.into(), Relaxed);
+                if error.is_timeout {
+                    call.timeouts.fetch_add(1, Relaxed);
+                    // What has silently cut this connection has probably cut the idle ones too.
+                    self.connector.replace(&with.http);
+                }
                 if self.connector.has_proxy() {
                     error.detail += "; see also MILLRACE_PROXY";
                 }
@@ -266,8 +322,7 @@ impl Transport {
             // A refusal is final, so its caller reports it, or falls back to an older feature.
             let error = result.as_ref().map_or_else(Some, |it| it.error.as_ref());
             if let Some(error) = error.filter(|it| is_faulty || it.is_transient) {
-                let subject = format!("an attempt at {} failed", self.urls[index]);
-                self.warn_of(&subject, call.route(), error);
+                self.warn_of_attempt(index, call, error);
             }
             if is_faulty {
                 lock(&self.nodes).failed(index);
@@ -278,7 +333,7 @@ impl Transport {
             untried -= 1;
             // One node with a bad certificate is no reason to give up on the others.
             if untried == 0 || !result.as_ref().is_err_and(|it| !it.is_transient) {
-                return result;
+                return result.map(|answer| (index, answer));
             }
         }
     }

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::control::{Inboxes, PauseHandle, Signal, StopHandle};
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Failure, Handler, Reporter, erase};
 use crate::health::Health;
@@ -28,6 +29,7 @@ tokio::task_local! {
 pub(crate) struct Workers {
     pub(crate) closing: CancellationToken,
     pub(crate) tasks: TaskTracker,
+    pub(crate) inboxes: Inboxes,
 }
 
 impl Workers {
@@ -56,20 +58,23 @@ pub struct Worker {
     reporter: Reporter,
     health: Health,
     handle: StopHandle,
-    stops: mpsc::UnboundedReceiver<Option<Duration>>,
+    signals: mpsc::UnboundedReceiver<Signal>,
 }
 
 impl Worker {
     pub(crate) fn new(queue: Arc<str>, leases: Leases, workers: Workers) -> Self {
         let options = Options {
             concurrency: 1,
-            ordered: false,
+            ordered: None,
+            follows_kind: false,
+            batch_max: 100,
+            batch_wait: Duration::from_secs(1),
             until_empty: false,
             lease: Duration::from_secs(30),
             handler_timeout: Duration::from_secs(3600),
             grace: Duration::from_secs(20),
         };
-        let (sender, stops) = mpsc::unbounded_channel();
+        let (sender, signals) = mpsc::unbounded_channel();
         Self {
             queue,
             leases,
@@ -78,7 +83,7 @@ impl Worker {
             reporter: Reporter::default(),
             health: Health::new(),
             handle: StopHandle(sender),
-            stops,
+            signals,
         }
     }
 
@@ -89,8 +94,24 @@ impl Worker {
     }
 
     /// Handles one message of a key at a time. Set it for FIFO queues, and only for those.
+    ///
+    /// `false` says that no order is intended. Without either, [`run`](Self::run) keeps no order,
+    /// and warns if that breaks a FIFO queue's. [`run_batches`](Self::run_batches) follows the
+    /// queue's kind.
     pub fn ordered(mut self, ordered: bool) -> Self {
-        self.options.ordered = ordered;
+        self.options.ordered = Some(ordered);
+        self
+    }
+
+    /// Sets the largest batch of [`run_batches`](Self::run_batches): 1 to 1,000, by default 100.
+    pub fn batch_max(mut self, messages: usize) -> Self {
+        self.options.batch_max = messages;
+        self
+    }
+
+    /// Sets how long a batch waits for more messages after its first, by default 1 s.
+    pub fn batch_wait(mut self, wait: Duration) -> Self {
+        self.options.batch_wait = wait.min(FOREVER);
         self
     }
 
@@ -140,7 +161,7 @@ impl Worker {
         self
     }
 
-    /// A handle that tells whether this worker is running and connected.
+    /// A handle that tells whether this worker is running, connected or paused, and its counts.
     pub fn health(&self) -> Health {
         self.health.clone()
     }
@@ -150,12 +171,23 @@ impl Worker {
         self.handle.clone()
     }
 
+    /// A handle that pauses and resumes this worker, also from its handler.
+    pub fn pause_handle(&self) -> PauseHandle {
+        PauseHandle {
+            signals: self.handle.0.clone(),
+            health: self.health.clone(),
+        }
+    }
+
     /// Works until it is stopped, and returns when all messages are settled.
     ///
     /// Each call of `handler` is a task. `Ok` acks the message, and a panic nacks it. An absent
     /// broker is waited out, and a permanent error stops the worker and is returned. Dropping the
     /// future stops the worker without grace, in the background: its handlers are cancelled, and
     /// dropped after 5 s.
+    ///
+    /// The ack waits for the events that the handler's task has put into a buffer. If one fails,
+    /// and the application has not awaited its result, the message is nacked.
     pub async fn run<H, F>(self, handler: H) -> Result<()>
     where
         H: Fn(Message) -> F + Send + Sync + 'static,
@@ -165,25 +197,67 @@ impl Worker {
     }
 
     /// Like [`run`](Self::run), and also stops when `shutdown` completes, such as on a signal.
-    pub async fn run_until<H, F>(self, handler: H, shutdown: impl Future) -> Result<()>
+    pub async fn run_until<H, F>(mut self, handler: H, shutdown: impl Future) -> Result<()>
     where
         H: Fn(Message) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
+        self.options.batch_max = 1;
+        let batch_handler = move |mut messages: Vec<Message>| handler(messages.swap_remove(0));
+
+        let handler = erase(self.queue.clone(), batch_handler);
+        self.work(handler, shutdown).await
+    }
+
+    /// Like [`run`](Self::run), with up to [`batch_max`](Self::batch_max) messages in each call.
+    ///
+    /// The handler's outcome is the verdict of each message that it has not settled through the
+    /// [`Queue`](crate::Queue). `concurrency` counts batches. In a FIFO queue, a nack or release
+    /// also releases the batch's later messages with that key.
+    pub async fn run_batches<H, F>(self, handler: H) -> Result<()>
+    where
+        H: Fn(Vec<Message>) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.run_batches_until(handler, pending::<()>()).await
+    }
+
+    /// Like [`run_batches`](Self::run_batches), and also stops when `shutdown` completes.
+    pub async fn run_batches_until<H, F>(mut self, handler: H, shutdown: impl Future) -> Result<()>
+    where
+        H: Fn(Vec<Message>) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.options.follows_kind = true;
+
+        let handler = erase(self.queue.clone(), handler);
+        self.work(handler, shutdown).await
+    }
+
+    async fn work(self, handler: Handler, shutdown: impl Future) -> Result<()> {
         self.check()
-            .inspect_err(|it| self.leases.warn("the worker cannot start", it))?;
-        let Workers { closing, tasks } = self.workers;
-        let (handler, own) = (erase(self.queue, handler), tasks.clone());
-        let marked: Handler =
-            Box::new(move |it| Box::pin(HANDLING.scope(own.clone(), handler(it))));
+            .inspect_err(|error| self.leases.warn("the worker cannot start", error))?;
+        let Workers {
+            closing,
+            tasks,
+            inboxes,
+        } = self.workers;
+        inboxes.add(self.leases.path.clone(), self.handle.0.clone());
+
+        let own_tasks = tasks.clone();
+        let marked: Handler = Box::new(move |messages, cancellation| {
+            Box::pin(HANDLING.scope(own_tasks.clone(), handler(messages, cancellation)))
+        });
         let pool = Pool::new(
             self.leases,
             self.options,
             marked,
             self.reporter,
             self.health,
+            self.signals,
         );
-        let mut task = pin!(tasks.spawn(pool.run(self.stops, closing)));
+        let mut task = pin!(tasks.spawn(pool.run(closing)));
+
         let guard = StopOnDrop(self.handle);
         let stop = async {
             shutdown.await;
@@ -201,6 +275,8 @@ impl Worker {
             Err(Error::new(ErrorKind::Closed, "the client is closed"))
         } else if !(1..=1000).contains(&self.options.concurrency) {
             Err(Error::invalid("concurrency must be from 1 to 1000"))
+        } else if !(1..=1000).contains(&self.options.batch_max) {
+            Err(Error::invalid("batch_max must be from 1 to 1000"))
         } else if !(3..=43_200).contains(&self.options.lease.as_secs()) {
             Err(Error::invalid("lease must be from 3 to 43200 seconds"))
         } else if self.options.handler_timeout.is_zero() {
@@ -208,22 +284,6 @@ impl Worker {
         } else {
             Ok(())
         }
-    }
-}
-
-/// Stops a [`Worker`]. Its methods return at once, and do nothing if the worker has ended.
-#[derive(Clone, Debug)]
-pub struct StopHandle(mpsc::UnboundedSender<Option<Duration>>);
-
-impl StopHandle {
-    /// Stops receiving, and cancels the handlers that still run after the worker's grace.
-    pub fn stop(&self) {
-        let _ = self.0.send(None);
-    }
-
-    /// Like [`stop`](Self::stop), with another grace. Of several stops, the earliest end applies.
-    pub fn stop_with_grace(&self, grace: Duration) {
-        let _ = self.0.send(Some(grace));
     }
 }
 

@@ -1,21 +1,27 @@
 //! A running worker: one task that owns all state, and starts handlers and requests.
 
+mod batch;
+mod handling;
 mod job;
+mod pace;
 mod receiving;
 mod settling;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::task::{self, JoinError, JoinSet};
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::job::{Job, Lease, Need, Stage};
+use self::batch::Batch;
+use self::job::Job;
+use self::pace::Pace;
 use self::receiving::Receiver;
 use self::settling::Extender;
+use crate::control::Signal;
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Failure, Handler, Reporter};
 use crate::health::{Health, Running};
@@ -28,7 +34,11 @@ const WIND_DOWN: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     pub(crate) concurrency: usize,
-    pub(crate) ordered: bool,
+    pub(crate) ordered: Option<bool>,
+    /// Whether the queue's kind decides if `ordered` is not given.
+    pub(crate) follows_kind: bool,
+    pub(crate) batch_max: usize,
+    pub(crate) batch_wait: Duration,
     pub(crate) until_empty: bool,
     pub(crate) lease: Duration,
     pub(crate) handler_timeout: Duration,
@@ -50,7 +60,6 @@ enum Phase {
 
 /// Applies the result of a request to the pool.
 type Completion = Box<dyn FnOnce(&mut Pool) + Send>;
-type Returned = Result<(task::Id, Result<(), Failure>), JoinError>;
 
 pub(crate) struct Pool {
     leases: Leases,
@@ -60,8 +69,13 @@ pub(crate) struct Pool {
     health: Health,
     _running: Running,
     phase: Phase,
-    /// By the order of their arrival.
-    jobs: BTreeMap<u64, Job>,
+    signals: UnboundedReceiver<Signal>,
+    /// As of the latest `review`.
+    is_paused: bool,
+    is_ordered: bool,
+    pace: Pace,
+    /// By their numbers, which follow the order of arrival.
+    batches: BTreeMap<u64, Batch>,
     arrivals: u64,
     handlers: JoinSet<Result<(), Failure>>,
     requests: JoinSet<Completion>,
@@ -83,6 +97,7 @@ impl Pool {
         handler: Handler,
         reporter: Reporter,
         health: Health,
+        signals: UnboundedReceiver<Signal>,
     ) -> Self {
         // A frozen node must leave time to try the others before a lease ends.
         leases.limit = options.lease / 6;
@@ -97,7 +112,11 @@ impl Pool {
             _running: health.start(),
             health,
             phase: Phase::Working,
-            jobs: BTreeMap::new(),
+            signals,
+            is_paused: false,
+            is_ordered: options.ordered.unwrap_or(options.follows_kind),
+            pace: Pace::default(),
+            batches: BTreeMap::new(),
             arrivals: 0,
             handlers: JoinSet::new(),
             requests: JoinSet::new(),
@@ -109,16 +128,12 @@ impl Pool {
         }
     }
 
-    /// Works until a stop is complete. `stops` carries the grace of each.
-    pub(crate) async fn run(
-        mut self,
-        mut stops: UnboundedReceiver<Option<Duration>>,
-        closing: CancellationToken,
-    ) -> Result<()> {
+    /// Works until a stop is complete.
+    pub(crate) async fn run(mut self, closing: CancellationToken) -> Result<()> {
         loop {
             tokio::select! {
                 biased;
-                Some(grace) = stops.recv() => self.stop(grace),
+                Some(signal) = self.signals.recv() => self.obey(signal),
                 () = closing.cancelled(), if self.is_working() => self.stop(None),
                 Some(done) = self.requests.join_next() => self.complete(done),
                 Some(returned) = self.handlers.join_next_with_id() => self.finish(returned),
@@ -131,6 +146,8 @@ impl Pool {
             while let Some(done) = self.requests.try_join_next() {
                 self.complete(done);
             }
+            self.read_signals();
+
             let now = Instant::now();
             self.review(now);
             if self.is_over(now) {
@@ -148,6 +165,20 @@ impl Pool {
         self.error.map_or(Ok(()), Err)
     }
 
+    fn read_signals(&mut self) {
+        while let Ok(signal) = self.signals.try_recv() {
+            self.obey(signal);
+        }
+    }
+
+    fn obey(&mut self, signal: Signal) {
+        match signal {
+            Signal::Stop(grace) => self.stop(grace),
+            Signal::Settled(receipts, verdict) => self.accept_verdict(&receipts, &verdict),
+            Signal::PauseChanged => {}
+        }
+    }
+
     fn is_working(&self) -> bool {
         self.phase == Phase::Working
     }
@@ -156,7 +187,7 @@ impl Pool {
     fn is_over(&mut self, now: Instant) -> bool {
         let give_up = match self.phase {
             Phase::Settling { give_up } => give_up,
-            Phase::Stopping { .. } if self.count(|it| it.lease == Lease::Held) == 0 => {
+            Phase::Stopping { .. } if !self.batches.values().any(Batch::delays_stop) => {
                 // With the broker away, a stop waits no longer than a lease lasts.
                 now + self.options.lease.min(self.leases.transport.timeout)
             }
@@ -211,6 +242,9 @@ impl Pool {
     }
 
     fn complete(&mut self, done: Result<Completion, JoinError>) {
+        // An extension that has failed because of the application's own verdict is no lost lease.
+        self.read_signals();
+
         match done {
             Ok(apply) => apply(self),
             Err(error) => self.fail(interrupted(error)),
@@ -225,143 +259,55 @@ impl Pool {
         now >= at
     }
 
-    fn count(&self, condition: impl Fn(&Job) -> bool) -> usize {
-        self.jobs.values().filter(|it| condition(it)).count()
+    /// All jobs with their numbers, in the order of their arrival.
+    fn jobs(&self) -> impl Iterator<Item = (u64, &Job)> {
+        self.batches.values().flat_map(Batch::numbered_jobs)
     }
 
-    /// A message whose ack can go with the receive no longer counts.
+    fn job(&self, number: u64) -> Option<&Job> {
+        let (first, batch) = self.batches.range(..=number).next_back()?;
+        batch.jobs.get((number - first) as usize)
+    }
+
+    fn job_mut(&mut self, number: u64) -> Option<&mut Job> {
+        let batch = self.batch_of(number)?;
+        batch.jobs.get_mut((number - batch.number) as usize)
+    }
+
+    fn batch_of(&mut self, job_number: u64) -> Option<&mut Batch> {
+        let (first, batch) = self.batches.range_mut(..=job_number).next_back()?;
+        (job_number - first < batch.jobs.len() as u64).then_some(batch)
+    }
+
+    fn count(&self, condition: impl Fn(&Job) -> bool) -> usize {
+        self.jobs().filter(|(_, job)| condition(job)).count()
+    }
+
+    fn taken_slots(&self) -> usize {
+        let batches = self.batches.values();
+        batches.filter(|batch| batch.takes_slot()).count()
+    }
+
     fn free_slots(&self) -> usize {
-        let taken = self.count(|it| it.lease != Lease::AckDue);
-        self.options.concurrency.saturating_sub(taken)
+        self.options.concurrency.saturating_sub(self.taken_slots())
     }
 
     /// Starts whatever is due. It runs after every change, and makes all decisions about time.
     fn review(&mut self, now: Instant) {
         self.due = now + Duration::from_secs(60);
-        for number in self.jobs.keys().copied().collect::<Vec<_>>() {
-            self.review_job(number, now);
+        self.is_paused = self.health.paused();
+
+        for number in self.batches.keys().copied().collect::<Vec<_>>() {
+            self.review_batch(number, now);
         }
-        self.jobs
-            .retain(|_, it| it.is_leased() || it.task.is_some());
+        self.batches.retain(|_, batch| !batch.is_over());
+
         self.start_handlers(now);
         self.receive_if_due(now);
         self.ack_if_due();
         self.send_verdicts_if_due();
         self.extend_if_due(now);
         self.fail_if_stuck(now);
-    }
-
-    fn review_job(&mut self, number: u64, now: Instant) {
-        let Some(job) = self.jobs.get_mut(&number) else {
-            return;
-        };
-        let grace_ends = match self.phase {
-            Phase::Working => None,
-            Phase::Stopping { grace_ends } => Some(grace_ends),
-            Phase::Settling { .. } => Some(now),
-        };
-        match job.need(now, &self.options, grace_ends) {
-            Need::Nothing(until) => self.due = until.map_or(self.due, |it| it.min(self.due)),
-            Need::Lose => self.lose(number, "it could not be extended in time"),
-            Need::Release => self.settle(number, Verdict::Release),
-            Need::Abort(verdict) => {
-                job.abort(now);
-                if job.lease == Lease::Held {
-                    self.settle(number, verdict);
-                }
-                let why = "it has not returned since its cancellation";
-                self.leases.warn("dropping a handler", why);
-            }
-            Need::Cancel { is_timed_out } => {
-                let mut verdict = Verdict::Release;
-                if is_timed_out {
-                    let reason = job::timed_out(self.options.handler_timeout);
-                    self.leases.warn("cancelling a handler", &reason);
-                    verdict = Verdict::Nack(None, Some(reason));
-                }
-                job.cancel(verdict, now);
-                self.due = now;
-            }
-        }
-    }
-
-    fn start_handlers(&mut self, now: Instant) {
-        // The broker frees a key when its lease ends, although a cancelled handler may still run.
-        // Messages that a subscription delivered without a key are ordered too, under its name.
-        let running = self
-            .jobs
-            .values()
-            .filter(|it| self.options.ordered && it.task.is_some());
-        let blocking = running.filter(|it| it.key.is_some() || it.cancellation.is_cancelled());
-        let mut busy: HashSet<_> = blocking.map(|it| it.key.clone()).collect();
-        for job in self.jobs.values_mut() {
-            if job.task.is_some() || job.lease != Lease::Held || busy.contains(&job.key) {
-                continue;
-            }
-            let Some(message) = job.start(now) else {
-                continue;
-            };
-            job.copy = self.reporter.hook.is_some().then(|| message.clone());
-            job.task = Some(self.handlers.spawn((self.handler)(*message)));
-            if self.options.ordered && job.key.is_some() {
-                busy.insert(job.key.clone());
-            }
-        }
-    }
-
-    fn finish(&mut self, returned: Returned) {
-        let (id, result) = returned.unwrap_or_else(|error| {
-            let id = error.id();
-            let failure = error
-                .try_into_panic()
-                .map_or_else(Failure::from, |it| Failure::panicked(&*it));
-            (id, Err(failure))
-        });
-        let has_id = |job: &Job| job.task.as_ref().is_some_and(|it| it.id() == id);
-        let Some((&number, job)) = self.jobs.iter_mut().find(|(_, it)| has_id(it)) else {
-            return;
-        };
-        job.task = None;
-        let verdict = match (mem::replace(&mut job.stage, Stage::Ended), result) {
-            _ if job.lease != Lease::Held => return,
-            // A cancelled handler that returns has not necessarily done its work.
-            (Stage::WindingDown(verdict, _), _) => verdict,
-            (_, Ok(())) => Verdict::Ack,
-            (_, Err(failure)) => {
-                let message = job.copy.as_deref();
-                self.reporter.report(&self.leases.path, &failure, message);
-                failure.verdict
-            }
-        };
-        self.settle(number, verdict);
-    }
-
-    fn lose(&mut self, number: u64, why: &str) {
-        if let Some(job) = self.jobs.get_mut(&number) {
-            self.due = Instant::now();
-            job.lease = Lease::Over;
-            job.cancel(Verdict::Release, self.due);
-            self.leases.warn("lost a lease", why);
-        }
-    }
-
-    /// Only a handler that blocks its thread outlasts being aborted.
-    fn fail_if_stuck(&mut self, now: Instant) {
-        if !self.is_working() || self.free_slots() > 0 || self.count(Job::is_settling) > 0 {
-            return;
-        }
-        let allowed = self.options.handler_timeout + self.options.grace;
-        let mut latest = None;
-        for job in self.jobs.values().filter(|it| it.task.is_some()) {
-            let Stage::Aborted(at) = job.stage else {
-                return;
-            };
-            latest = latest.max(Some((at + WIND_DOWN).max(job.since + allowed)));
-        }
-        if latest.is_some_and(|it| self.is_due(it, now)) {
-            let detail = format!("the handlers of {} block their threads", self.leases.path);
-            self.fail(Error::new(ErrorKind::HandlersStuck, detail));
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! How a worker receives: one request at a time, for its free slots.
 
 use std::fmt::Display;
+use std::mem;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -10,13 +11,15 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::Pool;
-use super::job::{Job, Lease};
+use super::batch::Batch;
+use super::job::Lease;
 use crate::error::{Error, Result};
 use crate::leases::{Received, Verdict};
-use crate::message::Message;
+use crate::message::{Leased, Message};
 use crate::retry::backoff;
 use crate::transport::Feature;
 
+const MESSAGES_MAX: usize = 1000;
 const POLL_SECONDS_MAX: u64 = 20;
 /// Between the starts of two long polls that return nothing.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -46,6 +49,7 @@ pub(super) struct Receiver {
     /// Whether the last receive found nothing, although messages are ready.
     is_held_back: bool,
     has_logged_held_back: bool,
+    has_warned_of_order: bool,
     hang_up: CancellationToken,
 }
 
@@ -57,6 +61,8 @@ struct Sent {
     is_named: bool,
     /// Whether the worker held no message.
     was_idle: bool,
+    /// Whether the worker had slowed down.
+    was_slow: bool,
 }
 
 impl Receiver {
@@ -68,6 +74,7 @@ impl Receiver {
             failures: 0,
             is_held_back: false,
             has_logged_held_back: false,
+            has_warned_of_order: false,
             hang_up: CancellationToken::new(),
         }
     }
@@ -90,9 +97,19 @@ impl Pool {
         let state = self.receiver.state;
         match state {
             State::IdleUntil(at) if self.is_working() => {
-                if !(self.is_due(at, now) || self.may_be_empty()) || self.free_slots() == 0 {
+                if self.is_paused
+                    || !(self.is_due(at, now) || self.may_be_empty())
+                    || self.room() == 0
+                {
                     return;
                 }
+
+                let pause_ends = self.pace.next_receive(now);
+                if !self.is_due(pause_ends, now) {
+                    return;
+                }
+                self.pace.record_receive();
+
                 // Acks are confirmed at once.
                 let acks = self.due_acks();
                 let state = if acks.is_empty() && !self.options.until_empty {
@@ -118,7 +135,48 @@ impl Pool {
         self.options.until_empty
             && self.receiver.failures == 0
             && !self.receiver.is_held_back
-            && (self.jobs.is_empty() || !self.due_acks().is_empty())
+            && (self.batches.is_empty() || !self.due_acks().is_empty())
+    }
+
+    /// How many more messages the latest batch takes.
+    fn room_in_batch(&self) -> usize {
+        self.batches.values().next_back().map_or(0, Batch::room)
+    }
+
+    /// How many more messages the worker takes.
+    fn room(&self) -> usize {
+        let batch_max = self.options.batch_max;
+        let taken = self.taken_slots() * batch_max - self.room_in_batch();
+        (self.options.concurrency * batch_max).saturating_sub(taken)
+    }
+
+    /// How many messages the next receive asks for.
+    fn wanted(&self, has_max_per_key: bool) -> usize {
+        if self.pace.is_slow() || (self.is_ordered && !has_max_per_key) {
+            return 1;
+        }
+
+        // A response may have several messages of a key, which must go to one batch.
+        let fits_one_batch = self.is_ordered && self.options.batch_max > 1;
+        match self.room_in_batch() {
+            0 if fits_one_batch => self.options.batch_max,
+            room if fits_one_batch => room,
+            _ => self.room().clamp(1, MESSAGES_MAX),
+        }
+    }
+
+    fn poll_seconds(&self, now: Instant) -> u64 {
+        // A lease counts from the start of its poll, so that is short.
+        let longest = (self.options.lease.as_secs() / 3).min(POLL_SECONDS_MAX);
+
+        // A poll for the rest of a batch must not outlast its wait. It would begin the next batch
+        // with a few messages, whose leases keep out the later ones of their keys.
+        match self.batches.values().next_back() {
+            Some(batch) if self.is_ordered && batch.room() > 0 => {
+                longest.min(batch.since.saturating_duration_since(now).as_secs())
+            }
+            _ => longest,
+        }
     }
 
     pub(super) fn warn_of_leases(&self, cause: impl Display) {
@@ -127,18 +185,18 @@ impl Pool {
     }
 
     fn receive(&mut self, state: State, acks: Vec<u64>, at: Instant) {
-        let (ordered, lease) = (self.options.ordered, self.options.lease.as_secs());
+        let ordered = self.is_ordered;
+        let lease = self.options.lease.as_secs();
         let has_max_per_key = ordered && self.leases.transport.supports(Feature::MaxPerKey);
         let is_poll = state == State::Polling;
         // A name costs the acks a commit of their own, so a busy unordered worker goes without.
         let is_named = ordered || is_poll || self.receiver.may_hold_leases;
         let fields = json!({
-            "max": if ordered && !has_max_per_key { 1 } else { self.free_slots().max(1) },
-            "max_per_key": has_max_per_key.then_some(1),
+            "max": self.wanted(has_max_per_key),
+            "max_per_key": has_max_per_key.then_some(self.options.batch_max),
             "attempt": is_named.then(|| self.receiver.name.to_string()),
             "ack": (!acks.is_empty()).then(|| self.receipts(&acks)),
-            // A lease counts from the start of its poll, so that is short.
-            "wait_seconds": if is_poll { (lease / 3).min(POLL_SECONDS_MAX) } else { 0 },
+            "wait_seconds": if is_poll { self.poll_seconds(at) } else { 0 },
             "visibility_seconds": lease,
         });
         self.mark(&acks, Lease::Settling);
@@ -165,7 +223,8 @@ impl Pool {
             acks,
             has_max_per_key,
             is_named,
-            was_idle: self.jobs.is_empty(),
+            was_idle: self.batches.is_empty(),
+            was_slow: self.pace.is_slow(),
         };
         self.spawn(request, |pool, result: Result<Received>| match result {
             Ok(received) => pool.received(sent, received),
@@ -201,7 +260,11 @@ impl Pool {
         }
     }
 
-    fn received(&mut self, sent: Sent, received: Received) {
+    fn received(&mut self, mut sent: Sent, received: Received) {
+        if received.is_fifo {
+            self.warn_if_order_is_broken();
+        }
+
         let is_empty = received.messages.is_empty();
         let is_stopping = !self.is_working();
         if self.options.until_empty && is_empty && sent.was_idle && !is_stopping {
@@ -223,7 +286,7 @@ impl Pool {
             receiver.name = Uuid::new_v4();
         }
         let mut again = Vec::new();
-        for (number, failure) in self.failures(sent.acks, received.failed) {
+        for (number, failure) in self.failures(mem::take(&mut sent.acks), received.failed) {
             match failure {
                 Some(it) if it.is_lost() => self.lose(number, "it ended before the ack"),
                 Some(_) => again.push(number),
@@ -231,17 +294,61 @@ impl Pool {
             }
         }
         self.repeat_acks(again);
-        for leased in received.messages {
-            self.arrivals += 1;
-            self.jobs
-                .insert(self.arrivals, Job::new(Message::new(leased), sent.at));
+        self.fill_batches(&sent, received.messages);
+    }
+
+    fn fill_batches(&mut self, sent: &Sent, messages: Vec<Leased>) {
+        let now = Instant::now();
+        if messages.is_empty()
+            && self.options.until_empty
+            && let Some(batch) = self.batches.values_mut().next_back()
+        {
+            batch.end_wait(now);
         }
+
+        let capacity = if sent.was_slow {
+            1
+        } else {
+            self.options.batch_max
+        };
+        for leased in messages {
+            self.arrivals += 1;
+            if sent.was_slow || self.room_in_batch() == 0 {
+                let batch = Batch::new(self.arrivals, capacity, now + self.options.batch_wait);
+                self.batches.insert(self.arrivals, batch);
+            }
+
+            if let Some(batch) = self.batches.values_mut().next_back() {
+                batch.add(Message::new(leased), sent.at, now);
+            }
+        }
+    }
+
+    fn warn_if_order_is_broken(&mut self) {
+        let is_unintended = self.options.ordered.is_none() && !self.is_ordered;
+        if !is_unintended || self.options.concurrency == 1 || self.receiver.has_warned_of_order {
+            return;
+        }
+
+        self.receiver.has_warned_of_order = true;
+        let advice = "set `ordered(true)` to keep it, or `ordered(false)` if none is needed";
+        let subject = "this is a FIFO queue, and concurrent handlers break its order";
+        self.leases.warn(subject, advice);
     }
 
     fn receive_failed(&mut self, sent: Sent, mut error: Error) {
         self.repeat_acks(sent.acks);
+
+        let is_standard = sent.has_max_per_key && error.code() == "conflicting_settings";
+        if is_standard && self.options.ordered.is_none() {
+            // The worker follows the queue's kind, which it has now learnt.
+            self.is_ordered = false;
+            self.receiver.state = State::IdleUntil(sent.at);
+            return;
+        }
+
         if sent.has_max_per_key {
-            if error.code() == "conflicting_settings" {
+            if is_standard {
                 error
                     .detail
                     .insert_str(0, "an ordered worker needs a FIFO queue: ");

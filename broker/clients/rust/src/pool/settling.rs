@@ -21,6 +21,8 @@ pub(super) struct Extender {
 
 impl Pool {
     pub(super) fn settle(&mut self, number: u64, verdict: Verdict) {
+        self.health.count(&verdict);
+
         match verdict {
             Verdict::Ack => self.mark(&[number], Lease::AckDue),
             _ => {
@@ -32,18 +34,20 @@ impl Pool {
 
     pub(super) fn mark(&mut self, numbers: &[u64], lease: Lease) {
         for number in numbers {
-            self.jobs.entry(*number).and_modify(|it| it.lease = lease);
+            if let Some(job) = self.job_mut(*number) {
+                job.lease = lease;
+            }
         }
     }
 
     pub(super) fn receipts(&self, numbers: &[u64]) -> Vec<String> {
-        let jobs = numbers.iter().filter_map(|it| self.jobs.get(it));
-        jobs.map(|it| it.receipt.clone()).collect()
+        let jobs = numbers.iter().filter_map(|number| self.job(*number));
+        jobs.map(|job| job.receipt.clone()).collect()
     }
 
     pub(super) fn due_acks(&self) -> Vec<u64> {
-        let due = self.jobs.iter().filter(|(_, it)| it.lease == Lease::AckDue);
-        due.map(|(number, _)| *number).take(RECEIPTS_MAX).collect()
+        let due = self.jobs().filter(|(_, job)| job.lease == Lease::AckDue);
+        due.map(|(number, _)| number).take(RECEIPTS_MAX).collect()
     }
 
     /// Pairs each job of a request with its failure, if it has one.
@@ -56,7 +60,7 @@ impl Pool {
             .into_iter()
             .map(|it| (it.receipt.clone(), it))
             .collect();
-        let pair = |number| Some((number, failed.remove(&self.jobs.get(&number)?.receipt)));
+        let pair = |number| Some((number, failed.remove(&self.job(number)?.receipt)));
         numbers.into_iter().filter_map(pair).collect()
     }
 
@@ -120,8 +124,8 @@ impl Pool {
             return;
         }
         let lease = self.options.lease;
-        let leased = self.jobs.iter().filter(|(_, it)| it.is_leased());
-        let mut leased: Vec<_> = leased.map(|(number, it)| (it.renewed, *number)).collect();
+        let leased = self.jobs().filter(|(_, job)| job.is_leased());
+        let mut leased: Vec<_> = leased.map(|(number, job)| (job.renewed, number)).collect();
         let oldest = leased.iter().min();
         if !oldest.is_some_and(|(renewed, _)| self.is_due(*renewed + lease / 3, now)) {
             self.extender = Extender::default();
@@ -154,7 +158,7 @@ impl Pool {
             Err(error) => return self.fail(error),
         };
         for (number, failure) in self.failures(numbers, failed) {
-            let Some(job) = self.jobs.get_mut(&number) else {
+            let Some(job) = self.job_mut(number) else {
                 continue;
             };
             match failure {

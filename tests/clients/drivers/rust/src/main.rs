@@ -1,63 +1,23 @@
 //! Drives the Rust library for the conformance suite. ../../../README.md has the protocol.
 
+mod handler;
 mod json;
 
-use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use millrace_client::{Client, Error, Failure, Health, Message, Queue, Report, StopHandle};
+use millrace_client::{Client, Error, Health, PauseHandle, Pending, Report, StopHandle};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::sync::oneshot;
 
+use crate::handler::{Calls, Handler};
 use crate::json::{Command, describe, event, show};
 
 /// A fault of the runner, or else an error of the library.
-type Fault = Box<dyn std::error::Error>;
+type Fault = Box<dyn std::error::Error + Send + Sync>;
 type Reply = Pin<Box<dyn Future<Output = Result<Value, Error>> + Send>>;
-
-/// The calls of the handler that wait for their `finish`.
-#[derive(Default)]
-struct Calls {
-    count: AtomicU64,
-    waiting: Mutex<HashMap<u64, oneshot::Sender<Result<(), Failure>>>>,
-}
-
-impl Calls {
-    fn waiting(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<Result<(), Failure>>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn handle(self: Arc<Self>, message: Message) -> Result<(), Failure> {
-        let number = self.count.fetch_add(1, Ordering::Relaxed) + 1;
-        let (finish, mut outcome) = oneshot::channel();
-        self.waiting().insert(number, finish);
-        println!("{}", json!({"call": number, "message": show(&message)}));
-        tokio::select! {
-            outcome = &mut outcome => return outcome?,
-            () = message.cancellation.cancelled() => println!("{}", json!({"cancelled": number})),
-        }
-        outcome.await?
-    }
-
-    fn finish(&self, it: Command) -> Result<(), Fault> {
-        let reason = it.reason.unwrap_or_default();
-        let outcome = match it.outcome.as_str() {
-            "fail" => Err(std::io::Error::other(reason).into()),
-            "retry" => Err(Failure::retry(reason, it.delay.map(Duration::from_secs))),
-            "reject" => Err(Failure::reject(reason)),
-            _ => Ok(()),
-        };
-        let finish = self.waiting().remove(&it.call).ok_or("no such call")?;
-        // The library may have dropped the handler since its cancellation.
-        let _ = finish.send(outcome);
-        Ok(())
-    }
-}
 
 /// Applies an option if the command has it.
 fn set<B, T>(builder: B, value: Option<T>, setter: impl FnOnce(B, T) -> B) -> B {
@@ -88,6 +48,7 @@ fn connect(it: Command) -> Result<Client, Error> {
 struct Driver {
     client: Option<Client>,
     worker: Option<StopHandle>,
+    pauser: Option<PauseHandle>,
     health: Option<Health>,
     calls: Arc<Calls>,
 }
@@ -104,16 +65,14 @@ impl Driver {
                 (worker, Some(grace)) => worker.stop_with_grace(Duration::from_secs(grace)),
                 (worker, None) => worker.stop(),
             },
-            "status" => {
-                let it = self.health.as_ref().ok_or("no worker")?;
-                let status = json!({"running": it.running(), "connected": it.connected()});
-                return Ok(Box::pin(async { Ok(status) }));
+            "pause" => self.pauser.as_ref().ok_or("no worker")?.pause(),
+            "resume" => self.pauser.as_ref().ok_or("no worker")?.resume(),
+            "status" | "counts" => {
+                let state = state(self.health.as_ref().ok_or("no worker")?, &it.op);
+                return Ok(Box::pin(async { Ok(state) }));
             }
             "publish" => {
-                let pending = match &it.topic {
-                    Some(topic) => client?.topic(topic).enqueue(event(it.event)?).await?,
-                    None => client?.queue(&it.queue).enqueue(event(it.event)?).await?,
-                };
+                let pending = enqueue(&client?, it).await?;
                 return Ok(Box::pin(async {
                     let it = pending.await?;
                     Ok(json!({
@@ -124,7 +83,7 @@ impl Driver {
                     }))
                 }));
             }
-            "work" => return Ok(self.work(&client?.queue(&it.queue), &it)),
+            "work" => return Ok(self.work(client?, &it)),
             "request" => {
                 let mut request = client?.request(it.method.parse()?, &it.path);
                 request = set(request, it.body, |r, body| r.json(&body));
@@ -139,16 +98,22 @@ impl Driver {
         Ok(Box::pin(async { Ok(Value::Null) }))
     }
 
-    fn work(&mut self, queue: &Queue, it: &Command) -> Reply {
-        let mut worker = set(queue.worker(), it.concurrency, |w, count| {
-            w.concurrency(count)
-        });
+    fn work(&mut self, client: Client, it: &Command) -> Reply {
+        let mut worker = set(
+            client.queue(&it.queue).worker(),
+            it.concurrency,
+            |w, count| w.concurrency(count),
+        );
         worker = set(worker, it.ordered, |w, is| w.ordered(is));
         worker = set(worker, it.lease, |w, s| w.lease(Duration::from_secs(s)));
         worker = set(worker, it.handler_timeout, |w, s| {
             w.handler_timeout(Duration::from_secs(s))
         });
         worker = set(worker, it.grace, |w, s| w.grace(Duration::from_secs(s)));
+        worker = set(worker, it.batch_max, |worker, max| worker.batch_max(max));
+        worker = set(worker, it.batch_wait, |worker, seconds| {
+            worker.batch_wait(Duration::from_secs(seconds))
+        });
         worker = worker.until_empty(it.until_empty);
         if it.on_error {
             worker = worker.on_error(|error, message| {
@@ -158,10 +123,37 @@ impl Driver {
         }
         self.health = Some(worker.health());
         self.worker = Some(worker.stop_handle());
-        let calls = self.calls.clone();
-        let run = worker.run(move |message| calls.clone().handle(message));
+        self.pauser = Some(worker.pause_handle());
+
+        let handler = Handler {
+            calls: self.calls.clone(),
+            client,
+            queue: it.queue.clone(),
+        };
+        if it.batch_max.is_some() {
+            let run = worker.run_batches(move |messages| handler.clone().handle_batch(messages));
+            return Box::pin(async { run.await.map(|()| Value::Null) });
+        }
+        let run = worker.run(move |message| handler.clone().handle(message));
         Box::pin(async { run.await.map(|()| Value::Null) })
     }
+}
+
+/// The reply to `counts` or `status`.
+fn state(health: &Health, op: &str) -> Value {
+    if op == "counts" {
+        let counts = health.counts();
+        return json!({"acks": counts.acks, "nacks": counts.nacks, "rejects": counts.rejects});
+    }
+    json!({"running": health.running(), "connected": health.connected(), "paused": health.paused()})
+}
+
+async fn enqueue(client: &Client, command: Command) -> Result<Pending, Fault> {
+    let event = event(command.event)?;
+    Ok(match &command.topic {
+        Some(topic) => client.topic(topic).enqueue(event).await?,
+        None => client.queue(&command.queue).enqueue(event).await?,
+    })
 }
 
 async fn plain_call(client: Client, it: Command) -> Result<Value, Error> {
