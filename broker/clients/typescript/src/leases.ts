@@ -55,8 +55,8 @@ export class Leases {
   }
 
   /** Asks the clock, since no timer fires while a handler blocks the event loop. */
-  isValid(lease: Lease): boolean {
-    if (now() >= lease.renewed + this.seconds) this.#end(lease, 'it could not be extended in time')
+  isValid(lease: Lease, time: number): boolean {
+    if (time >= lease.renewed + this.seconds) this.#end(lease, 'it could not be extended in time')
     return this.held.has(lease)
   }
 

@@ -239,25 +239,28 @@ export class Pool<T> {
   }
 
   /** Whether the worker still answers for the message, or the application has settled it. */
-  readonly #isKept = (delivery: Delivery<T>): boolean =>
-    delivery.ownVerb !== undefined || this.#leases.isValid(delivery.lease)
+  #isKept(delivery: Delivery<T>, time: number): boolean {
+    return delivery.ownVerb !== undefined || this.#leases.isValid(delivery.lease, time)
+  }
 
   #isIntact(batch: Batch<T>): boolean {
-    return batch.deliveries.every(this.#isKept)
+    const time = now()
+    return batch.deliveries.every((delivery) => this.#isKept(delivery, time))
+  }
+
+  /** When the first of the batch's leases runs out, unless it is extended. */
+  #expiryOf(batch: Batch<T>): number {
+    const earlier = (oldest: number, { lease }: Delivery<T>) =>
+      lease.renewed < oldest && !lease.isHandedOver && this.#leases.held.has(lease)
+        ? lease.renewed
+        : oldest
+    return batch.deliveries.reduce(earlier, Infinity) + this.#parts.options.leaseSeconds
   }
 
   /** Waits while the condition holds, and the deadline has not come. */
   async #waitWhile(batch: Batch<T>, condition: () => boolean, deadline: () => number) {
-    const { options, ended } = this.#parts
-
-    while (condition() && now() < deadline() && !ended.aborted) {
-      let wakeAt = deadline()
-      for (const { lease, ownVerb } of batch.deliveries) {
-        if (ownVerb || !this.#leases.isValid(lease)) continue
-        wakeAt = Math.min(wakeAt, lease.renewed + options.leaseSeconds)
-      }
-      // Looking at the leases may have ended one.
-      if (condition()) await batch.changed.wait(wakeAt)
+    while (condition() && now() < deadline() && !this.#parts.ended.aborted) {
+      await batch.changed.wait(Math.min(deadline(), this.#expiryOf(batch)))
     }
   }
 
@@ -341,8 +344,10 @@ export class Pool<T> {
     cancel.abort(new DOMException(reason, 'AbortError'))
 
     // A cancelled handler that returns has not necessarily done its work.
+    // Each lease is looked at, since that is what ends an expired one.
     const windDownEnds = now() + WIND_DOWN_SECONDS
-    const isWindingDown = () => !outcome && deliveries.some(this.#isKept)
+    const isWindingDown = () =>
+      !outcome && deliveries.filter((delivery) => this.#isKept(delivery, now())).length > 0
     await this.#waitWhile(batch, isWindingDown, () => windDownEnds)
     return verdict
   }
@@ -363,10 +368,11 @@ export class Pool<T> {
     const returnedKeys = new Set<string | undefined>()
     const decided: Lease[] = []
     const behindReturned: Lease[] = []
+    const time = now()
 
     for (const { message, lease, ownVerb } of batch.deliveries) {
       this.#inCalls.delete(lease.receipt)
-      if (!ownVerb && this.#leases.isValid(lease)) {
+      if (!ownVerb && this.#leases.isValid(lease, time)) {
         if (returnedKeys.has(message.key)) behindReturned.push(lease)
         else decided.push(lease)
       }
