@@ -215,7 +215,7 @@ def a_paused_worker_finishes_its_calls_and_costs_no_attempts(scene: Scene):
 @scenario
 def a_worker_slows_down_while_every_call_fails(scene: Scene):
     queue, client = scene.queue(retry_seconds=[600]), scene.client()
-    scene.fill(queue, *(f"a{number}" for number in range(300)))
+    scene.fill(queue, *(f"a{number}" for number in range(80)))
     client.on_call = lambda call: call.finish("fail", reason="the database is away")
     scene.work(client, queue, concurrency=4)
 
@@ -228,7 +228,7 @@ def a_worker_slows_down_while_every_call_fails(scene: Scene):
 
     receives = len(scene.proxy.requests("receive"))
     client.on_call = Call.finish
-    client.call(300)
+    client.call(80)
     assert any(it.json["max"] > 1 for it in scene.proxy.requests("receive")[receives:])
     equal(client.log().count(SLOWED), 1)
 

@@ -1,4 +1,5 @@
-//! `Millrace-Leader`, which names the node that served a forwarded request.
+//! The hints for clients: `Millrace-Leader`, which names the node that served a forwarded request,
+//! and `Millrace-Queue-Kind`.
 
 use std::time::Duration;
 
@@ -54,4 +55,15 @@ fn a_single_node_names_no_leader() {
     let broker = Broker::start();
     topic(&broker.client(), "orders");
     assert_eq!(hint(&broker.client(), "topics/orders/messages"), None);
+}
+
+#[test]
+fn a_receive_names_the_kind_of_its_queue() {
+    let broker = Broker::start();
+    let client = broker.client();
+    for kind in ["standard", "fifo", "fair", "priority"] {
+        queue_with(&client, kind, &json!({ "kind": kind }));
+        let response = client.post(&format!("/v1/queues/{kind}/receive"), &json!({}));
+        assert_eq!(response.header("millrace-queue-kind"), Some(kind));
+    }
 }
