@@ -43,8 +43,9 @@ add_library(millrace
 add_library(millrace::millrace ALIAS millrace)
 
 set_target_properties(millrace PROPERTIES POSITION_INDEPENDENT_CODE ON VERSION ${PROJECT_VERSION})
-set_source_files_properties(src/transport.cpp PROPERTIES
-    COMPILE_DEFINITIONS MILLRACE_VERSION="${MILLRACE_VERSION}")
+# As one translation unit, since the standard headers take most of the time of each source.
+set_target_properties(millrace PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
+target_compile_definitions(millrace PRIVATE MILLRACE_VERSION="${MILLRACE_VERSION}")
 target_compile_features(millrace PUBLIC cxx_std_17)
 target_include_directories(millrace PUBLIC
     $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>

@@ -27,7 +27,8 @@ def imitate_release_0_2(scene: Scene) -> None:
 def work_without_the_new_features(scene: Scene) -> None:
     client = scene.client()
     pass_events_unchanged(scene, client)
-    publish_past_a_full_queue(scene, client)
+    if scene.language not in scene.WITHOUT_PRODUCER:
+        publish_past_a_full_queue(scene, client)
 
     (queue, dead), client = scene.queue_with_dead_letters("fifo", 2), scene.client()
     scene.fill(queue, "a1", "a2", "a3", "b1")
@@ -74,6 +75,7 @@ def a_released_broker_works(scene: Scene):
 
 @scenario
 def a_batch_in_doubt_drops_only_the_parameter(scene: Scene):
+    scene.need_background_producer()
     client, to = scene.client(), {"queue": scene.queue()}
     held = hold_a_request(scene, client, to)
     replies = [client.publish(to, name, key="a") for name in ("a1", "a2")]

@@ -22,13 +22,26 @@ def hold_a_request(scene: Scene, client: Driver, to: dict[str, str]) -> Rule:
     return held
 
 
+def publish_in_turn(client: Driver, to: dict[str, str], events: dict) -> dict[str, Reply]:
+    client.publish(to, "first", key="first").ok()
+    replies = {}
+    for name, event in events.items():
+        reply = replies[name] = client.publish(to, name, **{"key": name[0], **event})
+        client.until("its result", lambda reply=reply: reply.line)
+    return replies
+
+
 def publish_together(
     scene: Scene, client: Driver, to: dict[str, str], events: dict
 ) -> dict[str, Reply]:
     """Publishes `first`, and then events that all wait for the next request.
 
-    The key of each is the first letter of its id, unless it has another.
+    The key of each is the first letter of its id, unless it has another. A library without a
+    producer has no such request, and sends the events one after the other.
     """
+    if scene.language in scene.WITHOUT_PRODUCER:
+        return publish_in_turn(client, to, events)
+
     held = hold_a_request(scene, client, to)
     replies = {k: client.publish(to, k, **{"key": k[0], **it}) for k, it in events.items()}
     client.ask("ping").ok()
@@ -91,6 +104,7 @@ def a_frozen_broker_gives_unknown_for_what_was_sent(scene: Scene):
 
 @scenario
 def calls_that_wait_share_a_request_and_keep_their_results_and_traces(scene: Scene):
+    scene.need_background_producer()
     client, queue = scene.client(), scene.queue()
     events = {f"{n % 7}-{n}": {"traceparent": traceparent(n)} for n in range(500)}
     replies = publish_together(scene, client, {"topic": scene.topic(queue)}, events)
@@ -106,6 +120,7 @@ def calls_that_wait_share_a_request_and_keep_their_results_and_traces(scene: Sce
 
 @scenario
 def a_batch_has_at_most_1000_events_or_512_kib(scene: Scene):
+    scene.need_background_producer()
     client, to = scene.client(), {"queue": scene.queue()}
     events = {f"s{n}": {"key": f"s{n}"} for n in range(1000)}
     sizes = {"a": 1, "b": 200, "c": 200, "d": 200, "e": 900, "f": 1}
@@ -135,11 +150,13 @@ def publish_past_a_full_queue(scene: Scene, client: Driver) -> None:
 
 @scenario
 def an_event_that_meets_a_full_queue_is_not_overtaken(scene: Scene):
+    scene.need_background_producer()
     publish_past_a_full_queue(scene, scene.client())
 
 
 @scenario
 def a_queue_that_stays_full_fails_the_event_and_those_behind_it(scene: Scene):
+    scene.need_background_producer()
     client, queue = scene.client(timeout=24), scene.queue(max_entries=1)
     events = {f"{key}{n}": {} for key in string.ascii_lowercase for n in (1, 2)}
     began, replies = time.monotonic(), publish_together(scene, client, {"queue": queue}, events)
@@ -168,6 +185,7 @@ def the_retry_after_of_a_full_queue_is_ignored(scene: Scene):
 
 @scenario
 def events_outlast_their_timeout_while_a_full_queue_makes_progress(scene: Scene):
+    scene.need_background_producer()
     client, queue = scene.client(timeout=24), scene.queue(max_entries=1)
     events = {f"{key}1": {} for key in string.ascii_lowercase}
     replies = publish_together(scene, client, {"queue": queue}, events)
@@ -253,10 +271,14 @@ def a_bad_event_fails_only_itself_and_its_key(scene: Scene):
         "d1": {"text": "x" * (5 << 20)},
         "e1": {},
     }
+    if scene.language in scene.WITHOUT_PRODUCER:
+        # Only in a buffer does an event wait behind another call's.
+        del events["a2"]
     replies = publish_together(scene, client, {"queue": queue}, events)
     error = replies["a1"].error("TooLarge", "message_too_large")
     equal((error["status"], bool(error["request_id"])), (413, True))
-    replies["a2"].error("EarlierEventFailed")
+    if "a2" in events:
+        replies["a2"].error("EarlierEventFailed")
     replies["c1"].error("Refused", "invalid_attribute")
     replies["d1"].error("TooLarge")
     replies["e1"].ok()
@@ -278,6 +300,7 @@ def the_error_for_too_many_bytes_names_base64(scene: Scene):
 
 @scenario
 def a_full_buffer_makes_publish_wait(scene: Scene):
+    scene.need_background_producer()
     client, to = scene.client(buffer_bytes=250_000), {"queue": scene.queue()}
     held, names = hold_a_request(scene, client, to), [f"a{n}" for n in range(10)]
     replies = [client.publish(to, name, key="a", text="x" * 100_000) for name in names]
@@ -294,6 +317,7 @@ def a_full_buffer_makes_publish_wait(scene: Scene):
 
 @scenario
 def stuck_destinations_block_the_others_only_at_twice_the_buffer(scene: Scene):
+    scene.need_background_producer()
     client, replies = scene.client(buffer_bytes=100_000), []
     stuck = [scene.queue(), scene.queue()]
     held = scene.proxy.on(
@@ -314,6 +338,7 @@ def stuck_destinations_block_the_others_only_at_twice_the_buffer(scene: Scene):
 
 @scenario
 def flush_and_close_wait_for_the_buffer_and_destinations_not_for_each_other(scene: Scene):
+    scene.need_background_producer()
     client = scene.client()
     for op in ("flush", "close"):
         to = {"queue": scene.queue()}

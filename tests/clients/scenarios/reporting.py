@@ -145,6 +145,7 @@ def a_worker_without_a_broker_is_running_but_not_connected(scene: Scene):
 
 @scenario
 def flush_reports_each_failure_once_and_what_its_limit_left_pending(scene: Scene):
+    scene.need_background_producer()
     client, to = scene.client(), {"queue": scene.queue()}
     client.publish({"topic": "missing"}, "a1").error("NotFound")
     client.publish({"topic": "missing"}, "b1")
@@ -165,6 +166,7 @@ def flush_reports_each_failure_once_and_what_its_limit_left_pending(scene: Scene
 
 @scenario
 def close_fails_the_events_that_outlast_its_limit(scene: Scene):
+    scene.need_background_producer()
     client, to = scene.client(), {"queue": scene.queue()}
     held = scene.proxy.on("messages", hold_request=True)
     sent = client.publish(to, "a1", key="a")
@@ -194,6 +196,7 @@ def close_cancels_handlers_in_time_to_release_their_messages(scene: Scene):
 
 @scenario
 def a_close_that_waits_for_events_says_so(scene: Scene):
+    scene.need_background_producer()
     client = scene.client()
     held = hold_a_request(scene, client, {"queue": scene.queue()})
     before, closed = client.log(), client.ask("close")

@@ -23,7 +23,11 @@ Outcome outcome_of_one(const std::exception_ptr& error) {
     try {
         std::rethrow_exception(error);
     } catch (const Retry& retry) {
-        return {{Verb::nack, retry.what(), std::clamp(retry.delay(), 0s, delay_max)}, nullptr};
+        std::optional<Seconds> delay = retry.delay();
+        if (delay) {
+            delay = std::clamp(*delay, 0s, delay_max);
+        }
+        return {{Verb::nack, retry.what(), delay}, nullptr};
     } catch (const Reject& reject) {
         return {{Verb::reject, reject.what()}, nullptr};
     } catch (const std::exception& exception) {

@@ -1,16 +1,23 @@
 #include "http.hpp"
 
 #include <curl/curl.h>
-#include <fcntl.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include <array>
 #include <new>
 
 #include "encoding.hpp"
+#include "silent_peer.hpp"
 
 namespace millrace::detail {
+
+template <auto release>
+struct Releaser {
+    template <typename Handle>
+    void operator()(Handle* handle) const {
+        release(handle);
+    }
+};
+
 namespace {
 
 constexpr std::size_t idle_connections_max = 64;
@@ -20,14 +27,6 @@ constexpr std::int64_t slow_uplink = 32 << 10;
 constexpr Duration poll_age_min = 500ms;
 // How often a waiting exchange looks at its flags.
 constexpr int flag_interval_ms = 100;
-
-template <auto release>
-struct Releaser {
-    template <typename Handle>
-    void operator()(Handle* handle) const {
-        release(handle);
-    }
-};
 
 using Easy = std::unique_ptr<CURL, Releaser<curl_easy_cleanup>>;
 using Multi = std::unique_ptr<CURLM, Releaser<curl_multi_cleanup>>;
@@ -75,7 +74,8 @@ HeaderList list_headers(const Headers& headers) {
         lines.emplace_back("content-type:");
     }
     for (const auto& [name, value] : headers) {
-        lines.push_back(name + (value.empty() ? ";" : ": " + value));
+        lines.push_back(name);
+        lines.back().append(value.empty() ? ";" : ": ").append(value);
     }
 
     HeaderList list;
@@ -207,14 +207,6 @@ std::string url_part(CURLU* url, CURLUPart part) {
     return owned ? text : "";
 }
 
-curl_socket_t duplicate_socket(void* socket, curlsocktype, curl_sockaddr*) noexcept {
-    return fcntl(*static_cast<int*>(socket), F_DUPFD_CLOEXEC, 0);
-}
-
-int skip_connecting(void*, curl_socket_t, curlsocktype) noexcept {
-    return CURL_SOCKOPT_ALREADY_CONNECTED;
-}
-
 }  // namespace
 
 /// The handles of libcurl that hold one connection, and serve one exchange at a time.
@@ -251,6 +243,7 @@ public:
         curl_multi_add_handle(multi_.get(), easy_.get());
         const std::optional<CURLcode> code = drive(transfer);
         Response& response = transfer.response;
+        last_code_ = code;
 
         if (code == CURLE_OK) {
             response.status = status(CURLINFO_RESPONSE_CODE);
@@ -268,6 +261,14 @@ public:
 
         curl_multi_remove_handle(multi_.get(), easy_.get());
         return std::move(response);
+    }
+
+    /// Why the last exchange could not load the certificates, if that is how it ended.
+    std::optional<std::string> loading_fault() const {
+        if (last_code_ == CURLE_SSL_CERTPROBLEM || last_code_ == CURLE_SSL_CACERT_BADFILE) {
+            return cause_of(*last_code_, error_text_);
+        }
+        return std::nullopt;
     }
 
 private:
@@ -323,12 +324,16 @@ private:
             if (transfer.is_unwanted() || transfer.is_too_silent()) {
                 return std::nullopt;
             }
+            if (transfer.request.on_waiting) {
+                transfer.request.on_waiting();
+            }
             curl_multi_poll(multi_.get(), nullptr, 0, flag_interval_ms, nullptr);
         }
     }
 
     std::shared_ptr<const Pem> pem_;
     ErrorText error_text_{};
+    std::optional<CURLcode> last_code_;
     Easy easy_;
     Multi multi_;
 };
@@ -338,37 +343,23 @@ std::string Response::header(const std::string& name) const {
     return entry == headers.end() ? "" : entry->second;
 }
 
-// libcurl loads certificates only for a handshake, so this begins one with a local socket pair
-// whose other end is silent. That needs no TLS library of our own, and nothing leaves the process.
+// libcurl loads certificates only for a handshake, so this begins one with a peer in this process.
+// That needs no TLS library of our own. Without such a peer, the first request finds the fault.
 std::optional<std::string> find_fault(const Pem& pem) {
-    const Easy easy = new_easy();
-    std::array<int, 2> sockets{};
-    if (socketpair(AF_UNIX, SOCK_STREAM, 0, sockets.data()) != 0) {
-        return "the process has no free file descriptor";
+    SilentPeer peer;
+    if (!peer.port()) {
+        return std::nullopt;
     }
-    shutdown(sockets[1], SHUT_WR);
 
-    ErrorText cause{};
-    configure_tls(easy.get(), pem);
-    curl_easy_setopt(easy.get(), CURLOPT_URL, "https://millrace.invalid/");
-    curl_easy_setopt(easy.get(), CURLOPT_PROXY, "");
-    curl_easy_setopt(easy.get(), CURLOPT_UNIX_SOCKET_PATH, "unused");
-    curl_easy_setopt(easy.get(), CURLOPT_OPENSOCKETFUNCTION, duplicate_socket);
-    curl_easy_setopt(easy.get(), CURLOPT_OPENSOCKETDATA, sockets.data());
-    curl_easy_setopt(easy.get(), CURLOPT_SOCKOPTFUNCTION, skip_connecting);
-    curl_easy_setopt(easy.get(), CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(easy.get(), CURLOPT_ERRORBUFFER, cause.data());
+    Request request;
+    request.method = "GET";
+    request.path = "/";
+    request.timeout = 10s;
+    request.on_waiting = [&peer] { peer.hang_up(); };
 
-    const CURLcode code = curl_easy_perform(easy.get());
-    curl_easy_setopt(easy.get(), CURLOPT_ERRORBUFFER, nullptr);
-    close(sockets[0]);
-    close(sockets[1]);
-
-    if (code == CURLE_SSL_CERTPROBLEM || code == CURLE_SSL_CACERT_BADFILE ||
-        code == CURLE_BAD_FUNCTION_ARGUMENT) {
-        return cause_of(code, cause);
-    }
-    return std::nullopt;
+    Connection connection({}, std::make_shared<Pem>(pem));
+    connection.exchange("https://127.0.0.1:" + std::to_string(*peer.port()), request, {});
+    return connection.loading_fault();
 }
 
 std::optional<Url> parse_url(const std::string& text) {

@@ -39,6 +39,8 @@ struct Request {
     /// Ends a long poll, unless it is young or its response has begun.
     const Flag* hang_up = nullptr;
     std::function<void()> on_connected;
+    /// Is called before each wait for the node.
+    std::function<void()> on_waiting;
 };
 
 struct Response {

@@ -11,4 +11,4 @@ add_executable(readme readme.cpp)
 
 file(GLOB test_sources tests/*.cpp)
 add_executable(tests ${test_sources})
-set_target_properties(tests PROPERTIES OUTPUT_NAME test)
+set_target_properties(tests PROPERTIES OUTPUT_NAME test UNITY_BUILD ON)

@@ -177,8 +177,11 @@ void end_call(const json& finish) {
         if (outcome == "fail") {
             throw std::runtime_error(reason);
         }
-        if (outcome == "retry") {
+        if (outcome == "retry" && finish.contains("delay")) {
             throw millrace::Retry(seconds(finish["delay"].get<int>()), reason);
+        }
+        if (outcome == "retry") {
+            throw millrace::Retry(reason);
         }
         if (outcome == "reject") {
             throw millrace::Reject(reason);

@@ -18,16 +18,20 @@ namespace detail {
 class Pool;
 }
 
-/// A handler throws this to get its message again after a delay of its own choice.
+/// A handler throws this to get its message again. Unlike another exception, it is no error.
 class Retry : public std::runtime_error {
 public:
+    /// After the queue's `retry_seconds`.
+    explicit Retry(const std::string& reason = "") : std::runtime_error(reason) {}
     explicit Retry(std::chrono::seconds delay, const std::string& reason = "")
         : std::runtime_error(reason), delay_(delay) {}
+    /// A delay needs its unit, and 0 would pass for a null pointer to a reason.
+    explicit Retry(int, const std::string& = "") = delete;
 
-    std::chrono::seconds delay() const noexcept { return delay_; }
+    std::optional<std::chrono::seconds> delay() const noexcept { return delay_; }
 
 private:
-    std::chrono::seconds delay_;
+    std::optional<std::chrono::seconds> delay_;
 };
 
 /// A handler throws this to dead-letter its message, or delete it without a dead-letter queue.
