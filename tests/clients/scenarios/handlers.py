@@ -168,7 +168,8 @@ def a_worker_never_breaks_the_order_of_a_fifo_queue_silently(scene: Scene):
 
 @scenario
 def a_worker_that_needs_no_order_or_keeps_it_gets_no_warning(scene: Scene):
-    for kind, concurrency, ordered in [("fifo", 2, False), ("fifo", 1, None), ("standard", 2, None)]:
+    cases = [("fifo", 2, False), ("fifo", 1, None), ("standard", 2, None)]
+    for kind, concurrency, ordered in cases:
         queue, client = scene.queue(kind=kind), scene.client()
         scene.fill(queue, "a1", "a2")
         worker = scene.work(client, queue, concurrency=concurrency, ordered=ordered)

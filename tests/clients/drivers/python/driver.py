@@ -99,10 +99,8 @@ def error_for(order: dict[str, Any]) -> Exception | None:
 
 def wrapped(error: Exception) -> Exception:
     """Python 3.10 has no exception groups."""
-    if sys.version_info < (3, 11):
-        return error
-    else:
-        return builtins.ExceptionGroup("a task failed", [error])
+    group = getattr(builtins, "ExceptionGroup", None)
+    return group("a task failed", [error]) if group else error
 
 
 def create_worker(queue: str, **options: Any) -> millrace.Worker:
