@@ -100,8 +100,9 @@ export function newEvent(options: EventOptions): CloudEvent {
     time: new Date().toISOString(),
     ...extensions,
   }
-  // As a number, the broker takes only 32 bits.
-  const partitionkey = Number.isFinite(key) || typeof key === 'bigint' ? String(key) : key
+  // The broker takes only 32-bit integers as numbers. Those stay numbers, which filters may match.
+  const isRefusedNumber = Number.isFinite(key) && !Object.is(Number(key) | 0, key)
+  const partitionkey = isRefusedNumber || typeof key === 'bigint' ? String(key) : key
   const more = { subject, partitionkey, datacontenttype: contentType, traceparent, tracestate }
   for (const [name, value] of Object.entries(more)) if (value != null) event[name] = value
   if (delaySeconds != null) {

@@ -170,10 +170,10 @@ test('stop and close still work as listeners of a signal', async () => {
   assert.equal(await own.close('SIGTERM' as never), undefined)
 })
 
-test('a numeric key is sent as text', async () => {
+test('a key that is too long for a number is sent as text', async () => {
   const queue = await newQueue()
   await Promise.all([7, 3_000_000_000].map((key) => queue.send(1, { key: key as never })))
 
   const messages = await queue.receive({ max: 2 })
-  assert.deepEqual(messages.map(({ event }) => event.partitionkey), ['7', '3000000000'])
+  assert.deepEqual(messages.map(({ event }) => event.partitionkey), [7, '3000000000'])
 })
