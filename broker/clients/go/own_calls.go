@@ -58,8 +58,18 @@ func (c *ownCalls) endSend(send *Pending) {
 	c.end()
 }
 
+// awaitOwnCalls is await for the handler that ctx comes from, if any.
+func awaitOwnCalls(ctx context.Context) error {
+	if calls, _ := ctx.Value(ownCallsKey{}).(*ownCalls); calls != nil {
+		return calls.await(ctx)
+	}
+	return nil
+}
+
 // await waits for the open calls, and returns the first failure that nobody has taken.
 func (c *ownCalls) await(ctx context.Context) error {
+	defer notify(c.ended) // Another goroutine of the handler may wait too.
+
 	for {
 		if isIdle, err := c.result(); isIdle {
 			return err

@@ -21,6 +21,8 @@ type job struct {
 	renewed      time.Time // When the request that set the lease was sent. It began no earlier.
 	batch        *batch
 
+	isFirstAttempt bool
+
 	lease   leaseState
 	outcome verdict // Set once it is settling.
 	// The verdict that the application has given. Any goroutine may set it, through openVerdicts.
@@ -145,7 +147,8 @@ func (p *pool) admit(messages []*Message, sent time.Time) {
 		}
 
 		j := &job{
-			message: message, receipt: message.Receipt, key: message.Key, renewed: sent, batch: b,
+			isFirstAttempt: message.ReceiveCount <= 1,
+			message:        message, receipt: message.Receipt, key: message.Key, renewed: sent, batch: b,
 		}
 		p.jobs = append(p.jobs, j)
 		b.jobs = append(b.jobs, j)

@@ -8,9 +8,13 @@ import (
 // After so many messages in a row, the fault is probably the handler's and not theirs.
 const failuresToSlowDown = 10
 
+// A retry that fails again may be a bad message, which must not hold up the good ones behind it.
+const retryPauseLevel = 3
+
 // slowdown keeps a handler that cannot work from using up the attempts of the whole queue.
 type slowdown struct {
-	failures  int // The messages in a row whose calls have failed or timed out.
+	failures  int  // The messages in a row whose calls have failed or timed out.
+	wasRetry  bool // Whether the latest of those calls had no message on its first attempt.
 	pauses    int
 	pauseEnds time.Time // Zero until the next receive is otherwise due.
 }
@@ -25,6 +29,7 @@ func (p *pool) noteEnding(b *batch, hasFailed bool) {
 
 	wasActive := p.slowdown.isActive()
 	p.slowdown.failures += len(b.jobs)
+	p.slowdown.wasRetry = !b.hasFirstAttempt()
 	if p.slowdown.isActive() && !wasActive {
 		reason := fmt.Sprint("the handler failed for ", p.slowdown.failures, " messages in a row")
 		p.warn("slowing down until a call succeeds", reason)
@@ -41,7 +46,11 @@ func (p *pool) passSlowdown() bool {
 
 	if s.pauseEnds.IsZero() {
 		s.pauses++
-		s.pauseEnds = p.now.Add(backoff(s.pauses))
+		level := s.pauses
+		if s.wasRetry {
+			level = least(level, retryPauseLevel)
+		}
+		s.pauseEnds = p.now.Add(backoff(level))
 	}
 	if !p.reached(s.pauseEnds) {
 		return false
@@ -49,4 +58,13 @@ func (p *pool) passSlowdown() bool {
 
 	s.pauseEnds = time.Time{}
 	return true
+}
+
+func (b *batch) hasFirstAttempt() bool {
+	for _, j := range b.jobs {
+		if j.isFirstAttempt {
+			return true
+		}
+	}
+	return false
 }

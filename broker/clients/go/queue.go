@@ -21,8 +21,12 @@ func (c *Client) Queue(name string) *Queue {
 	return &Queue{c, name, "/v1/queues/" + url.PathEscape(name)}
 }
 
-// Ack deletes messages.
+// Ack deletes messages. In a handler it first waits for that handler's sends, and returns a failure
+// that nobody has taken instead.
 func (q *Queue) Ack(ctx context.Context, receipts ...string) error {
+	if err := awaitOwnCalls(ctx); err != nil {
+		return err
+	}
 	return q.settle(ctx, verdict{verb: "ack"}, receipts)
 }
 

@@ -130,6 +130,22 @@ def a_handlers_own_verdict_stands(scene: Scene):
 
 
 @scenario
+def a_handlers_own_ack_waits_for_its_earlier_sends(scene: Scene):
+    (queue, dead), client = scene.queue_with_dead_letters("standard", 1), scene.client()
+    output = scene.queue()
+    scene.fill(queue, "a1", "b1")
+    scene.work(client, queue)
+
+    for number, to in enumerate([{"topic": "missing"}, {"queue": output}], 1):
+        call = client.call(number)
+        call.finish(steps=[send(to, call.id), {"op": "ack", "receipts": [call.message["receipt"]]}])
+
+    scene.wait_until_empty(queue)
+    equal((scene.ids(dead), scene.ids(output)), (["a1"], ["b1"]))
+    equal(settlements(scene, client.call(2).message["receipt"]), ["ack"])
+
+
+@scenario
 def a_verdict_that_is_wrapped_in_another_error_keeps_its_meaning(scene: Scene):
     (queue, dead), client = scene.queue_with_dead_letters("standard", 5), scene.client()
     scene.fill(queue, "a1", "b1")
@@ -232,6 +248,22 @@ def a_worker_slows_down_while_every_call_fails(scene: Scene):
     client.call(80)
     assert any(it.json["max"] > 1 for it in scene.proxy.requests("receive")[receives:])
     equal(client.log().count(SLOWED), 1)
+
+
+@scenario
+def bad_messages_that_keep_returning_hardly_slow_a_worker(scene: Scene):
+    """With long pauses, these calls would outlast the patience of the suite."""
+    queue, client = scene.queue(retry_seconds=[0]), scene.client()
+    scene.fill(queue, *(f"a{number}" for number in range(12)))
+    client.on_call = lambda call: call.finish("fail" if call.id[0] == "a" else "ack", reason="bad")
+    scene.work(client, queue, concurrency=4)
+
+    wait_for_log(client, SLOWED)
+    began, calls_before = time.monotonic(), len(client.calls)
+    client.call(calls_before + 130)
+    assert time.monotonic() - began > 10, "it did not slow down"
+    scene.fill(queue, "b1")
+    client.until("the good message", lambda: any(call.id == "b1" for call in client.calls))
 
 
 @scenario

@@ -10,6 +10,8 @@ namespace {
 constexpr Duration wind_down = 5s;
 constexpr std::size_t failures_before_slowing = 10;
 
+bool is_retry(const Message& message) { return message.receive_count > 1; }
+
 bool has_lost_one(const LeaseList& leases) {
     return std::any_of(leases.begin(), leases.end(),
                        [](const auto& lease) { return lease->state == Lease::State::lost; });
@@ -135,6 +137,8 @@ bool Calls::has_wanted_call() {
 }
 
 bool Calls::is_failing() const { return failure_streak_ >= failures_before_slowing; }
+
+bool Calls::has_failed_retry() const { return has_failed_retry_; }
 
 bool Calls::are_all_overdue() {
     const BatchOptions& options = context_.options;
@@ -296,6 +300,7 @@ void Calls::settle(const Batch& batch, const Verdict& verdict) {
 void Calls::note_failure(const Batch& batch) {
     const bool was_failing = is_failing();
     failure_streak_ += batch.messages.size();
+    has_failed_retry_ = std::all_of(batch.messages.begin(), batch.messages.end(), is_retry);
 
     if (is_failing() && !was_failing) {
         context_.warn("the handler fails for every message; slowing down until a call succeeds");

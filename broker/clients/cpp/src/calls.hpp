@@ -42,6 +42,8 @@ public:
     bool has_wanted_call();
     /// Whether so many calls in a row have failed that the worker should hold back.
     bool is_failing() const;
+    /// Whether the latest failed call had no message on its first attempt.
+    bool has_failed_retry() const;
     /// Whether there are calls, and all have outlasted their timeout and then the grace.
     bool are_all_overdue();
 
@@ -86,6 +88,7 @@ private:
     std::mutex running_mutex_;
     /// The messages whose calls have failed since one did not.
     std::size_t failure_streak_ = 0;
+    bool has_failed_retry_ = false;
 
     // Last, so that the handlers end before what they use.
     Threads threads_;

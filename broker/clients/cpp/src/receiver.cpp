@@ -58,7 +58,13 @@ bool Receiver::has_rested() {
     }
 
     if (!rest_ends_) {
-        rest_ends_ = context_.loop.now() + backoff(++slow_receives_);
+        // A retry that fails again may be a bad message, which must not hold up the good ones.
+        constexpr int retry_level = 3;
+        int level = ++slow_receives_;
+        if (calls_.has_failed_retry()) {
+            level = std::min(level, retry_level);
+        }
+        rest_ends_ = context_.loop.now() + backoff(level);
     }
     return context_.loop.reached(*rest_ends_);
 }

@@ -51,6 +51,10 @@ class Handlers(WithQueue, unittest.TestCase):
             await asyncio.to_thread(self.missing.publish, 1)
             await self.client.aflush()
 
+        async def starts_a_task(_):
+            asyncio.ensure_future(self.missing.publish(1))
+            await asyncio.sleep(0)
+
         async def catches(_):
             await asyncio.gather(self.missing.publish(1), return_exceptions=True)
 
@@ -64,7 +68,13 @@ class Handlers(WithQueue, unittest.TestCase):
             self.missing.publish(1).add_done_callback(repr)
 
         with millrace.Client() as other:
-            for handler in (ignores, only_waits, ignores_a_request, uses_another_client):
+            for handler in (
+                ignores,
+                only_waits,
+                starts_a_task,
+                ignores_a_request,
+                uses_another_client,
+            ):
                 self.assertEqual(self.handle_one(handler), NACKED, handler)
                 self.assertIsInstance(self.errors.pop(), millrace.NotFound)
         for handler in (catches, adds_a_callback):

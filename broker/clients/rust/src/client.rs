@@ -17,6 +17,7 @@ use crate::producer::{DropWarning, Pending, Producer};
 use crate::receive::{Arguments, Receives};
 use crate::request::{Request, escape};
 use crate::retry::{FOREVER, Retries};
+use crate::sends::Sends;
 use crate::transport::Transport;
 use crate::worker::{Worker, Workers};
 
@@ -207,6 +208,13 @@ impl Queue {
 
     /// Deletes the messages.
     pub async fn ack(&self, receipts: &[impl AsRef<str>]) -> Result<()> {
+        // A handler's ack must not overtake the sends that it began.
+        if let Some(sends) = Sends::current()
+            && let Some(error) = sends.ignored_failure().await
+        {
+            return Err(error);
+        }
+
         self.settle(receipts, Verdict::Ack).await
     }
 

@@ -27,6 +27,11 @@ impl Sends {
         CURRENT.scope(self.clone(), handler)
     }
 
+    /// Returns those of the handler whose task this is.
+    pub(crate) fn current() -> Option<Self> {
+        CURRENT.try_with(Self::clone).ok()
+    }
+
     /// Waits for all results, and returns the first failure that the application has ignored.
     pub(crate) async fn ignored_failure(&self) -> Option<Error> {
         let mut changes = self.0.subscribe();
@@ -58,7 +63,7 @@ pub(crate) struct OwnSend {
 impl OwnSend {
     /// Returns `None` outside the task of a handler.
     pub(crate) fn begin() -> Option<Self> {
-        let sends = CURRENT.try_with(Sends::clone).ok()?;
+        let sends = Sends::current()?;
         sends.0.send_modify(|state| state.unfinished += 1);
 
         Some(Self {

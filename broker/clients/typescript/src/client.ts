@@ -5,7 +5,7 @@ import { withBase64Hint } from './errors.js'
 import { bytesOf, encodeEvent, newEvent } from './events.js'
 import type { Accepted, EventOptions, Message } from './events.js'
 import { checkHandler, type BatchHandler, type Handler } from './handler.js'
-import { owned } from './handling.js'
+import { earlierSends, owned } from './handling.js'
 import type { RawJson } from './json.js'
 import { batchSettings, clientSettings, workSettings } from './options.js'
 import type { BatchOptions, ClientOptions, WorkOptions } from './options.js'
@@ -206,9 +206,15 @@ export class Queue<T = unknown> {
     const settled = this.#session.track(() => {
       const verdict = readVerdict()
       const receipts = [messages].flat().map(receiptOf)
-      const request = this.#sendVerdict(receipts, verdict)
-      if (verdict.verb !== 'extend') this.#session.claim(receipts, verdict.verb, request)
-      return request
+      const send = () => {
+        const request = this.#sendVerdict(receipts, verdict)
+        if (verdict.verb !== 'extend') this.#session.claim(receipts, verdict.verb, request)
+        return request
+      }
+
+      // A handler's ack becomes the verdict only when its earlier sends have succeeded.
+      const sends = verdict.verb === 'ack' ? earlierSends() : undefined
+      return sends ? sends.then(send) : send()
     })
 
     // A call with invalid arguments gives no verdict, so a handler that ignores it must not ack.

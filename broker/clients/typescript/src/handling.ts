@@ -50,6 +50,8 @@ export class Handling {
   readonly #finished = new Bell()
   #failures: Failure[] = []
   #pending = 0
+  /** The unfinished calls, other than those that settle messages. */
+  readonly #sends = new Set<Promise<unknown>>()
   #isOpen = true
 
   /** `onIgnored` gets the failures that neither the application nor the verdict has taken. */
@@ -69,9 +71,7 @@ export class Handling {
       this.waiters = []
       if (this.#pending) await this.#waitForWork(signal)
 
-      const ignored = this.#failures.find(
-        (failure) => failure.failsHandler && !failure.promise.isObserved,
-      )
+      const ignored = this.#ignoredFailure()
       if (!ignored) return
       this.#failures = this.#failures.filter((failure) => failure.error !== ignored.error)
       throw ignored.error
@@ -81,19 +81,41 @@ export class Handling {
   }
 
   /** Makes the verdict wait for the work. Returns the promise to give to the application. */
-  adopt<T>(work: Promise<T>, failsHandler: (error: unknown) => boolean = () => true): Promise<T> {
+  adopt<T>(work: Promise<T>, failsHandler?: (error: unknown) => boolean): Promise<T> {
     const promise = new WatchedPromise<T>((resolve, reject) => void work.then(resolve, reject))
     const finish = () => {
+      this.#sends.delete(work)
       if (--this.#pending === 0) this.#finished.ring()
     }
 
     this.#pending++
+    if (!failsHandler) this.#sends.add(work)
     promise.watch(finish, (error) => {
-      if (this.#isOpen) this.#failures.push({ promise, error, failsHandler: failsHandler(error) })
+      const failure = { promise, error, failsHandler: failsHandler?.(error) ?? true }
+      if (this.#isOpen) this.#failures.push(failure)
       else if (!promise.isObserved) this.#onIgnored(error)
       finish()
     })
     return promise
+  }
+
+  /** Waits for the sends so far, and rejects unless the handler's message may be acked. */
+  earlierSends(): Promise<void> | undefined {
+    if (!this.#sends.size && !this.#ignoredFailure()) return undefined
+
+    return Promise.allSettled(this.#sends).then(async (results) => {
+      await nextTurn()
+      const ignored = this.#ignoredFailure()
+      if (ignored) throw ignored.error
+
+      // A handler that has ended meanwhile no longer knows which failures it has seen.
+      const rejected = results.find((result) => result.status === 'rejected')
+      if (rejected && !this.#isOpen) throw rejected.reason
+    })
+  }
+
+  #ignoredFailure(): Failure | undefined {
+    return this.#failures.find((failure) => failure.failsHandler && !failure.promise.isObserved)
   }
 
   async #waitForWork(signal: AbortSignal): Promise<void> {
@@ -129,6 +151,12 @@ export function isAwaitedBy(waiter: object): boolean {
 export function owned<T>(call: Promise<T>, failsHandler?: (error: unknown) => boolean): Promise<T> {
   const handling = context.getStore()
   return handling?.isOpen ? handling.adopt(call, failsHandler) : call
+}
+
+/** @internal What an ack must wait for, if a handler with unfinished or failed sends makes it. */
+export function earlierSends(): Promise<void> | undefined {
+  const handling = context.getStore()
+  return handling?.isOpen ? handling.earlierSends() : undefined
 }
 
 /** @internal Notes the processes and threads that handlers start, until the result is called. */

@@ -81,6 +81,8 @@ export class Pool<T> {
   /** The batch that takes further messages until it is due. */
   #filling?: { batch: Batch<T>; due: number }
   #failuresInARow = 0
+  /** Whether the latest call has failed, and had no message on its first attempt. */
+  hasFailedRetry = false
 
   constructor(parts: WorkerParts, caller: Caller<T>) {
     this.#parts = parts
@@ -355,6 +357,8 @@ export class Pool<T> {
   #noteEnd(batch: Batch<T>, hasFailed: boolean): void {
     const wasSlowed = this.isSlowed
     this.#failuresInARow = hasFailed ? this.#failuresInARow + batch.deliveries.length : 0
+    this.hasFailedRetry =
+      hasFailed && batch.deliveries.every(({ message }) => message.receiveCount > 1)
     if (wasSlowed || !this.isSlowed) return
 
     const { queue, log } = this.#parts

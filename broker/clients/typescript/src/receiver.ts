@@ -13,6 +13,8 @@ const POLL_SECONDS_MAX = 20
 // Between the starts of two polls that return nothing.
 const POLL_INTERVAL_SECONDS = 0.5
 const RETRY_AFTER_SECONDS_MAX = 30
+// A retry that fails again may be a bad message, which must not hold up the good ones behind it.
+const RETRY_PAUSE_LEVEL = 3
 
 /** @internal */
 export class Receiver<T> {
@@ -115,7 +117,8 @@ export class Receiver<T> {
   }
 
   async #slowDown(): Promise<void> {
-    const pauseEnds = now() + backoff(++this.#slowedReceives)
+    const levelMax = this.#pool.hasFailedRetry ? RETRY_PAUSE_LEVEL : Infinity
+    const pauseEnds = now() + backoff(Math.min(++this.#slowedReceives, levelMax))
     this.#leases.expectReceive(false)
 
     while (this.#pool.isSlowed && !this.#isStopping && now() < pauseEnds) {

@@ -22,7 +22,7 @@ from ._options import Seconds, checks_options, to_seconds, whole_seconds
 from ._pool import Options
 from ._producer import Report
 from ._receive import Receive
-from ._scope import own, own_settlement
+from ._scope import open_sends, own, own_settlement, raise_ignored_failure
 from ._session import Sessions, drain_if_exiting
 from ._tls import Tls
 from ._tracing import start_send
@@ -422,7 +422,15 @@ class Queue(_Destination):
         subject = f"the {verb} of messages of {self._path}"
         session = self._client._sessions.current()
 
+        ended: Future[None] = running()
+        # A handler's ack becomes the verdict only when its earlier sends have succeeded.
+        earlier_sends = open_sends() if verb == "ack" else []
+
         async def call() -> None:
+            if earlier_sends:
+                await raise_ignored_failure(earlier_sends)
+                session.hand_over(self._path, verb, set(receipts), ended)
+
             retries = Retries(subject, self._client._timeout)
             leases = Leases(session.transport, self._path)
             if lost := await leases.settle(verb, receipts, fields, retries):
@@ -435,8 +443,7 @@ class Queue(_Destination):
                 raise errors.unknown(error) if is_unknown else error
 
         # The worker must know of a verdict before the handler returns, and before the broker does.
-        ended: Future[None] = running()
-        is_verdict = verb != "extend"
+        is_verdict = verb != "extend" and not earlier_sends
         if is_verdict:
             session.hand_over(self._path, verb, set(receipts), ended)
 

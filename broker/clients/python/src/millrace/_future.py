@@ -32,17 +32,22 @@ class Future(concurrent.futures.Future[T]):
         self._unclaimed: Callable[[T], None] | None = None
         # Whether the application has taken the outcome, or will get it in a callback.
         self._is_observed = False
+        self._awaiting_task: asyncio.Task[Any] | None = None
 
     def __await__(self) -> Generator[Any, None, T]:
         was_observed = self._is_observed
+        self._awaiting_task = asyncio.current_task()
         try:
-            return (yield from asyncio.wrap_future(self).__await__())
+            result = yield from asyncio.wrap_future(self).__await__()
         except asyncio.CancelledError:
             self._is_observed = was_observed
             # The result may have arrived too late for the task that waited for it.
             if self._unclaimed and not self.cancel() and not self.exception():
                 self._unclaimed(self.result())
             raise
+
+        self._awaiting_task = None
+        return result
 
     def done(self) -> bool:
         return bool(self._outcomes)
@@ -96,6 +101,12 @@ class Future(concurrent.futures.Future[T]):
     def _error(self) -> BaseException | None:
         """The failure so far. Unlike `exception`, this does not count as the application's look."""
         return self._outcomes[0][1] if self._outcomes else None
+
+    def _ignored_error(self) -> BaseException | None:
+        """The failure so far, unless the application has looked at it."""
+        # asyncio's own mark for "Task exception was never retrieved".
+        has_ended_its_task = getattr(self._awaiting_task, "_log_traceback", False)
+        return self._error() if has_ended_its_task or not self._is_observed else None
 
     def _watch(self, callback: Callable[["Future[T]"], object]) -> None:
         self._when_done(functools.partial(_call, self, callback))

@@ -77,6 +77,8 @@ class Pool:
         # With the broker away, a stop waits no longer than a lease lasts.
         self._patience = min(options.lease, transport.settings.timeout)
         self._failures_in_a_row = 0
+        # Whether the latest failed call had no message on its first attempt.
+        self.has_failed_retry = False
         self._grace_ends: float | None = None
         self._error: BaseException | None = None
 
@@ -378,9 +380,10 @@ class Pool:
     def _count_failure(self, call: Call) -> None:
         was_slowed = self.is_slowed
         self._failures_in_a_row += len(call.jobs)
+        self.has_failed_retry = all(job.message.receive_count > 1 for job in call.jobs)
         if self.is_slowed and not was_slowed:
-            failed = f"the last {self._failures_in_a_row} messages of {self._path} have failed"
-            log(f"{failed}: slowing down until one succeeds")
+            cause = f"the calls of {self._failures_in_a_row} messages in a row have failed"
+            warn(f"the worker of {self._path} is slowing down", cause)
 
     def _count_success(self) -> None:
         if self.is_slowed:

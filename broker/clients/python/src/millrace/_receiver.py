@@ -21,6 +21,8 @@ POLL_SECONDS_MAX = 20
 POLL_INTERVAL_MIN = 0.5
 # Between two receives in the last second of a batch's wait, which is too short for a long poll.
 FILL_INTERVAL = 0.1
+# A retry that fails again may be a bad message, which must not hold up the good ones behind it.
+RETRY_PAUSE_LEVEL = 3
 
 
 class Activity(enum.Enum):
@@ -93,7 +95,10 @@ class Receiver:
             return True
 
         self._slowed_receives += 1
-        await self._rest(Activity.RESTING, backoff(self._slowed_receives))
+        level = self._slowed_receives
+        if pool.has_failed_retry:
+            level = min(level, RETRY_PAUSE_LEVEL)
+        await self._rest(Activity.RESTING, backoff(level))
         self.activity = Activity.READY
         return not (pool.is_stopping or pool.is_paused)
 

@@ -46,26 +46,23 @@ class Scope:
                         future._wait(_CHECK_SECONDS)
             if cancelled.is_set():
                 return
-        self._raise_ignored_failure()
+
+        for send in self.sends():
+            if error := send._ignored_error():
+                raise error
 
     async def wait_on_loop(self) -> None:
-        """Like `wait`. Awaiting the futures themselves would count as looking at them."""
-        loop = asyncio.get_running_loop()
+        """Like `wait`."""
         while unfinished := self._unfinished():
-            for future in unfinished:
-                if not future.done():
-                    ended = asyncio.Event()
-                    future._when_done(functools.partial(_set_on, loop, ended))
-                    await ended.wait()
-        self._raise_ignored_failure()
+            await _until_done(unfinished)
+        await raise_ignored_failure(self.sends())
+
+    def sends(self) -> list[Future[Any]]:
+        """The calls that have failed or may still fail the handler."""
+        return [future for future, can_fail in self._calls.copy().items() if can_fail]
 
     def _unfinished(self) -> list[Future[Any]]:
         return [future for future in self._calls.copy() if not future.done()]
-
-    def _raise_ignored_failure(self) -> None:
-        for future, can_fail in self._calls.copy().items():
-            if can_fail and not future._is_observed and (error := future._error()):
-                raise error
 
 
 _current: contextvars.ContextVar[Scope | None] = contextvars.ContextVar("millrace", default=None)
@@ -92,6 +89,36 @@ def own_settlement(future: Future[None], receipts: Iterable[str]) -> None:
     if scope := _open_scope():
         scope.add(future, can_fail=False)
         scope.settled.update(receipts)
+
+
+def open_sends() -> list[Future[Any]]:
+    """The running handler's sends that are unfinished, or whose failure it has ignored."""
+    scope = _open_scope()
+    sends = scope.sends() if scope else []
+    return [send for send in sends if not send.done() or send._ignored_error()]
+
+
+async def raise_ignored_failure(sends: list[Future[Any]]) -> None:
+    """Waits for the sends, and raises the first failure that nobody has looked at."""
+    await _until_done(sends)
+    for send in sends:
+        # A task that awaits the send shows only when it ends whether it has caught the error.
+        task = send._awaiting_task
+        is_other_task = task is not asyncio.current_task() and send._error() is not None
+        if task and is_other_task and task.get_loop() is asyncio.get_running_loop():
+            await asyncio.wait([task], timeout=_CHECK_SECONDS)
+        if error := send._ignored_error():
+            raise error
+
+
+async def _until_done(futures: list[Future[Any]]) -> None:
+    """Awaiting the futures themselves would count as looking at them."""
+    loop = asyncio.get_running_loop()
+    for future in futures:
+        if not future.done():
+            ended = asyncio.Event()
+            future._when_done(functools.partial(_set_on, loop, ended))
+            await ended.wait()
 
 
 def _set_on(loop: asyncio.AbstractEventLoop, event: asyncio.Event) -> None:

@@ -45,8 +45,7 @@ impl Pool {
                 batch.cancel(Verdict::Nack(None, Some(reason)), now);
                 self.due = now;
 
-                let size = batch.jobs.len();
-                self.record_failure(size);
+                self.record_failure(number);
             }
             Need::Cancel { .. } => {
                 batch.cancel(Verdict::Release, now);
@@ -140,11 +139,16 @@ impl Pool {
         let messages: Vec<_> = failed.map(|(message, _)| message).collect();
         self.reporter.report(&self.leases.path, failure, &messages);
 
-        self.record_failure(size);
+        self.record_failure(number);
     }
 
-    fn record_failure(&mut self, messages: usize) {
-        if self.pace.record_failure(messages) {
+    fn record_failure(&mut self, number: u64) {
+        let Some(batch) = self.batches.get(&number) else {
+            return;
+        };
+
+        let is_retry = batch.jobs.iter().all(|job| job.is_retry);
+        if self.pace.record_failure(batch.jobs.len(), is_retry) {
             let why = "every call fails, so the worker takes one message at a time";
             self.leases.warn("slowing down", why);
         }

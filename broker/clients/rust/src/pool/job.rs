@@ -17,6 +17,7 @@ pub(super) enum Lease {
 pub(super) struct Job {
     pub(super) receipt: String,
     pub(super) key: Option<String>,
+    pub(super) is_retry: bool,
     pub(super) lease: Lease,
     /// When the request that last set the lease was sent. The broker's lease began no earlier.
     pub(super) renewed: Instant,
@@ -29,6 +30,7 @@ impl Job {
         Self {
             receipt: message.receipt.clone(),
             key: message.key.clone(),
+            is_retry: message.receive_count > 1,
             lease: Lease::Held,
             renewed: sent,
             is_returned: false,

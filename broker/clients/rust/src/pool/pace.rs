@@ -7,9 +7,14 @@ use crate::retry::backoff;
 /// How many messages must fail in a row.
 const FAILURES_MIN: usize = 10;
 
+/// A retry that fails again may be a bad message, which must not hold up the good ones behind it.
+const RETRY_PAUSE_LEVEL: u32 = 3;
+
 #[derive(Default)]
 pub(super) struct Pace {
     failed_in_a_row: usize,
+    /// Whether the latest failed call had no message on its first attempt.
+    was_retry: bool,
     pauses: u32,
     pause_ends: Option<Instant>,
 }
@@ -20,8 +25,9 @@ impl Pace {
     }
 
     /// Records a failed call, and tells whether that begins a slow period.
-    pub(super) fn record_failure(&mut self, messages: usize) -> bool {
+    pub(super) fn record_failure(&mut self, messages: usize, is_retry: bool) -> bool {
         let was_slow = self.is_slow();
+        self.was_retry = is_retry;
         self.failed_in_a_row = self.failed_in_a_row.saturating_add(messages);
         self.is_slow() && !was_slow
     }
@@ -38,7 +44,11 @@ impl Pace {
 
         *self.pause_ends.get_or_insert_with(|| {
             self.pauses = self.pauses.saturating_add(1);
-            now + backoff(self.pauses)
+            if self.was_retry {
+                now + backoff(self.pauses.min(RETRY_PAUSE_LEVEL))
+            } else {
+                now + backoff(self.pauses)
+            }
         })
     }
 

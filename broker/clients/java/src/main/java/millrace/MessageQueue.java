@@ -96,6 +96,11 @@ public final class MessageQueue {
 
     /** Deletes the messages. */
     public CompletableFuture<Void> ack(Collection<String> receipts) {
+        // A handler's ack must not overtake the sends that it began.
+        Throwable failedSend = OwnCalls.awaitSends();
+        if (failedSend != null) {
+            return CompletableFuture.failedFuture(failedSend);
+        }
         return settle(Settlement.ACK, receipts);
     }
 

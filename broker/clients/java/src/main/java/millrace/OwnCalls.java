@@ -29,6 +29,28 @@ final class OwnCalls {
     }
 
     /**
+     * Waits for the sends that the handler of this thread has begun, if there is one. Returns the
+     * first failure that the application has not looked at, or null.
+     */
+    static Throwable awaitSends() {
+        OwnCalls current = CURRENT.get();
+        if (current == null) {
+            return null;
+        }
+
+        for (Begun call : current.begun) {
+            if (call.canFailHandler) {
+                call.result.await(Time.NEVER);
+                Throwable failure = call.result.unseenFailure();
+                if (failure != null) {
+                    return failure;
+                }
+            }
+        }
+        return null;
+    }
+
+    /**
      * Runs a handler, and waits for its calls unless the message is cancelled. Throws the first
      * failure that the application has not looked at.
      */

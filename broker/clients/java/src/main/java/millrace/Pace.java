@@ -8,9 +8,13 @@ import java.lang.System.Logger.Level;
  */
 final class Pace {
     private static final int FAILED_MESSAGES_MAX = 10;
+    // A retry that fails again may be a bad message, which must not hold up the good ones.
+    private static final int RETRY_PAUSE_LEVEL = 3;
 
     private final String path;
     private long failedInARow;
+    /** Whether the latest failed call had no message on its first attempt. */
+    private boolean wasRetry;
     private int pauses;
 
     Pace(String path) {
@@ -21,10 +25,11 @@ final class Pace {
         return failedInARow >= FAILED_MESSAGES_MAX;
     }
 
-    /** Takes a call with so many messages that has ended with an error or timed out. */
-    void failed(int messages) {
+    /** Takes a call that has ended with an error or timed out. */
+    void failed(Batch batch) {
         boolean wasSlow = isSlow();
-        failedInARow += messages;
+        failedInARow += batch.jobs.size();
+        wasRetry = batch.jobs.stream().allMatch(job -> job.message.receiveCount() > 1);
         if (isSlow() && !wasSlow) {
             Log.write(Level.WARNING, "the worker of " + path + " is slowing down until a call "
                 + "succeeds: its handler failed for " + failedInARow + " messages in a row");
@@ -38,6 +43,7 @@ final class Pace {
 
     /** The seconds to wait before the next receive. */
     double nextPause() {
-        return Time.backoff(++pauses);
+        pauses++;
+        return Time.backoff(wasRetry ? Math.min(pauses, RETRY_PAUSE_LEVEL) : pauses);
     }
 }

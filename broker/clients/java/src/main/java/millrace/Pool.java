@@ -344,7 +344,7 @@ final class Pool {
 
         batch.hasTimedOut = true;
         batch.cancel(Settlement.nack(null, reason));
-        pace.failed(batch.jobs.size());
+        pace.failed(batch);
     }
 
     /** When to give up on handlers that keep every slot from other messages. */
@@ -413,7 +413,7 @@ final class Pool {
         batch.thread = null;
 
         if (outcome.isError() && !batch.isCancelled()) {
-            pace.failed(batch.jobs.size());
+            pace.failed(batch);
         } else if (!batch.hasTimedOut) {
             pace.restore();
         }
