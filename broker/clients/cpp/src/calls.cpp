@@ -8,6 +8,8 @@ namespace {
 
 // How long the messages of a cancelled call stay leased, so that it can return first.
 constexpr Duration wind_down = 5s;
+// Creating many threads can be slow, and must leave the loop time to extend the leases.
+constexpr Duration starting_time_max = 100ms;
 constexpr std::size_t failures_before_slowing = 10;
 
 bool is_retry(const Message& message) { return message.receive_count > 1; }
@@ -214,12 +216,17 @@ void Calls::start_ready() {
     }
 
     const auto slots = static_cast<std::size_t>(context_.options.concurrency);
+    const Time starting_ends = Clock::now() + starting_time_max;
     for (auto next = waiting_.begin(); next != waiting_.end() && running_.size() < slots;) {
         const BatchPtr batch = *next;
         const std::vector<Message>& messages = batch->messages;
         if (batch->is_sealed && std::none_of(messages.begin(), messages.end(), has_busy_key)) {
             next = waiting_.erase(next);
             start(batch);
+            if (Clock::now() >= starting_ends) {
+                context_.loop.post([] {});
+                return;
+            }
         } else {
             ++next;
         }
