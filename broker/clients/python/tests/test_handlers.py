@@ -55,6 +55,12 @@ class Handlers(WithQueue, unittest.TestCase):
             asyncio.ensure_future(self.missing.publish(1))
             await asyncio.sleep(0)
 
+        async def leaves_a_task(message):
+            asyncio.create_task(ignores(message))
+
+        async def leaves_a_gathering(_):
+            asyncio.gather(self.missing.publish(1))
+
         async def catches(_):
             await asyncio.gather(self.missing.publish(1), return_exceptions=True)
 
@@ -72,6 +78,8 @@ class Handlers(WithQueue, unittest.TestCase):
                 ignores,
                 only_waits,
                 starts_a_task,
+                leaves_a_task,
+                leaves_a_gathering,
                 ignores_a_request,
                 uses_another_client,
             ):

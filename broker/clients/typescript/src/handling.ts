@@ -38,6 +38,26 @@ interface Failure {
 
 const context = new AsyncLocalStorage<Handling>()
 
+/** Errors that have reached no `catch`, as from `items.forEach(async …)`. */
+const unhandled = new WeakSet<object>()
+
+function noteUnhandled(error: unknown): void {
+  if (error instanceof Error) unhandled.add(error)
+  if (process.listenerCount('unhandledRejection') > 1) return
+
+  // The application has removed its listener, and this one must not keep the process alive.
+  process.off('unhandledRejection', noteUnhandled)
+  throw error
+}
+
+/** Without a listener of the application, such an error ends the process before any ack. */
+function watchUnhandled(): void {
+  const listeners = process.listeners('unhandledRejection')
+  if (listeners.length && !listeners.includes(noteUnhandled)) {
+    process.on('unhandledRejection', noteUnhandled)
+  }
+}
+
 /** @internal Everything that a handler starts inherits this through its asynchronous context. */
 export class Handling {
   /** The session and caller that wait for the handler, until it has returned. */
@@ -91,6 +111,7 @@ export class Handling {
     this.#pending++
     if (!failsHandler) this.#sends.add(work)
     promise.watch(finish, (error) => {
+      watchUnhandled()
       const failure = { promise, error, failsHandler: failsHandler?.(error) ?? true }
       if (this.#isOpen) this.#failures.push(failure)
       else if (!promise.isObserved) this.#onIgnored(error)
@@ -115,7 +136,10 @@ export class Handling {
   }
 
   #ignoredFailure(): Failure | undefined {
-    return this.#failures.find((failure) => failure.failsHandler && !failure.promise.isObserved)
+    return this.#failures.find(({ failsHandler, promise, error }) => {
+      const isUncaught = error instanceof Error && unhandled.has(error)
+      return failsHandler && (!promise.isObserved || isUncaught)
+    })
   }
 
   async #waitForWork(signal: AbortSignal): Promise<void> {

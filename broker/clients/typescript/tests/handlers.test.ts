@@ -208,3 +208,20 @@ test('process.exit names the events that it leaves behind', async () => {
   const { stderr } = await node("new Client().queue('any').send(); process.exit()")
   assert.match(stderr, /exiting: 1 buffered events may be lost/)
 })
+
+test('a failed send that reaches no catch fails its message if the process lives on', async () => {
+  const queue = await newQueue({ retry_seconds: [600] })
+  await Promise.all(['uncaught', 'caught'].map((name) => queue.send(name)))
+
+  const { stdout } = await node(`
+    process.on('unhandledRejection', () => {})
+    const client = new Client()
+    const worker = client.queue('${queue.name}').work(({ data }) => {
+      [1].forEach(async () => {
+        try { await client.topic('missing').publish() }
+        catch (error) { if (data === 'uncaught') throw error }
+      })
+    }, { onError: (_, { data }) => console.log(data) })
+    worker.run({ untilEmpty: true }).then(() => console.log(worker.counts.acks))`)
+  assert.equal(stdout, 'uncaught\n1\n')
+})

@@ -53,9 +53,19 @@ class Scope:
 
     async def wait_on_loop(self) -> None:
         """Like `wait`."""
+        # Tasks that the handler has just created begin their sends in their first step.
+        await asyncio.sleep(0)
+        left_behind = [send for send in self.sends() if not send.done()]
+
         while unfinished := self._unfinished():
             await _until_done(unfinished)
         await raise_ignored_failure(self.sends())
+
+        # The handler has returned, so it cannot get an error that ends the task of such a send.
+        for send in left_behind:
+            task = send._awaiting_task
+            if task and task.done() and not task.cancelled() and (error := task.exception()):
+                raise error
 
     def sends(self) -> list[Future[Any]]:
         """The calls that have failed or may still fail the handler."""
