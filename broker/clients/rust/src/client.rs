@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use crate::batch::Accepted;
 use crate::error::{Error, ErrorKind, Result};
 use crate::event::Event;
-use crate::leases::{Leases, Verdict};
+use crate::leases::Leases;
 use crate::ledger::Report;
 use crate::message::Message;
 use crate::producer::{DropWarning, Pending, Producer};
@@ -19,6 +19,7 @@ use crate::request::{Request, escape};
 use crate::retry::{FOREVER, Retries};
 use crate::sends::Sends;
 use crate::transport::Transport;
+use crate::verdict::Verdict;
 use crate::worker::{Worker, Workers};
 
 /// A connection to a broker. Clones are cheap, and share the buffer and the connections.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::health::Health;
-use crate::leases::Verdict;
 use crate::sync::lock;
+use crate::verdict::Verdict;
 
 pub(crate) enum Signal {
     /// With a grace that replaces the worker's.

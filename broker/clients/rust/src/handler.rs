@@ -9,12 +9,12 @@ use std::{fmt, iter};
 
 use tokio_util::sync::CancellationToken;
 
-use crate::leases::Verdict;
 use crate::log::Log;
 use crate::message::Message;
 use crate::sends::Sends;
 use crate::telemetry::Span;
 use crate::transport::BoxFuture;
+use crate::verdict::Verdict;
 
 /// Makes the call for a batch. The token is the worker's own, which no handler can cancel.
 pub(crate) type Handler =

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-use crate::leases::Verdict;
 use crate::sync::lock;
+use crate::verdict::Verdict;
 
 #[derive(Debug, Default)]
 enum Status {

@@ -15,19 +15,10 @@ use crate::http::Answer;
 use crate::message::Leased;
 use crate::retry::{Retries, seconds};
 use crate::transport::{Call, Feature, Transport};
+use crate::verdict::Verdict;
 
 pub(crate) const RECEIPTS_MAX: usize = 1000;
 const REASON_BYTES: usize = 256;
-
-/// What to do with a lease.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Verdict {
-    Ack,
-    Nack(Option<Duration>, Option<String>),
-    Reject(Option<String>),
-    Extend(Duration),
-    Release,
-}
 
 /// A receipt for which a request has failed.
 #[derive(Deserialize)]

@@ -33,6 +33,7 @@ mod sends;
 mod sync;
 mod telemetry;
 mod transport;
+mod verdict;
 mod worker;
 
 pub use batch::Accepted;

@@ -14,10 +14,11 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, Result};
-use crate::leases::{Leases, Verdict};
+use crate::leases::Leases;
 use crate::message::Message;
 use crate::retry::{Retries, seconds};
 use crate::sync::lock;
+use crate::verdict::Verdict;
 use crate::worker::Workers;
 
 /// Short, since the leases of a parked response are running.

@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::job::{Job, Lease};
 use super::{Options, WIND_DOWN};
-use crate::leases::Verdict;
 use crate::message::Message;
+use crate::verdict::Verdict;
 
 /// How far a batch's handler is.
 pub(super) enum Stage {

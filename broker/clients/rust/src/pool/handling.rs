@@ -11,7 +11,7 @@ use super::job::{Job, Lease};
 use super::{Phase, Pool, WIND_DOWN};
 use crate::error::{Error, ErrorKind};
 use crate::handler::Failure;
-use crate::leases::Verdict;
+use crate::verdict::Verdict;
 
 type Returned = Result<(task::Id, Result<(), Failure>), JoinError>;
 

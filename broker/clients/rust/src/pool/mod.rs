@@ -25,8 +25,9 @@ use crate::control::Signal;
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Failure, Handler, Reporter};
 use crate::health::{Health, Running};
-use crate::leases::{Leases, Verdict};
+use crate::leases::Leases;
 use crate::retry::FOREVER;
+use crate::verdict::Verdict;
 
 /// How long a cancelled handler has to return. It is then dropped, and its message settled.
 const WIND_DOWN: Duration = Duration::from_secs(5);

@@ -14,10 +14,11 @@ use super::Pool;
 use super::batch::Batch;
 use super::job::Lease;
 use crate::error::{Error, Result};
-use crate::leases::{Received, Verdict};
+use crate::leases::Received;
 use crate::message::{Leased, Message};
 use crate::retry::backoff;
 use crate::transport::Feature;
+use crate::verdict::Verdict;
 
 const MESSAGES_MAX: usize = 1000;
 const POLL_SECONDS_MAX: u64 = 20;

@@ -8,8 +8,9 @@ use tokio::time::Instant;
 use super::Pool;
 use super::job::Lease;
 use crate::error::Result;
-use crate::leases::{Failed, RECEIPTS_MAX, Verdict};
+use crate::leases::{Failed, RECEIPTS_MAX};
 use crate::retry::{FOREVER, Retries, backoff};
+use crate::verdict::Verdict;
 
 #[derive(Default)]
 pub(super) struct Extender {

@@ -1,0 +1,13 @@
+//! The outcomes of handling a message.
+
+use std::time::Duration;
+
+/// What to do with a lease.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Verdict {
+    Ack,
+    Nack(Option<Duration>, Option<String>),
+    Reject(Option<String>),
+    Extend(Duration),
+    Release,
+}
