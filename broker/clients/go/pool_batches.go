@@ -148,7 +148,11 @@ func (p *pool) admit(messages []*Message, sent time.Time) {
 
 		j := &job{
 			isFirstAttempt: message.ReceiveCount <= 1,
-			message:        message, receipt: message.Receipt, key: message.Key, renewed: sent, batch: b,
+			message:        message,
+			receipt:        message.Receipt,
+			key:            message.Key,
+			renewed:        sent,
+			batch:          b,
 		}
 		p.jobs = append(p.jobs, j)
 		b.jobs = append(b.jobs, j)
