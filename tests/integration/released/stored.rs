@@ -76,6 +76,17 @@ fn manifest(release: &Path) -> Value {
     serde_json::from_str(&read(release, "manifest.json")).unwrap()
 }
 
+/// Replaces the wrong results in a recorded script with the right ones.
+fn corrected(script: &str) -> String {
+    // Releases 0.3.0 and 0.4.0 called an event dropped while a window held it.
+    let window = r#""plugin":"filter@1.0.0 | window@1.0.0 | transform@1.0.0""#;
+    let reason = r#""reason":"the plugin set a timer"#;
+    script.replace(
+        &format!(r#""outcome":"dropped",{window},{reason}"#),
+        &format!(r#""outcome":"held",{window},{reason}"#),
+    )
+}
+
 /// Runs the scripts that the release has recorded, and audits what they leave.
 fn verify(release: &Path, fixture: &Fixture, format: Format, is_restored: bool) {
     let released = manifest(release)["format_version"].to_string();
@@ -102,7 +113,7 @@ fn verify(release: &Path, fixture: &Fixture, format: Format, is_restored: bool) 
     if !is_restored {
         run(&mut session, "layout.txt");
     }
-    session.run(&read(release, "stored.txt"));
+    session.run(&corrected(&read(release, "stored.txt")));
     run(&mut session, "access.txt");
     run(&mut session, "resumed.txt");
     session.run(&read(release, "used.txt"));
