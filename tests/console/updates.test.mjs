@@ -109,8 +109,20 @@ async function go(hash) {
 
 /** Runs an action, and returns the body of the update that it causes. */
 async function update(action) {
-  const updated = page.waitForResponse((response) => isUpdate(response.request()))
-  const [response] = await Promise.all([updated, action()])
+  const responses = []
+  const record = (response) => isUpdate(response.request()) && responses.push(response)
+  page.on('response', record)
+  try {
+    // The wait for the response starts afterwards, so that it does not hide why an action fails.
+    await action()
+    if (responses.length === 0) await page.waitForResponse(record)
+  } catch (error) {
+    throw new Error(`${error.message}\n${await page.locator('main').innerText()}`, { cause: error })
+  } finally {
+    page.off('response', record)
+  }
+
+  const [response] = responses
   assert.ok(response.ok(), await response.text())
   return response.request().postDataJSON()
 }
