@@ -222,9 +222,10 @@ class Children(WithQueue, unittest.TestCase):
 
     def test_children_of_multiprocessing_send_their_buffers(self):
         program = f"""
-            import multiprocessing, sys, millrace
+            import multiprocessing, sys, time, millrace
             from concurrent.futures import ProcessPoolExecutor
-            client = millrace.Client()
+            # A slow token keeps the events in the buffer until the child is told to end.
+            client = millrace.Client(token=lambda: time.sleep(0.5))
             client.request("GET", "/v1/me").result()
 
             def load(_=None):

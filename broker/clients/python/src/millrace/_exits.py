@@ -11,18 +11,20 @@ TERMINATE_SECONDS = 10
 
 Drain = Callable[[float | None], None]
 
+# The process that has the hooks. A forked child needs its own.
+_hooked_process = 0
+
 
 def drain_at_end_of_child(drain: Drain) -> None:
-    """Makes this process call `drain` with a time limit or None at its end, if it is a child."""
-    if "multiprocessing.util" not in sys.modules:
-        return
-    from multiprocessing import parent_process, util
+    """Makes this process call `drain` with a time limit or None at its end, if it is a child.
 
-    if parent_process():
+    Each use of a client asks, since a child imports the application before it knows its parent.
+    """
+    global _hooked_process
+    processes = sys.modules.get("multiprocessing.process")
+    if processes and processes.parent_process() and _hooked_process != os.getpid():
+        _hooked_process = os.getpid()
         _add_hooks(drain)
-    else:
-        # A new child imports the application first, and then discards all finalizers.
-        util.register_after_fork(drain, _add_hooks)
 
 
 def _add_hooks(drain: Drain) -> None:

@@ -169,9 +169,9 @@ class Sessions:
             session.close()
 
     def current(self) -> Session:
+        drain_at_end_of_child(_drain_at_exit)
         process = _process()
         if process not in self._sessions and not self._is_closed:
-            drain_at_end_of_child(_drain_at_exit)
             _open.add(new := Session(self._settings))
             if self._sessions.setdefault(process, new) is not new:
                 new.close()
