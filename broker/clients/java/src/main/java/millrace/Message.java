@@ -157,7 +157,7 @@ public final class Message {
 
     /** The number of this attempt, from 1. */
     public int receiveCount() {
-        return received.get("receive_count").getAsInt();
+        return received.has("receive_count") ? received.get("receive_count").getAsInt() : 1;
     }
 
     /** The origin of a dead letter, with {@code queue}, {@code reason} and {@code detail}. */
