@@ -132,12 +132,13 @@ func (w *Worker) call(ctx context.Context, jobs []*job, report func(ending)) {
 
 // runHandler also waits for the calls that the handler has begun.
 func (w *Worker) runHandler(ctx context.Context, jobs []*job) error {
+	ctx, calls := withOwnCalls(ctx)
 	messages := make([]*Message, len(jobs))
 	for at, j := range jobs {
 		messages[at] = j.message
+		j.calls.Store(calls)
 	}
 
-	ctx, calls := withOwnCalls(ctx)
 	if err := w.handler(ctx, messages); err != nil {
 		return err
 	}

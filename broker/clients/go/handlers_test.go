@@ -50,6 +50,25 @@ func TestAFailureThatWasTakenOrHasAnUnrelatedContextIsAcked(t *testing.T) {
 	same(t, worker.Counts(), millrace.Counts{Acks: 1})
 }
 
+func TestAnAckWithAnyContextWaitsForTheSendsOfItsHandler(t *testing.T) {
+	client, queue := realQueue(t, millrace.Event{})
+	handle := func(ctx context.Context, message *millrace.Message) error {
+		if _, err := client.Topic("missing").PublishAsync(ctx, millrace.Event{}); err != nil {
+			t.Error(err)
+		}
+		if err := queue.Ack(background, message.Receipt); !errors.Is(err, millrace.ErrNotFound) {
+			t.Error(err)
+		}
+		return nil
+	}
+
+	worker := queue.Worker(handle, millrace.WorkerOptions{UntilEmpty: true})
+	must(t, worker.Run(background))
+	if counts := worker.Counts(); counts.Acks > 0 || counts.Nacks == 0 {
+		t.Fatal(counts)
+	}
+}
+
 func TestAHandlersContextLastsUntilTheSendOfItsGoroutineHasAResult(t *testing.T) {
 	client, queue := realQueue(t, millrace.Event{})
 	arrived := make(chan struct{})

@@ -58,10 +58,16 @@ func (c *ownCalls) endSend(send *Pending) {
 	c.end()
 }
 
-// awaitOwnCalls is await for the handler that ctx comes from, if any.
-func awaitOwnCalls(ctx context.Context) error {
+// awaitOwnCalls is await for these handlers, and for the one that ctx comes from, if any.
+func awaitOwnCalls(ctx context.Context, handlers map[*ownCalls]bool) error {
 	if calls, _ := ctx.Value(ownCallsKey{}).(*ownCalls); calls != nil {
-		return calls.await(ctx)
+		handlers[calls] = true
+	}
+
+	for calls := range handlers {
+		if err := calls.await(ctx); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -28,6 +28,22 @@ func (o *openVerdicts) add(worker *Worker, jobs []*job) {
 	}
 }
 
+// handlersOf returns the calls of the handlers that have these messages.
+func (o *openVerdicts) handlersOf(path string, receipts []string) map[*ownCalls]bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	handlers := map[*ownCalls]bool{}
+	for _, receipt := range receipts {
+		if open, isOpen := o.jobs[leaseID{path, receipt}]; isOpen {
+			if calls := open.job.calls.Load(); calls != nil {
+				handlers[calls] = true
+			}
+		}
+	}
+	return handlers
+}
+
 // claim records the application's verdict for those of the receipts that are open.
 func (o *openVerdicts) claim(path, verb string, receipts []string) {
 	o.mu.Lock()

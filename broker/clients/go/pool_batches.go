@@ -22,6 +22,7 @@ type job struct {
 	batch        *batch
 
 	isFirstAttempt bool
+	calls          atomic.Pointer[ownCalls] // Those of its handler, once that has started.
 
 	lease   leaseState
 	outcome verdict // Set once it is settling.

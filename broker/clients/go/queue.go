@@ -21,10 +21,11 @@ func (c *Client) Queue(name string) *Queue {
 	return &Queue{c, name, "/v1/queues/" + url.PathEscape(name)}
 }
 
-// Ack deletes messages. In a handler it first waits for that handler's sends, and returns a failure
-// that nobody has taken instead.
+// Ack deletes messages. It first waits for the sends of their running handlers, and of the one that
+// ctx comes from, and returns a failure that nobody has taken instead.
 func (q *Queue) Ack(ctx context.Context, receipts ...string) error {
-	if err := awaitOwnCalls(ctx); err != nil {
+	handlers := q.client.openVerdicts.handlersOf(q.path, receipts)
+	if err := awaitOwnCalls(ctx, handlers); err != nil {
 		return err
 	}
 	return q.settle(ctx, verdict{verb: "ack"}, receipts)
