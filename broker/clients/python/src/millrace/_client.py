@@ -22,7 +22,7 @@ from ._options import Seconds, checks_options, to_seconds, whole_seconds
 from ._pool import Options
 from ._producer import Report
 from ._receive import Receive
-from ._scope import open_sends, own, own_settlement, raise_ignored_failure
+from ._scope import EarlierSends, own, own_settlement
 from ._session import Sessions, drain_if_exiting
 from ._tls import Tls
 from ._tracing import start_send
@@ -424,11 +424,11 @@ class Queue(_Destination):
 
         ended: Future[None] = running()
         # A handler's ack becomes the verdict only when its earlier sends have succeeded.
-        earlier_sends = open_sends() if verb == "ack" else []
+        earlier_sends = EarlierSends.of_running_handler() if verb == "ack" else None
 
         async def call() -> None:
             if earlier_sends:
-                await raise_ignored_failure(earlier_sends)
+                await earlier_sends.check()
                 session.hand_over(self._path, verb, set(receipts), ended)
 
             retries = Retries(subject, self._client._timeout)
