@@ -58,6 +58,21 @@ class Handlers(WithQueue, unittest.TestCase):
         async def leaves_a_task(message):
             asyncio.create_task(ignores(message))
 
+        async def publishes():
+            await self.missing.publish(1)
+
+        async def leaves_a_nested_task(_):
+            asyncio.create_task(asyncio.wait_for(publishes(), PATIENCE))
+
+        async def acks_before_its_task_starts(message):
+            asyncio.create_task(publishes())
+            await self.queue.ack(message)
+
+        async def acks_while_its_task_waits(message):
+            asyncio.ensure_future(self.missing.publish(1))
+            await asyncio.sleep(0)
+            await self.queue.ack(message)
+
         async def leaves_a_gathering(_):
             asyncio.gather(self.missing.publish(1))
 
@@ -79,6 +94,9 @@ class Handlers(WithQueue, unittest.TestCase):
                 only_waits,
                 starts_a_task,
                 leaves_a_task,
+                leaves_a_nested_task,
+                acks_before_its_task_starts,
+                acks_while_its_task_waits,
                 leaves_a_gathering,
                 ignores_a_request,
                 uses_another_client,
@@ -219,6 +237,28 @@ class Children(WithQueue, unittest.TestCase):
                 os._exit(0)"""
         self.assertEqual(self.start(program).wait(PATIENCE), 0)
         self.assertEqual(self.data(), ["before", "child"])
+
+    def test_a_child_ends_although_its_blocked_main_thread_missed_the_signal(self):
+        program = f"""
+            import multiprocessing, signal, sys, threading, time, millrace
+
+            def signal_this_thread():
+                time.sleep(0.5)
+                signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
+
+            def send_and_block(lock):
+                millrace.Client().queue({self.queue.name!r}).send(1)
+                threading.Thread(target=signal_this_thread).start()
+                lock.acquire()
+
+            context = multiprocessing.get_context("fork")
+            child = context.Process(target=send_and_block, args=[context.Semaphore(0)], daemon=True)
+            child.start()
+            child.join()
+            sys.exit(child.exitcode != -signal.SIGTERM)"""
+        command = [sys.executable, "-c", textwrap.dedent(program)]
+        subprocess.run(command, check=True, timeout=PATIENCE)
+        self.assertEqual(len(self.stored()), 1)
 
     def test_children_of_multiprocessing_send_their_buffers(self):
         program = f"""
