@@ -230,6 +230,8 @@ class Children(WithQueue, unittest.TestCase):
         program = """
             import ctypes
             queue.send("before").result()
+            # CPython itself deadlocks after such a fork if another thread was waiting for the GIL.
+            time.sleep(2)
             if child := ctypes.PyDLL(None).fork():
                 assert os.waitpid(child, 0)[1] == 0
             else:
