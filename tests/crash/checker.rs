@@ -149,7 +149,7 @@ fn moves(from: &str, to: &str) -> Fact {
 }
 
 #[test]
-fn what_was_moved_counts_as_delivered_and_belongs_where_it_came() {
+fn a_moved_message_counts_as_delivered_and_belongs_to_its_new_queue() {
     let facts = [
         moves("q", "dead"),
         moves("dead", "again"),
@@ -179,7 +179,7 @@ fn a_moved_event_that_stays_where_it_was_is_found() {
 }
 
 #[test]
-fn what_a_plugin_made_is_due_in_its_queue_alone() {
+fn a_plugin_output_is_expected_only_in_its_queue() {
     let (id, queue) = named("a", "q");
     let changed = Fact::Changed {
         id: id.clone(),

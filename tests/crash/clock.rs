@@ -62,7 +62,7 @@ fn a_clock_of_the_leader_that_jumps_or_runs_fast_moves_no_lease() {
 }
 
 #[test]
-fn a_notifier_that_fails_for_a_day_is_given_up_and_the_log_says_why() {
+fn a_notifier_that_fails_for_a_day_is_given_up_with_the_reason_in_the_log() {
     let _alone = alone();
     let clocks = Clocks::set();
     let mut broker = Broker::with_flags(&[]);

@@ -41,7 +41,7 @@ enum Fate {
 }
 
 #[test]
-fn a_damaged_node_serves_no_wrong_byte_and_says_why() {
+fn a_damaged_node_serves_no_wrong_byte_and_reports_the_damage() {
     let _alone = alone();
     let seed = seed();
     let mut random = fastrand::Rng::with_seed(seed);

@@ -154,7 +154,7 @@ fn closed(folder: &Path, bearer: &str) -> Broker {
 }
 
 #[test]
-fn floods_of_strangers_hold_up_nobody() {
+fn a_flood_of_unauthenticated_connections_delays_no_client() {
     let _alone = alone();
     let disk = TmpDisk::mount(DISK_MEBIBYTES);
     let bearer = format!("Bearer {TOKEN}");

@@ -24,7 +24,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 const STALL_MAX: Duration = Duration::from_secs(3);
 
 #[test]
-fn a_follower_without_room_holds_up_nobody() {
+fn a_follower_with_a_full_disk_delays_no_request() {
     let _alone = alone();
     let mut trial = on_disks("follower's disk full");
     let leader = trial.leader();
@@ -64,7 +64,7 @@ fn a_follower_without_room_holds_up_nobody() {
 }
 
 #[test]
-fn a_leader_without_room_refuses_writes_and_serves_the_rest() {
+fn a_leader_with_a_full_disk_refuses_writes_and_serves_the_rest() {
     let _alone = alone();
     let mut trial = on_disks("leader's disk full");
     let leader = trial.leader();

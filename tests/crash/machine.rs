@@ -30,7 +30,7 @@ fn lost(before: &[String], now: &[String], stolen: u64) -> Duration {
 }
 
 #[test]
-fn what_the_test_and_its_brokers_use_is_not_lost_to_them() {
+fn cpu_time_of_the_test_and_its_brokers_does_not_count_as_lost() {
     let tree = |broker: u64, load: u64| {
         [
             process(1, "init", 0, 10, 0),
@@ -52,7 +52,7 @@ fn what_the_test_and_its_brokers_use_is_not_lost_to_them() {
 }
 
 #[test]
-fn what_others_use_and_what_the_host_takes_is_lost() {
+fn cpu_time_of_other_processes_and_the_host_counts_as_lost() {
     let others = |ticks: u64, of_children: u64| {
         [
             process(1, "init", 0, 10, 0),
@@ -77,7 +77,7 @@ fn only_a_sleep_that_no_busy_process_explains_means_that_the_machine_stood_still
 }
 
 #[test]
-fn a_real_process_of_the_test_is_told_from_one_of_somebody_else() {
+fn a_process_of_the_test_is_distinguished_from_a_foreign_one() {
     let _alone = alone();
     let machine = Machine::watch();
     // Other processes can disturb a measurement.

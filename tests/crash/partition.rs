@@ -60,7 +60,7 @@ fn a_leader_that_hears_nothing_is_replaced() {
 }
 
 #[test]
-fn a_follower_that_is_cut_off_one_way_disturbs_nobody() {
+fn a_follower_that_is_cut_off_one_way_does_not_disrupt_the_cluster() {
     let _alone = alone();
     let mut trial = on_hosts("follower cut off one way", 3);
     for is_deaf in [true, false].repeat(long(1) as usize) {

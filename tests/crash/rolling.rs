@@ -21,7 +21,7 @@ const BETWEEN: Duration = Duration::from_secs(1);
 const ROUNDS_MIN: u32 = 2;
 
 #[test]
-fn rolling_restarts_that_begin_to_encrypt_lose_nothing_and_stall_nobody() {
+fn rolling_restarts_that_enable_tls_lose_nothing_and_stall_no_client() {
     let _alone = alone();
     let cluster = Cluster::start(3);
     let mut trial = Trial::begin("rolling restart", cluster, seed());

@@ -38,7 +38,7 @@ fn a_leader_whose_disk_hangs_is_replaced() {
 }
 
 #[test]
-fn a_follower_whose_disk_hangs_holds_up_nobody() {
+fn a_follower_whose_disk_hangs_delays_no_request() {
     let _alone = alone();
     let mut trial = on_disks("follower's disk hangs");
     for _ in 0..long(1) {
@@ -87,7 +87,7 @@ fn a_leader_with_a_slow_disk_goes_on() {
 /// Nobody can take over. What was handed to the log may yet take effect; what waits behind it never
 /// will, and its sender is told so.
 #[test]
-fn a_node_alone_whose_disk_hangs_says_what_became_of_each() {
+fn a_single_node_whose_disk_hangs_reports_the_outcome_of_each_request() {
     let _alone = alone();
     let disk = LoopDisk::make(DISK_MEBIBYTES);
     let broker = Broker::start_in(&disk.path().join("data"));

@@ -22,7 +22,7 @@ const STRANGE: [&[u8]; 4] = [
 const TURNED_AWAY: Duration = Duration::from_secs(15);
 
 #[test]
-fn strangers_and_nodes_started_wrongly_are_told_why() {
+fn foreign_and_misconfigured_nodes_are_refused_with_the_reason() {
     let _alone = alone();
     let mut trial = Trial::begin(
         "strangers, nodes started wrongly",

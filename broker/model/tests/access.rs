@@ -287,7 +287,7 @@ fn cases() -> ProptestConfig {
 }
 
 #[test]
-fn policies_decide_as_the_documentation_says() {
+fn policies_decide_as_documented() {
     let names = names();
     let rules = prop::collection::vec(any_rule(), 0..5);
     proptest!(cases(), |(rules in rules, wish in any_wish(), cut in any::<Index>())| {

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_begins_with_an_at_sign_may_be_left_out_by_those_who_post() {
+    fn a_post_may_omit_values_with_a_leading_at_sign_from_its_signature() {
         // As `cmq.sign.Sign` of the SDK for Python makes it.
         let signature = ("Signature", "dzT+D/khj+EpX3/XekVxUbpMtqs=");
         let text = ("msgBody", "@all");

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_certificate_that_was_revoked_lets_nobody_in() {
+    async fn a_revoked_certificate_is_refused() {
         let dir = TempDir::new().unwrap();
         let dir = dir.path();
         let (certificate, key) = self_signed(vec!["localhost".to_owned()]).unwrap();

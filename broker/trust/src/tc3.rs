@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_authorization_is_told() {
+    fn a_malformed_tc3_authorization_is_reported() {
         assert_eq!(Authorization::read("AWS4-HMAC-SHA256 Credential=a"), None);
         for wrong in [
             "TC3-HMAC-SHA256",

@@ -255,7 +255,7 @@ fn a_backup_while_a_leader_dies_is_whole_or_refused() {
 }
 
 #[test]
-fn what_is_restored_has_the_same_digests() {
+fn a_restored_backup_has_the_same_digests() {
     let mut broker = Broker::start_with_flags(&["--groups", "2"]);
     let client = broker.client();
     set_up(&client);
@@ -280,7 +280,7 @@ fn what_is_restored_has_the_same_digests() {
 }
 
 #[test]
-fn restore_takes_a_node_that_can_start_and_tells_how_to_start_it() {
+fn restore_needs_a_valid_node_id_and_prints_the_start_command() {
     let broker = Broker::start();
     let folder = tempfile::tempdir().expect("a folder");
     let (backup, data) = (folder.path().join("backup"), folder.path().join("data"));

@@ -305,7 +305,7 @@ fn pushes_and_schedules_do_not_run_in_both_brokers() {
 }
 
 #[test]
-fn what_stays_in_the_source_is_named() {
+fn import_names_the_data_that_stays_in_the_source() {
     let (source, target) = (Broker::start(), Broker::start());
     let from = source.client();
     queue(&from, "q");

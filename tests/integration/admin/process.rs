@@ -73,7 +73,7 @@ fn sigterm_does_not_wait_for_long_polls() {
 }
 
 #[test]
-fn an_idle_or_silent_connection_holds_up_nobody() {
+fn an_idle_or_silent_connection_delays_no_request() {
     let mut broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");

@@ -132,7 +132,7 @@ fn each_account_hears_of_its_own_alarms() {
 }
 
 #[test]
-fn nobody_uses_up_the_requests_of_another_account() {
+fn no_user_exhausts_the_request_rate_of_another_account() {
     let broker = Broker::start();
     let (shop, bank) = (root(&broker, SHOP), root(&broker, BANK));
     let limits = json!({"limits": {"requests_per_second": 5}});

@@ -47,7 +47,7 @@ fn run(broker: &Broker, certificate: Option<&str>, token: Option<&str>, line: &s
 }
 
 #[test]
-fn a_certificate_makes_a_user_who_may_do_what_the_policies_say() {
+fn a_client_certificate_is_a_user_under_its_policies() {
     let folder = TempDir::new().expect("a temporary folder");
     let ann = certify(folder.path(), "ann");
     let broker = closed(folder.path());

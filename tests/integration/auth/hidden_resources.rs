@@ -185,7 +185,7 @@ fn broker() -> Broker {
 }
 
 #[test]
-fn what_is_there_is_refused_like_what_is_not() {
+fn a_hidden_resource_is_refused_like_a_missing_one() {
     let broker = broker();
     let nobody = Stranger::new(&broker.client(), "nobody", &json!([]));
     for action in SQS {

@@ -130,7 +130,7 @@ fn first_requests_with_one_token_are_all_served() {
 
 #[test]
 #[ignore = "needs openssl; run by tests/run integration"]
-fn claims_of_a_token_say_what_its_owner_may_do() {
+fn the_claims_of_a_token_decide_its_permissions() {
     let folder = TempDir::new().expect("a temporary folder");
     let provider = Provider(folder.path());
     provider.publish("1");

@@ -181,7 +181,7 @@ fn the_address_counts_for_a_subscription_to_a_queue_of_another_account() {
 }
 
 #[test]
-fn the_refusal_of_an_impure_plugin_tells_of_events_only_who_may_peek() {
+fn the_refusal_of_an_impure_plugin_quotes_events_only_with_peek() {
     let broker = Broker::start();
     let client = broker.client();
     topic(&client, "orders");

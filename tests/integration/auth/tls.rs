@@ -173,7 +173,7 @@ fn another_certificate_is_used_without_a_restart() {
 
 #[test]
 #[ignore = "needs curl; run by tests/run integration"]
-fn whoever_speaks_no_tls_is_told_nothing() {
+fn a_plaintext_client_gets_no_data_from_a_tls_port() {
     let broker = secured();
     let plain = broker.url().replace("https://", "http://");
     let refused = Cli::program("curl").line("-sS -m 8").arg(&plain).run();
@@ -183,7 +183,7 @@ fn whoever_speaks_no_tls_is_told_nothing() {
 
 #[test]
 #[ignore = "needs curl; run by tests/run integration"]
-fn silent_connections_keep_nobody_out() {
+fn silent_tls_connections_lock_out_no_client() {
     let broker = secured();
     let address = broker.url().trim_start_matches("https://");
     // A response that waited for their handshakes to time out would find the first one closed.

@@ -44,7 +44,7 @@ fn policies_of_other_clouds_are_converted_to_ones_that_the_broker_takes() {
 }
 
 #[test]
-fn the_commands_say_who_may_do_what_with_a_queue_or_topic() {
+fn the_commands_set_the_policy_of_a_queue_or_topic() {
     let broker = Broker::start();
     let done = |line: &str| {
         let (is_done, text) = run(&broker, None, line);
@@ -73,7 +73,7 @@ fn the_commands_say_who_may_do_what_with_a_queue_or_topic() {
 }
 
 #[test]
-fn the_commands_make_a_user_who_may_do_what_the_policies_say() {
+fn the_commands_create_a_user_under_its_policies() {
     let broker = Broker::start();
     let done = |line: &str| {
         let (is_done, text) = run(&broker, None, line);
@@ -124,7 +124,7 @@ fn ask(client: &Client, token: &str, method: &str, path: &str, body: &[u8]) -> A
 }
 
 #[test]
-fn what_was_withdrawn_counts_on_no_node_after_the_answer() {
+fn a_revoked_permission_holds_on_no_node_after_the_response() {
     let mut cluster = Cluster::start(3);
     let clients: Vec<_> = (1..=3).map(|node| cluster.client(node)).collect();
     let consumer = json!({"policies": ["consumer"]});

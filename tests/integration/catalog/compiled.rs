@@ -122,7 +122,7 @@ fn the_largest_component_is_taken_while_events_go_on_and_serves_after_a_restart(
 }
 
 #[test]
-fn a_change_waits_for_every_node_to_compile_its_plugin_or_says_that_it_gave_up() {
+fn a_change_waits_for_every_node_to_compile_its_plugin_or_reports_the_timeout() {
     // Each node must compile for itself.
     let caches = tempfile::tempdir().expect("a folder");
     let mut setting = Setting::default();

@@ -21,7 +21,7 @@ fn text(component: &str) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_no_plugin_is_refused() {
+fn an_upload_that_is_no_plugin_is_refused() {
     let broker = Broker::start();
     let client = broker.client();
     refused(&client, b"");

@@ -19,7 +19,7 @@ fn changes(answer: &Value) -> Vec<String> {
 }
 
 #[test]
-fn what_one_broker_exports_another_one_applies() {
+fn a_config_export_applies_to_another_broker() {
     let (first, second) = (Broker::start(), Broker::start());
     // In the file, queues stand before their dead-letter queues, and topics before each other.
     let whole = json!({
@@ -73,7 +73,7 @@ fn what_one_broker_exports_another_one_applies() {
 
 /// An export has no URL of Slack: a new broker needs it, and gets all the rest.
 #[test]
-fn what_is_refused_keeps_nothing_else_from_being_done() {
+fn config_apply_continues_after_a_refused_resource() {
     let broker = Broker::start();
     let whole = json!({
         "notifiers": {"people": {"slack": {}}},

@@ -20,7 +20,7 @@ fn publish_event(client: &Client, topic: &str, attributes: &Value) -> u64 {
 }
 
 #[test]
-fn filters_take_what_they_say() {
+fn filters_deliver_only_matching_events() {
     let broker = Broker::start();
     let client = broker.client();
     topic(&client, "t");

@@ -22,7 +22,7 @@ pub(crate) fn cmq(client: &Client, parameters: &str) -> Value {
 }
 
 #[test]
-fn aws_is_asked_by_hand_and_answers_in_json() {
+fn a_handwritten_aws_request_gets_a_json_response() {
     let broker = Broker::start();
     let client = broker.client();
     let get = |path: &str, accepted: &str| {
@@ -172,7 +172,7 @@ fn a_changed_subscription_of_sns_keeps_the_other_settings_of_its_queue() {
 }
 
 #[test]
-fn answers_in_xml_have_no_control_characters() {
+fn xml_responses_have_no_control_characters() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");

@@ -26,7 +26,7 @@ fn every_request_and_its_parameters_are_on_the_page() {
 }
 
 #[test]
-fn every_error_code_is_answered_somewhere() {
+fn every_error_code_is_returned_somewhere() {
     let rooms = [
         "broker/admin/src",
         "broker/event/src",

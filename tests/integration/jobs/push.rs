@@ -117,7 +117,7 @@ fn secrets_are_kept_and_never_shown() {
 }
 
 #[test]
-fn what_an_endpoint_refuses_comes_again_and_dies_with_the_reason() {
+fn a_refused_push_is_retried_and_becomes_a_dead_letter() {
     let (broker, endpoint) = (broker(), Endpoint::answering(500));
     let client = broker.client();
     queue(&client, "dead");
@@ -220,7 +220,7 @@ fn a_slow_endpoint_delays_no_other_one() {
 }
 
 #[test]
-fn an_answer_that_comes_byte_by_byte_is_none() {
+fn a_push_response_that_trickles_times_out() {
     let (broker, endpoint) = (
         broker(),
         Endpoint::writing(|_, mut stream| {
@@ -244,7 +244,7 @@ fn an_answer_that_comes_byte_by_byte_is_none() {
 }
 
 #[test]
-fn an_answer_of_ten_gigabytes_is_not_read() {
+fn a_push_response_of_ten_gigabytes_is_not_read() {
     let written = Arc::new(AtomicU64::new(0));
     let (count, ended) = (Arc::clone(&written), Arc::new(AtomicBool::new(false)));
     let end = Arc::clone(&ended);

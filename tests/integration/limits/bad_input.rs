@@ -56,7 +56,7 @@ fn the_member_that_the_json_parser_reserves_is_refused() {
 }
 
 #[test]
-fn a_refused_request_leaves_its_connection_open_or_says_that_it_closes() {
+fn a_refused_request_keeps_its_connection_or_announces_the_close() {
     use std::io::{Read as _, Write as _};
     let probe = Probe::open();
     let mut stream = std::net::TcpStream::connect(probe.broker.address()).expect("a connection");

@@ -49,7 +49,7 @@ fn a_request_sent_twice_with_one_key_counts_once() {
 }
 
 #[test]
-fn settling_many_receipts_tells_which_failed() {
+fn settling_many_receipts_reports_the_failed_ones() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");

@@ -122,7 +122,7 @@ fn structured_mode_keeps_what_it_does_not_know() {
 }
 
 #[test]
-fn every_answer_names_its_request_and_problems_are_documents() {
+fn every_response_has_a_request_id_and_errors_are_problem_documents() {
     let broker = Broker::start();
     let client = broker.client();
     for path in [

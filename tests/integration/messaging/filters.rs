@@ -51,7 +51,7 @@ fn a_filter_sees_what_it_names_whatever_else_the_data_holds() {
 }
 
 #[test]
-fn explain_says_why_data_could_not_be_looked_at() {
+fn explain_gives_the_reason_why_a_filter_could_not_read_the_data() {
     let (_broker, client) = set_up(&json!({"region": [{"exists": false}]}));
     for (content_type, body, why) in [
         ("application/json", "[1]", "not an object"),
@@ -70,7 +70,7 @@ fn explain_says_why_data_could_not_be_looked_at() {
 }
 
 #[test]
-fn a_filter_with_dots_takes_nested_data_and_one_with_operators_works_as_it_says() {
+fn filters_match_nested_data_by_dotted_paths_and_operators() {
     let policy = json!({"a.b.c": ["v"], "file": [{"wildcard": "*.png"}, {"prefix": {"equals-ignore-case": "IMG"}}]});
     let (_broker, client) = set_up(&policy);
     for data in [
@@ -95,7 +95,7 @@ fn a_filter_with_dots_takes_nested_data_and_one_with_operators_works_as_it_says(
 }
 
 #[test]
-fn what_no_filter_takes_can_go_to_a_queue_of_its_own() {
+fn unmatched_events_can_go_to_their_own_queue() {
     let (_broker, client) = set_up(&json!({"region": ["eu"]}));
     queue(&client, "rest");
     let rest = json!({"unmatched": true, "to": {"queue": "rest"}});

@@ -294,7 +294,7 @@ fn a_retry_to_a_partitioned_queue_is_not_judged_by_a_lowered_limit() {
 }
 
 #[test]
-fn an_ordered_batch_file_stops_and_says_how_to_resume() {
+fn an_ordered_batch_file_stops_and_prints_how_to_resume() {
     let broker = Broker::start();
     let client = broker.client();
     queue_with(

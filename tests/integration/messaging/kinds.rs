@@ -224,7 +224,7 @@ fn a_delayed_message_can_be_cancelled() {
 }
 
 #[test]
-fn what_nobody_wants_any_more_is_not_received() {
+fn an_expired_message_is_not_received() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");

@@ -89,7 +89,7 @@ fn an_event_that_no_subscription_takes_is_accepted_and_goes_nowhere() {
 }
 
 #[test]
-fn what_was_acknowledged_is_there_after_a_restart_and_what_was_acked_is_not() {
+fn a_restart_keeps_acknowledged_events_and_not_acked_messages() {
     let mut broker = Broker::start();
     let client = broker.client();
     topic(&client, "t");

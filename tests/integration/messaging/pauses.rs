@@ -31,7 +31,7 @@ fn an_exported_file_ends_no_later_pause() {
 }
 
 #[test]
-fn a_resume_says_how_to_deliver_what_was_parked() {
+fn a_resume_prints_how_to_deliver_the_parked_events() {
     let broker = Broker::start();
     let client = broker.client();
     broker
@@ -60,7 +60,7 @@ fn a_resume_says_how_to_deliver_what_was_parked() {
 }
 
 #[test]
-fn a_redo_says_that_it_delivers_during_a_pause() {
+fn a_redo_warns_that_it_delivers_during_a_pause() {
     let broker = Broker::start();
     broker
         .cli("subscription create t s --to q --create-missing")

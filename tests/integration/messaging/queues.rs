@@ -111,7 +111,7 @@ fn delays_hold_messages_back() {
 
 /// A queue drops what is older than its retention, also while it is delayed.
 #[test]
-fn what_would_be_gone_before_its_time_is_refused() {
+fn a_delay_beyond_the_retention_is_refused() {
     let broker = Broker::start();
     let client = broker.client();
     let vain = json!({"retention_seconds": 60, "delay_seconds": 60});
@@ -246,7 +246,7 @@ fn retention_drops_what_is_too_old() {
 }
 
 #[test]
-fn a_long_poll_answers_at_the_first_message() {
+fn a_long_poll_returns_at_the_first_message() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");
@@ -272,7 +272,7 @@ fn an_empty_long_poll_ends_with_nothing_after_its_wait() {
 }
 
 #[test]
-fn a_full_queue_refuses_and_takes_again_when_there_is_room() {
+fn a_full_queue_refuses_sends_until_it_has_capacity() {
     let broker = Broker::start();
     let client = broker.client();
     queue_with(&client, "q", &json!({"max_entries": 2}));
@@ -371,7 +371,7 @@ fn a_rejected_message_is_a_dead_letter_with_its_reason() {
 }
 
 #[test]
-fn what_is_not_acked_rests_as_the_queue_says() {
+fn an_unacked_message_waits_for_the_backoff() {
     let broker = Broker::start();
     let client = broker.client();
     queue_with(&client, "q", &json!({"retry_seconds": [0, 3600]}));

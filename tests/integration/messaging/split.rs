@@ -95,7 +95,7 @@ fn a_body_that_cannot_be_split_is_refused_whole() {
 }
 
 #[test]
-fn unknown_parameters_are_ignored_only_where_a_setting_says_so() {
+fn unknown_parameters_are_ignored_only_where_a_setting_allows_it() {
     let broker = Broker::start();
     let client = broker.client();
     let lenient = json!({"ignore_unknown_parameters": true});

@@ -142,7 +142,7 @@ fn an_endpoint_that_is_asked_has_time_to_decide() {
 }
 
 #[test]
-fn what_cannot_be_accepted_leaves_the_transaction_open() {
+fn a_refused_commit_leaves_the_transaction_open() {
     let (_broker, client) = scene();
     let id = prepare(&client, 1);
     let schema = json!({"schema": {"required": ["customer"]}});

@@ -49,7 +49,7 @@ fn log(client: &Client) -> Vec<Value> {
 }
 
 #[test]
-fn an_alarm_is_told_when_it_begins_and_when_it_ends() {
+fn an_alarm_notifies_when_it_fires_and_when_it_resolves() {
     let (broker, endpoint) = (broker(), Endpoint::answering(204));
     let client = broker.client();
     for name in ["log", "orders-eu", "orders-dlq", "other"] {
@@ -305,7 +305,7 @@ fn talkative() -> String {
 }
 
 #[test]
-fn a_trial_says_what_is_wrong_with_a_notifier() {
+fn a_notifier_test_reports_the_failure() {
     let broker = broker();
     let client = broker.client();
     let hangs = Endpoint::start(|_| {
@@ -359,7 +359,7 @@ fn a_trial_says_what_is_wrong_with_a_notifier() {
 }
 
 #[test]
-fn what_cannot_work_is_refused() {
+fn an_invalid_alarm_or_notifier_is_refused() {
     let broker = Broker::start();
     let client = broker.client();
     let put = |name: &str, more: Value| {

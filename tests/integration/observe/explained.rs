@@ -24,7 +24,7 @@ fn redacting(rules: &Value) -> Value {
 }
 
 #[test]
-fn an_event_tells_what_each_subscription_decided_and_where_that_brought_it() {
+fn explain_shows_each_decision_and_where_the_event_went() {
     let broker = unmoved();
     let client = broker.client();
     ["t", "audit"].iter().for_each(|name| topic(&client, name));
@@ -80,7 +80,7 @@ fn an_event_tells_what_each_subscription_decided_and_where_that_brought_it() {
 }
 
 #[test]
-fn an_event_that_nobody_took_tells_why() {
+fn explain_gives_the_reason_for_an_unmatched_event() {
     let broker = Broker::start();
     let client = broker.client();
     topic(&client, "t");
@@ -96,7 +96,7 @@ fn an_event_that_nobody_took_tells_why() {
 }
 
 #[test]
-fn a_redriven_event_tells_what_was_decided_in_the_end() {
+fn explain_shows_the_final_decision_for_a_redriven_event() {
     let broker = unmoved();
     let client = broker.client();
     topic(&client, "t");

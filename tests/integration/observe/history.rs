@@ -32,7 +32,7 @@ fn last(client: &Client, object: &str, series: &str) -> Option<u64> {
 }
 
 #[test]
-fn totals_tell_what_came_and_what_left() {
+fn totals_count_messages_in_and_out() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "letters");
@@ -123,7 +123,7 @@ fn a_new_leader_knows_the_past() {
 }
 
 #[test]
-fn a_stream_tells_what_has_changed() {
+fn the_live_stream_sends_only_changes() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");
@@ -245,7 +245,7 @@ fn the_backlog_of_a_slow_key_does_not_hide_a_failing_message() {
 }
 
 #[test]
-fn what_cannot_be_told_is_refused_with_the_reason() {
+fn an_invalid_history_query_is_refused() {
     let broker = Broker::start();
     let client = broker.client();
     queue(&client, "q");

@@ -51,7 +51,7 @@ fn people_get_one_mail_each() {
 }
 
 #[test]
-fn a_trial_says_what_the_mail_server_has_against_it() {
+fn a_notifier_test_reports_the_error_of_the_mail_server() {
     let server = MailServer::new(|command| match command {
         "RCPT TO:<gone@example.org>" => Some("550 nobody has this name".to_owned()),
         "RCPT TO:<busy@example.org>" => Some("451 later".to_owned()),

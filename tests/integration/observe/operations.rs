@@ -143,7 +143,7 @@ fn look_at(bundle: &str) {
 }
 
 #[test]
-fn settings_tell_where_they_come_from() {
+fn settings_show_their_source() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("millrace.toml");
     fs::write(&file, "# Ours\nnode = 7\nlisten = \"127.0.0.1:1\"\n").expect("written");
@@ -163,7 +163,7 @@ fn settings_tell_where_they_come_from() {
 }
 
 #[test]
-fn a_log_for_debugging_names_refused_requests_and_has_room_for_them() {
+fn the_debug_log_names_refused_requests_without_raft_noise() {
     let mut broker = Broker::idle(&["--listen", "127.0.0.1:0"]);
     broker.set("MILLRACE_LOG", "debug");
     broker.restart();
@@ -203,7 +203,7 @@ fn systemd_hears_that_the_broker_is_ready_lives_and_stops() {
 }
 
 #[test]
-fn a_damaged_node_says_what_mends_it_and_that_does() {
+fn a_damaged_node_prints_a_repair_command_that_works() {
     let mut cluster = Cluster::start(3);
     let url = cluster.url(1);
     let client = cluster.client(1);

@@ -132,7 +132,7 @@ fn in_metrics(client: &Client) {
 }
 
 #[test]
-fn a_topic_counts_what_was_refused_and_what_nobody_wanted() {
+fn a_topic_counts_refused_and_unmatched_events() {
     let broker = Broker::start();
     let client = broker.client();
     for name in ["t", "closed"] {
@@ -176,7 +176,7 @@ fn a_topic_counts_what_was_refused_and_what_nobody_wanted() {
 }
 
 #[test]
-fn a_queue_tells_who_asks_for_messages_and_when_nobody_does() {
+fn a_queue_reports_its_consumers_and_their_absence() {
     let endpoint = Endpoint::answering(503);
     let broker = Broker::start_with_env(&[("MILLRACE_PUSH_ALLOW", "127.0.0.0/8")]);
     let client = broker.client();
@@ -215,7 +215,7 @@ fn a_queue_tells_who_asks_for_messages_and_when_nobody_does() {
 }
 
 #[test]
-fn a_node_that_is_gone_is_told_and_so_is_a_lost_majority() {
+fn a_missing_node_and_a_lost_majority_are_reported() {
     let endpoint = Endpoint::answering(204);
     let allow = ("MILLRACE_PUSH_ALLOW".to_owned(), "127.0.0.0/8".to_owned());
     let environment = (1..=3).map(|node| (node, vec![allow.clone()])).collect();

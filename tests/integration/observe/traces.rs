@@ -117,7 +117,7 @@ fn counted(client: &Client, outcome: &str) -> u64 {
 }
 
 #[test]
-fn a_collector_that_is_away_holds_up_nobody_and_is_told_of_once() {
+fn an_unreachable_trace_collector_delays_no_request_and_is_logged_once() {
     let mut broker = Broker::with_flags(&[]);
     let collector = format!("http://{}", closed_address());
     broker.set("OTEL_EXPORTER_OTLP_ENDPOINT", &collector);

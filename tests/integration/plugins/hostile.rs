@@ -85,7 +85,7 @@ fn each_misbehaviour_parks_its_event_alone_with_the_reason() {
 }
 
 #[test]
-fn a_plugin_that_never_returns_delays_nobody_elses_topic() {
+fn a_plugin_that_never_returns_delays_no_other_topic() {
     let broker = Broker::start();
     let client = broker.client();
     set_up(&client);

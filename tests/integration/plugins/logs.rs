@@ -20,7 +20,7 @@ fn log(client: &Client, query: &str) -> (Value, Vec<Value>) {
 }
 
 #[test]
-fn a_line_tells_when_and_for_which_event_it_was_written() {
+fn a_plugin_log_line_has_its_time_and_event() {
     let broker = Broker::start();
     let client = broker.client();
     client.get(LOGS).refused(404, "plugin_not_found");
@@ -68,7 +68,7 @@ fn a_line_tells_when_and_for_which_event_it_was_written() {
 }
 
 #[test]
-fn who_follows_is_told_at_once() {
+fn following_a_plugin_log_shows_new_lines_at_once() {
     let broker = Broker::start();
     let client = broker.client();
     set_up(&client);
@@ -90,7 +90,7 @@ fn who_follows_is_told_at_once() {
 }
 
 #[test]
-fn a_flood_is_cut_and_the_loss_is_told() {
+fn a_flood_of_log_lines_is_truncated_and_the_loss_is_reported() {
     flood(&["p"; 2]);
     flood(&["P"; 20]);
 }

@@ -91,7 +91,7 @@ fn a_parked_event_waits_and_is_redriven_through_the_mended_subscription() {
 }
 
 #[test]
-fn skip_drops_the_event_and_says_so() {
+fn skip_drops_the_event_and_reports_it() {
     let broker = Broker::start();
     let client = broker.client();
     set_up(&client, "skip");

@@ -36,7 +36,7 @@ fn candidate(config: &Value) -> Value {
 }
 
 #[test]
-fn routes_that_would_change_are_told_with_their_events_and_nothing_is_delivered() {
+fn a_backtest_reports_changed_routes_with_their_events_and_delivers_nothing() {
     let broker = Broker::start();
     let client = broker.client();
     orders(&client);
@@ -92,7 +92,7 @@ fn routes_that_would_change_are_told_with_their_events_and_nothing_is_delivered(
 }
 
 #[test]
-fn events_that_only_one_version_fails_on_are_told_with_the_reason() {
+fn a_backtest_reports_events_that_only_one_version_fails_on() {
     let broker = Broker::start();
     let client = broker.client();
     topic(&client, "orders");
@@ -144,7 +144,7 @@ fn events_that_only_one_version_fails_on_are_told_with_the_reason() {
 }
 
 #[test]
-fn what_cannot_be_compared_is_refused() {
+fn an_invalid_backtest_is_refused() {
     let broker = Broker::start();
     let client = broker.client();
     let router = |version: &str| json!({"plugin": {"name": "router", "version": version}});

@@ -28,7 +28,7 @@ pub(crate) fn history(client: &Client) -> Vec<Value> {
 }
 
 #[test]
-fn a_version_is_deployed_and_rolled_back_and_the_history_tells() {
+fn a_deployment_and_its_rollback_appear_in_the_history() {
     let mut broker = Broker::start();
     let client = broker.client();
     orders(&client);
@@ -108,7 +108,7 @@ fn a_canary_that_came_with_its_subscription_is_taken_back() {
 }
 
 #[test]
-fn what_cannot_be_deployed_changes_nothing() {
+fn a_refused_deployment_changes_nothing() {
     let broker = Broker::start();
     let client = broker.client();
     topic(&client, "orders");

@@ -212,7 +212,7 @@ fn parked_events_and_changed_forms_are_put_right() {
 }
 
 #[test]
-fn a_redo_waits_for_room_and_ends_when_somebody_says_so() {
+fn a_redo_waits_for_capacity_and_can_be_cancelled() {
     let broker = Broker::start();
     let client = broker.client();
     orders(&client);
@@ -274,7 +274,7 @@ fn messages_in_another_data_group_are_taken_back_as_well() {
 }
 
 #[test]
-fn what_cannot_be_redone_is_refused() {
+fn an_invalid_redo_is_refused() {
     let broker = Broker::start();
     let client = broker.client();
     let from = |sequence: u64| json!({"from": {"sequence": sequence}});
@@ -321,7 +321,7 @@ fn what_cannot_be_redone_is_refused() {
 }
 
 #[test]
-fn the_command_tells_what_a_redo_has_changed() {
+fn the_redo_command_prints_its_changes() {
     let broker = Broker::start();
     let client = broker.client();
     orders(&client);

@@ -22,7 +22,7 @@ fn tried(client: &Client, trial: &Value) -> Answer {
 }
 
 #[test]
-fn each_case_tells_the_answer_and_whether_it_was_expected() {
+fn each_case_of_a_test_run_has_its_result_and_whether_it_was_expected() {
     let broker = Broker::start();
     let client = broker.client();
     tried(&client, &json!({})).refused(404, "plugin_not_found");
@@ -81,7 +81,7 @@ fn a_plugin_that_remembers_is_found_out() {
 }
 
 #[test]
-fn what_is_wrong_with_a_trial_is_told() {
+fn an_invalid_test_run_is_refused_with_the_reason() {
     let broker = Broker::start();
     let client = broker.client();
     upload(&client, "router", &moody()).expect(201);

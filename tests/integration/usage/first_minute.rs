@@ -74,7 +74,7 @@ fn a_content_type_given_as_a_header_is_the_only_one() {
 }
 
 #[test]
-fn empty_tables_say_so_in_words() {
+fn an_empty_listing_prints_a_sentence() {
     let broker = Broker::start();
     said(&broker, &["topic", "create", "empty"]);
     said(&broker, &["queue", "create", "empty"]);
@@ -131,7 +131,7 @@ fn subscriptions_are_listed_with_and_without_a_topic() {
 }
 
 #[test]
-fn a_complaint_that_nobody_reads_changes_no_exit_code() {
+fn a_closed_stderr_changes_no_exit_code() {
     let broker = Broker::start();
     // `true` has ended before the command complains.
     let line = "(sleep 0.5; exec $0 queue show none) 2>&1 | true; exit ${PIPESTATUS[0]}";
@@ -140,7 +140,7 @@ fn a_complaint_that_nobody_reads_changes_no_exit_code() {
 }
 
 #[test]
-fn mistakes_are_answered_with_what_to_do() {
+fn usage_errors_suggest_a_remedy() {
     let broker = Broker::start();
     said(&broker, &["queue", "create", "q"]);
     let secure = format!("https://{}", closed_address());
@@ -229,7 +229,7 @@ fn a_program_that_starts_a_broker_gets_one_line() {
 }
 
 #[test]
-fn a_second_broker_on_the_same_port_or_data_is_told_what_to_do() {
+fn a_second_broker_on_the_same_port_or_data_gets_a_remedy() {
     let broker = Broker::start();
     let free = ["--peer-listen", "127.0.0.1:0"];
     let data = broker.data().to_str().expect("text");
@@ -255,7 +255,7 @@ fn a_second_broker_on_the_same_port_or_data_is_told_what_to_do() {
 }
 
 #[test]
-fn likely_first_attempts_work_or_say_what_to_do() {
+fn likely_first_commands_work_or_suggest_a_remedy() {
     let (broker, dir) = (Broker::start(), tempfile::TempDir::new().unwrap());
     let run = |line: &str| cli(line).server(broker.url()).dir(dir.path()).run();
     run("subscription create orders/all --to q --create-missing").ok();

@@ -6,7 +6,7 @@ use millrace_tests::{Broker, Cli};
 
 #[test]
 #[ignore = "needs curl; run by tests/run integration"]
-fn the_commands_of_the_front_page_do_what_it_says() {
+fn the_commands_of_the_readme_work_as_shown() {
     let broker = Broker::start();
     let page = broker.client().get("/").with(200).text();
     let commands: Vec<_> = page

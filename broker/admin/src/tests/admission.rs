@@ -75,7 +75,7 @@ async fn a_refusal_has_the_words_of_the_plugin_and_a_failure_admits_nothing() {
 }
 
 #[tokio::test]
-async fn a_key_gets_its_first_answer_whatever_the_plugin_says_by_now() {
+async fn an_idempotency_key_gets_its_first_response_after_the_admission_plugin_changes() {
     let node = with_gate().await;
     admits(&node, "gate", json!({})).await.expect(200);
     let first = publish(&node, "a").await.with(200).json();
@@ -88,7 +88,7 @@ async fn a_key_gets_its_first_answer_whatever_the_plugin_says_by_now() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_the_plugin_is_told_with_its_place() {
+async fn an_invalid_admission_plugin_is_refused_with_the_path_of_the_field() {
     let node = with_gate().await;
     for (plugin, config, status, code, place) in [
         ("router", json!({}), 422, "wrong_world", "/admission/plugin"),

@@ -8,7 +8,7 @@ use super::rig::{Answer, Node};
 use super::users::{as_user, node, token};
 
 #[tokio::test]
-async fn an_alarm_on_a_series_that_is_gone_says_nothing_and_can_be_mended() {
+async fn an_alarm_on_a_removed_series_stays_quiet_and_can_be_edited() {
     let node = Node::new().with_orders().await;
     for metric in ["queue.speed", "pod.ready"] {
         let mut config =
@@ -33,7 +33,7 @@ async fn an_alarm_on_a_series_that_is_gone_says_nothing_and_can_be_mended() {
 }
 
 #[tokio::test]
-async fn alarms_tell_nobody_of_a_queue_that_is_denied() {
+async fn alarms_do_not_reveal_a_denied_queue() {
     let node = node().await;
     let all_but_work = json!({"statements": [
         {"actions": ["*"], "resources": ["*"]},

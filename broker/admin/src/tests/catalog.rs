@@ -27,7 +27,7 @@ async fn put_creates_confirms_and_updates() {
 }
 
 #[tokio::test]
-async fn what_a_get_gave_can_be_put() {
+async fn the_response_of_a_get_is_a_valid_put() {
     let node = Node::new().with_orders().await;
     for path in [
         "/v1/queues/work",

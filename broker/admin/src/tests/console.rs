@@ -48,7 +48,7 @@ async fn a_file_that_the_browser_has_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn a_broker_without_console_says_so_and_shows_browsers_the_first_commands() {
+async fn a_broker_without_the_console_shows_browsers_the_first_commands() {
     let config = GatewayConfig {
         has_console: false,
         ..GatewayConfig::default()

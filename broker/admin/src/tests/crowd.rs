@@ -87,7 +87,7 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_find_no_room_go_back_to_their_queue() {
+async fn messages_over_the_memory_budget_return_to_their_queue() {
     let limits = Limits {
         answer_bytes: 2 * MIB,
         ..Limits::default()
@@ -180,7 +180,7 @@ async fn the_listen_backlog_is_as_long_as_the_kernel_allows() {
 }
 
 #[tokio::test]
-async fn a_storm_of_connections_waits_for_nobody() {
+async fn a_burst_of_connections_is_accepted_without_delay() {
     let size = storm_size();
     let server = server(GatewayConfig::default()).await;
     let mut first = server.send(LIVE).await;

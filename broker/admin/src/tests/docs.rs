@@ -48,7 +48,7 @@ async fn pages_are_served_with_a_policy_that_lets_them_run_their_own_files_alone
 }
 
 #[tokio::test]
-async fn a_broker_without_documentation_says_so_and_does_not_name_it() {
+async fn a_broker_without_documentation_reports_that_and_does_not_link_to_it() {
     let served = ask(&Node::with(served()), "/", &[]).await.with(200);
     assert!(String::from_utf8_lossy(&served.body).contains("/docs/"));
     let node = Node::new();

@@ -70,7 +70,7 @@ async fn other_encodings_are_refused_with_what_is_taken() {
 }
 
 #[tokio::test]
-async fn bodies_that_are_not_what_they_say_are_malformed() {
+async fn a_body_that_does_not_match_its_content_encoding_is_malformed() {
     let node = Node::new().with_orders().await;
     let text = br#"{"region": "eu", "total": 12.5, "other": [1, 2, 3, 4, 5, 6, 7, 8]}"#;
     let mut wrong_sum = zstd(text);
@@ -142,7 +142,7 @@ fn decoded(answer: &Answer) -> Value {
 }
 
 #[tokio::test]
-async fn large_answers_go_out_in_gzip_to_those_who_take_it() {
+async fn large_responses_are_compressed_for_clients_that_accept_gzip() {
     let node = Node::new().with_orders().await;
     let takes = [("accept-encoding", "gzip, deflate, br")];
     for (bytes, is_encoded) in [(1000, false), (20_000, true), (900_000, true)] {
@@ -177,7 +177,7 @@ async fn large_answers_go_out_in_gzip_to_those_who_take_it() {
 }
 
 #[tokio::test]
-async fn an_encoded_answer_has_a_weak_tag_that_is_as_good() {
+async fn a_compressed_response_has_a_weak_etag_that_still_matches() {
     let node = Node::new();
     let schema = json!({"schema": {"description": "x".repeat(20_000)}});
     node.create("/v1/topics/t", &schema).await;

@@ -295,7 +295,7 @@ async fn answered_beside(node: &Node, bytes: usize) -> usize {
 }
 
 #[tokio::test]
-async fn a_check_that_takes_long_delays_nobody_and_a_short_one_is_made_at_once() {
+async fn a_slow_schema_check_delays_no_other_request_and_a_fast_one_runs_inline() {
     let node = Node::new().with_orders().await;
     let schema = json!({"type": "array", "items": {"type": "integer", "minimum": 0}});
     let topic = json!({ "schema": schema });
@@ -321,7 +321,7 @@ async fn text_that_would_burst_when_escaped_goes_through_as_bytes() {
 }
 
 #[tokio::test]
-async fn explain_tells_what_each_subscription_did() {
+async fn explain_shows_the_decision_of_each_subscription() {
     let node = Node::new().with_orders().await;
     let filtered = json!({"filter": {"tags": ["eu"]}, "to": {"queue": "work"}});
     node.create("/v1/topics/orders/subscriptions/eu", &filtered)

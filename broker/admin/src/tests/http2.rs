@@ -77,7 +77,7 @@ async fn connect(server: &Server) -> TcpStream {
 }
 
 #[tokio::test]
-async fn the_first_bytes_tell_the_protocol_however_they_come() {
+async fn the_protocol_is_detected_however_the_first_bytes_arrive() {
     let server = server(GatewayConfig::default()).await;
     let mut connection = server.connect().await;
     connection.set_nodelay(true).expect("a flag");
@@ -154,7 +154,7 @@ async fn whoever_takes_back_all_requests_loses_the_connection() {
 }
 
 #[tokio::test]
-async fn a_connection_past_the_limit_of_its_user_is_told_so_and_closed() {
+async fn a_connection_over_the_limit_of_its_user_gets_an_error_and_is_closed() {
     let server = behind(Node::with(closed()));
     let bearer = limited(&server.node, &json!({"connections": 1})).await;
     // `authorization`, as a literal with the name 23 of the static table.

@@ -74,7 +74,7 @@ async fn of_events_with_the_same_id_the_newest_comes_first() {
 }
 
 #[tokio::test]
-async fn a_topic_drops_events_as_its_configuration_says() {
+async fn a_topic_drops_events_by_its_retention_settings() {
     let node = five().await;
     let stored = event("a").to_string().len();
     let path = "/v1/topics/orders";

@@ -158,7 +158,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 16))]
 
     #[test]
-    fn verdicts_that_vary_between_attempts_never_change_the_answer_of_a_publish(
+    fn varying_verdicts_never_change_the_response_of_a_retried_publish(
         attempts in vec(verdicts(), 2..6),
         single in prop::option::of(0..EVENTS),
     ) {
@@ -173,7 +173,7 @@ proptest! {
     }
 
     #[test]
-    fn limits_and_moves_between_attempts_never_change_the_answer_of_a_send(
+    fn limits_and_moves_never_change_the_response_of_a_retried_send(
         turns in vec(vec(turn(), 1..4), 2..7),
         single in prop::option::of(0..EVENTS),
     ) {

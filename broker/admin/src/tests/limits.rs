@@ -32,7 +32,7 @@ async fn received(node: &Node, body: Value) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn an_ack_that_comes_late_counts_if_it_says_so() {
+async fn an_ack_with_the_late_flag_counts_after_the_lease() {
     let node = Node::new().with_orders().await;
     sent(&node, 1).await;
     let receipts = [received(&node, json!({})).await[0]["receipt"].clone()];
@@ -52,7 +52,7 @@ async fn an_ack_that_comes_late_counts_if_it_says_so() {
 }
 
 #[tokio::test]
-async fn a_receive_whose_answer_was_lost_can_be_asked_again() {
+async fn a_receive_whose_response_was_lost_can_be_retried() {
     let node = Node::new().with_orders().await;
     sent(&node, 3).await;
     let ask = || received(&node, json!({"max": 2, "attempt": "7c9e"}));
@@ -142,7 +142,7 @@ async fn a_topic_can_ask_for_a_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_that_nobody_uses_goes_with_its_subscription() {
+async fn an_idle_queue_is_deleted_with_its_subscription() {
     let node = Node::new().with_orders().await;
     let queue = json!({"idle_seconds": 60});
     node.update("/v1/queues/work", &queue).await;

@@ -391,7 +391,7 @@ pub(super) async fn compare(
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_has_a_policy_may_do_what_it_says_and_no_more() {
+async fn each_policy_allows_exactly_its_actions() {
     for policy in shipped().keys() {
         let node = node().await;
         let token = token(&node, policy, "{}").await;
@@ -400,7 +400,7 @@ async fn whoever_has_a_policy_may_do_what_it_says_and_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_not_there_is_refused_like_what_is() {
+async fn a_missing_resource_is_denied_like_an_existing_one() {
     for policy in ["consumer", "viewer"] {
         let node = bare().await;
         let token = token(&node, policy, "{}").await;

@@ -76,7 +76,7 @@ async fn a_late_ack_does_not_prolong_the_silence_of_a_stream() {
 }
 
 #[tokio::test]
-async fn what_is_acked_never_comes_back() {
+async fn an_acked_message_is_never_redelivered() {
     let node = Node::new().with_orders().await;
     sent(&node, 3).await;
     let messages = node.receive().await;
@@ -98,7 +98,7 @@ async fn what_is_acked_never_comes_back() {
 }
 
 #[tokio::test]
-async fn receipts_that_are_not_good_are_told_one_by_one() {
+async fn invalid_receipts_are_reported_individually() {
     let node = Node::new().with_orders().await;
     sent(&node, 2).await;
     let messages = node.receive().await;
@@ -140,7 +140,7 @@ async fn nack_and_extend_move_the_end_of_a_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_poll_answers_at_the_first_message() {
+async fn a_long_poll_returns_at_the_first_message() {
     let node = Node::new().with_orders().await;
     let wait = json!({"max": 10, "wait_seconds": 20});
     let poll = node.post("/v1/queues/work/receive", &wait);

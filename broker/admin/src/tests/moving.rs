@@ -62,7 +62,7 @@ async fn a_queue_moves_with_what_is_in_it() {
 }
 
 #[tokio::test]
-async fn a_move_says_how_far_it_is_and_takes_nobody_else() {
+async fn a_queue_move_reports_its_progress_and_excludes_another() {
     let node = with_groups().await;
     let rule = json!({"dead_letter": {"queue": "work", "max_receives": 3}});
     node.create("/v1/queues/source", &rule).await;
@@ -283,7 +283,7 @@ async fn a_queue_that_moves_can_be_deleted() {
 }
 
 #[tokio::test]
-async fn what_cannot_move_says_why() {
+async fn an_impossible_move_is_refused_with_the_reason() {
     let node = Node::on(GatewayConfig::default(), 2);
     node.create("/v1/queues/work", &json!({})).await;
     for group in [0, 3, u32::MAX] {

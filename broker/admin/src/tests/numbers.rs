@@ -124,7 +124,7 @@ async fn a_stored_number_is_the_one_that_was_sent_or_refused_with_its_place() {
 }
 
 #[tokio::test]
-async fn what_is_json_is_never_called_malformed() {
+async fn valid_json_is_never_called_malformed() {
     let node = Node::new();
     let deep = format!("{{\"schema\":{}{}}}", "[".repeat(200), "]".repeat(200));
     for (body, pointer) in [

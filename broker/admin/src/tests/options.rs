@@ -12,7 +12,7 @@ async fn options(node: &Node, path: &str, headers: &[(&str, &str)]) -> Answer {
 }
 
 #[tokio::test]
-async fn every_path_tells_its_methods() {
+async fn options_lists_the_methods_of_every_path() {
     let node = Node::new().with_orders().await;
     for (path, allow) in [
         (MESSAGES, "POST, OPTIONS"),

@@ -98,7 +98,7 @@ async fn configurations_are_checked_by_schema_and_by_the_plugin() {
 }
 
 #[tokio::test]
-async fn a_new_version_tells_what_it_may_do_and_the_one_that_runs_may_not() {
+async fn a_new_plugin_version_lists_the_permissions_that_it_adds() {
     let node = Node::new().with_orders().await;
     let put = async |version: &str| {
         let path = format!("/v1/plugins/router/versions/{version}");

@@ -36,7 +36,7 @@ async fn a_queue_lets_in_whom_its_policy_names() {
 }
 
 #[tokio::test]
-async fn what_the_policy_of_a_queue_denies_no_user_may_do() {
+async fn a_deny_in_a_queue_policy_binds_every_user() {
     let node = node().await;
     let token = token(&node, &["administrator"]).await;
     let purge = || as_user(&node, &token, "POST", "/v1/queues/work/purge", "");

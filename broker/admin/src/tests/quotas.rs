@@ -56,7 +56,7 @@ async fn taken(node: &Node, bearer: &str, path: &str, data: &Value) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_user_who_asks_too_often_holds_up_nobody_else() {
+async fn a_user_over_the_rate_limit_delays_no_other_user() {
     let node = Node::with(closed());
     let ann = limited(&node, &json!({"requests_per_second": 3})).await;
     let bob = user(&node, "bob", &json!({})).await;
@@ -128,7 +128,7 @@ async fn get(stream: &mut TcpStream, bearer: &str, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_connection_past_the_limit_is_closed_and_a_closed_one_makes_room() {
+async fn a_connection_over_the_limit_is_closed_and_a_closed_one_frees_its_slot() {
     let server = behind(Node::with(closed()));
     let ann = limited(&server.node, &json!({"connections": 1})).await;
     let (mut first, mut second) = (server.connect().await, server.connect().await);
@@ -147,7 +147,7 @@ async fn a_connection_past_the_limit_is_closed_and_a_closed_one_makes_room() {
 }
 
 #[tokio::test]
-async fn a_stream_is_in_flight_after_its_answer_has_begun() {
+async fn a_stream_counts_as_in_flight_after_its_response_has_begun() {
     let server = behind(Node::with(closed()));
     let ann = limited(&server.node, &json!({"requests_in_flight": 1})).await;
     let (mut first, mut second) = (server.connect().await, server.connect().await);

@@ -43,7 +43,7 @@ async fn a_small_event_for_many_queues_takes_the_memory_of_its_deliveries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_of_a_client_that_leaves_before_there_is_room_for_them_go_back() {
+async fn messages_return_to_their_queue_if_the_client_leaves_while_waiting_for_memory() {
     let limits = Limits {
         answer_bytes: 2 << 20,
         ..Limits::default()

@@ -170,7 +170,7 @@ async fn a_schema_can_refer_to_itself() {
 }
 
 #[tokio::test]
-async fn references_hold_up_nobody_and_leave_room_on_the_stack() {
+async fn schema_references_delay_no_request_and_do_not_overflow_the_stack() {
     let node = Node::new().with_orders().await;
     let items = json!({"items": {"$ref": "#"}});
     let kinds = json!({"type": ["array", "number"], "anyOf": [items, items]});

@@ -121,7 +121,7 @@ async fn a_session_ends_with_its_key() {
 }
 
 #[tokio::test]
-async fn what_cannot_become_a_session_is_refused() {
+async fn invalid_credentials_cannot_open_a_session() {
     let node = secured();
     let wrong = begin(&node, "wrong").await;
     let schemes = wrong.header_text("www-authenticate");

@@ -60,7 +60,7 @@ impl AccessKey {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_signs_may_do_what_the_policies_say_by_every_route() {
+async fn a_signed_request_is_authorized_by_policies_on_every_route() {
     let node = node().await;
     let key = AccessKey::make(&node, &["consumer"]).await;
     let ask = async |route: &Route| {
@@ -71,7 +71,7 @@ async fn whoever_signs_may_do_what_the_policies_say_by_every_route() {
 }
 
 #[tokio::test]
-async fn what_was_signed_cannot_be_changed_nor_used_with_another_secret() {
+async fn a_signed_request_cannot_be_altered_or_signed_with_another_secret() {
     let node = node().await;
     let mut key = AccessKey::make(&node, &["publisher"]).await;
     let send = "/v1/queues/work/messages";
@@ -109,7 +109,7 @@ async fn a_request_shows_one_thing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_body_that_was_signed_keeps_its_room_until_the_answer() {
+async fn a_large_signed_body_keeps_its_memory_reservation_until_the_response() {
     let node = Node::with(Limits {
         request_bytes: 64 << 10,
         ..Limits::default()
@@ -126,7 +126,7 @@ async fn a_large_body_that_was_signed_keeps_its_room_until_the_answer() {
 }
 
 #[tokio::test]
-async fn signed_components_take_no_room_from_events() {
+async fn signed_components_do_not_use_the_memory_budget_of_events() {
     let node = Node::with(Limits {
         request_bytes: 64 << 10,
         ..Limits::default()

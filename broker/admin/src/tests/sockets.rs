@@ -243,7 +243,7 @@ pub(super) fn long_poll(seconds: u32) -> String {
 }
 
 #[tokio::test]
-async fn the_time_of_a_head_begins_with_the_answer_before() {
+async fn the_header_timeout_starts_at_the_previous_response() {
     let config = GatewayConfig {
         head_read_max: Duration::from_millis(400),
         idle_max: Duration::from_millis(900),
@@ -293,7 +293,7 @@ async fn the_time_of_a_head_begins_with_the_answer_before() {
 }
 
 #[tokio::test]
-async fn stopping_answers_long_polls_and_ends() {
+async fn shutdown_completes_long_polls_and_ends() {
     let config = GatewayConfig {
         stop_max: 2 * PATIENCE,
         ..GatewayConfig::default()
@@ -322,7 +322,7 @@ async fn stopping_answers_long_polls_and_ends() {
 }
 
 #[tokio::test]
-async fn connections_past_the_bound_wait_for_room() {
+async fn connections_over_the_limit_wait_for_a_slot() {
     let config = GatewayConfig {
         connections_max: 1,
         ..GatewayConfig::default()

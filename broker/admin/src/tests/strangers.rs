@@ -53,7 +53,7 @@ async fn ask(node: &Node, from: &str, token: &str) -> u16 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_guesses_too_much_is_not_listened_to_and_keeps_nobody_out() {
+async fn a_client_that_guesses_tokens_is_throttled_and_locks_out_no_other() {
     let node = Node::with(closed());
     let key = "mrt_7_0000000000000000000000000000000000000000000";
     for wrong in ["wrong", key].repeat(10) {
@@ -138,7 +138,7 @@ async fn the_first_head_of_a_connection_may_take_less_time_than_others() {
 }
 
 #[tokio::test]
-async fn strangers_get_so_many_answers_at_once_and_others_all() {
+async fn only_unauthenticated_clients_have_their_requests_paced() {
     let server = behind(Node::with(closed()));
     let ask = async |stream: &mut TcpStream, count: usize| {
         let began = Instant::now();
@@ -161,7 +161,7 @@ async fn strangers_get_so_many_answers_at_once_and_others_all() {
 }
 
 #[tokio::test]
-async fn strangers_make_room_for_those_who_come_later() {
+async fn unauthenticated_connections_are_closed_in_favour_of_later_ones() {
     let config = GatewayConfig {
         connections_max: 6,
         ..closed()

@@ -105,7 +105,7 @@ async fn only_so_many_can_follow_tasks_at_one_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backtest_that_meets_a_bug_fails_and_makes_room_for_others() {
+async fn a_backtest_that_panics_fails_and_frees_its_slot() {
     let node = node().await;
     for _ in 0..6 {
         let path = compared(&node, "panic").await;

@@ -93,7 +93,7 @@ async fn a_refusal_is_read_by_a_client_that_writes_all_of_its_body_first() {
 }
 
 #[tokio::test]
-async fn an_answer_that_needs_no_body_leaves_a_sane_connection() {
+async fn a_response_before_the_body_is_read_leaves_the_connection_usable() {
     let server = server(GatewayConfig::default()).await;
     let request = head("GET /livez HTTP/1.1", BODY_BYTES);
     let (mut stream, text) = write_all_then_read(&server, &request, BODY_BYTES).await;
@@ -106,7 +106,7 @@ async fn an_answer_that_needs_no_body_leaves_a_sane_connection() {
 }
 
 #[tokio::test]
-async fn an_overloaded_node_says_so_to_a_client_that_writes_first() {
+async fn an_overloaded_node_responds_to_a_client_that_writes_before_it_reads() {
     let limits = Limits {
         request_bytes: 1024,
         ..Limits::default()
@@ -132,7 +132,7 @@ async fn a_refusal_of_more_than_is_read_away_is_read_too() {
 }
 
 #[tokio::test]
-async fn a_publish_of_a_client_that_closes_its_half_behind_it_is_answered() {
+async fn a_publish_on_a_half_closed_connection_gets_its_response() {
     let server = server(GatewayConfig::default()).await;
     for _ in 0..20 {
         let request = head("POST /v1/topics/orders/messages HTTP/1.1", 5) + "hello";

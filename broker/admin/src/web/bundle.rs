@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_picture_answers_as_the_broker_did() {
+    fn a_diagnostic_bundle_responds_as_the_broker_did() {
         let names = |path: &str| {
             let items = tell("GET", path).unwrap()["items"].take();
             let names = items
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_can_be_changed_and_what_is_missing_is_said_to_be() {
+    fn a_diagnostic_bundle_is_read_only_and_reports_missing_parts() {
         assert_eq!(
             tell("DELETE", "/v1/queues/other"),
             Err("forbidden".to_owned())

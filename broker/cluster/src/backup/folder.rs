@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_on_the_way_leaves_nothing() {
+    fn a_failed_backup_leaves_no_files() {
         let folder = millrace_tests::fast_temp_dir().expect("a folder");
         let files = || fs::read_dir(folder.path()).expect("there").count();
         let mut writer = BackupWriter::create(folder.path()).expect("empty");

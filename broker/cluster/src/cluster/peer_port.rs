@@ -403,7 +403,7 @@ mod tests {
     use crate::raft::types::Incarnation;
 
     #[test]
-    fn nobody_speaks_as_a_node_whose_certificate_it_does_not_have() {
+    fn a_peer_cannot_claim_to_be_a_node_without_its_certificate() {
         let hello = Hello {
             from: 3,
             incarnation: Incarnation::new(),

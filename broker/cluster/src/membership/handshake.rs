@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_and_other_versions_are_told_so() {
+    fn the_handshake_rejects_other_protocols_and_versions_with_the_reason() {
         let (own, hello) = (versions(2, 1), hello(versions(2, 1)));
         let body = encode_hello(&hello);
         assert_eq!(decode_hello(&body, &own), Ok(hello));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_version_appends_is_read_over() {
+    fn the_handshake_skips_fields_that_a_later_version_appends() {
         let own = hello(versions(2, 1));
         let body = [&encode_hello(&own)[..], b"more"].concat();
         assert_eq!(body[..12], *b"MILLRACE\x01\0\x02\0");

@@ -47,7 +47,7 @@ fn founders_agree_on_the_list_and_each_has_its_own_number() {
 }
 
 #[test]
-fn a_cluster_lets_in_its_members_with_their_data_and_nobody_else() {
+fn a_cluster_admits_only_its_members_with_their_own_data() {
     let ((_one, one), (_two, two)) = (membership(1, LIST), membership(2, LIST));
     one.hear(2, two.own.incarnation).expect("heard");
     let founders = one.founding.all_heard().expect("both");
@@ -78,7 +78,7 @@ fn a_cluster_lets_in_its_members_with_their_data_and_nobody_else() {
 /// A stalled disk keeps the identity locked. The only worker thread, as on two cores, must still
 /// run all other tasks.
 #[test]
-fn who_writes_the_identity_down_keeps_nobody_waiting() {
+fn persisting_the_identity_blocks_no_reader() {
     const SOON: Duration = Duration::from_secs(20);
     let (_dir, membership) = membership(1, &[]);
     let membership = Arc::new(membership);

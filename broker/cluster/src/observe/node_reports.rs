@@ -447,7 +447,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_answer_tells_less_of_a_clock() {
+    fn a_slow_response_gives_a_less_precise_clock_offset() {
         assert_eq!(apart(1_000, 900, 1_100), 0);
         assert_eq!(apart(1_000, 1_300, 1_400), 300);
         assert_eq!(apart(1_000, 0, 400), 600);

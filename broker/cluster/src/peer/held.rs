@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_committed_goes_with_the_next_entries_or_alone_after_a_while() {
+    async fn the_commit_index_goes_with_the_next_entries_or_alone_after_a_delay() {
         let mut held = DeferredAppends::new();
         for index in 1..20 {
             assert!(held.pass(Some(append(index, true))).is_some());

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_message_waits_for_as_many_commands_as_the_first_has_and_a_third_for_an_answer() {
+    fn a_second_forwarded_batch_waits_to_match_the_first_and_a_third_for_a_response() {
         let mut way = LeaderQueue::default();
         assert!(!way.begin(), "nothing waits");
         assert!(way.add(1));

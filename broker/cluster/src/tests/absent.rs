@@ -17,7 +17,7 @@ use crate::raft::types::Membership;
 use crate::{Cluster, group::members};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_under_way_when_its_leader_was_cut_off_is_answered_soon() {
+async fn a_request_in_flight_ends_soon_when_its_leader_is_cut_off() {
     let (rig, gates, orders, answered, refused) = undisturbed(async || {
         let (rig, gates) = Rig::gated(3).await;
         let orders = rig.create_orders().await;
@@ -60,7 +60,7 @@ async fn what_was_under_way_when_its_leader_was_cut_off_is_answered_soon() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_learns_of_it_says_so_and_does_not_stand_for_election() {
+async fn a_removed_node_reports_its_removal_and_does_not_stand_for_election() {
     let mut rig = Rig::formed(3).await;
     let leader = rig.leader_of(0).await;
     let gone = (1..=3).find(|node| *node != leader).unwrap();

@@ -40,7 +40,7 @@ fn move_files(folder: &Path, to: &Path) {
 
 #[tokio::test]
 #[ignore = "needs /var/tmp on a disk, and /dev/shm; run by tests/run unit"]
-async fn a_payload_that_is_not_in_memory_is_waited_for_and_nobody_else_waits() {
+async fn reading_a_cold_payload_delays_no_other_receive() {
     assert_ne!(read_on_new_node(Place::Cached).await, Read::Yielded);
     assert_eq!(read_on_new_node(Place::Refused).await, Read::Yielded);
     // An evicted page can still come at once: a read with `RWF_NOWAIT` starts the transfer, and a

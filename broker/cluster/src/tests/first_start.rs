@@ -87,7 +87,7 @@ async fn a_log_without_tables_is_no_loss_until_a_group_has_written_to_it() {
 
 /// The file was put back from a copy that is older than all else.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tables_that_were_used_are_not_made_again_whatever_the_identity_says() {
+async fn used_tables_are_never_recreated_regardless_of_the_identity() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     drop(made(&dir));
     let identity = fs::read(dir.path().join("identity")).unwrap();

@@ -314,7 +314,7 @@ matches!(error, ChangeError::Unreachable(reason) if reason.contains("start it wi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn founders_with_different_numbers_of_groups_form_no_cluster_and_say_why() {
+async fn founders_with_different_group_counts_form_no_cluster_and_report_why() {
     let mut rig = Rig::new(2);
     rig.data_groups = Some(2);
     rig.start(1).await;

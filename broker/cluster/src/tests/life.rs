@@ -124,7 +124,7 @@ pub(super) fn events(messages: &[Message]) -> Vec<&[u8]> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_is_there_after_a_restart_and_what_was_acked_is_not() {
+async fn a_restart_keeps_acknowledged_events_and_not_acked_messages() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;
@@ -178,7 +178,7 @@ async fn a_long_poll_wakes_at_the_first_message_and_costs_no_entry_while_it_wait
 
 /// Said to be a missing queue before: the client would have taken it for deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_answers_its_long_polls_with_nothing() {
+async fn a_stopping_node_ends_its_long_polls_empty() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = std::sync::Arc::new(Cluster::start(options(&dir)).await.unwrap());
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;

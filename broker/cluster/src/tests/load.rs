@@ -52,7 +52,7 @@ async fn client(node: Arc<Cluster>, name: String, queue: QueueId, end: Arc<Atomi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_acknowledged_under_load_while_leaders_change_is_there_once() {
+async fn events_acknowledged_under_load_and_leader_changes_are_stored_once() {
     let mut rig = Rig::formed(3).await;
     let orders = rig.create_orders().await;
     let end = Arc::new(AtomicBool::new(false));

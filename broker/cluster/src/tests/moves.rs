@@ -118,7 +118,7 @@ async fn one_node_moves_a_queue_between_its_groups_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_poll_is_told_when_its_queue_leaves() {
+async fn a_long_poll_is_woken_when_its_queue_moves() {
     let rig = Rig::with_groups(1, 2).await;
     let node = rig.running[&1].clone();
     let queue = queue_in(&node, "work", 1).await;

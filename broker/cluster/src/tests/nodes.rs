@@ -75,7 +75,7 @@ async fn send_early(node: &Cluster) -> Unavailable {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_acknowledged_survives_the_leader_and_a_restart_of_all() {
+async fn acknowledged_events_survive_the_leader_and_a_full_restart() {
     let mut rig = Rig::formed(3).await;
     let orders = rig.create_orders().await;
     for number in 0..50 {
@@ -243,7 +243,7 @@ async fn a_follower_that_is_left_alone_names_the_nodes_that_are_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_hears_nothing_shows_no_old_catalog_and_disturbs_nobody() {
+async fn an_isolated_follower_serves_no_stale_catalog_and_does_not_disrupt_the_cluster() {
     // A follower that raised its term would disturb every attempt.
     // The gates are returned because dropping one cuts its connections.
     let (rig, _gates, (orders, heard, stale, node)) = undisturbed(async || {
@@ -280,7 +280,7 @@ async fn a_follower_that_hears_nothing_shows_no_old_catalog_and_disturbs_nobody(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_hears_the_others_and_nothing_is_acknowledged_until_they_do() {
+async fn a_full_partition_acknowledges_nothing_until_it_heals() {
     let (rig, gates) = Rig::gated(3).await;
     let orders = rig.create_orders().await;
     send_text(rig.follower().await.as_ref(), orders, "before").await;

@@ -27,7 +27,7 @@ fn to(queue: QueueId, bytes: usize) -> Proposal {
 }
 
 #[test]
-fn the_log_has_room_for_the_largest_command_and_the_receives_that_go_along() {
+fn a_log_entry_fits_the_largest_command_and_its_receives() {
     let receives = limit::BATCH_COMMANDS_MAX * piggyback::RECEIVE_BYTES_MAX;
     let body = limit::COMMAND_BYTES_MAX + Batch::FRAME_BYTES_MAX + receives;
     assert!(body <= LogOptions::default().body_bytes_max());
@@ -42,7 +42,7 @@ fn the_log_has_room_for_the_largest_command_and_the_receives_that_go_along() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_that_the_log_has_no_room_for_is_refused_and_the_group_goes_on() {
+async fn a_command_too_large_for_the_log_is_refused_and_the_group_continues() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Cluster::start(options(&dir)).await.unwrap();
     let orders = queue(&cluster, "orders", QueueConfig::default()).await;
@@ -64,7 +64,7 @@ async fn a_command_that_the_log_has_no_room_for_is_refused_and_the_group_goes_on
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_log_has_no_room_for_an_entry_falls_behind_and_does_not_fail() {
+async fn a_member_whose_log_cannot_fit_an_entry_falls_behind_and_does_not_fail() {
     let mut rig = Rig::new(3);
     rig.segment_bytes = BTreeMap::from([(1, 4 << 20), (2, 4 << 20)]);
     rig.start_all().await;
@@ -121,7 +121,7 @@ async fn given_up(cluster: &Cluster, queue: QueueId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leases_that_nobody_took_are_given_back() {
+async fn unclaimed_leases_are_released() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let cluster = Arc::new(Cluster::start(options(&dir)).await.unwrap());
     let orders = queue(&cluster, "orders", long_leases()).await;

@@ -18,7 +18,7 @@ async fn reasons(node: &Cluster, part: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lists_that_differ_form_nothing_and_say_where_they_differ() {
+async fn different_member_lists_form_no_cluster_and_report_the_difference() {
     let mut rig = Rig::new(2);
     let one = rig.start(1).await;
     let third = super::rig::free_address();

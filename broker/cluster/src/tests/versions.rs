@@ -134,7 +134,7 @@ async fn a_cluster_of_new_nodes_is_raised_in_a_moment_and_takes_no_older_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_written_down_is_needed_of_newcomers_before_it_is_raised() {
+async fn a_persisted_format_is_required_of_new_nodes_before_it_is_raised() {
     let mut rig = Rig::new(2);
     let third = free_address();
     rig.run_as([1], NEWEST);

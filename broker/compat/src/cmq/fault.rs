@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_name_the_parameter_and_say_what_to_do() {
+    fn cmq_errors_name_the_parameter_and_the_remedy() {
         let fault = Fault::parameter("maxMsgSize", &Kind::RANGE, "must be 1 to 2, got 3");
         let expected = "(10350)parameter maxMsgSize value or length is out of range: must be 1 to \
                         2, got 3";

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_told_by_the_subtype() {
+    fn json_is_recognized_by_the_subtype() {
         for json in [
             "application/json",
             "text/json",
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_told_by_media_type_and_charset() {
+    fn text_is_recognized_by_media_type_and_charset() {
         for text in [
             "text/plain",
             "Text/HTML; charset=\"UTF-8\"",

@@ -157,7 +157,7 @@ fn problems_are_named_with_their_place() {
 }
 
 #[test]
-fn several_problems_are_told_at_once() {
+fn all_problems_of_an_event_are_reported_together() {
     let problems = read(r#"{"id":"","time":"x","E":1}"#).unwrap_err();
     let mut pointers: Vec<_> = problems.iter().map(|problem| &*problem.pointer).collect();
     pointers.sort_unstable();
@@ -210,7 +210,7 @@ fn extensions_are_limited_in_number_and_name() {
 }
 
 #[test]
-fn what_an_event_asks_for_itself_must_be_something() {
+fn delivery_attributes_of_an_event_must_be_valid() {
     let long = "x".repeat(crate::limit::DEDUPLICATION_ID_BYTES_MAX + 1);
     for (name, value, code) in [
         ("priority", json!(32), "out_of_range"),
@@ -297,7 +297,7 @@ fn some_data() -> impl Strategy<Value = (Option<String>, Data)> {
 
 proptest! {
     #[test]
-    fn what_is_stored_reads_back(
+    fn a_stored_event_reads_back_unchanged(
         id in "[!-~ü]{1,20}", extensions in proptest::collection::btree_map("x[a-z0-9]{1,9}", an_attribute(), 0..5),
         (content_type, data) in some_data(),
     ) {

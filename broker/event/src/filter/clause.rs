@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_is_refused_by_nothing() {
+    fn a_matching_event_has_no_failing_clause() {
         assert_eq!(refusal(json!({"tags": ["b"]})), None);
         assert_eq!(refusal(json!({"match": {"color": ["blue"]}})), None);
     }

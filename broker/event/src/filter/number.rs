@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_json_does_not_write_is_no_number() {
+    fn a_number_must_have_json_syntax() {
         for text in [
             "", "-", "+1", ".5", "1.", "01", "-01", "1e", "1e+", "1e1.5", "0x10", "nan", "inf",
             " 1", "1 ", "1_0", "--1", "1.5.5", "１",

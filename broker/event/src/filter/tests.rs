@@ -55,7 +55,7 @@ fn cases<const N: usize>(file: &str) -> impl Iterator<Item = [&str; N]> {
 }
 
 #[test]
-fn takes_what_the_cases_say() {
+fn filters_match_as_the_cases_expect() {
     for [expected, filter, members] in cases(include_str!("cases/takes.txt")) {
         let filter = serde_json::from_str(filter).unwrap();
         assert!(
@@ -258,7 +258,7 @@ fn deep_nesting_is_passed_over_and_does_not_use_up_the_stack() {
 }
 
 #[test]
-fn what_cannot_be_read_says_why() {
+fn an_invalid_filter_is_refused_with_the_reason() {
     let filter = compile(&json!({"match": {"a": [{"exists": false}]}, "scope": "data"})).unwrap();
     let places = Places::of([&filter]);
     for (members, why) in [

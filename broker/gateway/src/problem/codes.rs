@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_says_what_is_wrong_in_a_sentence() {
+    fn every_error_code_describes_its_cause_in_a_sentence() {
         for code in CODES {
             let about = code.about;
             assert!(about.ends_with('.') && !about.contains('|'), "{about}");
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_says_what_to_do() {
+    fn every_error_code_has_a_remedy() {
         let all = CODES.iter().chain(REASONS);
         let silent = all.filter(|code| !code.fix.ends_with('.'));
         let silent: Vec<_> = silent.map(|code| code.name).collect();

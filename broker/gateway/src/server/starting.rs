@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_probe_is_answered_and_other_clients_wait_for_the_server() {
+    async fn a_probe_is_served_during_startup_while_other_clients_wait() {
         let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = socket.local_addr().expect("bound");
         let responder = ProbeResponder::begin(socket.into(), None);

@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_told_is_kept_whole_when_it_is_short_and_cut_when_it_is_not() {
+    fn a_stored_rejection_is_shortened_only_when_it_is_long() {
         let short = declined(10, 3);
         assert_eq!(short.clone().shortened(), short);
         let many = declined(10, 32).shortened();

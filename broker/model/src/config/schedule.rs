@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schedule_says_when_in_one_way() {
+    fn a_schedule_has_exactly_one_timing() {
         let wrong = |pointer: &str, code: &str| vec![(pointer.to_owned(), code.to_owned())];
         assert_eq!(problems(&json!({"cron": "* * * * *"})), []);
         assert_eq!(problems(&json!({"every_seconds": 1})), []);

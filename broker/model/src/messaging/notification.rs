@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_notification_says_where_the_event_comes_from() {
+    fn a_notification_names_the_origin_of_the_event() {
         let kept = r#"[["Size",{"DataType":"Binary","BinaryValue":"AAE="}]]"#;
         let event = event(&json!({"subject": "New", "region": "eu", "count": 3,
             "partitionkey": "a", "messageattributes": kept}));
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_of_any_other_kind_tells_what_it_is() {
+    fn a_notification_describes_an_event_of_any_other_kind() {
         let event = event(&json!({"type": "order.placed", "data": {"n": 1}}));
         let told = told(&settings(&json!({})), &event);
         assert_eq!(told["Message"], "{\"n\":1}");

@@ -288,7 +288,7 @@ mod tests {
     use crate::observe::metric::{QueueFigures, QueueState};
 
     #[test]
-    fn what_is_written_is_seen_until_the_thing_is_gone() {
+    fn stats_are_visible_until_their_resource_is_deleted() {
         let board = Arc::new(Board::default());
         let mut writer = BoardWriter::new(Arc::clone(&board));
         let thing = StatsKey::Queue(QueueId(7));

@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_tells_how_each_deployment_ended() {
+    fn the_history_shows_how_each_deployment_ended() {
         let all = history(&[
             ("1", None),
             ("1", Some("2")),

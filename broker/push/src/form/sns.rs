@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_say_what_the_text_is() {
+    fn sns_headers_describe_the_body() {
         let event = |kind: &str, data: Value| json!({"specversion": "1.0", "id": "7", "source": "/s", "type": kind, "data": data});
         let raw = posted(&event("order.placed", json!({"n": 1})), Some("text/csv"));
         let expected = [

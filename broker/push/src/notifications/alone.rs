@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_lost_majority_is_told_once_after_a_while_and_so_is_its_end() {
+    async fn a_lost_majority_and_its_end_are_each_notified_once() {
         let (mut alone, mut said) = (Alone::default(), Vec::new());
         for second in 0..50 {
             let lost = (10..45).contains(&second).then_some(7);

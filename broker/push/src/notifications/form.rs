@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_mentions_nobody() {
+    fn a_notification_text_mentions_no_chat_user() {
         let text = slack(&record("firing"), &Origin::default())["text"].to_string();
         assert!(text.contains("Ask &lt;!here&gt; &amp; there."), "{text}");
         assert!(

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_address_says_what_would_be_right() {
+    fn an_invalid_address_is_refused_with_an_example() {
         for (text, advice) in [
             ("7440", ":7440"),
             ("localhost", "localhost:7440"),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_nobody_has_is_an_error_and_not_an_address() {
+    fn an_unresolvable_host_name_is_an_error() {
         let address: ListenAddress = "no-such-host.invalid:1".parse().expect("its form is right");
         assert!(address.resolve().is_err());
     }

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_tells_of_the_last_fourteen_days() {
+    fn the_log_warns_in_the_last_fourteen_days_of_a_certificate() {
         let day = |days: u64| Duration::from_secs(days * 24 * 3_600);
         let said = |expires| reminder(expires, day(100));
         assert_eq!(said(day(114)), None);

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_greeting_tells_where_everything_is() {
+    fn the_greeting_lists_the_addresses_and_paths() {
         let text = steps(&Config::default(), "127.0.0.1:7440", "millrace");
         for part in [
             "clients    http://127.0.0.1:7440 (this machine only)",

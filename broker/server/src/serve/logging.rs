@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_logged_makes_no_spans() {
+    fn a_disabled_log_level_creates_no_spans() {
         let quiet = subscriber(LogFormat::Text, DEFAULT, None).expect("the default is right");
         tracing::subscriber::with_default(quiet, || {
             assert!(tracing::enabled!(target: "millrace_cluster", Level::INFO));

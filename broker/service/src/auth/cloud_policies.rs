@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_of_aws_says_the_same_here() {
+    fn an_aws_policy_keeps_its_meaning() {
         let document = json!({
             "Version": "2012-10-17",
             "Statement": [
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_of_tencent_cloud_says_the_same_here() {
+    fn a_tencent_cloud_policy_keeps_its_meaning() {
         let document = json!({
             "version": "2.0",
             "statement": {
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_equal_is_refused_by_its_name() {
+    fn an_unsupported_policy_element_is_refused_by_name() {
         let whole = json!({ "Effect": "Allow", "Action": "sqs:*", "Resource": "*" });
         let with = |field: &str, value: Value| {
             let mut statement = whole.clone();

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_is_told_from_other_failures() {
+    fn a_full_disk_is_distinguished_from_other_failures() {
         let fault_of = |kind| fault("write tables")(io::Error::new(kind, "failed").into());
         assert!(fault_of(io::ErrorKind::StorageFull).is_disk_full());
         assert!(!fault_of(io::ErrorKind::PermissionDenied).is_disk_full());

@@ -7,7 +7,7 @@ use millrace_store::log::{Log, LogError, LogOptions};
 use crate::support::*;
 
 #[test]
-fn a_new_log_is_empty_and_says_so() {
+fn a_new_log_is_empty() {
     let (_dir, log, group) = new_log();
     assert!(log.is_new());
     assert_eq!(

@@ -219,7 +219,7 @@ fn a_log_that_was_lost_as_a_whole_is_not_a_new_one() {
 }
 
 #[test]
-fn a_log_shorter_than_the_watermark_is_refused_and_says_what_is_missing() {
+fn a_log_shorter_than_the_watermark_is_refused_with_the_missing_range() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     fill(&open(dir.path()).group(G), 1, 5, 100);
     let file = &segment_files(dir.path())[0];

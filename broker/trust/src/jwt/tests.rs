@@ -188,7 +188,7 @@ fn claims_must_be_there_and_right() {
 }
 
 #[test]
-fn the_key_says_the_algorithm_and_not_the_token() {
+fn the_jwt_algorithm_comes_from_the_key_and_not_the_token() {
     let own = signer(Algorithm::RS256);
     let keys = keys(&[own.public("1", &json!({"alg": "RS256", "use": "sig"}))]);
     let token = own.sign(Some("1"), &claims(&json!({})));

@@ -90,7 +90,7 @@ fn signatures_of_the_suite_of_aws_are_good() {
 }
 
 #[test]
-fn what_a_client_signs_is_good() {
+fn a_request_that_a_client_signs_is_verified() {
     for case in &cases() {
         let header = authorization("AKIDEXAMPLE", SECRET, ("us-east-1", "sqs"), case.request);
         let read = Authorization::read(&header).expect("the scheme");
@@ -185,7 +185,7 @@ fn headers_that_cloudfront_adds_need_no_signature() {
 }
 
 #[test]
-fn what_is_no_authorization_is_told() {
+fn a_malformed_sigv4_authorization_is_reported() {
     assert_eq!(Authorization::read("Bearer x"), None);
     for wrong in [
         "AWS4-HMAC-SHA256",

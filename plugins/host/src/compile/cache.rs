@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_upload_is_writing_stays_when_deleted_plugins_go() {
+    fn removing_deleted_plugins_keeps_the_files_of_a_running_upload() {
         let folder = tempfile::tempdir().expect("a folder");
         let open = || Cache::open(folder.path(), &Engine::default(), &Limits::default());
         let keep = |cache: &Cache, digest: &str| {

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_used_beyond_the_allowance_is_owed() {
+    fn fuel_beyond_the_allowance_is_owed() {
         let start = Instant::now();
         let mut allowance = Allowance::new(1_000, start);
         allowance.take(1_000, start);

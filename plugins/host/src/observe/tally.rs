@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_subscription_did_not_take_was_filtered() {
+    fn events_that_a_subscription_did_not_match_count_as_filtered() {
         let tallies = Tallies::default();
         let seen = tallies.seen(TopicId(1));
         seen.fetch_add(5, Ordering::Relaxed);

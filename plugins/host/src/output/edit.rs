@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_no_cloudevent_breaks_the_contract() {
+    fn an_output_that_is_no_cloudevent_breaks_the_contract() {
         for edits in [
             [("id", Some("8"))],
             [("specversion", None)],

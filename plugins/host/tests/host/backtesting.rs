@@ -65,7 +65,7 @@ async fn only_events_that_change_are_planned() {
 }
 
 #[tokio::test]
-async fn forms_that_go_on_to_a_topic_are_told() {
+async fn a_backtest_reports_edited_events_that_go_on_to_a_topic() {
     let mut world = World::new();
     world.push("splits", fixture("splits")).await;
     world.queue("q");

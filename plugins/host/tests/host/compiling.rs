@@ -227,7 +227,7 @@ async fn a_plugin_that_compiles_for_longer_than_a_plan_waits_is_there_later() {
 }
 
 #[tokio::test]
-async fn what_is_bound_is_loading_until_it_is_prepared() {
+async fn a_bound_plugin_is_loading_until_it_is_prepared() {
     let mut world = World::alone(limits());
     versions(&mut world, 2).await;
     world.push("loose", variant(9)).await;

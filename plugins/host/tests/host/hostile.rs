@@ -77,7 +77,7 @@ async fn each_misbehaviour_has_its_code_and_parks_the_event_alone() {
 }
 
 #[tokio::test]
-async fn what_a_plugin_says_before_it_traps_stands_in_the_failure() {
+async fn a_failure_includes_the_log_lines_before_the_trap() {
     let world = moody("park").await;
     let plans = world.plan("orders", events(&["xylophone", "trap"])).await;
     let detail = |plan: &Plan| plan.parked[0].detail.clone();
@@ -129,7 +129,7 @@ async fn a_plugin_that_remembers_is_found_out_and_decides_alike_from_then_on() {
 }
 
 #[tokio::test]
-async fn a_plugin_that_answers_for_another_event_is_found_out_and_gets_each_alone() {
+async fn a_plugin_that_returns_results_for_another_event_gets_each_event_alone() {
     let world = moody("park").await;
     let kinds = ["neighbour", "neighbour"];
     assert_eq!(delivered(&world, &kinds).await, 1);
@@ -181,7 +181,7 @@ async fn one_poison_event_in_a_full_batch_is_found() {
 }
 
 #[tokio::test]
-async fn skip_drops_and_tells_why() {
+async fn skip_drops_the_event_with_the_reason() {
     let plans = moody("skip").await.plan("orders", events(&["fail"])).await;
     assert!(plans[0].parked.is_empty() && plans[0].deliveries.is_empty());
     assert_eq!(plans[0].explained[0].outcome, Verdict::Dropped);
@@ -248,7 +248,7 @@ async fn a_plugin_that_always_asks_to_be_tried_again_costs_a_bounded_number_of_c
 }
 
 #[tokio::test]
-async fn a_publish_that_may_succeed_later_is_told_from_one_that_never_will() {
+async fn a_retryable_publish_failure_is_distinguished_from_a_permanent_one() {
     let world = moody("reject").await;
     let plans = world.plan("orders", events(&["retry", "fail"])).await;
     let code = |plan: &Plan| plan.rejection.as_ref().unwrap().code();

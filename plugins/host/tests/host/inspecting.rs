@@ -15,7 +15,7 @@ async fn refusal(component: Vec<u8>) -> String {
 }
 
 #[tokio::test]
-async fn a_component_says_what_it_is() {
+async fn inspecting_a_component_gives_its_name_kind_and_imports() {
     let inspection = World::new()
         .host
         .inspect(fixture("moody").into())
@@ -43,7 +43,7 @@ async fn a_component_says_what_it_is() {
 }
 
 #[tokio::test]
-async fn what_is_no_plugin_is_refused_with_a_reason() {
+async fn a_component_that_is_no_plugin_is_refused_with_the_reason() {
     let cases = [
         (fixture("core_module"), "core module"),
         (
@@ -145,7 +145,7 @@ async fn loops_in_describe_do_not_hold_up_the_thread() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_uploads_at_once_are_compiled_in_turn_or_told_to_come_back() {
+async fn concurrent_uploads_are_compiled_in_turn_or_asked_to_retry() {
     let world = World::alone(Limits {
         compile_waiting_max: 1,
         instances_max: 32,

@@ -254,7 +254,7 @@ async fn a_request_whose_plans_take_too_much_memory_keeps_what_fits() {
 }
 
 #[tokio::test]
-async fn large_plans_are_refused_as_overloaded_when_the_node_has_no_room() {
+async fn large_plans_are_refused_as_overloaded_over_the_memory_budget() {
     let mut world = World::with(Limits {
         node_plans_bytes_max: 1 << 16,
         ..Limits::default()
@@ -328,7 +328,7 @@ async fn a_changed_subscription_is_planned_anew() {
 }
 
 #[tokio::test]
-async fn without_explain_nothing_is_told() {
+async fn a_plan_without_explain_has_no_explanations() {
     let mut world = World::new();
     world.queue("a");
     world.subscribe("orders", "one", json!({"to": {"queue": "a"}}));

@@ -163,7 +163,7 @@ async fn the_counter_numbers_the_events_of_each_key() {
 }
 
 #[tokio::test]
-async fn what_a_failed_event_changed_is_gone_and_those_behind_it_wait() {
+async fn state_changes_of_a_failed_event_are_discarded_and_later_events_wait() {
     for failing in ["fail", "trap"] {
         let batch = events(&["go", "go", failing, "go"]);
         let plans = plans(fixture("recall"), json!({}), batch).await;
@@ -256,7 +256,7 @@ async fn the_next_version_makes_its_state_of_that_of_the_present_one() {
 }
 
 #[tokio::test]
-async fn a_version_that_cannot_migrate_a_state_says_why() {
+async fn a_failed_state_migration_gives_the_reason() {
     for (key, code) in [
         ("fail", "no_luck"),
         ("trap", "plugin_trap"),

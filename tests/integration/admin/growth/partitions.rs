@@ -301,7 +301,7 @@ fn a_failing_message_is_diagnosed_in_any_partition() {
 }
 
 #[test]
-fn what_partitions_rule_out_is_refused_by_name() {
+fn settings_that_conflict_with_partitions_are_refused_by_name() {
     let broker = Broker::start();
     let client = broker.client();
     let refused = |name: &str, config: Value, word: &str| {

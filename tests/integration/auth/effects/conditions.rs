@@ -77,7 +77,7 @@ fn a_request_without_tls_is_denied_in_every_protocol() {
 }
 
 #[test]
-fn behind_an_https_proxy_requests_count_as_tls_unless_the_proxy_says_otherwise() {
+fn behind_an_https_proxy_requests_count_as_tls_unless_a_header_denies_it() {
     let broker = Broker::start_with_flags(&["--public-url", "https://broker.test"]);
     let operator = Caller::operator(&broker);
     operator.create("/v1/queues/q", &json!({}));
@@ -140,7 +140,7 @@ fn a_queue_that_takes_from_one_topic_refuses_users_and_other_topics() {
 }
 
 #[test]
-fn conditions_give_no_more_than_they_say() {
+fn policy_conditions_allow_only_matching_requests() {
     let broker = Broker::start();
     let operator = Caller::operator(&broker);
     operator.create("/v1/queues/q", &json!({}));

@@ -68,7 +68,7 @@ fn a_chain_of_handovers_is_written_from_its_end_even_without_events() {
 }
 
 #[test]
-fn the_backtests_tell_which_expression_gains_events() {
+fn backtests_show_which_expression_gains_events() {
     let file = |limit: u32| {
         format!(
             "{}  orders/a: {{jq: 'select(.total < {limit})', to: {{queue: a}}}}

@@ -186,7 +186,7 @@ tests:
 }
 
 #[test]
-fn what_the_tests_do_not_run_is_checked_too() {
+fn project_tests_also_check_the_resources_that_they_do_not_run() {
     for (line, code, cause) in [
         ("rollout: {steps: [500]}", 2, "rising shares"),
         ("rollout: {steps: [5], mode: shadow}", 2, "omit the share"),

@@ -144,7 +144,7 @@ fn a_rare_type_is_found_behind_ten_thousand_other_events() {
 }
 
 #[test]
-fn what_an_admission_has_altered_is_unknown_and_gets_a_guard() {
+fn events_altered_by_admission_are_unknown_and_get_a_guard() {
     let file = |rule| with_admission(&routed(&["orders/a: {to: {queue: a}}"]), rule);
     let (broker, project) = Checkout::applied(&file("del(.card)"));
     publish_kind(&broker.client(), "order", 7);

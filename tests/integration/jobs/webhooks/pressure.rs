@@ -84,7 +84,7 @@ fn an_endpoint_that_always_responds_with_429_makes_dead_letters() {
 }
 
 #[test]
-fn a_named_status_rejects_only_its_message_and_the_dead_letter_says_why() {
+fn a_reject_status_makes_only_its_message_a_dead_letter_with_the_reason() {
     for format in ["binary", "batch"] {
         let endpoint = Endpoint::start(|posted| {
             let is_bad = event_ids(posted).iter().any(|id| id == "bad");

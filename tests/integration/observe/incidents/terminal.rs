@@ -39,7 +39,7 @@ fn interrupt(broker: &Broker, arguments: &str, has_begun: impl FnMut() -> bool) 
 
 #[test]
 #[ignore = "needs the program `script`; run by tests/run integration"]
-fn an_interrupted_command_says_how_to_finish() {
+fn an_interrupted_command_prints_how_to_finish() {
     let broker = Broker::start();
     let client = broker.client();
     let folder = tempfile::tempdir().unwrap();

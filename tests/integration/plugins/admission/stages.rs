@@ -114,7 +114,7 @@ fn the_original_is_in_no_log_file_or_error() {
 }
 
 #[test]
-fn what_a_transform_cannot_see_or_would_merge_is_refused() {
+fn admission_refuses_events_that_a_transform_cannot_read_or_would_merge() {
     let broker = Broker::start();
     let client = broker.client();
     admit(&client, &[jq("del(.user.card)")]).expect(201);

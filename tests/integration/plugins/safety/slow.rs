@@ -29,7 +29,7 @@ fn routed(plugin: &Value, queue: &str, run: &str) -> Value {
 }
 
 #[test]
-fn a_throttled_cursor_advances_says_why_and_counts_each_event_once() {
+fn a_throttled_cursor_advances_reports_why_and_counts_each_event_once() {
     const EVENTS: u64 = 400;
     let broker = Broker::start();
     let client = broker.client();

@@ -69,7 +69,7 @@ fn two_targets_or_two_filters_are_refused() {
 }
 
 #[test]
-fn a_target_is_a_queue_unless_it_says_otherwise() {
+fn a_subscription_target_is_a_queue_by_default() {
     let queue = || Ok(Destination::Queue("q".to_owned()));
     assert_eq!("q".parse(), queue());
     assert_eq!("queue:q".parse(), queue());

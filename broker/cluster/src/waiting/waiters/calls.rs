@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_queue_is_stuck_when_somebody_waits_beside_messages_and_nobody_gets_any() {
+    async fn a_queue_is_stuck_when_receivers_wait_beside_ready_messages() {
         let calls = Calls::default();
         let mut seen = Vec::new();
         for second in 0..100 {
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_several_messages_were_wanted_for_is_told_apart() {
+    fn batch_receives_are_counted_separately() {
         let calls = Calls::default();
         for (max, is_empty) in [(1, false), (1, true), (10, false), (10, true), (10, true)] {
             calls.count(max, is_empty);

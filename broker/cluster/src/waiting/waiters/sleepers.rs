@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_one_in_vain_nobody_is_taken_for_a_while() {
+    async fn no_sleeper_is_woken_for_a_while_after_an_empty_receive() {
         let sleepers = Sleepers::default();
         let _place = sleepers.enlist(receive(1), &Returns::nowhere());
         sleepers.rest();

@@ -133,7 +133,7 @@ fn the_nodes_that_are_best_off_stay_ready() {
 }
 
 #[test]
-fn equally_slow_disks_keep_nobody_from_leading_or_stopping() {
+fn equally_slow_disks_keep_no_node_from_leading_or_stopping() {
     let mut cluster = Cluster::of(3);
     for node in 1..=3 {
         cluster.vitals(node).sync_time = VERY_SLOW_SYNC;

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_statement_allows_is_denied() {
+    fn an_action_that_no_statement_allows_is_denied() {
         let consumer = policy(&json!([
             {"actions": ["queue:receive", "queue:ack"], "resources": ["queue/orders-*"]}
         ]));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_sees_what_is_denied_by_asking_for_names_like_it() {
+    fn a_listing_by_prefix_reveals_no_denied_name() {
         let all = [policy(&json!([
             {"actions": ["*"], "resources": ["*"]},
             {"effect": "deny", "actions": ["*"], "resources": ["queue/secret", "queue/pay-*"]}

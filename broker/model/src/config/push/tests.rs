@@ -44,7 +44,7 @@ fn urls_of_endpoints_have_a_host_and_no_secrets() {
 }
 
 #[test]
-fn secrets_stay_until_others_are_named_and_are_never_told() {
+fn push_secrets_stay_until_replaced_and_are_never_returned() {
     let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
     let signed = push(&json!({ "secrets": [secret] }));
     assert!(!format!("{signed:?}").contains("MfKQ"), "{signed:?}");

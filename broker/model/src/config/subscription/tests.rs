@@ -26,7 +26,7 @@ fn a_destination_is_enough() {
 }
 
 #[test]
-fn destinations_are_told_with_their_names() {
+fn errors_in_destinations_name_the_destination() {
     let to = |to: Value| read(&json!({ "to": to })).unwrap().to;
     let found = |to: &Destinations| {
         let all = to.iter().map(|(name, destination)| match destination {
@@ -51,7 +51,7 @@ fn a_plugin_needs_no_configuration() {
 }
 
 #[test]
-fn what_does_not_fit_is_out_of_range() {
+fn oversized_subscription_settings_are_out_of_range() {
     let destinations = |count: usize| -> Value {
         let all = (0..count).map(|at| (format!("d{at}"), json!({"queue": "q"})));
         json!({"to": {"destinations": Value::Object(all.collect())}})
@@ -109,7 +109,7 @@ fn some_settings_need_a_subscription_that_runs_behind_the_publishers() {
 }
 
 #[test]
-fn what_the_contract_does_not_name_is_refused() {
+fn unknown_subscription_fields_are_refused() {
     for bad in [
         json!({}),
         json!({"to": {}}),

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_notifier_tells_one_place() {
+    fn a_notifier_has_exactly_one_target() {
         let hook = json!({"url": "https://example.com/hook"});
         for right in [
             json!({ "webhook": hook }),
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_stay_until_others_are_named_and_are_never_told() {
+    fn notifier_secrets_stay_until_replaced_and_are_never_returned() {
         let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
         for secretive in [
             json!({"webhook": {"url": "https://example.com/hook", "secrets": [secret]}}),

@@ -107,7 +107,7 @@ fn commands_of_other_brokers_lead_to_ours() {
 }
 
 #[test]
-fn what_is_spelled_alike_is_still_found_by_clap() {
+fn clap_still_suggests_similar_spellings() {
     assert!(told("millrace receive q --vissibility 5").contains("'--visibility'"));
     assert!(told("millrace recieve q").contains("'receive'"));
 }

@@ -141,7 +141,7 @@ async fn strangers_stay_out(signer: &Signer) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_with_certificates_let_nobody_else_in_and_survive_their_leader() {
+async fn nodes_with_certificates_admit_no_other_peer_and_survive_their_leader() {
     tracing_subscriber::fmt()
         .with_ansi(false)
         .with_writer(|| Log)

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_is_told_when_it_begins_again_and_again_and_when_it_ends() {
+    fn an_alarm_notifies_when_it_fires_repeats_and_resolves() {
         let steps = [1.0, 1.0, 1.0, 1.0, 1.0, 0.0, 0.0].map(|value| (value, false));
         assert_eq!(
             notified(&steps),

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_past_is_coarser_and_says_the_same_on_the_whole() {
+    fn older_history_is_coarser_and_gives_the_same_overall_result() {
         // 20 a minute, then 4, as samples two minutes apart have it.
         let line = line(120, &[0, 40, 80, 120, 128, 136]);
         let each = rule(&json!({"metric": "queue.in"}));

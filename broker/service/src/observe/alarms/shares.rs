@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn alarms_that_nobody_has_changed_take_nothing_away() {
+    fn unedited_alarms_take_no_share_from_edited_ones() {
         let [a, b, c] = named(["a", "b", "c"]);
         let shares = Shares::within(100, &[(&a, false, 90), (&b, true, 40), (&c, false, 40)]);
         assert_eq!([&a, &b, &c].map(|name| shares.of(name)), [60, 40, 0]);

@@ -84,7 +84,7 @@ fn a_queue_without_trouble_is_empty_steady_or_drains() {
 }
 
 #[test]
-fn nobody_receives_or_they_are_too_slow() {
+fn the_doctor_distinguishes_no_consumers_from_slow_ones() {
     let queue = queue(QueueConfig::default());
     let alone = facts(&queue, 600, 500, flow(10, 0));
     assert_eq!(causes(&alone), [Cause::NoReceivers]);
@@ -198,7 +198,7 @@ fn dead_letters_wait_for_somebody_and_for_no_consumer() {
 }
 
 #[test]
-fn a_steady_backlog_that_nobody_consumes_is_not_healthy() {
+fn a_steady_backlog_without_consumers_is_not_healthy() {
     let standard = queue(QueueConfig::default());
     let expiring = Point {
         came: 10,

@@ -50,7 +50,7 @@ fn report(started_at: u64, events: u64, failures: u64) -> Option<Report> {
 }
 
 #[test]
-fn what_nodes_count_grows_whoever_restarts_or_is_silent() {
+fn cluster_counters_never_fall_when_a_node_restarts_or_is_silent() {
     let board = Arc::new(Board::default());
     let (mut aggregator, watch) = (
         Aggregator::new(Arc::clone(&board)),
@@ -106,7 +106,7 @@ fn the_figures_of_a_plugin_go_on_after_any_number_of_calls() {
 }
 
 #[test]
-fn those_who_receive_at_any_node_receive_from_the_queue() {
+fn consumers_at_any_node_count_for_the_queue() {
     let board = Arc::new(Board::default());
     let (mut aggregator, watch) = (
         Aggregator::new(Arc::clone(&board)),

@@ -29,7 +29,7 @@ fn principals(fields: &Value) -> Value {
 }
 
 #[test]
-fn a_policy_of_a_queue_says_the_same_here() {
+fn a_converted_queue_policy_keeps_its_meaning() {
     let condition = json!({ "IpAddress": { "aws:SourceIp": "10.0.0.0/8" } });
     let fields = json!({
         "Effect": "Deny",
@@ -224,7 +224,7 @@ fn statements_that_apply_to_no_request_are_left_out() {
 }
 
 #[test]
-fn what_has_no_equal_is_refused_by_its_name() {
+fn an_unsupported_resource_policy_element_is_refused_by_name() {
     let deny_if = |condition: Value| json!({ "Effect": "Deny", "Condition": condition });
     let role = json!({ "AWS": "arn:aws:iam::000000000000:role/x" });
     for (fields, word) in [
