@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::trial::Trial;
-use crate::{alone, promise, seed};
+use crate::{alone, deadlines, seed};
 
 /// A lease that no clock may end early, nor keep from ending.
 const LEASE: Duration = Duration::from_secs(3);
@@ -106,7 +106,7 @@ fn lease(load: &Load, doors: &[String], what: &str, happens: impl FnOnce()) {
         took > LEASE - EARLY_MAX,
         "{what}: the lease ended after {took:?}"
     );
-    promise::kept(load, what, asked, took, LEASE + LATE_MAX);
+    deadlines::kept(load, what, asked, took, LEASE + LATE_MAX);
     let nack = json!({ "receipts": [receipt] });
     Client::new(&doors[0])
         .post("/v1/queues/leased/nack", &nack)

@@ -10,9 +10,9 @@ use millrace_tests::{Broker, Cli, Client, Cluster, cli, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::corruption::{PLACES, WOUNDS, Wound, wound};
 use crate::lost_disk::replace;
 use crate::trial::Trial;
-use crate::wound::{PLACES, WOUNDS, Wound, wound};
 use crate::{DATA_GROUP, alone, long, seed};
 
 /// An event that stays in a queue. So many come that a node that was away gets them in a snapshot.

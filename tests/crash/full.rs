@@ -6,7 +6,7 @@ use millrace_tests::{Answer, Client, Cluster, Groups, LoopDisk, Setting, scene};
 use serde_json::json;
 
 use crate::trial::Trial;
-use crate::{alone, promise, seed};
+use crate::{alone, deadlines, seed};
 
 /// Room for the log's first segments and the tables' reserve, and for little more.
 const DISK_MEBIBYTES: u32 = 1024;
@@ -43,12 +43,12 @@ fn a_follower_with_a_full_disk_delays_no_request() {
         stall.took
     );
     assert!(behind > 0, "its disk was not full");
-    promise::stalled_briefly(&trial.load, "a follower without room", stall, STALL_MAX);
+    deadlines::stalled_briefly(&trial.load, "a follower without room", stall, STALL_MAX);
     let asked = Instant::now();
     Client::new(&trial.cluster.url(follower))
         .get("/livez")
         .expect(200);
-    promise::kept(
+    deadlines::kept(
         &trial.load,
         "/livez of the full node",
         asked,

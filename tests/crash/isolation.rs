@@ -10,7 +10,7 @@ use millrace_tests::{Broker, Client, Endpoint, Machine, Stall, eventually};
 use serde_json::json;
 
 use crate::alone;
-use crate::promise::kept_on;
+use crate::deadlines::kept_on;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

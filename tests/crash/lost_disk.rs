@@ -8,7 +8,7 @@ use millrace_tests::{Client, Cluster, Load};
 
 use crate::table::Run;
 use crate::verdict::judge_cluster;
-use crate::{DATA_GROUP, alone, promise};
+use crate::{DATA_GROUP, alone, deadlines};
 
 /// How long one voter and the node without its votes are watched for a majority that they must not
 /// make: several elections.
@@ -23,7 +23,7 @@ fn a_node_that_lost_its_disk_is_refused_and_replaced() {
     let lost = cluster.leader(DATA_GROUP).expect("a leader");
     lose_disk(&mut cluster, lost);
     let others: Vec<u64> = (1..=3).filter(|node| *node != lost).collect();
-    let served = promise::served(&load, &cluster.urls_without(lost));
+    let served = deadlines::served(&load, &cluster.urls_without(lost));
     says_why(&mut cluster, lost);
 
     makes_no_majority(&mut cluster, &load, lost, others[1]);
@@ -35,7 +35,7 @@ fn a_node_that_lost_its_disk_is_refused_and_replaced() {
     let victim = victim.unwrap_or(others[0]);
     cluster.node(victim).kill();
     // The newcomer is a voter.
-    let again = promise::served(&load, &cluster.urls_without(victim));
+    let again = deadlines::served(&load, &cluster.urls_without(victim));
     cluster.node(victim).restart();
 
     load.drain();
@@ -95,7 +95,7 @@ fn makes_no_majority(cluster: &mut Cluster, load: &Load, lost: u64, other: u64) 
     cluster.node(other).restart();
     // Its connections come first: whoever asks for a change of members before them is told to ask
     // again.
-    promise::served(load, &left);
+    deadlines::served(load, &left);
 }
 
 /// `millrace cluster remove` and `add`, under load: a new node, with empty data, takes the place of

@@ -12,8 +12,11 @@
 mod broken;
 mod checker;
 mod clock;
+mod corruption;
 mod cursors;
 mod damage;
+mod dead_letters;
+mod deadlines;
 mod diagnosis;
 mod expired;
 mod first_start;
@@ -22,14 +25,13 @@ mod full;
 mod growth;
 mod isolation;
 mod kill;
-mod letters;
 mod links;
 mod lost_disk;
 mod machine;
+mod misconfigured;
 mod moves;
 mod partition;
 mod power;
-mod promise;
 mod recovery;
 mod released;
 mod released_commands;
@@ -47,8 +49,6 @@ mod table;
 mod trial;
 mod upgrade;
 mod verdict;
-mod wound;
-mod wrong;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Client, Cluster, Hosts};
 
 use crate::trial::Trial;
-use crate::{alone, long, promise, seed};
+use crate::{alone, deadlines, long, seed};
 
 /// How long a cut lasts.
 const CUT: Duration = Duration::from_secs(4);
@@ -88,7 +88,7 @@ fn a_follower_that_is_cut_off_one_way_does_not_disrupt_the_cluster() {
             "follower cut off, deaf: {is_deaf}, longest stall {:.2?}",
             stall.took
         );
-        promise::stalled_briefly(&trial.load, "one follower cut off", stall, STALL_MAX);
+        deadlines::stalled_briefly(&trial.load, "one follower cut off", stall, STALL_MAX);
     }
     trial.end();
 }
@@ -190,7 +190,7 @@ fn refuses(trial: &Trial, node: u64) {
             answer.header("retry-after").is_some(),
             "{path}: when to come again"
         );
-        promise::kept(
+        deadlines::kept(
             &trial.load,
             &format!("{path}: to refuse"),
             began,
@@ -202,5 +202,5 @@ fn refuses(trial: &Trial, node: u64) {
     client.get("/v1/queues/crash-a").expect(503);
     client.get("/readyz").expect(503);
     let took = began.elapsed();
-    promise::kept(&trial.load, "to refuse a read", began, took, REFUSED_WITHIN);
+    deadlines::kept(&trial.load, "to refuse a read", began, took, REFUSED_WITHIN);
 }

@@ -9,7 +9,7 @@ use millrace_tests::{Certificates, Cluster};
 
 use crate::damage::write_until_snapshot;
 use crate::trial::Trial;
-use crate::{alone, long, promise, seed};
+use crate::{alone, deadlines, long, seed};
 
 /// The load may stand still for so long at one step.
 const STALL_MAX: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ fn rolling_restarts_that_enable_tls_lose_nothing_and_stall_no_client() {
             assert!(broker.stop().success(), "{}", broker.log());
             broker.restart();
             let stall = trial.stalled();
-            promise::stalled_briefly(&trial.load, "a step", stall, STALL_MAX);
+            deadlines::stalled_briefly(&trial.load, "a step", stall, STALL_MAX);
             stalls.push(stall.took);
         }
     }
@@ -73,7 +73,7 @@ fn the_next_node_may_stop_as_soon_as_one_that_needs_a_snapshot_is_ready() {
         broker.restart();
         let stall = trial.stalled();
         println!("the load stood still for {:.2?} at node {node}", stall.took);
-        promise::stalled_briefly(&trial.load, "a step", stall, FAILOVER_MAX);
+        deadlines::stalled_briefly(&trial.load, "a step", stall, FAILOVER_MAX);
     }
     trial.end();
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::damage::{mirror, write_until_snapshot};
 use crate::trial::Trial;
-use crate::{alone, promise, seed};
+use crate::{alone, deadlines, seed};
 
 const PATIENT: u64 = 3;
 
@@ -186,7 +186,7 @@ fn restart_when_allowed(trial: &mut Trial, node: u64) {
     trial.cluster.node(node).spawn();
 
     let stall = trial.stalled();
-    promise::stalled_briefly(
+    deadlines::stalled_briefly(
         &trial.load,
         &format!("the stop of node {node}"),
         stall,

@@ -6,7 +6,7 @@ use millrace_tests::{Answer, Broker, Client, Cluster, LoopDisk, Setting, SlowDis
 use serde_json::{Value, json};
 
 use crate::trial::Trial;
-use crate::{alone, long, promise, seed};
+use crate::{alone, deadlines, long, seed};
 
 const DISK_MEBIBYTES: u32 = 2048;
 /// How long a disk hangs: longer than a fail-over takes.
@@ -55,7 +55,7 @@ fn a_follower_whose_disk_hangs_delays_no_request() {
             "longest stall {:.2?}; healed after {healed:.2?}",
             stall.took
         );
-        promise::stalled_briefly(&trial.load, "a follower's disk hangs", stall, STALL_MAX);
+        deadlines::stalled_briefly(&trial.load, "a follower's disk hangs", stall, STALL_MAX);
     }
     trial.end();
 }
@@ -79,7 +79,7 @@ fn a_leader_with_a_slow_disk_goes_on() {
             "{delivered} deliveries in {SLOW:?}, longest stall {:.2?}; healed after {healed:.2?}",
             stall.took
         );
-        promise::stalled_briefly(&trial.load, "the leader's disk is slow", stall, STALL_MAX);
+        deadlines::stalled_briefly(&trial.load, "the leader's disk is slow", stall, STALL_MAX);
     }
     trial.end();
 }

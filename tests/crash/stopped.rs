@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::table::Run;
 use crate::trial::one_leads_all;
 use crate::verdict::judge_cluster;
-use crate::{alone, promise};
+use crate::{alone, deadlines};
 
 /// How long the leader stands still.
 const STOPPED: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ fn a_leader_that_stood_still_serves_nothing_stale() {
     cluster.node(leader).signal("STOP");
     let stopped = Instant::now();
     let others = cluster.urls_without(leader);
-    let took = promise::served(&load, &others);
+    let took = deadlines::served(&load, &others);
     empty(&others);
     insist("create the new queue", &others, |client| {
         client.put("/v1/queues/new", &json!({}))

@@ -6,7 +6,7 @@ use millrace_tests::{Cluster, Figures, Load};
 
 use crate::table::{Run, percentiles};
 use crate::verdict::judge_cluster;
-use crate::{DATA_GROUP, alone, long, promise, seed};
+use crate::{DATA_GROUP, alone, deadlines, long, seed};
 
 const KILLS: u32 = 25;
 /// All nodes live for so long between two kills, in milliseconds.
@@ -66,7 +66,7 @@ fn kill_one(
         cluster.node(victim).spawn();
     }
     if leader == Some(victim) {
-        let took = promise::served(load, &cluster.urls_without(victim));
+        let took = deadlines::served(load, &cluster.urls_without(victim));
         let kind = if at_once {
             &mut fail_overs.restarted
         } else {

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::table::Run;
 use crate::verdict::judge_cluster;
-use crate::{DATA_GROUP, promise};
+use crate::{DATA_GROUP, deadlines};
 
 /// Every node serves within this time when a fault is over.
 const HEALED: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ impl Trial {
     /// Notes how long it takes until one of these nodes acknowledges a publish.
     pub(crate) fn serves_through(&mut self, nodes: &[u64]) -> Duration {
         let doors: Vec<String> = nodes.iter().map(|node| self.cluster.url(*node)).collect();
-        let took = promise::served(&self.load, &doors);
+        let took = deadlines::served(&self.load, &doors);
         self.run.fail_overs.push(took);
         took
     }
@@ -81,7 +81,7 @@ impl Trial {
             assert!(took.is_some(), "node {node} serves nothing");
         }
         let took = began.elapsed();
-        promise::kept(&self.load, "to heal", began, took, HEALED);
+        deadlines::kept(&self.load, "to heal", began, took, HEALED);
         took
     }
 

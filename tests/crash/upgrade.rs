@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::table::Run;
 use crate::verdict::judge_cluster;
-use crate::{alone, promise, seed};
+use crate::{alone, deadlines, seed};
 
 /// Tells a broker to behave as one of that version.
 const VERSION_MAX: &str = "MILLRACE_FORMAT_VERSION_MAX";
@@ -83,7 +83,7 @@ fn upgrade(cluster: &mut Cluster, load: &Load, node: u64) {
     assert!(cluster.node(node).stop().success());
     support(cluster, node, NEWEST);
     cluster.node(node).restart();
-    let served = promise::served(load, &[cluster.url(node)]);
+    let served = deadlines::served(load, &[cluster.url(node)]);
     println!("node {node} upgraded; it serves after {served:.2?}");
 }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_model::Receipt;
 use millrace_model::log::outcome::Lease;
 
-use crate::places::ONE;
+use crate::resources::ONE;
 
 /// The first receive whose nack delays the entry, and the length of that delay.
 const FIRST_DELAYED: u32 = 5;

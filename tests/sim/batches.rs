@@ -6,9 +6,9 @@ use millrace_model::log::outcome::Accepted;
 use millrace_service::{Options, Permit, ServiceError};
 
 use crate::client::{CLIENT, Client, below, pause, percent};
-use crate::places::{JOBS, TOPIC, TWO};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::publisher::{filler, incoming, key_of, text};
+use crate::resources::{JOBS, TOPIC, TWO};
 use crate::scene::{Phase, Published};
 
 /// The key that has most of the events.

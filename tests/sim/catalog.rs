@@ -11,13 +11,13 @@ use millrace_model::{
 };
 use std::sync::Arc;
 
+use crate::asynchronous::put_followers;
 use crate::client::{Client, below, name, pause};
-use crate::followers::put_followers;
-use crate::places::{
+use crate::planted_faults::Plant;
+use crate::resources::{
     self, AGAIN, AGAIN_ENTRIES_MAX, CORRECTED, OTHERS, PAST, QUEUES, SUBSCRIPTION, THREE, TOPIC,
     TWO,
 };
-use crate::plant::Plant;
 use crate::scene::Phase;
 use crate::schedules::put_schedules;
 
@@ -63,7 +63,7 @@ impl Client {
     }
 
     fn put_queue(&self, queue: &str, visibility_seconds: u32) -> CatalogCommand {
-        let mut config = places::config(queue, visibility_seconds);
+        let mut config = resources::config(queue, visibility_seconds);
         config.partitions = self
             .cluster
             .catalog()
@@ -79,7 +79,7 @@ impl Client {
         CatalogCommand::PutQueue {
             name: name(queue),
             config,
-            group: places::group(queue, self.scene.groups),
+            group: resources::group(queue, self.scene.groups),
             among: Vec::new(),
             expect: Expect::Any,
         }

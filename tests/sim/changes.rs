@@ -22,7 +22,7 @@ use millrace_service::{Incoming, Options, Rollout, ServiceError, SubscriptionNam
 use serde_json::json;
 
 use crate::client::{CLIENT, Client, below, name, pause, percent};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::scene::{Phase, scene};
 use crate::service::{decision, delivery};
 

@@ -10,8 +10,8 @@ use millrace_tests::Fact;
 
 use crate::backoffs::always_fails;
 use crate::client::{CLIENT, Client, below, pause, percent};
-use crate::places::{CORRECTED, DEAD, FOUR, ONE, QUEUES, THREE, TIMES};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
+use crate::resources::{CORRECTED, DEAD, FOUR, ONE, QUEUES, THREE, TIMES};
 use crate::scene::Phase;
 
 impl Client {

@@ -15,8 +15,8 @@ use millrace_model::router::{PlanError, Rejection};
 use millrace_model::{Event, Feature, Plan, PlanRequest, Timestamp};
 
 use crate::client::percent;
-use crate::places::COUNTED;
 use crate::publisher::{key_of, text};
+use crate::resources::COUNTED;
 use crate::scene::{Phase, scene};
 use crate::service::{decision, delivery};
 

@@ -9,10 +9,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use turmoil::net::{TcpListener, TcpStream};
 
 use crate::client::{below, pause};
-use crate::places::{HOOK, RECEIVES_MAX, REFUSED};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::publisher::key_of;
 use crate::received::id;
+use crate::resources::{HOOK, RECEIVES_MAX, REFUSED};
 use crate::scene::{Phase, Scene};
 
 /// Its host.

@@ -5,7 +5,7 @@ use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Answer, Command, GroupId, Proposal, Query, ReplicatedLog as _};
 
 use crate::client::{Client, name, pause};
-use crate::places::{JOBS, QUEUES};
+use crate::resources::{JOBS, QUEUES};
 use crate::run::LOAD_MS;
 use crate::scene::{Phase, Scene};
 

@@ -9,8 +9,8 @@ use std::sync::Weak;
 use millrace_model::{Receipt, ReplicatedLog as _, Revision};
 use millrace_store::simulation;
 
-use crate::places::JOBS;
 use crate::publisher::{KEYS, key_of};
+use crate::resources::JOBS;
 use crate::scene::{Published, Scene};
 
 /// The flow control settings of [`JOBS`].

@@ -7,7 +7,7 @@ use millrace_model::admin::layout::{BalancingUpdate, ClusterPlan, LayoutChange, 
 use millrace_model::{ClusterAdmin as _, Feature, ReplicatedLog as _};
 
 use crate::client::{Client, below, pause, percent};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::scene::{Phase, Scene};
 
 /// The member through which nodes join. It never leaves.

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_tests::{Fact, History, Outcome};
 
+use crate::asynchronous::FOLLOWERS;
 use crate::counter::{ALL, TIMERS, key, output, published_id};
-use crate::followers::FOLLOWERS;
-use crate::places::{COUNTED, PAST};
 use crate::received::id;
+use crate::resources::{COUNTED, PAST};
 use crate::scene::{Published, Scene};
 
 /// What is known of a subscription.

@@ -28,7 +28,7 @@ use millrace_store::simulation;
 use serde_json::{Value, json};
 
 use crate::client::{CLIENT, Client, below, name, pause, percent};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::scene::{Phase, Scene, scene};
 use crate::service::{decision, delivery};
 

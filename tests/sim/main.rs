@@ -13,6 +13,8 @@
 )]
 
 #[cfg(simulation)]
+mod asynchronous;
+#[cfg(simulation)]
 mod backoffs;
 #[cfg(simulation)]
 mod batches;
@@ -20,6 +22,8 @@ mod batches;
 mod catalog;
 #[cfg(simulation)]
 mod changes;
+#[cfg(simulation)]
+mod checker;
 #[cfg(simulation)]
 mod client;
 #[cfg(simulation)]
@@ -33,13 +37,9 @@ mod finite;
 #[cfg(simulation)]
 mod flow;
 #[cfg(simulation)]
-mod followers;
-#[cfg(simulation)]
 mod growth;
 #[cfg(simulation)]
 mod handled;
-#[cfg(simulation)]
-mod judge;
 #[cfg(simulation)]
 mod links;
 #[cfg(simulation)]
@@ -51,9 +51,7 @@ mod nemesis;
 #[cfg(simulation)]
 mod node;
 #[cfg(simulation)]
-mod places;
-#[cfg(simulation)]
-mod plant;
+mod planted_faults;
 #[cfg(simulation)]
 mod publisher;
 #[cfg(simulation)]
@@ -64,6 +62,8 @@ mod reasons;
 mod received;
 #[cfg(simulation)]
 mod redos;
+#[cfg(simulation)]
+mod resources;
 #[cfg(simulation)]
 mod rights;
 #[cfg(simulation)]

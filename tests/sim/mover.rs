@@ -9,8 +9,8 @@ use millrace_model::{Command, GroupId, Outcome, Proposal, Refusal, ReplicatedLog
 use tokio::time::Instant;
 
 use crate::client::{Client, below, name, pause, percent};
-use crate::places::{JOBS, QUEUES};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
+use crate::resources::{JOBS, QUEUES};
 use crate::scene::Phase;
 
 /// Longest time from the end of a move to the next, at one node.

@@ -5,7 +5,7 @@ use millrace_model::{GroupId, Refusal, SubscriptionId};
 use millrace_service::{ParkedList, ParkedRedrive, ParkedSelection, RedriveRequest, ServiceError};
 
 use crate::client::{CLIENT, Client, below, name, pause};
-use crate::places::{AGAIN, DEAD, SUBSCRIPTION, TOPIC};
+use crate::resources::{AGAIN, DEAD, SUBSCRIPTION, TOPIC};
 use crate::scene::{Phase, Scene};
 
 /// Most parked events that one request plans anew.

@@ -15,7 +15,7 @@ use prometheus_client::registry::Registry;
 
 use crate::client::Client;
 use crate::growth::{SPONSOR, zone};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::scene::Scene;
 use crate::service;
 

@@ -8,8 +8,8 @@ use millrace_store::simulation;
 use millrace_tests::History;
 
 use crate::client::{CLIENT, Client, below, name, pause, percent};
-use crate::places::{FOUR, HOOK, ONE, PAST, QUEUES, THREE, TOPIC, TWO};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
+use crate::resources::{FOUR, HOOK, ONE, PAST, QUEUES, THREE, TOPIC, TWO};
 use crate::scene::{Phase, Published};
 use crate::transactor::BOTH;
 

@@ -6,10 +6,10 @@ use millrace_model::{Answer, Query, Refusal, ReplicatedLog as _};
 use millrace_service::{EventSelection, ServiceError};
 
 use crate::client::{CLIENT, Client, name, pause};
-use crate::places::TOPIC;
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::publisher::flipped;
 use crate::received::id;
+use crate::resources::TOPIC;
 use crate::scene::Phase;
 
 impl Client {

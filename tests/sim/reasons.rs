@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_model::Receipt;
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 
-use crate::places::FOUR;
+use crate::resources::FOUR;
 
 /// A lease: its entry's sequence, and its receive count.
 type Attempt = (u64, u32);

@@ -9,11 +9,11 @@ use millrace_model::{ReplicatedLog, messaging::partition};
 use millrace_store::simulation;
 use millrace_tests::{Fact, History};
 
-use crate::places::{
+use crate::planted_faults::Plant;
+use crate::publisher::key_of;
+use crate::resources::{
     AGAIN, COUNTED, DEAD, DEATHS, FOUR, JOBS, RECEIVES_MAX, REFUSED, THREE, TIMES,
 };
-use crate::plant::Plant;
-use crate::publisher::key_of;
 use crate::scene::{Front, Held, Scene};
 
 impl Scene {

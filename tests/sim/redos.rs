@@ -15,10 +15,10 @@ use millrace_model::{
 use millrace_service::{EventSelection, ServiceError, SubscriptionName};
 use millrace_tests::{Fact, History, Outcome};
 
+use crate::asynchronous::put_subscription;
 use crate::client::{CLIENT, Client, name, pause, percent};
-use crate::followers::put_subscription;
-use crate::places::{CORRECTED, PAST};
 use crate::publisher::text;
+use crate::resources::{CORRECTED, PAST};
 use crate::run::LOAD_MS;
 use crate::scene::{Phase, Published, Scene};
 use crate::service::{decision, delivery};

@@ -9,8 +9,8 @@ use millrace_model::log::query::States;
 use millrace_service::{PeekRequest, Precondition, Principal, ServiceError, Tag};
 
 use crate::client::{CLIENT, Client, below, name, pause};
-use crate::places::FOUR;
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
+use crate::resources::FOUR;
 use crate::scene::{Phase, Scene};
 
 /// The user.

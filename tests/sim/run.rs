@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use millrace_store::simulation;
 use turmoil::{Builder, Sim};
 
+use crate::checker::{is_settled, judge};
 use crate::client::below;
 use crate::endpoint::{self, ENDPOINT};
 use crate::finite::Disks;
 use crate::growth::Risk;
-use crate::judge::{is_settled, judge};
 use crate::nemesis::Nemesis;
 use crate::node::{self, host};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::scene::{Phase, Scene};
 
 /// How long things go wrong.

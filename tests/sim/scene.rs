@@ -19,9 +19,9 @@ use crate::finite::Disks;
 use crate::flow::Flow;
 use crate::growth::Growth;
 use crate::handled::Followed;
-use crate::places::{MOVES, PAST, TWO};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::reasons::Reasons;
+use crate::resources::{MOVES, PAST, TWO};
 use crate::rights::Rights;
 
 /// What clients do.

@@ -6,7 +6,7 @@ use millrace_model::{Command, GroupId, Name, Proposal, ReplicatedLog as _, Times
 use millrace_tests::{Fact, Outcome};
 
 use crate::client::{Client, name, pause};
-use crate::places::TIMES;
+use crate::resources::TIMES;
 use crate::scene::{Phase, Scene};
 
 /// Schedules, named by what becomes of events that they miss, with the seconds from one event to

@@ -30,13 +30,13 @@ use millrace_service::{Clock, Entropy, Limits, Ports, Service};
 use millrace_store::simulation;
 use prometheus_client::registry::Registry;
 
+use crate::asynchronous::spoil;
 use crate::client::{name, percent};
 use crate::counter;
-use crate::followers::spoil;
-use crate::places::{CORRECTED, SUBSCRIPTION, TOPIC, TWO};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::publisher::flipped;
 use crate::redos;
+use crate::resources::{CORRECTED, SUBSCRIPTION, TOPIC, TWO};
 use crate::scene::{Phase, Published, scene};
 
 /// The service of `node`, in one life of it.

@@ -5,8 +5,8 @@ use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Command, Feature, GroupId, Outcome, Proposal, ReplicatedLog};
 
 use crate::client::{Client, below, name, pause};
-use crate::places::{CORRECTED, FOUR, HOOK, ONE, PAST, THREE, TIMES, TOPIC};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
+use crate::resources::{CORRECTED, FOUR, HOOK, ONE, PAST, THREE, TIMES, TOPIC};
 use crate::scene::Phase;
 
 const PARTITIONED: [&str; 7] = [ONE, THREE, THREE, FOUR, HOOK, TIMES, CORRECTED];

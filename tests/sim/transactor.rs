@@ -7,8 +7,8 @@ use millrace_model::{Event, Refusal};
 use millrace_service::{Incoming, ReceiveRequest, ServiceError};
 
 use crate::client::{CLIENT, Client, name, pause, percent};
-use crate::places::{AGAIN, DEAD, FOUR, PENDING, THREE};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
+use crate::resources::{AGAIN, DEAD, FOUR, PENDING, THREE};
 use crate::scene::{Phase, Scene};
 
 /// Where the event of a transaction goes.

@@ -9,11 +9,11 @@ use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
+use crate::asynchronous::FOLLOWERS;
 use crate::client::{Client, below, name, pause};
-use crate::followers::FOLLOWERS;
 use crate::moves::list;
-use crate::places::{JOBS, OTHERS, QUEUES};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
+use crate::resources::{JOBS, OTHERS, QUEUES};
 use crate::scene::{Audited, Phase};
 
 /// Longest time from one audit of a node to the next.

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 
 use crate::client::{CLIENT, Client, below, name, pause, percent};
 use crate::flow::{Change, Leased, Limits, Polled, Span};
-use crate::places::{JOBS, JOBS_BYTES_MAX};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::received::id;
+use crate::resources::{JOBS, JOBS_BYTES_MAX};
 use crate::scene::{Phase, Scene};
 
 /// The limits under which the queue drains.

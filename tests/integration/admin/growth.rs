@@ -1,12 +1,12 @@
 //! Joining, balancing and draining, and features of a cluster in which no node has all the data.
 
+mod added_partitions;
 mod automatic;
 mod costs;
 mod dissolution;
 mod joins;
 mod moves;
 mod partitions;
-mod raises;
 mod topics;
 
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::rig::{Answer, Node};
-use super::strangers::TOKEN;
+use super::unauthenticated::TOKEN;
 use super::users::kind;
 
 /// Somebody who asks, always in one account: that of the token if there is no other.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::account_client::{Client, operator, user};
 use super::matrix::{deletions_last, needed};
 use super::rig::Node;
-use super::strangers::closed;
+use super::unauthenticated::closed;
 use super::users::{EVENT, body, path};
 use crate::routes;
 

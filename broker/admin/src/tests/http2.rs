@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::quotas::limited;
 use super::rig::Node;
 use super::sockets::{LIVE, PATIENCE, Server, answer, behind, server};
-use super::strangers::closed;
+use super::unauthenticated::closed;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 

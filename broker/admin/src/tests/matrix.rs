@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::rig::{Answer, Node};
-use super::strangers::{TOKEN, closed};
+use super::unauthenticated::{TOKEN, closed};
 use super::users::{ask, path};
 use crate::routes;
 

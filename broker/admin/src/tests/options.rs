@@ -3,7 +3,7 @@
 use millrace_gateway::GatewayConfig;
 
 use super::rig::{Answer, Node};
-use super::strangers::closed;
+use super::unauthenticated::closed;
 
 const MESSAGES: &str = "/v1/topics/orders/messages";
 

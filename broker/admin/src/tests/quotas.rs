@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::rig::{Answer, Node};
 use super::sockets::{PATIENCE, answer, behind};
-use super::strangers::{TOKEN, closed};
+use super::unauthenticated::{TOKEN, closed};
 
 const SEND: &str = "/v1/queues/work/messages";
 

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::matrix::operate;
 use super::rig::{Answer, Node};
-use super::strangers::{TOKEN, closed};
+use super::unauthenticated::{TOKEN, closed};
 
 /// A node of a cluster that wants tokens.
 fn secured() -> Node {

@@ -17,9 +17,9 @@ use millrace_service::{CursorStatus, ReplayRequest, ServiceError, SubscriptionNa
 
 use crate::client::{CLIENT, Client, below, name, pause, percent};
 use crate::handled::End;
-use crate::places::{COUNTED, PAST};
-use crate::plant::Plant;
+use crate::planted_faults::Plant;
 use crate::redos;
+use crate::resources::{COUNTED, PAST};
 use crate::run::LOAD_MS;
 use crate::scene::{Phase, Scene, scene};
 
