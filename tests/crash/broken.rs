@@ -1,5 +1,5 @@
-//! Disks that fail: a sync or a write of one node gives EIO. The node ends, and never counts what
-//! it could not sync.
+//! Failing disks: a sync or a write on one node returns EIO. The node exits, and never acknowledges
+//! data that it could not sync.
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use millrace_tests::{Cluster, Setting};
 use crate::trial::Trial;
 use crate::{alone, seed};
 
-/// A node whose disk fails ends within this time.
+/// A node whose disk fails must exit within this time.
 const ENDS_WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
@@ -30,8 +30,8 @@ fn a_follower_that_cannot_write_ends_and_comes_back() {
     fails("follower: EIO at write", "/^pwritev", false);
 }
 
-/// The system calls `what` fail from a moment on at one node, which must end by itself, saying so;
-/// the others go on; it comes back as it was.
+/// Makes the system calls `what` fail on one node. It must exit and log the error while the others
+/// keep serving, and must recover after a restart.
 fn fails(fault: &'static str, what: &str, is_leader: bool) {
     let cluster = Cluster::start_on(3, Setting::default());
     let mut trial = Trial::begin(fault, cluster, seed());
@@ -68,8 +68,8 @@ fn fails(fault: &'static str, what: &str, is_leader: bool) {
     trial.end();
 }
 
-/// Makes system calls of a process fail. The log is written without the C library, so a preloaded
-/// library would never see these writes.
+/// Makes a process's system calls fail, using strace. The log is written without the C library, so
+/// a preloaded library would never see these writes.
 fn inject(pid: u32, what: &str) -> Child {
     let (traced, failing) = (format!("trace={what}"), format!("inject={what}:error=EIO"));
     let mut strace = millrace_tests::command("strace");

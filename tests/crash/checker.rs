@@ -1,4 +1,4 @@
-//! The checker itself, with planted violations: a checker that finds nothing proves nothing.
+//! Tests that the history checker detects planted violations.
 
 use millrace_tests::{Fact, History, Outcome, Violation};
 
@@ -48,10 +48,10 @@ fn a_clean_history_passes() {
         published("c", b"3", false, Outcome::Unknown),
         delivered("q", "a", b"1", 1, 1),
         delivered("q", "a", b"1", 1, 2),
-        // Asked before the ack was answered: it may come.
+        // The receive began before the ack was confirmed, so this redelivery is allowed.
         delivered("q", "a", b"1", 1, 3),
         acked(1, 4),
-        // Unknown outcomes may come, also twice, or never.
+        // An event with an unknown outcome may be delivered any number of times.
         delivered("q", "b", b"2", 2, 5),
         delivered("q", "b", b"2", 3, 6),
     ];
@@ -84,7 +84,7 @@ fn an_event_that_was_refused_and_comes_is_found() {
 
 #[test]
 fn a_batch_that_is_applied_twice_is_found() {
-    // Nobody tried these again, so each may come once only, with a key or without.
+    // These were never retried, so each may be stored only once, with or without a key.
     let events = ["a", "b"];
     let published = events.map(|id| published(id, b"1", true, Outcome::Acknowledged));
     let times = [(1, "a"), (2, "b"), (3, "a"), (4, "b")];
@@ -165,7 +165,7 @@ fn a_moved_event_that_stays_where_it_was_is_found() {
     let facts = [
         moves("q", "dead"),
         published("a", b"1", true, Outcome::Acknowledged),
-        // Asked before it came from the other queue: it may come.
+        // The receive began before the event was seen in the other queue, so it is allowed.
         delivered("q", "a", b"1", 1, 1),
         delivered("dead", "a", b"1", 1, 2),
         Fact::Moved {

@@ -1,4 +1,4 @@
-//! Clocks that jump and run fast (libfaketime): the time of the group does neither.
+//! Clocks that jump or run fast (libfaketime) must not affect the time of a group.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -10,13 +10,13 @@ use tempfile::TempDir;
 use crate::trial::Trial;
 use crate::{alone, deadlines, seed};
 
-/// A lease that no clock may end early, nor keep from ending.
+/// The duration of a lease, which no clock fault may shorten or prolong.
 const LEASE: Duration = Duration::from_secs(3);
-/// By how much it may be ended early: a fiftieth, and the coarseness of clocks.
+/// How early a lease may expire: 2 %, plus the granularity of clocks.
 const EARLY_MAX: Duration = Duration::from_millis(150);
-/// Longest wait until an alarm is noted, or a notifier is tried again.
+/// The longest wait for an alarm to be logged, or a notifier to be retried.
 const TOLD_MAX: Duration = Duration::from_secs(90);
-/// By how much it may end late, after a fail-over.
+/// How late a lease may expire, after a failover.
 const LATE_MAX: Duration = Duration::from_secs(5);
 
 #[test]
@@ -30,6 +30,7 @@ fn a_clock_of_the_leader_that_jumps_or_runs_fast_moves_no_lease() {
     client
         .send("POST", "/v1/queues/leased/messages", &headers, b"once")
         .expect(200);
+
     let all = trial.cluster.urls();
     for time in ["+3600", "-3600", "+0 x10", "+0"] {
         let leader = trial.leader();
@@ -41,7 +42,8 @@ fn a_clock_of_the_leader_that_jumps_or_runs_fast_moves_no_lease() {
             assert_ne!(leader, other, "the clock shows what it was set to");
         }
     }
-    // The next leader's clock was never touched, and it goes on where the first one was.
+
+    // The next leader's clock is correct, and it continues from the previous leader's group time.
     let leader = trial.leader();
     clocks.show(leader, "+3600");
     std::thread::sleep(Duration::from_secs(1));
@@ -93,15 +95,15 @@ fn a_notifier_that_fails_for_a_day_is_given_up_with_the_reason_in_the_log() {
     assert!(given_up["reason"].to_string().contains("503"), "{given_up}");
 }
 
-/// Leases a message and lets something happen: the message comes again when the lease ends, and not
-/// before.
+/// Leases a message and injects a fault. The message must be redelivered when the lease expires,
+/// and not earlier.
 fn lease(load: &Load, doors: &[String], what: &str, happens: impl FnOnce()) {
     let (asked, _) = receive(doors);
     happens();
     let (_, receipt) = receive(doors);
     let took = asked.elapsed();
     println!("{what}: a lease of {LEASE:?} lasted {took:.2?}");
-    // Nothing that the machine does to the nodes excuses that.
+    // Load on the host can never excuse an early expiry.
     assert!(
         took > LEASE - EARLY_MAX,
         "{what}: the lease ended after {took:?}"
@@ -113,8 +115,8 @@ fn lease(load: &Load, doors: &[String], what: &str, happens: impl FnOnce()) {
         .expect(200);
 }
 
-/// Asks the nodes in turn for the message, until it comes: when the one was asked that gave it, and
-/// its receipt.
+/// Polls the nodes in turn until one returns the message. Returns the start of that request, and
+/// the receipt.
 fn receive(urls: &[String]) -> (Instant, Value) {
     let body = json!({"max": 1, "wait_seconds": 1, "visibility_seconds": LEASE.as_secs()});
     let mut urls = urls.iter().cycle();
@@ -129,20 +131,20 @@ fn receive(urls: &[String]) -> (Instant, Value) {
     })
 }
 
-/// What the clock of a node shows, up to the hour.
+/// The date and hour on a node's clock.
 fn hour(url: &str) -> String {
     let answer = Client::new(url).get("/livez");
     let date = answer.header("date").expect("every answer has a date");
     date.split(':').next().unwrap_or_default().to_owned()
 }
 
-/// The clocks of three nodes, each to be set by a file.
+/// The clocks of three nodes, each controlled by a file.
 pub(crate) struct Clocks {
     folder: TempDir,
 }
 
 impl Clocks {
-    /// All show the time of day.
+    /// Creates the clocks, all with the correct time.
     pub(crate) fn set() -> Self {
         let folder = TempDir::new().expect("a temporary folder");
         let clocks = Self { folder };
@@ -154,10 +156,9 @@ impl Clocks {
         self.folder.path().join(node.to_string())
     }
 
-    /// From now on the clock of a node shows this, in the words of faketime. The monotonic clock
-    /// never shows anything else.
+    /// Sets a node's clock, in faketime's syntax. The monotonic clock is not affected.
     pub(crate) fn show(&self, node: u64, time: &str) {
-        // Renamed, so that nobody reads half of it.
+        // Write and rename, so that the node never reads a partial file.
         let beside = self.folder.path().join("new");
         std::fs::write(&beside, format!("{time}\n")).expect("written");
         std::fs::rename(&beside, self.file(node)).expect("renamed");
@@ -190,7 +191,7 @@ impl Clocks {
     }
 }
 
-/// Variables with which a command takes it for so many seconds earlier.
+/// The environment variables that set a command's clock back by `seconds`.
 pub(crate) fn earlier(seconds: u64) -> Vec<(String, String)> {
     faketime::environment(&format!("-{seconds}"))
 }

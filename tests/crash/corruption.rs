@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-/// What a node keeps, by the names that [`wound`] takes.
+/// The kinds of file that a node stores, by the names that [`wound`] takes.
 pub(crate) const PLACES: [&str; 7] = [
     "identity",
     "watermark",
@@ -15,22 +15,22 @@ pub(crate) const PLACES: [&str; 7] = [
     "manifest",
 ];
 
-/// All ways.
+/// All kinds of corruption.
 pub(crate) const WOUNDS: [Wound; 3] = [Wound::Flipped, Wound::Zeroed, Wound::Torn];
 
 /// A way to damage a file in its middle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wound {
-    /// One bit.
+    /// One bit is flipped.
     Flipped,
-    /// 4 KiB of zeros, or to the end.
+    /// 4 KiB are zeroed, or less if the data ends earlier.
     Zeroed,
-    /// Nothing any more from there on.
+    /// The file is truncated.
     Torn,
 }
 
-/// Damages what a data directory has in this place; `None` when it has nothing there. Which file it
-/// was.
+/// Damages a file of the kind `place` in a data directory, and returns its path. Returns `None` if
+/// there is no such file with data.
 pub(crate) fn wound(data: &Path, place: &str, how: Wound) -> Option<PathBuf> {
     let (folder, is_meant): (&str, fn(&str) -> bool) = match place {
         "identity" => ("", |name| name == "identity"),
@@ -47,14 +47,16 @@ pub(crate) fn wound(data: &Path, place: &str, how: Wound) -> Option<PathBuf> {
         let name = path.strip_prefix(&folder).expect("within it");
         is_meant(&name.to_string_lossy())
     });
-    // Of several the fullest: there the damage meets something.
+
+    // Choose the fullest file, so that the damage hits real data.
     let (bytes, path) = files
         .map(|path| (fs::read(&path).expect("readable"), path))
         .max_by_key(|(bytes, _)| used(bytes))?;
     let used = used(&bytes);
     let middle = used / 2;
-    // A bit of something, not of zeros that nobody reads.
+    // Skip zeros, which may be padding that is never read.
     let at = (middle..used).find(|at| bytes[*at] != 0)?;
+
     let file = OpenOptions::new()
         .write(true)
         .open(&path)
@@ -73,7 +75,7 @@ pub(crate) fn wound(data: &Path, place: &str, how: Wound) -> Option<PathBuf> {
     Some(path)
 }
 
-/// Up to the last byte that is not zero: files are made larger than what is in them.
+/// The length up to the last nonzero byte, since files are preallocated.
 fn used(bytes: &[u8]) -> usize {
     bytes
         .iter()

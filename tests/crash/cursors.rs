@@ -1,7 +1,7 @@
-//! Subscriptions run over the events of a topic while leaders are killed: each event comes to each
-//! queue once, those of another group too, and one that begins late goes through the past. A plugin
-//! that remembers counts each event once, though its version changes all the time, and every second
-//! one migrates what it remembers.
+//! Asynchronous subscriptions while leaders are killed. Each event must reach each queue once, even
+//! in another group, and a subscription that is created late must process the earlier events. A
+//! stateful plugin must count each event once, although its version changes with every kill, and
+//! every second change migrates its state.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
@@ -15,13 +15,13 @@ use crate::{DATA_GROUP, alone, long, seed};
 
 /// How often a leader is killed.
 const KILLS: u32 = 100;
-/// With the second one a subscription begins late.
+/// The late subscription is created after the second kill.
 const KILLS_MIN: u32 = 2;
 
-/// The queues: `past-near` lives with its topic, as its name says, and `far` in the other group.
+/// The queues. `past-near` is in its topic's group because of its name, and `far` in the other one.
 const QUEUES: [&str; 4] = ["past-near", "far", "past-late", "counted"];
 
-/// Which versions of the plugin counted the events.
+/// The path of the counting subscription's deployments.
 const DEPLOYMENTS: &str = "/v1/topics/past/subscriptions/counted/deployments";
 
 /// Versions of the plugin that counts the events.
@@ -39,6 +39,7 @@ fn each_event_comes_to_each_queue_once_while_leaders_die() {
     let mut cluster = Cluster::start_on(3, setting);
     let urls = cluster.urls();
     let client = Client::new(&urls[0]);
+
     client.put("/v1/topics/past", &json!({})).expect(201);
     for queue in QUEUES {
         client
@@ -48,6 +49,7 @@ fn each_event_comes_to_each_queue_once_while_leaders_die() {
     upload(&client);
     subscribe(&urls, QUEUES[0], None);
     subscribe(&urls, QUEUES[1], None);
+
     let (kills, stop) = (long(KILLS).max(KILLS_MIN), AtomicBool::new(false));
     let published: BTreeSet<String> = std::thread::scope(|scope| {
         let publishers: Vec<_> = (0..urls.len())
@@ -59,7 +61,7 @@ fn each_event_comes_to_each_queue_once_while_leaders_die() {
         let going = Going(&stop);
         for number in 0..kills {
             std::thread::sleep(Duration::from_millis(random.u64(0..1_000)));
-            // Mostly who runs the subscriptions.
+            // Mostly kill the data group's leader, which runs the subscriptions.
             let group = if number % 3 == 2 { 0 } else { DATA_GROUP };
             let leader = cluster.wait("a leader", |cluster| cluster.leader(group));
             cluster.node(leader).kill();
@@ -80,10 +82,12 @@ fn each_event_comes_to_each_queue_once_while_leaders_die() {
             .map(|one| one.join().expect("no panic"));
         ids.flatten().collect()
     });
+
     cluster.wait_until_level();
     let order = in_order(&client, "past");
     assert_eq!(order.iter().cloned().collect::<BTreeSet<_>>(), published);
     check_queues(&cluster, &client, &order);
+
     subscribe(&urls, QUEUES[3], Some(VERSIONS[0]));
     migrate(&urls);
     let migrated = migrated(&cluster, &client);
@@ -95,7 +99,7 @@ fn each_event_comes_to_each_queue_once_while_leaders_die() {
     println!("{events} events over {kills} kills, and {migrated} migrations of the state");
 }
 
-/// Each queue got each event once, in order.
+/// Checks that each queue got each event once, in order.
 fn check_queues(cluster: &Cluster, client: &Client, order: &[String]) {
     for queue in QUEUES {
         let mut came = Vec::new();
@@ -112,7 +116,7 @@ fn check_queues(cluster: &Cluster, client: &Client, order: &[String]) {
     }
 }
 
-/// Waits until no version migrates the state any more. How many have done so.
+/// Waits until no migration is running, and returns the number of completed ones.
 fn migrated(cluster: &Cluster, client: &Client) -> usize {
     let migrated = cluster.wait("a migrated state", |_| {
         let deployments = client.get(DEPLOYMENTS).with(200).json();
@@ -125,7 +129,7 @@ fn migrated(cluster: &Cluster, client: &Client) -> usize {
     migrated
 }
 
-/// Has the second version migrate what the first one has counted, unless that is under way.
+/// Deploys the second version with a state migration, unless one is already running.
 fn migrate(urls: &[String]) {
     let plugin = counter(VERSIONS[1]);
     let body = json!({"plugin": plugin, "state": "migrate"}).to_string();
@@ -151,8 +155,8 @@ fn upload(client: &Client) {
     }
 }
 
-/// A subscription that goes through all events of the topic into a queue, and counts them with a
-/// version of the plugin.
+/// Creates or updates an asynchronous subscription that delivers the whole topic to `queue`.
+/// With a `version`, the plugin also counts them.
 fn subscribe(urls: &[String], queue: &str, version: Option<&str>) {
     let mut config = json!({
         "to": {"queue": queue}, "run": "from_events", "start": {"sequence": 0},

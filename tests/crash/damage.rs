@@ -1,5 +1,5 @@
-//! Torn, flipped and zeroed bytes in everything that a node keeps: of one node of three, and of
-//! all.
+//! Truncated, flipped and zeroed bytes in every kind of file that a node stores, on one node of
+//! three, and truncated logs on all of them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,28 +15,28 @@ use crate::lost_disk::replace;
 use crate::trial::Trial;
 use crate::{DATA_GROUP, alone, long, seed};
 
-/// An event that stays in a queue. So many come that a node that was away gets them in a snapshot.
+/// The body of a bulk event. Enough are queued that a node that was down needs a snapshot.
 static BULK: [u8; 900 * 1024] = [b'x'; 900 * 1024];
-/// Most of them: twice what the log takes before a snapshot.
+/// The maximum number of bulk events: twice the log's capacity before a snapshot.
 const BULK_EVENTS_MAX: usize = 300;
-/// Between two looks whether there is one.
+/// The number of bulk events between two checks for a snapshot.
 const BULK_EVENTS_AT_ONCE: usize = 5;
-/// A damaged node says so within this time, or serves.
+/// A damaged node must report the damage or serve within this time.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
-/// Events that the load delivers through a node that was damaged, before it is believed.
+/// The number of deliveries that must pass before a damaged node counts as serving.
 const DELIVERED: u64 = 100;
 
-/// What became of a damaged node.
+/// The outcome of starting a damaged node.
 #[derive(Debug, PartialEq, Eq)]
 enum Fate {
-    /// It did not start, and said why. It wrote nothing.
+    /// It refused to start, logged the reason, and wrote nothing.
     Refused(String),
-    /// It started, found out, ended, and said why.
+    /// It started, detected the damage, and exited with the reason.
     Ended(String),
-    /// It serves only right bytes, and will find the damage when it comes to it; `millrace check`
-    /// finds it now. The node stays stopped: a start could come to the damage.
+    /// It served only correct data, and has not read the damage yet, but `millrace check` finds
+    /// it. The node stays stopped, since a restart could read the damage.
     Unnoticed,
-    /// It serves, as it should.
+    /// It serves correctly, and passes `millrace check`.
     Whole,
 }
 
@@ -63,8 +63,8 @@ fn a_damaged_node_serves_no_wrong_byte_and_reports_the_damage() {
     trial.end();
 }
 
-/// Damages one file of a node, starts it, and heals it: by the bytes as they were when it wrote
-/// nothing, or by another node in its place. Which node is damaged next.
+/// Damages one file of a node, starts it, and repairs it: by restoring its files if it wrote
+/// nothing, or else by replacing the node. Returns the node to damage next.
 fn damage(trial: &mut Trial, patient: u64, place: &str, how: Wound) -> u64 {
     assert!(trial.cluster.node(patient).stop().success());
     let data = trial.cluster.node(patient).data().to_owned();
@@ -75,9 +75,10 @@ fn damage(trial: &mut Trial, patient: u64, place: &str, how: Wound) -> u64 {
         trial.cluster.node(patient).restart();
         return patient;
     };
+
     let (passes, check) = checked(&data);
     let fate = fate(trial, patient);
-    // Of the watermark there are two copies.
+    // A pass is possible, because the watermark has two copies.
     assert!(
         !passes || fate == Fate::Whole,
         "check finds nothing: {fate:?}"
@@ -88,6 +89,7 @@ fn damage(trial: &mut Trial, patient: u64, place: &str, how: Wound) -> u64 {
         .display()
         .to_string();
     println!("{how:?} {place} ({file}): check says: {check}; fate: {fate:?}");
+
     match fate {
         Fate::Whole => patient,
         Fate::Refused(_) => {
@@ -101,19 +103,20 @@ fn damage(trial: &mut Trial, patient: u64, place: &str, how: Wound) -> u64 {
     }
 }
 
-/// Starts a damaged node and lets it lead: it refuses, or it ends, or every byte that it serves is
-/// right.
+/// Starts a damaged node and makes it the leader. It must refuse to start, exit, or serve only
+/// correct data.
 fn fate(trial: &mut Trial, patient: u64) -> Fate {
     let broker = trial.cluster.node(patient);
     if let Err(end) = broker.try_restart() {
         assert_eq!(end.code(), Some(1), "{}", broker.log());
-        // A node that has run may have voted: the bytes from before would take the vote back.
+        // A node that has run may have voted, and restoring its old files would undo the vote.
         return if broker.log().contains("cannot start on the data") {
             Fate::Refused(reason(&broker.log()))
         } else {
             ended(broker, end)
         };
     }
+
     let url = trial.cluster.url(patient);
     lead(trial, patient);
     let before = trial.load.deliveries();
@@ -122,6 +125,7 @@ fn fate(trial: &mut Trial, patient: u64) -> Fate {
     trial.cluster.wait("the load to go on", |_| {
         (trial.load.deliveries() >= before + DELIVERED).then_some(())
     });
+
     let broker = trial.cluster.node(patient);
     if !is_read || broker.has_ended() {
         let end = broker.wait_for_end(KNOWN_WITHIN);
@@ -130,8 +134,8 @@ fn fate(trial: &mut Trial, patient: u64) -> Fate {
     fate_at_stop(broker)
 }
 
-/// Stops a node that has served so far. The load goes on, so the node may come to the damage at the
-/// last moment.
+/// Stops a node that has served so far. The load continues, so the node may still read the damage
+/// while it stops.
 fn fate_at_stop(broker: &mut Broker) -> Fate {
     let end = broker.stop();
     if !end.success() {
@@ -145,13 +149,13 @@ fn fate_at_stop(broker: &mut Broker) -> Fate {
     Fate::Whole
 }
 
-/// The last words of a node that failed while it ran name the damage, and the command that helps.
+/// Checks that a node that failed at run time logged the damage and the command that repairs it.
 fn ended(broker: &Broker, end: ExitStatus) -> Fate {
     let log = broker.log();
     assert_eq!(end.code(), Some(1), "{log}");
     assert!(!log.contains("panicked at"), "{log}");
     assert!(log.contains("millrace cluster replace"), "{log}");
-    // The error alone must name the damage: the advice below it always speaks of damage.
+    // The error itself must name the damage, since the advice below it always mentions damage.
     let error = log.lines().rfind(|line| line.starts_with("millrace: "));
     let error = error.unwrap_or_else(|| panic!("the node ended without an error: {log}"));
     Fate::Ended(reason(error))
@@ -170,8 +174,8 @@ fn lead(trial: &mut Trial, node: u64) {
     }
 }
 
-/// Looks at all of the bulk through a node; `false` when it refuses, or goes away over it. Never a
-/// wrong byte.
+/// Reads all bulk events through a node, and asserts that they are intact. Returns `false` if the
+/// node refuses a read or exits.
 fn reads_bulk(client: &Client) -> bool {
     let mut page = String::new();
     loop {
@@ -197,7 +201,7 @@ fn is_right(message: &Value) -> bool {
     data.is_some_and(|data| data.as_bytes() == BULK)
 }
 
-/// The last thing that it said, which names the damage.
+/// Asserts that the log names the damage, and returns its last line.
 fn reason(log: &str) -> String {
     assert!(!log.contains("panicked at"), "{log}");
     let words = [
@@ -218,7 +222,7 @@ fn reason(log: &str) -> String {
     log.trim().lines().last().unwrap_or_default().to_owned()
 }
 
-/// Whether `millrace check` lets it pass, and what it says.
+/// Runs `millrace check`, and returns whether it passed, with its message.
 fn checked(data: &Path) -> (bool, String) {
     let output = cli("check --output json").arg(data).run();
     if output.is_ok() {
@@ -233,7 +237,7 @@ fn checked(data: &Path) -> (bool, String) {
     (false, reason(&violation.unwrap_or(output.stderr)))
 }
 
-/// The node takes on so much in its absence that it gets a snapshot.
+/// Makes a node miss so many writes that it installs a snapshot.
 fn install_snapshot(trial: &mut Trial, node: u64) {
     trial.cluster.node(node).kill();
     write_until_snapshot(trial);
@@ -246,7 +250,7 @@ fn install_snapshot(trial: &mut Trial, node: u64) {
     });
 }
 
-/// Writes until the leader's log no longer has what a stopped node lacks.
+/// Writes until the leader's log no longer has the entries that a stopped node needs.
 pub(crate) fn write_until_snapshot(trial: &Trial) {
     let client = Client::new(&trial.cluster.url(trial.leader()));
     client.put("/v1/queues/bulk", &json!({})).expect(201);
@@ -262,18 +266,18 @@ pub(crate) fn write_until_snapshot(trial: &Trial) {
     }
 }
 
-/// Whether this node has made a snapshot of the data: it forgets the log before that.
+/// Whether this node has built a snapshot of the data group, which lets it drop the earlier log.
 fn has_snapshot(client: &Client) -> bool {
     let metrics = client.get("/metrics").with(200).text();
     let none = format!("millrace_group_snapshots_built_total{{group=\"{DATA_GROUP}\"}} 0\n");
     !metrics.contains(&none)
 }
 
-/// Another node takes the place of a damaged one, with empty data.
+/// Replaces a damaged node with a new, empty one, and returns its number.
 fn reseed(trial: &mut Trial, patient: u64) -> u64 {
     let others = trial.others(&[patient]);
     let newcomer = trial.cluster.numbers().into_iter().max().expect("nodes") + 1;
-    // It may have led: until there is another leader nobody can be removed.
+    // It may have been the leader, and no member can be removed until there is a new one.
     trial.serves_through(&others);
     trial.run.fail_overs.pop();
     trial.leader();
@@ -292,11 +296,12 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
     for node in &nodes {
         assert!(trial.cluster.node(*node).stop().success());
     }
+
     let copies: Vec<TempDir> = nodes
         .iter()
         .map(|_| TempDir::new().expect("a temporary folder"))
         .collect();
-    // The other wounds can fall within one entry, which a node repairs after its start.
+    // Other kinds of corruption can fall within one entry, which a node repairs after its start.
     let how = Wound::Torn;
     for node in &nodes {
         let data = trial.cluster.node(*node).data().to_owned();
@@ -304,7 +309,8 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
         wound(&data, "log", how).expect("there is a log");
         println!("{how:?} log: check says: {}", checked(&data).1);
     }
-    // All at once: none may wait for another.
+
+    // Start all at once: each must fail without waiting for another.
     nodes
         .iter()
         .for_each(|node| trial.cluster.node(*node).spawn());
@@ -318,6 +324,7 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
         );
         println!("node {node} said: {}", reason(&broker.log()));
     }
+
     for node in &nodes {
         let data: PathBuf = trial.cluster.node(*node).data().to_owned();
         mirror(copies[*node as usize - 1].path(), &data);
@@ -327,7 +334,7 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
     trial.end();
 }
 
-/// Makes `to` the same as `from`.
+/// Replaces `to` with a copy of `from`.
 pub(crate) fn mirror(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
     Cli::program("cp")

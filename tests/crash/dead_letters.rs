@@ -1,5 +1,5 @@
-//! Leaders die while messages become dead letters and go back, and while transactions end: no dead
-//! letter is lost or doubled, and no transaction is half there.
+//! Leaders are killed while messages become dead letters and are redriven, and while transactions
+//! end. No dead letter may be lost or duplicated, and every transaction must be atomic.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,16 +11,16 @@ use serde_json::{Value, json};
 use crate::switches::{Going, drain, repeat};
 use crate::{DATA_GROUP, alone, long, seed};
 
-/// Leaders that are killed.
+/// How often a leader is killed.
 const KILLS: u32 = 6;
 
-/// Messages that die and go back each time.
+/// The number of messages that become dead letters and are redriven in each round.
 const LETTERS: usize = 200;
 
-/// How many end transactions at one time.
+/// The number of concurrent producers of transactions.
 const PRODUCERS: usize = 6;
 
-/// How long that may take, with another leader in between.
+/// The time limit for all messages to move to the other queue, including a failover.
 const BACK_MAX: Duration = Duration::from_secs(60);
 
 #[test]
@@ -30,6 +30,7 @@ fn dead_letters_and_transactions_survive_their_leader() {
     let mut cluster = Cluster::start(3);
     let (urls, stop) = (cluster.urls(), AtomicBool::new(false));
     prepare(&Client::new(&urls[0]));
+
     let committed = std::thread::scope(|scope| {
         let (urls, stop) = (&urls, &stop);
         let producers: Vec<_> = (0..PRODUCERS)
@@ -51,6 +52,7 @@ fn dead_letters_and_transactions_survive_their_leader() {
             .map(|producer| producer.join().expect("no panic"));
         committed.flatten().collect::<BTreeSet<_>>()
     });
+
     assert!(!committed.is_empty(), "there were transactions");
     cluster.wait_until_level();
     let client = Client::new(&cluster.url(1));
@@ -65,12 +67,12 @@ fn dead_letters_and_transactions_survive_their_leader() {
     println!("{} transactions committed", committed.len());
 }
 
-/// An event with an id of its own.
+/// An event with the given id.
 fn event(id: &str) -> Value {
     json!({"specversion": "1.0", "id": id, "source": "/crash", "type": "test"})
 }
 
-/// The queues, and the messages that will die.
+/// Creates the queues, and sends the messages that will become dead letters.
 fn prepare(client: &Client) {
     let dead_letter = json!({"queue": "dead", "max_receives": 1});
     for (queue, config) in [
@@ -95,7 +97,7 @@ fn prepare(client: &Client) {
         .expect(200);
 }
 
-/// Sends a request until it is answered.
+/// Retries a request until it gets a definite response.
 fn post(urls: &[String], path: &str, body: &Value) -> Value {
     let body = body.to_string();
     let headers = [("content-type", "application/json")];
@@ -104,9 +106,9 @@ fn post(urls: &[String], path: &str, body: &Value) -> Value {
     })
 }
 
-/// Lets all messages die, and brings them back.
+/// Turns all messages into dead letters, and redrives them.
 fn there_and_back(urls: &[String]) {
-    // Each is dead when its lease ends.
+    // Each becomes a dead letter when its lease expires.
     let receive = json!({"max": 1_000, "visibility_seconds": 1});
     until_all_are_in("dead", urls, || {
         post(urls, "/v1/queues/inbox/receive", &receive);
@@ -120,7 +122,7 @@ fn there_and_back(urls: &[String]) {
     });
 }
 
-/// Does something again and again until all messages are in this queue.
+/// Repeats `act` until all messages are in this queue.
 fn until_all_are_in(queue: &str, urls: &[String], act: impl Fn()) {
     let path = format!("/v1/queues/{queue}");
     Wait::at_most(BACK_MAX).every_ms(100).value(&path, || {
@@ -131,8 +133,8 @@ fn until_all_are_in(queue: &str, urls: &[String], act: impl Fn()) {
     });
 }
 
-/// Prepares transactions with a message for each of two queues, and ends them, every third one by a
-/// rollback. The ids of the messages that were committed.
+/// Prepares transactions with a message for each of two queues. Rolls back every third one, and
+/// commits the others. Returns the ids of the committed messages.
 fn end_transactions(urls: &[String], producer: usize, stop: &AtomicBool) -> Vec<String> {
     let mut committed = Vec::new();
     for number in 0.. {

@@ -1,21 +1,21 @@
-//! Promises in seconds: what is promised for a machine that does nothing else, and nothing more
-//! than what this one lost meanwhile.
+//! Checks of deadlines. A deadline assumes an idle machine, and is extended only by the time that
+//! the test lost to other load on the host.
 
 use std::time::{Duration, Instant};
 
 use millrace_tests::{Load, Machine, Stall};
 
-/// The others serve within this time when a leader is gone.
+/// The other nodes must serve within this time after the loss of a leader.
 const FAIL_OVER: Duration = Duration::from_secs(3);
-/// How long it is waited for that at all: what is late is told with how late it was.
+/// The timeout of that wait. It is longer, so that a late failover is reported with its duration.
 const FAIL_OVER_PATIENCE: Duration = Duration::from_secs(20);
 
-/// Asserts that something which began at `from` took no longer than promised.
+/// Asserts that an operation that began at `from` met its deadline.
 pub(crate) fn kept(load: &Load, what: &str, from: Instant, took: Duration, promised: Duration) {
     kept_on(load.machine(), what, Stall { from, took }, promised);
 }
 
-/// The same without a load.
+/// Like [`kept`], for tests without a load.
 pub(crate) fn kept_on(machine: &Machine, what: &str, stall: Stall, promised: Duration) {
     let Stall { from, took } = stall;
     if took <= promised {
@@ -31,7 +31,7 @@ pub(crate) fn kept_on(machine: &Machine, what: &str, stall: Stall, promised: Dur
     );
 }
 
-/// The same of a stall of the load.
+/// Like [`kept`], for a stall of the load.
 pub(crate) fn stalled_briefly(load: &Load, what: &str, stall: Stall, promised: Duration) {
     kept(
         load,
@@ -42,8 +42,8 @@ pub(crate) fn stalled_briefly(load: &Load, what: &str, stall: Stall, promised: D
     );
 }
 
-/// Publishes through `doors` until that is acknowledged, as soon as is promised when a leader is
-/// gone: how long it took.
+/// Publishes through the URLs in `doors` until one acknowledges, asserts the failover deadline, and
+/// returns the elapsed time.
 pub(crate) fn served(load: &Load, doors: &[String]) -> Duration {
     let from = Instant::now();
     let took = load.probe(doors, FAIL_OVER_PATIENCE);

@@ -71,9 +71,11 @@ fn a_node_that_is_frozen_dead_or_without_its_data_comes_first() {
     cluster.node(leader).signal("STOP");
     names(&url, &["node_away"], leader);
     cluster.node(leader).signal("CONT");
+
     wait_until_whole(&cluster);
     cluster.node(leader).kill();
     names(&url, &["node_away"], leader);
+
     std::fs::remove_dir_all(cluster.node(leader).data()).unwrap();
     cluster.node(leader).spawn();
     cluster.node(leader).try_listen().unwrap();
@@ -92,10 +94,12 @@ fn each_fault_of_the_network_comes_first() {
     });
     hosts.heal();
     wait_until_whole(&cluster);
+
     let [leader, other, _] = roles(&cluster);
     hosts.isolate(leader);
     names(&cluster.url(other), &["node_away"], leader);
     wait_for_first(&cluster.url(leader), |code, _| code == "no_leader");
+
     for is_deaf in [true, false] {
         hosts.heal();
         wait_until_whole(&cluster);
@@ -130,10 +134,12 @@ fn each_fault_of_a_disk_comes_first() {
         cluster.disk(node).thaw();
         wait_until_whole(&cluster);
     }
+
     let pid = cluster.node(follower).pid();
     let slow = SlowDisk::make(cluster.disk(follower), pid, 10);
     names(&url, &["disk_slow"], follower);
     drop(slow);
+
     let [leader, _, other] = roles(&cluster);
     cluster.disk(leader).fill();
     names(&cluster.url(other), &["disk_full"], leader);
@@ -199,6 +205,7 @@ fn an_expired_certificate_comes_before_the_node_that_it_shuts_out() {
     wait_for_first(&cluster.url(1), |_, text| {
         text == "a certificate of node 2 has expired"
     });
+
     cluster.node(2).kill();
     cluster.node(2).spawn();
     cluster.wait("node 2 to be missed", |it| {

@@ -7,13 +7,13 @@ use millrace_tests::{Certificates, Cluster, Setting, eventually};
 use crate::trial::Trial;
 use crate::{alone, clock, seed};
 
-/// Certificates are good for so long.
+/// The validity period of a certificate.
 const YEAR_SECONDS: u64 = 365 * 24 * 3_600;
-/// What is left of them when the nodes get them.
+/// The remaining validity when the nodes get their certificates.
 const LEFT_SECONDS: u64 = 3;
-/// Nodes look every 2 seconds whether files have changed.
+/// Nodes check for changed files every 2 seconds.
 const NOTICED: Duration = Duration::from_secs(3);
-/// Longest wait for a node to say something.
+/// The longest wait for a log message.
 const SAID_MAX: Duration = Duration::from_secs(30);
 
 #[test]
@@ -28,10 +28,10 @@ fn certificates_of_all_nodes_expire_under_load_and_are_replaced_without_a_loss()
     let nodes = trial.cluster.numbers();
     let last_year = clock::earlier(YEAR_SECONDS - LEFT_SECONDS);
     trial.cluster.certificates().renew(&nodes, &last_year);
-    // The nodes take them while they are good.
+    // The nodes load them while they are still valid.
     std::thread::sleep(Duration::from_secs(LEFT_SECONDS + 1));
 
-    // Connections that stand go on. Whoever comes back now is told why nobody lets him in.
+    // Established connections keep working. A restarted node is refused, and the reason is logged.
     trial.goes_on(100);
     let leader = trial.leader();
     let follower = trial.others(&[leader])[0];
@@ -50,7 +50,7 @@ fn certificates_of_all_nodes_expire_under_load_and_are_replaced_without_a_loss()
     trial.end();
 }
 
-/// Waits until the log of a node has these words.
+/// Waits until the log of a node contains `words`.
 fn says(trial: &mut Trial, node: u64, words: &str) {
     eventually(&format!("node {node} logs: {words}"), SAID_MAX, || {
         trial.cluster.node(node).log().contains(words)

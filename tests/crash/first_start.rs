@@ -5,15 +5,15 @@ use millrace_tests::Broker;
 
 use crate::{alone, long, seed};
 
-/// What a start does to the disk, as the system calls these. What is opened for writing is synced
-/// by one of them too.
+/// The system calls with which a start changes the disk. They include the sync of every file that
+/// is opened for writing.
 const CHANGES: &str =
     "mkdir,rename,unlink,rmdir,ftruncate,fallocate,pwrite64,pwritev,fsync,fdatasync";
 
 #[test]
 fn a_first_start_that_is_killed_at_any_change_of_the_disk_is_made_good_by_the_next() {
     let _alone = alone();
-    // A short run leaves some out.
+    // A short run skips some of the changes.
     let step = 10 / long(10).clamp(1, 10);
     let first = fastrand::Rng::with_seed(seed()).u32(1..=step);
     let mut killed = 0;
@@ -37,13 +37,13 @@ fn a_first_start_that_is_killed_at_any_change_of_the_disk_is_made_good_by_the_ne
     assert!(killed * step > 50, "killed at {killed} changes only");
 }
 
-/// Runs a command until one of its threads makes that change: it is killed in the middle.
+/// A command prefix that kills the broker when one of its threads makes the given change.
 fn killed_at(change: u32) -> Vec<String> {
     let (trace, inject) = (
         format!("trace={CHANGES}"),
         format!("inject={CHANGES}:signal=SIGKILL:when={change}"),
     );
-    // With -D the process that is started is the broker, and strace a child of it.
+    // With -D, the spawned process is the broker itself, and strace runs as its descendant.
     let words = [
         "strace",
         "-D",

@@ -1,4 +1,4 @@
-//! Strangers who do what they can to keep a broker busy, while others use it.
+//! Floods of unauthenticated requests must not delay authenticated clients.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -15,32 +15,32 @@ use crate::{alone, long};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
-/// A flood comes in waves of this length, with as much time between two of them. So whatever else
-/// the machine does falls on both.
+/// A flood comes in waves of this length, with equal pauses between them, so that other load on the
+/// host affects both measurements alike.
 const WAVE: Duration = Duration::from_millis(500);
 
 /// How many waves a flood has.
 const WAVES: u32 = 8;
-/// Fewer say nothing about one answer in a hundred.
+/// Fewer waves give too few samples for a 99th percentile.
 const WAVES_MIN: u32 = 3;
-/// A flood that seems to hold others up goes on for at most so many more waves. One hiccup of the
-/// machine is then too rare for the 99th percentile, but a broker that is held up stays so.
+/// The maximum number of extra waves if a flood seems to delay clients. They push a single hiccup
+/// of the host beyond the 99th percentile, while a real delay persists.
 const MORE_WAVES_MAX: u32 = 16;
 
-/// The data is in memory: strangers never reach the disk, whose slow syncs would hide their effect
-/// or be taken for it.
+/// The data is in memory. Unauthenticated requests never reach the disk, and its slow syncs would
+/// hide their effect or be mistaken for it.
 const DISK_MEBIBYTES: u32 = 1024;
 
 /// Threads of a flood.
 const THREADS: usize = 32;
 
-/// The answers of others may come so much later while a flood lasts, at the 99th percentile.
+/// The factor by which a flood may increase the 99th percentile of latency.
 const SLOWER_MAX: u32 = 2;
 
-/// On a quiet machine, the flood's own threads cost this much.
+/// The minimum baseline latency. On a quiet machine, the flood's own threads cost this much.
 const NOTICED_FROM: Duration = Duration::from_millis(5);
 
-/// What each thread of a flood does again and again, with the connection that it has left.
+/// One request of a flood. It takes and returns the connection to reuse, if any.
 type Flood = fn(&str, Option<TcpStream>) -> Option<TcpStream>;
 
 const FLOODS: [(&str, Flood); 5] = [
@@ -61,7 +61,7 @@ const FLOODS: [(&str, Flood); 5] = [
     }),
 ];
 
-/// Sends a request, reads the answer, and gives the connection back if there is more to come.
+/// Sends a request and reads the response. Returns the connection if it is still open.
 fn ask(address: &str, left: Option<TcpStream>, line: &str, body: &[u8]) -> Option<TcpStream> {
     let mut stream = left.or_else(|| TcpStream::connect(address).ok())?;
     let length = body.len();
@@ -75,7 +75,7 @@ fn ask(address: &str, left: Option<TcpStream>, line: &str, body: &[u8]) -> Optio
     (length > 0).then_some(stream)
 }
 
-/// The threads of a flood, which do nothing between its waves.
+/// The threads of a flood, which are idle between its waves.
 struct Strangers {
     is_wave: Arc<AtomicBool>,
     is_over: Arc<AtomicBool>,
@@ -109,7 +109,7 @@ impl Strangers {
         }
     }
 
-    /// How many requests they have made.
+    /// Stops the threads, and returns the number of requests that they made.
     fn stop(self) -> u32 {
         self.is_over.store(true, Ordering::Relaxed);
         let counts = self.threads.into_iter().map(|it| it.join().expect("ended"));
@@ -117,7 +117,7 @@ impl Strangers {
     }
 }
 
-/// Sends messages for a while, one after the other; adds the time that each took.
+/// Sends messages sequentially for the length of a wave, and appends their latencies to `times`.
 fn send(client: &Client, bearer: &str, times: &mut Vec<Duration>) {
     let (began, headers) = (Instant::now(), [("authorization", bearer)]);
     while began.elapsed() < WAVE {
@@ -134,12 +134,12 @@ fn slowest(times: &mut [Duration]) -> Duration {
     times[times.len() * 99 / 100]
 }
 
-/// Whether the answers during a flood were about as fast as those without it.
+/// Whether responses during a flood were about as fast as without it.
 fn is_unharmed(calm: &mut [Duration], wet: &mut [Duration]) -> bool {
     slowest(wet) <= SLOWER_MAX * slowest(calm).max(NOTICED_FROM)
 }
 
-/// A broker that wants tokens, with a queue.
+/// Starts a broker that requires tokens, and creates a queue.
 fn closed(folder: &Path, bearer: &str) -> Broker {
     let file = folder.join("tokens");
     std::fs::write(&file, TOKEN).expect("written");
@@ -172,6 +172,7 @@ fn a_flood_of_unauthenticated_connections_delays_no_client() {
             send(&client, &bearer, &mut wet);
             strangers.is_wave.store(false, Ordering::Relaxed);
         }
+
         let count = strangers.stop();
         let (before, during) = (percentiles(&calm), percentiles(&wet));
         println!("{name}, {count} requests: {during}; without: {before}");

@@ -8,19 +8,19 @@ use serde_json::json;
 use crate::trial::Trial;
 use crate::{alone, deadlines, seed};
 
-/// Room for the log's first segments and the tables' reserve, and for little more.
+/// Enough for the log's first segments and the tables' reserve, and little more.
 const DISK_MEBIBYTES: u32 = 1024;
-/// One event of the bulk that fills a disk.
+/// The body of the bulk events that fill a disk.
 static BULK: [u8; 256 * 1024] = [b'x'; 256 * 1024];
-/// More than any node can take in whose disk is full: three segments.
+/// More than a node with a full disk can store: three segments.
 const BULK_EVENTS: usize = 800;
-/// So many that are refused for lack of room are enough.
+/// The test stops sending after this many refusals for lack of space.
 const REFUSED: usize = 50;
-/// Events of the bulk that are there to be received when a disk is full.
+/// The number of bulk events that are sent before a disk is full, to be received afterwards.
 const BEFORE: usize = 20;
-/// What a node without room says of itself comes within this time.
+/// A node with a full disk must respond to a liveness probe within this time.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The load may stand still for so long when a follower has no room.
+/// The longest allowed stall of the load while a follower's disk is full.
 const STALL_MAX: Duration = Duration::from_secs(3);
 
 #[test]
@@ -30,6 +30,7 @@ fn a_follower_with_a_full_disk_delays_no_request() {
     let leader = trial.leader();
     let follower = trial.others(&[leader])[0];
     let served = trial.others(&[follower]);
+
     trial.cluster.disk(follower).fill();
     let client = Client::new(&trial.cluster.url(served[1]));
     for _ in 0..BULK_EVENTS {
@@ -44,6 +45,7 @@ fn a_follower_with_a_full_disk_delays_no_request() {
     );
     assert!(behind > 0, "its disk was not full");
     deadlines::stalled_briefly(&trial.load, "a follower without room", stall, STALL_MAX);
+
     let asked = Instant::now();
     Client::new(&trial.cluster.url(follower))
         .get("/livez")
@@ -72,6 +74,7 @@ fn a_leader_with_a_full_disk_refuses_writes_and_serves_the_rest() {
     for _ in 0..BEFORE {
         bulk(&client).expect(200);
     }
+
     trial.cluster.disk(leader).fill();
     let (mut sent, mut refused) = (0, 0);
     while sent < BULK_EVENTS && refused < REFUSED {
@@ -80,11 +83,13 @@ fn a_leader_with_a_full_disk_refuses_writes_and_serves_the_rest() {
         assert!(is_expected, "{}: {}", answer.status, answer.text());
         (sent, refused) = (sent + 1, refused + usize::from(answer.status == 507));
     }
-    // It says so, or hands over to a node that has room.
+
+    // The leader must refuse writes, or hand over to a node with free space.
     let next = trial.leader();
     println!("{refused} of {sent} refused with 507; led by {leader}, then by {next}");
     assert!(refused > 0 || next != leader, "its disk was not full");
-    // A node without room that leads no more serves nothing: nor can it note for whom it voted.
+
+    // A former leader with a full disk serves nothing, since it cannot even persist its vote.
     let full = if next == leader { 0 } else { leader };
     for node in trial.others(&[full]) {
         let client = Client::new(&trial.cluster.url(node));
@@ -104,6 +109,7 @@ fn a_leader_with_a_full_disk_refuses_writes_and_serves_the_rest() {
             "acks go on through node {node}"
         );
     }
+
     trial.cluster.disk(leader).empty();
     let healed = trial.heals();
     println!("room again: healed after {healed:.2?}");
@@ -126,22 +132,24 @@ fn a_leader_refuses_events_before_its_followers_have_no_space_for_acks() {
     for _ in 0..3 * BEFORE {
         bulk(&client).expect(200);
     }
+
     for follower in (1..=3).filter(|it| *it != leader) {
         cluster.disk(follower).fill();
     }
     let mut responses = (0..BULK_EVENTS).map(|_| {
-        // The leader asks its followers once a second.
+        // The leader polls its followers once a second.
         std::thread::sleep(Duration::from_millis(20));
         bulk(&client)
     });
     let refusal = responses.find(|it| it.status != 200);
     refusal.expect("a refusal").refused(507, "storage_full");
+
     let messages = scene::receive(&client, "bulk", 2);
     let acked = scene::settle(&client, "bulk", "ack", &messages, json!({}));
     assert_eq!(acked.with(200).json()["acked"], 2);
 }
 
-/// A load on three nodes with a small disk each, and a queue for the bulk.
+/// Starts the load on three nodes with small disks, and creates a queue for bulk events.
 fn on_disks(fault: &'static str) -> Trial {
     let disks = (1..=3).map(|node| (node, LoopDisk::make(DISK_MEBIBYTES)));
     let setting = Setting {

@@ -1,4 +1,4 @@
-//! Slow work delays only itself. These tests bound latencies, so they need the machine.
+//! Slow work must delay only itself. These tests bound latencies, so they need an idle machine.
 
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};

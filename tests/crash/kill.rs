@@ -1,4 +1,4 @@
-//! kill -9, again and again.
+//! Repeated kill -9 of a single node under load.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use crate::verdict::judge;
 use crate::{alone, long, seed};
 
 const KILLS: u32 = 50;
-/// The broker lives for so long between two kills, in milliseconds.
+/// The time between two kills, in milliseconds.
 const LIFE_MS: std::ops::Range<u64> = 50..600;
 
 #[test]

@@ -13,7 +13,7 @@ const BATCH: u64 = 20;
 const OUTAGE: Duration = Duration::from_millis(2_500);
 
 struct Region {
-    /// To each node of the other region.
+    /// A connection to each node of the other region.
     lines: Vec<Line>,
     cluster: Cluster,
 }
@@ -184,6 +184,7 @@ fn each_event_crosses_once_and_in_order_in_both_directions() {
     let (mut regions, is_over) = ([start(), start()], &AtomicBool::new(false));
     let urls = &[0, 1].map(|it| regions[it].cluster.urls());
     (0..2).for_each(|it| regions[it].link_to(&urls[1 - it]));
+
     let counts = scope(|scope| {
         let (producers, finish) = (
             [0, 1].map(|it| scope.spawn(move || produce(it, &urls[it], is_over))),
@@ -197,16 +198,18 @@ fn each_event_crosses_once_and_in_order_in_both_directions() {
         drop(finish);
         producers.map(|it| it.join().unwrap())
     });
+
     let began = Instant::now();
     let wait = Wait::at_most(Duration::from_secs(300)).every_ms(200);
     wait.value("the links to catch up", || {
-        // Twice, since what arrives in one region passes its own link.
+        // Check twice, since events that arrive in a region also pass through its own link.
         let behind = regions.iter().chain(&regions).find(|region| {
             region.get("links/out")["counters"]["lag"] != 0
                 || region.get("queues/jobs")["counters"]["bytes"] != 0
         });
         behind.map_or(Ok(()), |region| Err(region.get("links?usage=true")))
     });
+
     for (side, region) in regions.iter().enumerate() {
         for (queue, from) in [("q", 0), ("q", 1), ("pulled", 1 - side)] {
             assert!(

@@ -1,4 +1,4 @@
-//! A node that lost its disk: refused under its number, never a voter, and replaced by another one
+//! A node that has lost its disk is refused under its old number, never votes, and is replaced
 //! under load.
 
 use std::collections::BTreeSet;
@@ -10,8 +10,7 @@ use crate::table::Run;
 use crate::verdict::judge_cluster;
 use crate::{DATA_GROUP, alone, deadlines};
 
-/// How long one voter and the node without its votes are watched for a majority that they must not
-/// make: several elections.
+/// How long to check that one voter and the emptied node form no majority: several elections.
 const WATCHED: Duration = Duration::from_secs(6);
 const NEWCOMER: u64 = 4;
 
@@ -29,12 +28,13 @@ fn a_node_that_lost_its_disk_is_refused_and_replaced() {
     makes_no_majority(&mut cluster, &load, lost, others[1]);
     replace(&mut cluster, lost, others[0], NEWCOMER);
     load.point_to(&cluster.urls());
-    // One of the others may go now, also the one that leads: the newcomer has a vote and the data.
+
+    // The new node has a vote and the data, so another node may fail now, even the leader.
     let leader = cluster.leader(DATA_GROUP);
     let victim = leader.filter(|node| *node != NEWCOMER);
     let victim = victim.unwrap_or(others[0]);
     cluster.node(victim).kill();
-    // The newcomer is a voter.
+    // This succeeds only if the new node votes.
     let again = deadlines::served(&load, &cluster.urls_without(victim));
     cluster.node(victim).restart();
 
@@ -58,7 +58,7 @@ fn lose_disk(cluster: &mut Cluster, node: u64) {
     }
 }
 
-/// It says on `/readyz` and on standard error that it is refused, and for what.
+/// Checks that the node reports why it is refused, on `/readyz` and on standard error.
 fn says_why(cluster: &mut Cluster, node: u64) {
     let client = Client::new(&cluster.url(node));
     let reason = cluster.wait("a reason on /readyz", |_| {
@@ -76,11 +76,10 @@ fn names_the_loss(text: &str) -> bool {
     text.contains("other data") || text.contains("lost its") || text.contains("another incarnation")
 }
 
-/// With one of the two others down, the last one and the node without votes serve nothing. When it
-/// is back they do.
+/// Checks that the emptied node and one voter serve nothing until the other voter is back.
 fn makes_no_majority(cluster: &mut Cluster, load: &Load, lost: u64, other: u64) {
     cluster.node(other).kill();
-    // What was under way ends; from then on nothing is acknowledged.
+    // From now on, no new publish may be acknowledged.
     let began = Instant::now();
     let left = cluster.urls_without(other);
     if let Some(took) = load.probe(&left, WATCHED) {
@@ -92,23 +91,24 @@ fn makes_no_majority(cluster: &mut Cluster, load: &Load, lost: u64, other: u64) 
         assert_ne!(group.leader, Some(lost), "{group:?}");
         assert_eq!(group.term, 0, "it took part in an election: {group:?}");
     }
+
     cluster.node(other).restart();
-    // Its connections come first: whoever asks for a change of members before them is told to ask
-    // again.
+    // Wait for it to reconnect. Until then, a membership change would fail with a retryable error.
     deadlines::served(load, &left);
 }
 
-/// `millrace cluster remove` and `add`, under load: a new node, with empty data, takes the place of
-/// a lost one.
+/// Replaces a lost node with a new, empty one, using `millrace cluster remove` and `add`.
 pub(crate) fn replace(cluster: &mut Cluster, lost: u64, asked: u64, newcomer: u64) {
     cluster.command(asked, &["remove", &lost.to_string()]).ok();
     cluster.forget(lost);
+
     let mut list = cluster.numbers();
     list.push(newcomer);
     cluster.spawn_new(newcomer, &list);
     if let Err(end) = cluster.node(newcomer).try_listen() {
         panic!("it ended ({end}): {}", cluster.node(newcomer).log());
     }
+
     let member = cluster.member(newcomer);
     cluster
         .command(asked, &["add", &member, "--wait", "60"])

@@ -1,5 +1,5 @@
-//! The watch of the machine itself: one that saw a loss wherever a broker is slow would excuse
-//! everything.
+//! Tests of the host load monitor. If it counted a slow broker as lost time, it would excuse every
+//! missed deadline.
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -9,20 +9,20 @@ use millrace_tests::{Machine, machine_parts};
 use crate::alone;
 
 const CORES: usize = 2;
-/// This test, in what follows.
+/// The process id of the test in these samples.
 const OWN: u32 = 100;
 
-/// A process as `/proc` shows it, with ticks of its own and of its children that have ended.
+/// A line of `/proc/ID/stat`, with the ticks of the process and of its exited children.
 fn process(id: u32, name: &str, parent: u32, ticks: u64, of_children: u64) -> String {
     format!("{id} ({name}) R {parent} 1 1 0 -1 0 0 0 0 0 {ticks} 0 {of_children} 0 20 0 1 0 5 0 0")
 }
 
-/// `/proc/stat` of a machine whose host gave so many ticks to others.
+/// The text of `/proc/stat`, with the given steal time.
 fn all(stolen: u64) -> String {
     format!("cpu  1000 0 1000 9000 50 0 7 {stolen} 0 0\ncpu0 1 2 3")
 }
 
-/// What is lost between two looks at these, of 200 ticks on two cores.
+/// The time lost between two samples on two cores, where 200 ticks are one second.
 fn lost(before: &[String], now: &[String], stolen: u64) -> Duration {
     let [before, now] =
         [before, now].map(|processes| Vec::from_iter(processes.iter().map(String::as_str)));
@@ -39,11 +39,11 @@ fn cpu_time_of_the_test_and_its_brokers_does_not_count_as_lost() {
             process(102, "millrace", 101, broker, 0),
         ]
     };
-    // One broker runs without end, as one that is stuck in a loop does.
+    // A broker is busy all the time, as in an endless loop.
     assert_eq!(lost(&tree(5, 5), &tree(205, 50), 0), Duration::ZERO);
-    // All stand still, as those whose disk hangs do.
+    // All processes are idle, as on a hung disk.
     assert_eq!(lost(&tree(5, 5), &tree(5, 5), 0), Duration::ZERO);
-    // One was killed: its time is its parent's from then on.
+    // A broker was killed, so its CPU time now counts for its parent.
     let killed = [
         process(1, "init", 0, 10, 0),
         process(OWN, "crash", 1, 5, 100),
@@ -84,7 +84,7 @@ fn a_process_of_the_test_is_distinguished_from_a_foreign_one() {
     let is_told = |_| {
         let quiet = lost_while(&machine, || Busy(Vec::new()));
         let own = lost_while(&machine, || Busy(vec![busy(&["sh", "-c"])]));
-        // It leaves the family: its parent ends at once.
+        // This process leaves the test's process tree, since its parent exits at once.
         let foreign = lost_while(&machine, || Busy(vec![busy(&["setsid", "-f", "sh", "-c"])]));
         println!(
             "lost in 1 s: {quiet:.2?} quiet, {own:.2?} by a child, {foreign:.2?} by a stranger"
@@ -98,7 +98,7 @@ fn a_process_of_the_test_is_distinguished_from_a_foreign_one() {
     );
 }
 
-/// What the machine loses in a second of this.
+/// The time lost in one second while the given processes run.
 fn lost_while(machine: &Machine, what: impl FnOnce() -> Busy) -> Duration {
     let what = what();
     let from = Instant::now();
@@ -108,10 +108,10 @@ fn lost_while(machine: &Machine, what: impl FnOnce() -> Busy) -> Duration {
     machine.lost(from, to)
 }
 
-/// Processes that end with it.
+/// Child processes that are awaited on drop.
 struct Busy(Vec<Child>);
 
-/// Computes for somewhat longer than that.
+/// Spawns a process that spins for a little longer than the measured second.
 fn busy(how: &[&str]) -> Child {
     let until = "timeout 1.2 sh -c 'while :; do :; done'";
     let mut command = millrace_tests::command(how[0]);

@@ -1,8 +1,7 @@
-//! Crash tests: a broker that is killed, or whose machine loses power, under load; and a cluster
-//! whose nodes are killed, stopped, robbed of their disks, or damaged.
+//! Crash tests under load: a broker that is killed or loses power, and a cluster whose nodes are
+//! killed, stopped or damaged, or lose their disks.
 //!
-//! One binary of its own, since these tests want the machine for themselves: each takes [`alone`]
-//! first.
+//! They have their own binary because they need an idle machine: each takes [`alone`] first.
 #![allow(
     clippy::panic,
     clippy::unwrap_used,
@@ -55,11 +54,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The group that holds events and queues.
 const DATA_GROUP: u64 = 1;
 
-/// Held by the one test that runs a load.
+/// A lock that lets only one test run a load at a time.
 fn alone() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     millrace_tests::Cluster::use_disk();
-    // A test that failed has its own message; the others run on.
+    // A failed test has already reported its failure, so ignore the poisoned lock.
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -74,8 +73,8 @@ fn seed() -> u64 {
     seed
 }
 
-/// How often a fault comes: `times`, multiplied by `CRASH_LENGTH` (0.1 is a short run, 3 a long
-/// one), and once at least.
+/// The number of repetitions of a fault: `times` multiplied by `CRASH_LENGTH` (0.1 is a short run,
+/// 3 a long one), and at least 1.
 fn long(times: u32) -> u32 {
     let length = std::env::var("CRASH_LENGTH").ok();
     let length: f64 = length.map_or(1.0, |length| {

@@ -1,5 +1,5 @@
-//! Nodes that are started wrongly beside a running cluster, and strangers on its peer ports: each
-//! is told why, and the cluster goes on.
+//! Misconfigured nodes beside a running cluster, and invalid connections to its peer ports. Each is
+//! refused, the nodes with a reason, and the cluster keeps serving.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -10,15 +10,14 @@ use millrace_tests::{Broker, Client, Cluster, closed_address};
 use crate::trial::Trial;
 use crate::{alone, seed};
 
-/// What is sent to a peer port that is no hello: HTTP, nothing but ones (a length of 4 GiB), zeros,
-/// and noise.
+/// Invalid handshakes for a peer port: HTTP, all ones (a length of 4 GiB), zeros, and noise.
 const STRANGE: [&[u8]; 4] = [
     b"GET / HTTP/1.1\r\nHost: millrace\r\n\r\n",
     &[0xff; 4096],
     &[0; 4096],
     b"\x01\x02\x03noise",
 ];
-/// A stranger is turned away within this time.
+/// An invalid connection must be closed within this time.
 const TURNED_AWAY: Duration = Duration::from_secs(15);
 
 #[test]
@@ -44,7 +43,7 @@ fn foreign_and_misconfigured_nodes_are_refused_with_the_reason() {
     trial.end();
 }
 
-/// The node ends the connection, whether it has something to say or not.
+/// Checks that the node closes the connection, with or without a response.
 fn turned_away(address: &str, bytes: &[u8]) {
     let mut stream = TcpStream::connect(address).expect("the peer port is open");
     stream
@@ -62,7 +61,7 @@ fn turned_away(address: &str, bytes: &[u8]) {
     }
 }
 
-/// A directory of node 2 under the number 3.
+/// Checks that node 3 does not start on the data directory of node 2.
 fn data_of_another_node(trial: &mut Trial) {
     let broker = trial.cluster.node(2);
     assert!(broker.stop().success());
@@ -84,7 +83,7 @@ fn data_of_another_node(trial: &mut Trial) {
     trial.cluster.node(2).restart();
 }
 
-/// A node of a cluster of its own is let in nowhere, and keeps what it has.
+/// Checks that a node of another cluster cannot be added, and keeps its data.
 fn another_cluster(trial: &Trial) {
     let host = format!("127.{}.{}.9", fastrand::u8(1..=250), fastrand::u8(1..=250));
     let (listen, peers) = (format!("{host}:7440"), format!("{host}:7450"));
@@ -108,7 +107,7 @@ fn another_cluster(trial: &Trial) {
     other.kill();
 }
 
-/// A second node 3, with no data, that names the members of a cluster which has a node 3.
+/// Checks that a second, empty node 3 cannot join a cluster that already has a node 3.
 fn number_that_is_taken(trial: &Trial) {
     let taken = "127.0.0.1:0";
     let list = [

@@ -10,16 +10,16 @@ use serde_json::{Value, json};
 use crate::trial::Trial;
 use crate::{alone, long, seed};
 
-/// Each way once, so many times; more for a long run.
+/// The number of round trips. A long run makes more.
 const ROUNDS: u32 = 3;
 
-/// A queue that nobody consumes: it makes a move last.
+/// A queue without consumers, whose backlog makes a move take some time.
 const BACKLOG: &str = "backlog";
-/// How many messages it has, all in all.
+/// The total number of its messages.
 const BACKLOG_MESSAGES: usize = 10_000;
 const AT_ONCE: usize = 1_000;
 
-/// A queue of the load, which is used all the time.
+/// A queue that the load uses continuously.
 const USED: &str = "crash-a";
 
 #[test]
@@ -32,12 +32,13 @@ fn queues_move_back_and_forth_under_kills_and_lose_nothing() {
     let mut took = Vec::new();
     for round in 0..long(ROUNDS) * 2 {
         let to = 2 - round % 2;
-        // The leader of the group that is left, of the other one, and of the catalog.
+        // Kill the leader of the source group, of the target group and of the catalog in turn.
         let group = [u64::from(3 - to), u64::from(to), 0][(round / 2) as usize % 3];
         let victim = trial
             .cluster
             .wait("a leader", |cluster| cluster.leader(group));
         let url = trial.cluster.url(trial.others(&[victim])[0]);
+
         let began = Instant::now();
         let moves = [BACKLOG, USED].map(|queue| begin_move(&url, queue, to));
         std::thread::sleep(Duration::from_millis(random.u64(0..400)));
@@ -45,6 +46,7 @@ fn queues_move_back_and_forth_under_kills_and_lose_nothing() {
         std::thread::sleep(Duration::from_millis(random.u64(0..3_000)));
         trial.cluster.node(victim).spawn();
         trial.cluster.node(victim).get_ready();
+
         for (queue, mover) in [BACKLOG, USED].into_iter().zip(moves) {
             ends(&trial.cluster, queue, to, mover);
         }
@@ -86,15 +88,15 @@ fn fill(cluster: &Cluster) {
     }
 }
 
-/// The command, as an operator would type it: it waits until the queue is there.
+/// Runs the operator's move command in a thread. The command waits until the queue has arrived.
 fn begin_move(url: &str, queue: &str, to: u32) -> JoinHandle<Finished> {
     let line = format!("cluster move {queue} {to} --wait 60 --output json");
     let command = cli(&line).server(url);
     std::thread::spawn(move || command.run())
 }
 
-/// The move comes to its end. A command that was told something else by a node that had just lost
-/// its leader is given again.
+/// Checks that the move completes. Repeats the command if it failed, as it can on a node that has
+/// just lost its leader.
 fn ends(cluster: &Cluster, queue: &str, to: u32, mover: JoinHandle<Finished>) {
     let mut last = mover.join().expect("no panic");
     eventually(&format!("{queue} to {to}"), Duration::from_secs(60), || {
@@ -104,6 +106,7 @@ fn ends(cluster: &Cluster, queue: &str, to: u32, mover: JoinHandle<Finished>) {
         }
         last.is_ok()
     });
+
     let said = last.json();
     assert_eq!(
         (&said["group"], &said["is_moving"]),
@@ -120,7 +123,7 @@ fn ends(cluster: &Cluster, queue: &str, to: u32, mover: JoinHandle<Finished>) {
     }
 }
 
-/// Each message of the backlog is there once, and in order.
+/// Checks that each message of the backlog is delivered once, and in order.
 fn drain(cluster: &Cluster) {
     let client = Client::new(&cluster.url(1));
     let mut next = 1;

@@ -1,5 +1,4 @@
-//! Networks that are cut: both ways, one way, between two of three, and in a ring; and one that
-//! loses packets.
+//! Packet loss and network partitions: two-way, one-way, between two of three nodes, and in a ring.
 
 use std::time::{Duration, Instant};
 
@@ -8,20 +7,20 @@ use millrace_tests::{Client, Cluster, Hosts};
 use crate::trial::Trial;
 use crate::{alone, deadlines, long, seed};
 
-/// How long a cut lasts.
+/// The duration of a partition.
 const CUT: Duration = Duration::from_secs(4);
-/// Between two cuts.
+/// The time between two partitions.
 const WHOLE: Duration = Duration::from_secs(1);
-/// A node without a majority knows it after this time, and refuses at once from then on.
+/// A node detects the loss of its majority within this time, and then refuses requests at once.
 const KNOWN_AFTER: Duration = Duration::from_secs(3);
-/// The slowest refusal. Half a second is spent on trying again.
+/// The deadline for a refusal. The node spends half a second of it on retries.
 const REFUSED_WITHIN: Duration = Duration::from_secs(1);
-/// The load may stand still for so long when a node that does not lead is cut off.
+/// The longest allowed stall of the load while a follower is cut off.
 const STALL_MAX: Duration = Duration::from_secs(3);
 const LOSS_PERCENT: u32 = 30;
 const LOSSY: Duration = Duration::from_secs(12);
 
-/// The leader is cut so: it refuses, the others go on with another one.
+/// Cuts off the leader with `how`. It must refuse requests, and the others must elect a new one.
 fn leader_is_cut(name: &'static str, times: u32, how: fn(&Hosts, u64, &[u64])) {
     let _alone = alone();
     let mut trial = on_hosts(name, 3);
@@ -119,15 +118,15 @@ fn a_ring_of_five_serves() {
     let mut trial = on_hosts("ring of five", 5);
     for _ in 0..long(1) {
         let leader = trial.leader();
-        // With its two neighbours the leader has a majority; the others cannot reach it, and say
-        // so.
+        // The leader has a majority with its two neighbours. The others cannot reach it, and
+        // refuse requests.
         let majority = [leader, leader % 5 + 1, (leader + 3) % 5 + 1];
         cut(
             &mut trial,
             &majority,
             |trial| {
                 let hosts = trial.cluster.hosts();
-                // Each keeps its two neighbours.
+                // Each node reaches only its two neighbours.
                 (1..=5).for_each(|node| hosts.part(node, (node + 1) % 5 + 1));
             },
             |_| {},
@@ -161,7 +160,8 @@ fn on_hosts(fault: &'static str, nodes: u64) -> Trial {
     Trial::begin(fault, Cluster::start_on_hosts(nodes), seed)
 }
 
-/// One cut: `served` must serve soon and go on to the end of it, and all within 10 s of it.
+/// Runs one partition. The nodes in `served` must serve soon after its start and at its end, and
+/// all nodes within 10 s after it heals.
 fn cut(trial: &mut Trial, served: &[u64], make: impl FnOnce(&Trial), during: impl FnOnce(&Trial)) {
     std::thread::sleep(WHOLE);
     make(trial);
@@ -177,7 +177,7 @@ fn cut(trial: &mut Trial, served: &[u64], make: impl FnOnce(&Trial), during: imp
     println!("cut: served after {took:.2?}, {late:.2?} at its end; healed after {healed:.2?}");
 }
 
-/// A node without a majority refuses everything fast, and says when to come again.
+/// Checks that a node without a majority refuses requests quickly, and writes with `Retry-After`.
 fn refuses(trial: &Trial, node: u64) {
     let client = Client::new(&trial.cluster.url(node));
     let headers = [("content-type", "text/plain")];

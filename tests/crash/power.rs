@@ -1,4 +1,4 @@
-//! Power loss: what was not synced is gone.
+//! Power loss, which discards all unsynced writes.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::verdict::judge;
 use crate::{alone, long, seed};
 
 const DISK_MEBIBYTES: u32 = 2048;
-/// Between two cuts.
+/// The time between two power cuts.
 const BETWEEN: Duration = Duration::from_secs(2);
 
 #[test]
@@ -25,7 +25,7 @@ fn a_power_loss_under_load_loses_nothing() {
     assert!(before > 0, "the load was under way");
 
     disk.cut_power();
-    // With its disk gone the broker may end by itself; otherwise it ends now.
+    // The broker may exit by itself without its disk. Otherwise, kill it.
     std::thread::sleep(Duration::from_millis(200));
     broker.kill_or_find_dead();
     disk.power_up();

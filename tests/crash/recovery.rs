@@ -83,7 +83,7 @@ fn in_logs(cluster: &mut Cluster, nodes: &[u64]) -> BTreeSet<u64> {
         .collect()
 }
 
-/// The events of a list, none of which may be there twice.
+/// The events in a paginated list. Asserts that none appears twice.
 fn listed(client: &Client, path: &str) -> BTreeSet<u64> {
     let (mut all, mut after) = (BTreeSet::new(), json!("0"));
     while let Some(next) = after.as_str() {

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::trial::Trial;
 use crate::{alone, seed};
 
-/// With the catalog: the scripts need three data groups.
+/// Includes the catalog group. The scripts need three data groups.
 const GROUPS: u64 = 4;
 
 /// Deliveries of the load between two steps.
@@ -36,7 +36,7 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     let client = |upgrade: &Upgrade| Client::retrying(&upgrade.trial.cluster.url(2));
     let windows = has_format_3().then(|| windows::open(&client(&upgrade)));
     upgrade.restart(1, Version::New);
-    // The old leader gets every kind of command from a new node, and then the other way round.
+    // The old leader gets every kind of command from a new node, and then the reverse.
     upgrade.lead(2);
     upgrade.store_data(1);
     upgrade.restart(2, Version::New);
@@ -78,7 +78,7 @@ fn a_cluster_that_is_held_at_the_format_of_the_release_can_go_back() {
     upgrade.restart(3, Version::Held);
     upgrade.assert_gate_closed();
 
-    // The release serves what the new nodes have written.
+    // The release serves the data that the new nodes have written.
     for node in 1..=3 {
         upgrade.restart(node, Version::Released);
     }
@@ -127,7 +127,7 @@ impl Upgrade {
         let cluster = Cluster::start_on(3, setting);
         let session = Session::new(&cluster.url(1), &files.path().join("components"));
         let trial = Trial::begin(name, cluster, seed());
-        // Keys that expire write log entries, and the nodes must stand still for the last audit.
+        // Expiring keys write log entries, but the nodes must be idle for the final audit.
         let config = json!({"deduplication_seconds": 86_400});
         let client = Client::new(&trial.cluster.url(1));
         client.put("/v1/topics/crash", &config).expect(200);
@@ -167,7 +167,7 @@ impl Upgrade {
         }
     }
 
-    /// Judges the history and the disks. A chosen leader keeps its groups meanwhile.
+    /// Checks the history and the disks. An explicitly chosen leader keeps its groups meanwhile.
     fn end(self) {
         self.lead(1);
         self.trial.end();

@@ -1,5 +1,5 @@
-//! How long it takes until a node that was replaced has all the data. A figure, not a verdict: not
-//! run by default.
+//! Measures how long a replacement node takes to get all the data. It checks no deadline, and does
+//! not run by default.
 
 use std::time::Instant;
 
@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use crate::alone;
 use crate::lost_disk::replace;
 
-/// Entries that the node must get, unless `CRASH_ENTRIES` says otherwise.
+/// The number of entries to copy, unless `CRASH_ENTRIES` is set.
 const ENTRIES: usize = 200_000;
 const BATCH: usize = 200;
-/// Bytes of data an event.
+/// The size of each event's data.
 const DATA_BYTES: usize = 1024;
 
 #[test]
@@ -39,7 +39,7 @@ fn a_replaced_node_gets_all_entries() {
     );
 
     cluster.node(3).kill();
-    // If it led: until there is another leader nobody can be removed.
+    // It may have been the leader, and no member can be removed until there is a new one.
     for group in [0, crate::DATA_GROUP] {
         cluster.wait("another leader", |cluster| {
             cluster.leader(group).filter(|leader| *leader != 3)

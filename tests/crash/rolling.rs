@@ -1,5 +1,5 @@
-//! Restarts of all nodes in good order, one after the other, under load. With the first round they
-//! get certificates, and from the second on they refuse whoever does not encrypt.
+//! Graceful rolling restarts under load. The nodes get certificates in the first round, and refuse
+//! unencrypted peers from the second round on.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -11,13 +11,13 @@ use crate::damage::write_until_snapshot;
 use crate::trial::Trial;
 use crate::{alone, deadlines, long, seed};
 
-/// The load may stand still for so long at one step.
+/// The longest allowed stall of the load during one restart.
 const STALL_MAX: Duration = Duration::from_secs(1);
-/// The same if a node stops while another has only just caught up: the time of a failover.
+/// The same limit if another node has only just caught up: the time of a failover.
 const FAILOVER_MAX: Duration = Duration::from_secs(3);
-/// Between two steps.
+/// The time between two restarts.
 const BETWEEN: Duration = Duration::from_secs(1);
-/// What begins to encrypt takes two rounds.
+/// Enabling TLS takes two rounds.
 const ROUNDS_MIN: u32 = 2;
 
 #[test]
@@ -78,7 +78,7 @@ fn the_next_node_may_stop_as_soon_as_one_that_needs_a_snapshot_is_ready() {
     trial.end();
 }
 
-/// What `N=HOST:PORT` answers to the header of a hello.
+/// The response of the member `N=HOST:PORT` to the header of an unencrypted handshake.
 fn hello_without_encryption(member: &str) -> String {
     let (_, address) = member.split_once('=').expect("N=HOST:PORT");
     let mut stream = TcpStream::connect(address).expect("the peer port is open");

@@ -19,7 +19,7 @@ pub(crate) struct Runbook {
 }
 
 impl Runbook {
-    /// With hosts on which nothing runs.
+    /// A runbook whose hosts are all unused.
     pub(crate) fn new() -> Self {
         let network = format!("127.{}.{}", fastrand::u8(1..250), fastrand::u8(1..250));
         let addresses = HOSTS
@@ -41,7 +41,7 @@ impl Runbook {
         }
     }
 
-    /// With the nodes of `cluster` as the first hosts.
+    /// A runbook whose first hosts are the nodes of `cluster`.
     pub(crate) fn on(cluster: &Cluster) -> Self {
         let mut book = Self::new();
         for (host, node) in HOSTS.iter().zip(cluster.numbers()) {

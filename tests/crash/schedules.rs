@@ -1,5 +1,4 @@
-//! Leaders die while a schedule publishes: each of its events is accepted once, and none is
-//! missing.
+//! Leaders are killed while a schedule publishes. Each of its events must be accepted exactly once.
 
 use std::time::Duration;
 
@@ -8,13 +7,13 @@ use serde_json::{Value, json};
 
 use crate::{alone, long, seed};
 
-/// Leaders that are killed.
+/// How often a leader is killed.
 const KILLS: u32 = 6;
 
 /// Fewer events prove nothing.
 const EVENTS_MIN: u64 = 6;
 
-/// The group that holds the catalog: its leader publishes.
+/// The catalog's group, whose leader publishes scheduled events.
 const CATALOG: u64 = 0;
 
 #[test]
@@ -28,10 +27,11 @@ fn schedules_survive_their_leader() {
     let to_queue = json!({"to": {"queue": "beats"}});
     let path = "/v1/topics/beats/subscriptions/all";
     client.put(path, &to_queue).expect(201);
-    // On a slow machine it may take longer than a minute until somebody leads.
+    // Publish all missed events, since an election can take over a minute on a slow machine.
     let pulse = json!({"every_seconds": 1, "missed": "all", "to": {"topic": "beats"},
         "event": {"type": "beat"}});
     client.put("/v1/schedules/pulse", &pulse).expect(201);
+
     for _ in 0..long(KILLS) {
         std::thread::sleep(Duration::from_millis(random.u64(1_000..4_000)));
         let leader = cluster.wait("a leader", |cluster| cluster.leader(CATALOG));
@@ -40,6 +40,7 @@ fn schedules_survive_their_leader() {
         cluster.node(leader).spawn();
         cluster.node(leader).get_ready();
     }
+
     let client = Client::new(&cluster.url(1));
     let ready = || {
         let answer = client.call("GET", "/v1/queues/beats", &[], None).ok()?;
@@ -50,6 +51,7 @@ fn schedules_survive_their_leader() {
         ready().filter(|count| *count >= EVENTS_MIN.max(before + 2))
     });
     client.delete("/v1/schedules/pulse").expect(204);
+
     let all = json!({"max": 1_000});
     let answer = client.post("/v1/queues/beats/receive", &all);
     let answer = answer.with(200).json();
@@ -65,7 +67,7 @@ fn schedules_survive_their_leader() {
     assert!(steps.into_iter().all(|step| step == 1), "{seconds:?}");
 }
 
-/// The second of the day of an event.
+/// An event's time, in seconds since midnight.
 fn second(message: &Value) -> u64 {
     let time = message["event"]["time"].as_str().expect("a time");
     let parts = time[11..19].split(':');

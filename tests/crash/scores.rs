@@ -1,5 +1,5 @@
 //! The exact score of a trial on three nodes. A publish that is retried after an election is
-//! compared again, so this test needs the machine.
+//! compared again, so this test needs an idle machine.
 
 use millrace_tests::scene::{gate_text, topic, upload_version};
 use millrace_tests::{Client, Cluster};

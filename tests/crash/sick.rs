@@ -1,4 +1,4 @@
-//! Each sickness of one node, crossed with a rolling restart under load that obeys `can-stop`.
+//! Each kind of node degradation, combined with a rolling restart under load that obeys `can-stop`.
 
 use std::any::Any;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const WITNESS: u64 = 2;
 const FAILOVER: Duration = Duration::from_secs(3);
 const RETAINED_EVENTS: u64 = 20;
 
-/// What must stay alive for a sickness to last.
+/// A guard that keeps the fault active until it is dropped.
 type Lasting = Box<dyn Any>;
 
 struct Sickness {
@@ -30,7 +30,7 @@ struct Sickness {
     begin: fn(&mut Trial) -> Lasting,
     /// The code of the doctor's first finding, and a part of its text. `can-stop` has it too.
     finding: (&'static str, &'static str),
-    /// The nodes that must not stop before the cure.
+    /// The nodes that must not stop before the fault is repaired.
     needed: &'static [u64],
     cure: fn(&mut Trial),
 }
@@ -110,7 +110,7 @@ fn restart_all_with(sickness: &Sickness) {
     await_diagnosis(&trial.cluster, sickness);
     trial.stalled();
 
-    // The patient comes last, since a restart would end some sicknesses.
+    // The degraded node restarts last, since a restart would end some faults.
     for node in [1, 2] {
         if !sickness.needed.contains(&node) {
             restart_when_allowed(&mut trial, node);
@@ -142,7 +142,7 @@ fn retained_text(number: u64) -> String {
     format!("retained event {number:02}")
 }
 
-/// Waits until the doctor, `can-stop`, `/readyz` and the leaders all reflect the sickness.
+/// Waits until the doctor, `can-stop`, `/readyz` and the leaders all reflect the fault.
 fn await_diagnosis(cluster: &Cluster, sickness: &Sickness) {
     let (code, cause) = sickness.finding;
     cluster.wait("the doctor to name the cause", |cluster| {

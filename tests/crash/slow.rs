@@ -1,4 +1,4 @@
-//! Disks that hang for a while, and disks that are slow: the leader's, and that of a node alone.
+//! Disks that hang or are slow, on a leader, on a follower and on a single node.
 
 use std::time::{Duration, Instant};
 
@@ -9,13 +9,13 @@ use crate::trial::Trial;
 use crate::{alone, deadlines, long, seed};
 
 const DISK_MEBIBYTES: u32 = 2048;
-/// How long a disk hangs: longer than a fail-over takes.
+/// How long a disk hangs: longer than a failover takes.
 const HANGS: Duration = Duration::from_secs(6);
 /// How long a disk is slow.
 const SLOW: Duration = Duration::from_secs(8);
-/// Writes a second that a slow disk takes.
+/// The write rate of a slow disk.
 const WRITES_A_SECOND: u32 = 20;
-/// The load may stand still for so long when a disk is slow.
+/// The longest allowed stall of the load while a disk is slow.
 const STALL_MAX: Duration = Duration::from_secs(3);
 
 #[test]
@@ -84,8 +84,8 @@ fn a_leader_with_a_slow_disk_goes_on() {
     trial.end();
 }
 
-/// Nobody can take over. What was handed to the log may yet take effect; what waits behind it never
-/// will, and its sender is told so.
+/// No other node can take over. A write that has reached the log may still take effect. One that
+/// waits behind it never will, and its client gets a definite refusal.
 #[test]
 fn a_single_node_whose_disk_hangs_reports_the_outcome_of_each_request() {
     let _alone = alone();
@@ -119,12 +119,12 @@ fn a_single_node_whose_disk_hangs_reports_the_outcome_of_each_request() {
 
     let wait = Wait::at_most(HANGS).every_ms(100);
     wait.until("a send", || send(&client, "after").status == 200);
-    // The outcome of the second was unknown; it came to pass.
+    // The second send had an unknown outcome, and did take effect.
     assert_eq!(received(&client), ["before", "under way", "after"]);
     drop(broker);
 }
 
-/// A disk that hangs as long as this lives: a broker on it cannot end before.
+/// Freezes a disk until it is dropped. A broker on that disk cannot exit before then.
 pub(crate) struct Frozen<'d>(&'d LoopDisk);
 
 impl<'d> Frozen<'d> {
@@ -140,9 +140,9 @@ impl Drop for Frozen<'_> {
     }
 }
 
-/// A sender is told within this time: a commit's patience, and a look.
+/// A send gets a response within this time: the commit timeout plus a polling interval.
 const ANSWERED: Duration = Duration::from_secs(12);
-/// What waits for no disk is answered within this time.
+/// A request that needs no disk gets a response within this time.
 const QUICK: Duration = Duration::from_secs(2);
 
 fn send(client: &Client, text: &str) -> Answer {

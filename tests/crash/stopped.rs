@@ -1,5 +1,5 @@
-//! A leader that stands still (SIGSTOP) while the others elect a new one, and then goes on as if
-//! nothing had been.
+//! A leader is paused (SIGSTOP) while the others elect a new one, and then resumes with its stale
+//! state.
 
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -12,14 +12,13 @@ use crate::trial::one_leads_all;
 use crate::verdict::judge_cluster;
 use crate::{alone, deadlines};
 
-/// How long the leader stands still.
+/// How long the leader is paused.
 const STOPPED: Duration = Duration::from_secs(5);
-/// For how long the revived one is asked.
+/// How long the old leader is queried after it resumes.
 const ASKED_AFTER: Duration = Duration::from_secs(3);
-/// Messages that the old leader knows as ready, and nobody else any more.
+/// The number of messages that are acked during the pause. The old leader still sees them as ready.
 const MESSAGES: usize = 10;
-/// Each question is sent so many times while the leader stands still: it finds them all when it
-/// goes on.
+/// How often each request is sent during the pause. All are waiting when the leader resumes.
 const QUESTIONS_WAITING: usize = 8;
 
 #[test]
@@ -39,6 +38,7 @@ fn a_leader_that_stood_still_serves_nothing_stale() {
     insist("create the new queue", &others, |client| {
         client.put("/v1/queues/new", &json!({}))
     });
+
     let waiting: Vec<JoinHandle<bool>> = (0..QUESTIONS_WAITING)
         .flat_map(|_| QUESTIONS)
         .map(|question| {
@@ -47,6 +47,7 @@ fn a_leader_that_stood_still_serves_nothing_stale() {
         })
         .collect();
     std::thread::sleep(STOPPED.saturating_sub(stopped.elapsed()));
+
     let before = load.deliveries();
     cluster.node(leader).signal("CONT");
     let revived = Instant::now();
@@ -60,12 +61,14 @@ fn a_leader_that_stood_still_serves_nothing_stale() {
         question.join().expect("the revived node answered wrongly");
     }
     assert!(load.deliveries() > before, "the load goes on");
+
     cluster.node(leader).get_ready();
-    // Had it only ever refused, nothing would have been shown.
+    // The test would prove nothing if the node refused every request.
     cluster.wait("the revived node to answer all it is asked", |_| {
         let mut asked = QUESTIONS.iter().map(|question| question(&client));
         asked.all(|is_answered| is_answered).then_some(())
     });
+
     load.drain();
     let figures = judge_cluster(&mut cluster, &load);
     Run::new("leader stands still (SIGSTOP)")
@@ -92,7 +95,7 @@ fn fill(client: &Client) {
     assert_eq!(count(&client.get("/v1/queues/still")), MESSAGES as u64);
 }
 
-/// Receives and acks all messages through the others.
+/// Receives and acks all messages through the other nodes.
 fn empty(others: &[String]) {
     let mut acked = 0;
     let began = Instant::now();
@@ -119,7 +122,7 @@ fn empty(others: &[String]) {
     }
 }
 
-/// Asks the nodes in turn until one does it.
+/// Sends a request to the nodes in turn until it succeeds.
 fn insist(what: &str, others: &[String], ask: impl Fn(&Client) -> Answer) -> Answer {
     let mut urls = others.iter().cycle();
     let wait = Wait::at_most(Duration::from_secs(30)).every_ms(50);
@@ -133,8 +136,8 @@ fn insist(what: &str, others: &[String], ask: impl Fn(&Client) -> Answer) -> Ans
     })
 }
 
-/// What the revived node is asked. Each may be refused for now (503, 504), but never answered from
-/// the past. They tell whether it was answered.
+/// The requests for the resumed node. Each may be refused temporarily (429, 503, 504), but must
+/// never return stale data. Each function returns whether its request succeeded.
 const QUESTIONS: [fn(&Client) -> bool; 3] = [counts_nothing, receives_nothing, knows_the_new_queue];
 
 fn counts_nothing(client: &Client) -> bool {
@@ -164,7 +167,7 @@ fn knows_the_new_queue(client: &Client) -> bool {
     answered(&client.get("/v1/queues/new"))
 }
 
-/// Whether it was answered, and not refused for now.
+/// Whether the request succeeded. Asserts that any refusal is temporary.
 fn answered(answer: &Answer) -> bool {
     let is_refused = matches!(answer.status, 429 | 503 | 504);
     assert!(

@@ -1,4 +1,4 @@
-//! Three nodes, and kill -9 on one of them after the other.
+//! Repeated kill -9 of one node at a time, in a cluster of three.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use crate::verdict::judge_cluster;
 use crate::{DATA_GROUP, alone, deadlines, long, seed};
 
 const KILLS: u32 = 25;
-/// All nodes live for so long between two kills, in milliseconds.
+/// The time between two kills, in milliseconds.
 const LIFE_MS: std::ops::Range<u64> = 500..2000;
 
 #[test]
@@ -38,18 +38,17 @@ fn a_storm_of_kills_over_three_nodes_loses_nothing() {
     report(&figures, &fail_overs, back, stormed);
 }
 
-/// From the kill of a leader to the first acknowledged publish through another node.
+/// The times from the kill of a leader to the first acknowledged publish through another node.
 #[derive(Default)]
 struct FailOvers {
-    /// The leader came back after that only.
+    /// The leader stayed down until after the failover.
     down: Vec<Duration>,
-    /// The leader was started again at once, and may lead on.
+    /// The leader was restarted at once, and may have kept its leadership.
     restarted: Vec<Duration>,
 }
 
-/// Kills a node, more often than not the leader, and starts it again: at once, or when the others
-/// have gone on. Until a leader was killed and left down, that is what happens, so that the
-/// shortest storm has it.
+/// Kills a node, usually the leader, and restarts it either at once or after the failover. The
+/// first kill always leaves the leader down, so that even the shortest run covers that case.
 fn kill_one(
     cluster: &mut Cluster,
     load: &Load,
@@ -80,7 +79,7 @@ fn kill_one(
     cluster.node(victim).get_ready();
 }
 
-/// Kills all nodes at once and starts them again: how long until a publish was acknowledged.
+/// Kills and restarts all nodes at once. Returns the time until a publish is acknowledged.
 fn kill_all(cluster: &mut Cluster, load: &Load) -> Duration {
     let nodes = cluster.numbers();
     nodes.iter().for_each(|node| cluster.node(*node).kill());

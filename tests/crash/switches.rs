@@ -1,6 +1,6 @@
-//! A subscription gets another plugin version again and again, at once and with canaries that are
-//! promoted or take themselves back, while leaders are killed: each event is handled by one version,
-//! none is lost or doubled, and the history is complete.
+//! A subscription's plugin version changes repeatedly while leaders are killed: directly, and with
+//! canaries that are promoted or rolled back. Each event must be handled by one version, none may
+//! be lost or duplicated, and the deployment history must be complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,16 +11,16 @@ use serde_json::{Value, json};
 
 use crate::{DATA_GROUP, alone, long, seed};
 
-/// Changes of the version; a leader is killed during each.
+/// The number of version changes. A leader is killed during each.
 const CHANGES: u32 = 50;
 
 /// How long a canary runs before it is promoted.
 const TRIED: Duration = Duration::from_millis(300);
 
-/// How long a request may go unanswered before it is repeated.
+/// The timeout of one attempt of a request.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// How long something is repeated until it works.
+/// The time limit for all retries of an operation.
 const WORKS_MAX: Duration = Duration::from_secs(60);
 
 /// The versions of the plugin, and the queue that each sends everything to.
@@ -28,18 +28,18 @@ const VERSIONS: [(&str, &str); 2] = [("1.0.0", "one"), ("2.0.0", "two")];
 
 const DEPLOYMENTS: &str = "/v1/topics/switched/subscriptions/route/deployments";
 
-/// How a version takes the place of the other one.
+/// How one version replaces the other.
 #[derive(Clone, Copy, Debug)]
 enum Way {
     Switch,
     /// A canary that is promoted.
     Promote,
-    /// A canary that takes itself back: all its events go another way than before.
+    /// A canary that its guard rolls back, because it routes all events differently.
     RollBack,
 }
 
 impl Way {
-    /// About how long it takes, in milliseconds: a leader dies at any moment of that.
+    /// The approximate duration in milliseconds. A leader is killed at a random moment within it.
     fn milliseconds(self) -> u64 {
         match self {
             Self::Switch => 200,
@@ -49,7 +49,7 @@ impl Way {
     }
 }
 
-/// Ends the publishers when it is dropped: also when the test fails, which would wait for them else.
+/// Stops the publishers on drop, so that a failing test does not wait for them forever.
 pub(crate) struct Going<'s>(pub(crate) &'s AtomicBool);
 
 impl Drop for Going<'_> {
@@ -99,11 +99,12 @@ fn each_event_is_handled_by_one_version_while_versions_change_and_leaders_die() 
             .map(|one| one.join().expect("no panic"));
         ids.flatten().collect()
     });
+
     cluster.wait_until_level();
     judge(&Client::new(&cluster.url(1)), &published, changes);
 }
 
-/// A topic with a router that sends everything to the first queue.
+/// Creates a topic with a router that sends everything to the first queue.
 fn prepare(client: &Client) {
     let wasm = repository().join("plugins/guests/dist/content-router.wasm");
     let wasm = std::fs::read(wasm).expect("plugins/build has run");
@@ -129,7 +130,7 @@ fn router((version, queue): (&str, &str)) -> Value {
     json!({"name": "content-router", "version": version, "config": config})
 }
 
-/// Brings another version, and waits until it has taken over, or was taken back.
+/// Deploys another version, and waits until it has taken over or was rolled back.
 fn change(urls: &[String], first: usize, way: Way, to: (&str, &str)) {
     let drift = matches!(way, Way::RollBack).then_some(0);
     let asked = match way {
@@ -147,8 +148,9 @@ fn change(urls: &[String], first: usize, way: Way, to: (&str, &str)) {
             client.call(method, path, &json, body)
         })
     };
-    // It may have worked although there was no answer: the next request is refused then. So the
-    // deployment is known by its place, and not by the answer.
+
+    // An attempt without a response may have succeeded, and then its retry is refused. So address
+    // the deployment as `latest`, and not by the id in the response.
     ask("POST", DEPLOYMENTS, &asked);
     let latest = format!("{DEPLOYMENTS}/latest");
     match way {
@@ -165,7 +167,7 @@ fn change(urls: &[String], first: usize, way: Way, to: (&str, &str)) {
     }
 }
 
-/// Publishes event after event, each until it is accepted; gives their ids.
+/// Publishes events until `stop` is set, retrying each until it is accepted. Returns their ids.
 pub(crate) fn publish(topic: &str, urls: &[String], at: usize, stop: &AtomicBool) -> Vec<String> {
     let path = format!("/v1/topics/{topic}/messages");
     let mut ids = Vec::new();
@@ -186,7 +188,7 @@ pub(crate) fn publish(topic: &str, urls: &[String], at: usize, stop: &AtomicBool
     ids
 }
 
-/// Repeats a request, at one node after the other, until it is answered or refused by the rules.
+/// Retries a request on the nodes in turn, until it succeeds or is refused with a conflict.
 pub(crate) fn repeat<E>(
     urls: &[String],
     first: usize,
@@ -204,7 +206,7 @@ pub(crate) fn repeat<E>(
     })
 }
 
-/// Each event is in one queue, once, and it is the queue of a version that was in force.
+/// Checks that each event is in exactly one queue, that of a version that was active at the time.
 fn judge(client: &Client, published: &BTreeSet<String>, changes: u32) {
     let mut places = BTreeMap::new();
     for (_, queue) in VERSIONS {
@@ -218,6 +220,7 @@ fn judge(client: &Client, published: &BTreeSet<String>, changes: u32) {
     assert!(lost.is_empty(), "{} events are lost: {lost:?}", lost.len());
     let order = in_order(client, "switched");
     assert_eq!(order.len(), places.len(), "the topic keeps each event once");
+
     let history = client.get(DEPLOYMENTS).with(200).json();
     let mut history = history["items"].as_array().expect("a list").clone();
     history.reverse();
@@ -227,6 +230,7 @@ fn judge(client: &Client, published: &BTreeSet<String>, changes: u32) {
         "{history:?}"
     );
     assert!(history.len() > changes as usize, "{history:?}");
+
     let first = |at: usize| match history.get(at) {
         Some(one) => {
             let sequence = one["from_sequence"].as_u64().expect("a sequence");
@@ -254,7 +258,7 @@ fn judge(client: &Client, published: &BTreeSet<String>, changes: u32) {
     );
 }
 
-/// The ids of the events that a topic keeps, in order.
+/// The ids of a topic's retained events, in order.
 pub(crate) fn in_order(client: &Client, topic: &str) -> Vec<String> {
     let (mut ids, mut from) = (Vec::new(), 1);
     loop {
@@ -268,7 +272,7 @@ pub(crate) fn in_order(client: &Client, topic: &str) -> Vec<String> {
     }
 }
 
-/// Receives and acks everything; gives the ids.
+/// Receives and acks all messages, and returns their ids.
 pub(crate) fn drain(client: &Client, queue: &str) -> Vec<String> {
     let mut ids = Vec::new();
     loop {

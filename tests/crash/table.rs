@@ -1,5 +1,5 @@
-//! The figures of a run, as a line for people and, where `CRASH_TABLE` names a file, as JSON for
-//! `tests/crash/run`.
+//! Reports the statistics of a run: as a line of text, and as JSON for `tests/crash/run` if
+//! `CRASH_TABLE` names a file.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -12,10 +12,10 @@ use serde_json::json;
 #[derive(Debug)]
 pub(crate) struct Run {
     fault: &'static str,
-    /// Each from a fault to the first publish that was acknowledged through a node which should
+    /// The times from each fault to the first acknowledged publish through a node that should
     /// serve.
     pub(crate) fail_overs: Vec<Duration>,
-    /// The longest time in which nobody was acknowledged anything.
+    /// The longest time without any acknowledgement.
     pub(crate) stall: Duration,
 }
 
@@ -28,13 +28,13 @@ impl Run {
         }
     }
 
-    /// With these times from a fault to the first acknowledged publish.
+    /// Adds failover times.
     pub(crate) fn after(mut self, fail_overs: &[Duration]) -> Self {
         self.fail_overs.extend(fail_overs);
         self
     }
 
-    /// Tells what came of it.
+    /// Prints the results, and appends them to the file `CRASH_TABLE`.
     pub(crate) fn record(&self, figures: Figures) {
         println!(
             "{}: {} published, {} acknowledged, {} found, {} lost, {} delivered again; served after {}; longest stall {:.2?}",
@@ -66,7 +66,7 @@ impl Run {
     }
 }
 
-/// The middle, the highest but for one in a hundred, and the highest of some times.
+/// Formats the median, the 99th percentile and the maximum of `times`.
 pub(crate) fn percentiles(times: &[Duration]) -> String {
     let mut times = times.to_vec();
     times.sort_unstable();

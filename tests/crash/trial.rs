@@ -1,4 +1,4 @@
-//! A cluster under load and under observation, to be mistreated; and the verdict at the end.
+//! A monitored cluster under load into which a test injects faults, and the final checks.
 
 use std::time::{Duration, Instant};
 
@@ -9,9 +9,9 @@ use crate::table::Run;
 use crate::verdict::judge_cluster;
 use crate::{DATA_GROUP, deadlines};
 
-/// Every node serves within this time when a fault is over.
+/// Every node must serve within this time after a fault has ended.
 const HEALED: Duration = Duration::from_secs(10);
-/// How long it is waited for that at all: what is late is told with how late it was.
+/// The timeout of that wait. It is longer, so that a late recovery is reported with its duration.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Makes the leader of the data group lead all groups. The controller respects that choice.
@@ -38,7 +38,7 @@ pub(crate) struct Trial {
 }
 
 impl Trial {
-    /// Starts the load, and looks on that no term ever has two leaders.
+    /// Starts the load, and a monitor that checks that no term has two leaders.
     pub(crate) fn begin(fault: &'static str, cluster: Cluster, seed: u64) -> Self {
         let load = Load::start(&cluster.urls(), seed);
         let watch = Watch::start(&cluster.urls());
@@ -50,12 +50,12 @@ impl Trial {
         }
     }
 
-    /// The leader of the data group, made the leader of all groups.
+    /// Makes the data group's leader lead all groups, and returns it.
     pub(crate) fn leader(&self) -> u64 {
         one_leads_all(&self.cluster)
     }
 
-    /// All nodes but these.
+    /// All nodes except the given ones.
     pub(crate) fn others(&self, but: &[u64]) -> Vec<u64> {
         let nodes = self.cluster.numbers();
         nodes
@@ -64,7 +64,7 @@ impl Trial {
             .collect()
     }
 
-    /// Notes how long it takes until one of these nodes acknowledges a publish.
+    /// Records and returns the time until one of these nodes acknowledges a publish.
     pub(crate) fn serves_through(&mut self, nodes: &[u64]) -> Duration {
         let doors: Vec<String> = nodes.iter().map(|node| self.cluster.url(*node)).collect();
         let took = deadlines::served(&self.load, &doors);
@@ -72,7 +72,7 @@ impl Trial {
         took
     }
 
-    /// Waits until each node acknowledges a publish again: how long that took.
+    /// Waits until each node acknowledges a publish again, and returns the elapsed time.
     pub(crate) fn heals(&self) -> Duration {
         let began = Instant::now();
         for node in self.cluster.numbers() {
@@ -85,7 +85,7 @@ impl Trial {
         took
     }
 
-    /// Waits until so many more events were delivered.
+    /// Waits for `events` more deliveries.
     pub(crate) fn goes_on(&self, events: u64) {
         let before = self.load.deliveries();
         self.cluster.wait("the load to go on", |_| {
@@ -93,14 +93,14 @@ impl Trial {
         });
     }
 
-    /// Notes the longest stall so far, and forgets it.
+    /// Records and returns the longest stall since the last call.
     pub(crate) fn stalled(&mut self) -> Stall {
         let stall = self.load.stall();
         self.run.stall = self.run.stall.max(stall.took);
         stall
     }
 
-    /// Drains the queues, and judges history and disks.
+    /// Drains the queues, and checks the history and the disks.
     pub(crate) fn end(mut self) {
         self.stalled();
         self.load.drain();

@@ -1,7 +1,7 @@
-//! Three nodes, upgraded one after the other under load; and one that tries to go back.
+//! A rolling upgrade of three nodes under load, and a downgrade that must be refused.
 //!
-//! Old and new brokers are the same binary, which is told which formats it supports. The new format
-//! is the rehearsal of the version gate: it differs from the old one by its number.
+//! Old and new brokers are the same binary, configured with different maximum format versions, so
+//! this tests the version gate rather than the differences between releases.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
@@ -15,7 +15,7 @@ use crate::table::Run;
 use crate::verdict::judge_cluster;
 use crate::{alone, deadlines, seed};
 
-/// Tells a broker to behave as one of that version.
+/// The variable that limits the format version that a broker supports.
 const VERSION_MAX: &str = "MILLRACE_FORMAT_VERSION_MAX";
 
 /// The version that the upgrade begins with.
@@ -24,7 +24,7 @@ const FIRST: u64 = 1;
 /// The version that the upgrade ends at.
 const NEWEST: u64 = millrace_model::FormatVersion::MAX.0 as u64;
 
-/// The node that is upgraded last: for a while it alone keeps the version down.
+/// The node that is upgraded last. For a while, it alone holds the cluster at the old version.
 const LAST: u64 = 3;
 
 /// Longer than the members must have supported a version before the cluster is raised to it.
@@ -36,6 +36,7 @@ fn a_rolling_upgrade_loses_nothing_and_a_way_back_is_refused() {
     let seed = seed();
     let mut cluster = start_old();
     let mut load = Load::start(&cluster.urls(), seed);
+
     for node in cluster.numbers() {
         if node == LAST {
             std::thread::sleep(A_WHILE);
@@ -47,12 +48,14 @@ fn a_rolling_upgrade_loses_nothing_and_a_way_back_is_refused() {
         );
         upgrade(&mut cluster, &load, node);
     }
+
     cluster.wait("the raise on all nodes", |cluster| {
         (versions(cluster) == [NEWEST; 3]).then_some(())
     });
     says_so(&cluster);
     let stall = load.stall();
     refuses_the_way_back(&mut cluster, 2);
+
     load.drain();
     let figures = judge_cluster(&mut cluster, &load);
     let mut run = Run::new("rolling upgrade");
@@ -94,7 +97,7 @@ fn status(cluster: &Cluster, node: u64) -> Value {
         .json()
 }
 
-/// The format version of the cluster, as each of the nodes says that are upgraded.
+/// The cluster's format version, as reported by each upgraded node.
 fn versions(cluster: &Cluster) -> Vec<u64> {
     let answers = cluster
         .numbers()
@@ -111,7 +114,7 @@ fn versions(cluster: &Cluster) -> Vec<u64> {
         .collect()
 }
 
-/// Every node tells what every node supports, and so does the command.
+/// Checks that the status lists the formats of every node, and that the command shows the new one.
 fn says_so(cluster: &Cluster) {
     let nodes = status(cluster, 1)["nodes"].clone();
     let one = |node| {
@@ -127,8 +130,8 @@ fn says_so(cluster: &Cluster) {
     );
 }
 
-/// A node that comes back as the first version ends with the reason, changes nothing, and serves
-/// again as what it was.
+/// Checks that a downgraded node exits with the reason and leaves its data unchanged, and that it
+/// starts again with the new version.
 fn refuses_the_way_back(cluster: &mut Cluster, node: u64) {
     assert!(cluster.node(node).stop().success());
     let data = cluster.node(node).data().to_owned();
@@ -149,7 +152,7 @@ fn refuses_the_way_back(cluster: &mut Cluster, node: u64) {
     cluster.node(node).restart();
 }
 
-/// All files with a digest of what they hold.
+/// All files under `dir`, with a digest of their contents.
 pub(crate) fn files(dir: &Path) -> BTreeMap<PathBuf, u64> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(dir).expect("a directory") {

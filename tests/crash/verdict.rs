@@ -1,11 +1,11 @@
-//! What must hold at the end of every crash test.
+//! The invariants that are checked at the end of every crash test.
 
 use std::path::{Path, PathBuf};
 
 use millrace_tests::{Broker, Cluster, Figures, Load, cli};
 use serde_json::Value;
 
-/// Checks the history of the load, stops the broker, and audits what it left on disk.
+/// Checks the history of the load, stops the broker, and audits its data directory.
 pub(crate) fn judge(broker: &mut Broker, load: &Load) -> Figures {
     let figures = keeps_its_promises(load);
     println!("{figures:?}, {} deliveries", load.deliveries());
@@ -14,14 +14,14 @@ pub(crate) fn judge(broker: &mut Broker, load: &Load) -> Figures {
     figures
 }
 
-/// Checks the history of the load, waits until all nodes are level, kills them at once, and audits
-/// what they left on disk: each equal to a replay of its log, and all equal to each other at the
-/// same index.
+/// Checks the history of the load, waits until all nodes have caught up, kills them, and audits
+/// their data directories. Each must equal a replay of its log, and all must be equal at the same
+/// index.
 pub(crate) fn judge_cluster(cluster: &mut Cluster, load: &Load) -> Figures {
     let figures = keeps_its_promises(load);
     cluster.wait_until_level();
-    // Not an orderly stop: each hand-over writes an entry that the node which went before does not
-    // have.
+    // A graceful stop would hand over leadership, which writes an entry that the nodes that
+    // stopped earlier do not have.
     let nodes = cluster.numbers();
     nodes.iter().for_each(|node| cluster.node(*node).kill());
     let data = nodes
@@ -40,7 +40,7 @@ pub(crate) fn judge_cluster(cluster: &mut Cluster, load: &Load) -> Figures {
     figures
 }
 
-/// The history holds no broken promise.
+/// Asserts that the history has no violations.
 fn keeps_its_promises(load: &Load) -> Figures {
     let violations = load.history().violations();
     let figures = load.history().figures();
@@ -53,7 +53,7 @@ fn keeps_its_promises(load: &Load) -> Figures {
     figures
 }
 
-/// One group as a directory has it.
+/// The state of one group in a data directory.
 #[derive(Debug, PartialEq, Eq)]
 struct GroupLeft {
     group: u64,
@@ -61,7 +61,7 @@ struct GroupLeft {
     digest: String,
 }
 
-/// The offline audit finds every invariant kept, and the tables equal to a replay of the log.
+/// Asserts that the offline audit passes, and that the tables equal a replay of the log.
 fn audit(data: &Path) -> Vec<GroupLeft> {
     let audit = cli("check --output json").arg(data).run().json();
     let groups = audit["groups"].as_array().expect("groups");
@@ -71,7 +71,7 @@ fn audit(data: &Path) -> Vec<GroupLeft> {
 
 fn audited(group: &Value) -> GroupLeft {
     assert_eq!(group["violations"], serde_json::json!([]), "{group}");
-    // A log that was purged holds too little for a replay.
+    // A purged log has too few entries for a replay.
     let replay = &group["replay_digest"];
     assert!(replay.is_null() || *replay == group["digest"], "{group}");
     GroupLeft {

@@ -1,5 +1,5 @@
-//! Subscriptions that run over the events which a topic keeps, with a plugin that counts them
-//! ([`crate::counter`]). Operators take them back into the past, and change their plugin.
+//! Asynchronous subscriptions with a stateful plugin that counts events ([`crate::counter`]).
+//! Operators replay their events and change their plugin version.
 
 use bytes::Bytes;
 use millrace_model::config::plugin::{Description, World};
@@ -23,23 +23,23 @@ use crate::resources::{COUNTED, PAST};
 use crate::run::LOAD_MS;
 use crate::scene::{Phase, Scene, scene};
 
-/// The subscriptions of [`PAST`] that run over its events.
+/// The asynchronous subscriptions of [`PAST`].
 pub(crate) const FOLLOWERS: [&str; 2] = ["count", "tally"];
 
-/// How much the topic keeps, in bytes. It keeps twice as much for a subscription that needs it, and
-/// never gets more than that: so no subscription may miss an event.
+/// The topic's retention in bytes. It retains twice as much for a lagging subscription, and never
+/// receives more than that, so no subscription may miss an event.
 const KEPT_BYTES: u64 = 8 << 10;
 
-/// No event of the topic is longer, in bytes.
+/// The maximum size of an event of the topic, in bytes.
 const EVENT_BYTES_MAX: u64 = 400;
 
-/// Versions of the plugin: the next one goes on with what the one before remembers.
+/// The plugin's versions. Each takes over the state of the previous one.
 const VERSIONS: [&str; 2] = ["1", "2"];
 
-/// Longest time from one change of a subscription to the next, at one node.
+/// The longest time between two subscription changes on one node.
 const PAUSE_MS: u64 = 10_000;
 
-/// What makes the topic, the plugins and the subscriptions.
+/// The proposals that create the topic, the plugins and the subscriptions.
 pub(crate) fn put_followers() -> Vec<Proposal> {
     let mut all = vec![put_topic(KEPT_BYTES)];
     let plugins = [
@@ -103,7 +103,7 @@ fn put_follower(follower: &str, version: &str) -> Proposal {
     put_subscription(follower, config)
 }
 
-/// Makes or changes a subscription of the topic.
+/// A proposal that creates or updates a subscription of the topic.
 pub(crate) fn put_subscription(subscription: &str, config: serde_json::Value) -> Proposal {
     Proposal::bare(Command::from(CatalogCommand::PutSubscription {
         topic: name(PAST),
@@ -115,13 +115,14 @@ pub(crate) fn put_subscription(subscription: &str, config: serde_json::Value) ->
 }
 
 impl Client {
-    /// Takes the subscriptions back, and changes the version of their plugin.
+    /// Starts replays and changes the plugin version at random.
     pub(crate) async fn change_followers(self) {
         while self.phase() != Phase::Done {
             pause(PAUSE_MS).await;
             if self.phase() != Phase::Load || self.catalog().is_none() {
                 continue;
             }
+
             let follower = FOLLOWERS[usize::try_from(below(2)).unwrap()];
             let change = if self.scene.is_planted(Plant::Early) {
                 put_topic(1)
@@ -131,12 +132,12 @@ impl Client {
             } else {
                 put_follower(follower, VERSIONS[usize::try_from(below(2)).unwrap()])
             };
-            // An attempt that is lost is as good as none.
+            // A failed change needs no retry.
             let _ = self.cluster.commit(GroupId::CATALOG, change).await;
         }
     }
 
-    /// Has a subscription go through some of the events again that it has handled.
+    /// Replays a random range of the events that a subscription has processed.
     async fn replay(&self, follower: &str) {
         let place = SubscriptionName::new(PAST, follower);
         let Ok(CursorStatus { cursor, .. }) = self.service.jobs().cursor(CLIENT, place).await
@@ -147,6 +148,7 @@ impl Client {
         if done == 0 {
             return;
         }
+
         let from = Start {
             sequence: Some(1 + below(done)),
             time: None,
@@ -157,7 +159,8 @@ impl Client {
             to,
             has_new_ids: true,
         };
-        // If this node dies now, nobody knows.
+
+        // The outcome is unknown until the response arrives, and this node may crash before that.
         self.scene.followed(follower).doubts += 1;
         let ordered = self.service.jobs().replay(CLIENT, place, order, None).await;
         let ordered = ordered.map(|status| status.cursor);
@@ -168,12 +171,12 @@ impl Client {
         self.note_replay(follower, to, ordered);
     }
 
-    /// Notes what came of a replay up to the event `to`.
+    /// Records the outcome of a request for a replay up to the event `to`.
     fn note_replay(&self, follower: &str, to: Option<u64>, ordered: Result<Cursor, ServiceError>) {
         let mut followed = self.scene.followed(follower);
         match ordered {
             Ok(Cursor { next, replay, .. }) => {
-                // The topic may keep nothing of the part any more.
+                // The topic may no longer retain any event of the range.
                 if let Some(Replaying { number, then, .. }) = replay {
                     followed.doubts -= 1;
                     let part = (next, to.unwrap_or(then - 1));
@@ -213,6 +216,7 @@ impl Client {
             .await
             .ok()?;
         let lag = cursor.lag(last) + timers.size.keys;
+
         if lag == 0 {
             let wanted = StateSelection::Prefix {
                 prefix: String::new(),
@@ -241,14 +245,14 @@ impl Client {
 }
 
 impl Scene {
-    /// Whether the topic may get one more event now: it gets some until the load ends.
+    /// Whether the topic has capacity for another event. The budget is spread over the load phase.
     pub(crate) fn has_room_in_past(&self) -> bool {
         let room = 2 * KEPT_BYTES * self.now_ms.get().min(LOAD_MS) / LOAD_MS;
         self.past_bytes.get() + EVENT_BYTES_MAX <= room
     }
 }
 
-/// Breaks the promises of subscriptions that run over events, when that is asked for.
+/// Applies a planted fault to a command that advances, replays or redoes a subscription.
 pub(crate) fn spoil(command: &mut Command) {
     let is_planted = |plant| scene().is_planted(plant);
     match command {

@@ -1,6 +1,6 @@
-//! Checks that an entry of [`ONE`] that keeps failing rests between its attempts.
+//! Checks that an entry of [`ONE`] that keeps failing is delayed between its attempts.
 //!
-//! A backoff is too short only if both the group's clock and simulated time say so. Either can be
+//! A backoff is too short only if both the group's clock and simulated time agree. Either can be
 //! misleading: a new leader's clock may be ahead, and a queue may move to a group that is behind.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +58,7 @@ impl Backoffs {
         self.failed.extend(attempts);
     }
 
-    /// The first entry that came back before its backoff had ended, in words.
+    /// Describes the first entry that was redelivered before its backoff had ended.
     pub(crate) fn too_early(&self) -> Option<String> {
         self.failed.iter().find_map(|&(sequence, count)| {
             let least = FIRST_DELAY_MS << count.checked_sub(FIRST_DELAYED)?;

@@ -1,4 +1,4 @@
-//! Makes the catalog, and changes it under load.
+//! Creates the catalog, and changes it under load.
 
 use millrace_model::catalog::Catalog;
 use millrace_model::config::queue::Overflow;
@@ -21,15 +21,15 @@ use crate::resources::{
 use crate::scene::Phase;
 use crate::schedules::put_schedules;
 
-/// How much the topic keeps: the last node to say so decides.
+/// The choices for the topic's retention. Each node picks one, and the last write wins.
 const KEPT_BYTES: [u64; 4] = [0, 4 << 10, 64 << 10, 1 << 30];
 
 impl Client {
-    /// The catalog, once it holds everything; `None` when it does not yet.
+    /// The catalog, or `None` while resources are missing from it.
     pub(crate) fn catalog(&self) -> Option<Arc<Catalog>> {
         let catalog = self.cluster.catalog();
         let route = catalog.topics.get(&name(TOPIC))?;
-        // The last one that is made.
+        // This subscription is created last.
         let past = catalog.topics.get(&name(PAST))?;
         past.subscriptions.get(&name(CORRECTED))?;
         let whole = QUEUES
@@ -40,7 +40,7 @@ impl Client {
         whole.then_some(catalog)
     }
 
-    /// Makes topic, queues, subscription and schedules, again until it is done.
+    /// Creates the queues, topics, subscriptions and schedules, and then starts the load phase.
     pub(crate) async fn make_catalog(self) {
         for queue in QUEUES.into_iter().chain(OTHERS) {
             self.configure(&self.put_queue(queue, 3)).await;
@@ -54,6 +54,7 @@ impl Client {
         for schedule in put_schedules() {
             self.configure(&schedule).await;
         }
+
         if self.phase() == Phase::Setup {
             let now_ms = self.scene.now_ms.get();
             self.scene.scheduled_ms.set((now_ms, now_ms));
@@ -104,7 +105,7 @@ impl Client {
         self.propose(proposal).await;
     }
 
-    /// Makes a change of the catalog, again until it is made.
+    /// Retries a catalog change until it is committed or the setup phase ends.
     async fn propose(&self, proposal: Proposal) {
         while self.phase() == Phase::Setup {
             match self
@@ -119,8 +120,8 @@ impl Client {
         }
     }
 
-    /// Configures a queue anew now and then. Nobody may be shown an older catalog after that was
-    /// confirmed.
+    /// Reconfigures a queue periodically, and checks that no node serves a catalog that is older
+    /// than a confirmed change.
     pub(crate) async fn reconfigure_all(self) {
         while self.phase() != Phase::Done {
             pause(8_000).await;
@@ -131,7 +132,7 @@ impl Client {
         }
     }
 
-    /// Changes the subscription again and again: each event is handled by one version of it
+    /// Changes the subscription repeatedly. Each event must be handled by exactly one version
     /// ([`Client::check_decisions`]).
     pub(crate) async fn change_subscription(self) {
         while self.phase() != Phase::Done {
@@ -139,12 +140,13 @@ impl Client {
             if self.phase() != Phase::Load {
                 continue;
             }
+
             let change = match below(2) {
                 0 => OnFailure::Park,
                 _ => OnFailure::Skip,
             };
             let command = Command::from(put_subscription(change));
-            // An attempt that is lost is as good as none.
+            // A failed change needs no retry.
             let _ = self
                 .cluster
                 .commit(GroupId::CATALOG, Proposal::bare(command))
@@ -178,6 +180,7 @@ impl Client {
         let Some(queue) = catalog.queues.get(&name(THREE)) else {
             return;
         };
+
         if self.scene.is_planted(Plant::Catalog) {
             told = u64::MAX;
         }
@@ -190,7 +193,7 @@ impl Client {
     }
 }
 
-/// `on_failure` makes the difference between two versions: nobody heeds it here.
+/// `on_failure` only distinguishes two versions: the simulated router ignores it.
 fn put_subscription(on_failure: OnFailure) -> CatalogCommand {
     let to = serde_json::json!({ "to": { "queue": TWO } });
     let config: SubscriptionConfig = serde_json::from_value(to).expect("a subscription");
@@ -206,7 +209,7 @@ fn put_subscription(on_failure: OnFailure) -> CatalogCommand {
     }
 }
 
-/// Shows the service that the topic leads to the FIFO queue; the plans name that queue themselves.
+/// Lets the service see that the topic delivers to the FIFO queue. Plans name that queue directly.
 fn put_fifo_subscription() -> CatalogCommand {
     let to = serde_json::json!({ "to": { "queue": THREE } });
     CatalogCommand::PutSubscription {

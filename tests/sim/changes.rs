@@ -31,7 +31,7 @@ const QUEUES: [&str; 2] = ["left", "right"];
 const AT_PUBLISH: &str = "at_publish";
 const FROM_EVENTS: &str = "from_events";
 
-/// What the scene knows of the changed topic.
+/// The simulation's record of the changed topic.
 #[derive(Default)]
 pub(crate) struct Changed {
     /// Whether this run has changes that are not checked yet.
@@ -75,7 +75,7 @@ fn random_canary() -> TrialTerms {
     Rollout::trial_terms(&options).unwrap().unwrap()
 }
 
-/// Chooses what happens to the newest change; `None` opens another.
+/// Chooses an action for the newest change; `None` means opening another.
 fn random_action(change: &RoutingChange) -> Option<ChangeAction> {
     match (change.state, below(3)) {
         // Undoing the first change would remove the subscriptions.

@@ -1,4 +1,4 @@
-//! What must hold at the end of a run.
+//! The invariants that are checked at the end of a run.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use millrace_tests::Violation;
 
 use crate::scene::{Audited, Scene};
 
-/// Whether everything is consumed, and all nodes stand alike.
+/// Whether all messages are consumed, and all replicas of each group have converged.
 pub(crate) fn is_settled(scene: &Scene) -> bool {
     if scene.left.get() != Some(0)
         || scene.change.borrow().is_some()
@@ -17,6 +17,7 @@ pub(crate) fn is_settled(scene: &Scene) -> bool {
     {
         return false;
     }
+
     let audits = scene.audits.borrow();
     let (members, growth) = (scene.members.borrow(), scene.growth.borrow());
     let mut holders = Vec::from_iter((0..=scene.groups).map(|it| (members.clone(), GroupId(it))));
@@ -31,6 +32,7 @@ pub(crate) fn is_settled(scene: &Scene) -> bool {
                 .map(|it| (it.nodes.iter().copied().collect(), GroupId(it.group))),
         );
     }
+
     holders.iter().all(|(holders, group)| {
         let found: BTreeMap<u64, &Audited> = members
             .iter()
@@ -44,23 +46,26 @@ pub(crate) fn is_settled(scene: &Scene) -> bool {
     })
 }
 
-/// What does not hold, in words.
+/// Describes every violated invariant.
 pub(crate) fn judge(scene: &Scene) -> Vec<String> {
     let mut wrong = scene.wrong.borrow().clone();
     scene.close_history();
-    // What was to be consumed when the run was broken off is not lost.
+
+    // If the run was aborted, unconsumed messages do not count as lost.
     let violations = scene.history.violations().into_iter();
     let whole = wrong.is_empty();
     let violations = violations.filter(|found| whole || !matches!(found, Violation::Lost { .. }));
     wrong.extend(violations.map(|violation| format!("{violation:?}")));
+
     wrong.extend(scene.other_numbers());
     wrong.extend(scene.out_of_accepted_order());
     wrong.extend(scene.half_transactions());
     wrong.extend(scene.flow.borrow().above_limits());
     wrong.extend(scene.reasons.borrow().mismatch());
     wrong.extend(scene.backoffs.borrow().too_early());
+
     if whole {
-        // Before all has come, nobody knows what dead letters held up, and what was handled.
+        // These checks need the complete history, including all dead letters and plugin outputs.
         wrong.extend(scene.posted_out_of_turn());
         wrong.extend(scene.misfollowed());
         wrong.extend(scene.misplaced());

@@ -1,4 +1,4 @@
-//! What all clients of a node need: the node, and random numbers.
+//! The simulated client, and helpers for random choices.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use millrace_store::simulation;
 
 use crate::scene::{Phase, Scene};
 
-/// A client of one node, in one life of it.
+/// A client of one node. It lives until that node stops or crashes.
 pub(crate) struct Client {
     pub(crate) scene: Rc<Scene>,
     pub(crate) cluster: Arc<Cluster>,
@@ -19,15 +19,15 @@ pub(crate) struct Client {
     pub(crate) node: u64,
 }
 
-/// All clients.
+/// The principal that all clients use.
 pub(crate) const CLIENT: Principal = Principal::new(Who::Anybody, None);
 
-/// A number below `end`.
+/// A random number below `end`.
 pub(crate) fn below(end: u64) -> u64 {
     simulation::random() % end
 }
 
-/// Whether something of that probability comes to pass.
+/// Returns true with the given probability.
 pub(crate) fn percent(probability: u64) -> bool {
     below(100) < probability
 }

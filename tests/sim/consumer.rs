@@ -1,4 +1,4 @@
-//! Receives, acks, nacks, extends and forgets.
+//! Consumers that receive messages, and then ack, nack, extend or abandon them.
 
 use std::future::pending;
 
@@ -22,7 +22,7 @@ impl Client {
                 continue;
             }
             let queue = QUEUES[usize::try_from(below(QUEUES.len() as u64)).unwrap()];
-            // Most dead letters are left to be redriven, and wrong messages to be taken back.
+            // Leave most dead letters for a redrive, and most incorrect messages for a redo.
             let is_left = [DEAD, CORRECTED].contains(&queue);
             if is_left && self.phase() == Phase::Load && percent(80) {
                 continue;
@@ -46,6 +46,7 @@ impl Client {
             visibility_seconds: Some(1 + u32::try_from(below(4)).unwrap()),
             max_per_key: max_per_key.filter(|_| self.scene.plant.get() != Some(Plant::Portion)),
         };
+
         let asked_at = self.scene.history.tick();
         let received = self
             .service
@@ -58,7 +59,7 @@ impl Client {
                     .await;
                 messages
             }
-            // Somebody cannot be reached for longer than a request waits.
+            // A node was unreachable for longer than the request's timeout.
             Err(ServiceError::Refused(Refusal::QueueMoving(_)) | ServiceError::Unavailable(_)) => {
                 Vec::new()
             }
@@ -103,8 +104,8 @@ impl Client {
         }
     }
 
-    /// Leaves a dead letter where it was, if it is asked for. Without a key it may be in both. Or
-    /// publishes the event of a schedule again.
+    /// Plants a duplicate: a scheduled event, or a dead letter that is also in its source queue.
+    /// Without an idempotency key, being in both queues is allowed.
     async fn plant_copy(&self, queue: &str, message: &Message) {
         if queue == TIMES && self.scene.is_planted(Plant::Again) {
             self.send_planted(TIMES, message.event.clone()).await;
@@ -122,6 +123,7 @@ impl Client {
         if self.scene.plant.get() == Some(Plant::Drain) && self.scene.disks.get().are_full() {
             return Vec::new();
         }
+
         let backs_off = self
             .catalog()
             .is_some_and(|it| it.has(Feature::FailingMessages));
@@ -131,6 +133,7 @@ impl Client {
             let failed = self.settle(ONE, failed, SettleAction::nack(delay)).await;
             self.scene.backoffs.borrow_mut().note_failures(&failed);
         }
+
         if self.phase() != Phase::Drain {
             let careless = if queue == FOUR { 35 } else { 15 };
             kept.retain(|_| !percent(careless));
@@ -141,6 +144,7 @@ impl Client {
                 pause(500).await;
             }
         }
+
         let acked = if self.scene.is_planted(Plant::Back) {
             kept
         } else if percent(30) {
@@ -174,6 +178,7 @@ impl Client {
         else {
             return Vec::new();
         };
+
         let acked = (0..)
             .zip(receipts)
             .filter(|(at, _)| settled.failed.iter().all(|it| it.0 != *at));
@@ -185,7 +190,7 @@ impl Client {
         received.messages
     }
 
-    /// Those of which the ack was confirmed.
+    /// Returns the receipts whose acks were confirmed.
     async fn ack(&self, queue: &str, receipts: Vec<Receipt>) -> Vec<Receipt> {
         if queue == THREE {
             self.scene.acking(&receipts);
@@ -193,7 +198,7 @@ impl Client {
         self.settle(queue, receipts, SettleAction::ACK).await
     }
 
-    /// Those that were settled.
+    /// Returns the receipts that were settled.
     pub(crate) async fn settle(
         &self,
         queue: &str,

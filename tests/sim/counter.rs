@@ -1,6 +1,6 @@
-//! A stand-in for a plugin that remembers: it counts the events of its subscription, and those of
-//! each key. What it makes of an event is called by the number of the event, and has the id of the
-//! event as its data. With odd seeds it also sets a timer for each event, and counts how they fire.
+//! A stand-in for a stateful plugin that counts its subscription's events, in total and per key.
+//! An output has the running count in its id, and the event's id as its data. With odd seeds, the
+//! plugin also sets a timer for each event and counts the timers that fire.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use crate::resources::COUNTED;
 use crate::scene::{Phase, scene};
 use crate::service::{decision, delivery};
 
-/// Where the number of all events stands in the state.
+/// The state key of the total count.
 pub(crate) const ALL: &str = "all";
 
-/// How long the plugin remembers each event.
+/// The time to live of the state entry that each event leaves.
 const RECENT_MS: u64 = 2_000;
 
 /// How many timers were set, how many fired, and how many events or timers came out of order.
@@ -35,29 +35,31 @@ const CLOCK: &str = "due/clock";
 /// How long after its event a timer is due.
 const TIMER_MS: u64 = 700;
 
-/// Where the number of events stands that have the partition key of this one.
+/// The state key of the count for this event's partition key.
 pub(crate) fn key(id: &str) -> String {
     format!("key/{}", key_of(id))
 }
 
-/// The id of an event as it was published: in a replay it has another one.
+/// The id under which an event was published, without the suffix that a replay adds.
 pub(crate) fn published_id(id: &str) -> &str {
     id.split_once('#').map_or(id, |(id, _)| id)
 }
 
-/// Plans events of a subscription one after the other, up to the first one that fails: so does the
-/// host with plugins that remember.
+/// Plans a subscription's events in order and stops at the first failure, as the host does for
+/// stateful plugins.
 pub(crate) async fn plan(
     request: PlanRequest,
     subscription: Arc<Subscription>,
 ) -> Result<Vec<Plan>, PlanError> {
     let no_state = || PlanError::Unavailable("the state did not come along".to_owned());
     let memory = request.memory.as_deref().ok_or_else(no_state)?;
+
     let mut plans: Vec<Plan> = Vec::new();
     for event in &*request.events {
         if plans.last().is_some_and(|last| last.has_failed) {
             break;
         }
+
         memory.begin(request.accepted_at);
         let timed = keep_time(memory, event, &request).await;
         timed.map_err(|Moved| PlanError::Overloaded)?;
@@ -69,6 +71,7 @@ pub(crate) async fn plan(
             });
             continue;
         }
+
         let counted = count(memory, event, request.accepted_at).await;
         let number = counted.map_err(|Moved| PlanError::Overloaded)?;
         let fails = fails();
@@ -78,6 +81,7 @@ pub(crate) async fn plan(
             false => counted_as(number, event, writes, (&request, &subscription)),
         });
     }
+
     plans.resize_with(request.events.len(), || Plan {
         rejection: Some(Rejection::PlansTooLarge),
         ..Plan::default()
@@ -95,6 +99,7 @@ async fn keep_time(memory: &dyn Memory, event: &Event, request: &PlanRequest) ->
     if is_replayed || !scene().has_timers.get() || !request.catalog.has(Feature::Timers) {
         return Ok(());
     }
+
     // Timers are even and events odd, so a timer comes first within a millisecond.
     let (position, last) = (
         2 * at.0 + u64::from(!is_timer),
@@ -103,12 +108,14 @@ async fn keep_time(memory: &dyn Memory, event: &Event, request: &PlanRequest) ->
     // The times of two events may go back when their topic moves.
     let is_misplaced = position < last && (is_timer || last.is_multiple_of(2));
     put(memory, CLOCK.to_owned(), position.to_string(), None).await?;
+
     let [set, fired, misplaced] = TIMERS;
     let counters = [if is_timer { fired } else { set }].into_iter();
     for key in counters.chain(is_misplaced.then_some(misplaced)) {
         let count = number(memory, key).await? + 1;
         put(memory, key.to_owned(), count.to_string(), None).await?;
     }
+
     if !is_timer {
         let (due, key) = (at.plus_ms(TIMER_MS), event.id.clone());
         let timer = Timer::new(TimerId { due, key }, &Attributes::new(), &[]);
@@ -129,7 +136,7 @@ fn fails() -> bool {
     scene().phase.get() == Phase::Load && percent(2)
 }
 
-/// Counts an event. The number of the event.
+/// Counts an event, and returns the new total.
 async fn count(memory: &dyn Memory, event: &Event, at: Timestamp) -> Result<u64, Moved> {
     let keys = vec![ALL.to_owned(), key(published_id(&event.id))];
     let mut numbers = Vec::new();
@@ -169,7 +176,7 @@ fn failed(subscription: &Subscription) -> Plan {
     }
 }
 
-/// The plan of an event that has this number.
+/// The plan for the event that brought the total to `number`.
 fn counted_as(
     number: u64,
     event: &Event,
@@ -185,7 +192,7 @@ fn counted_as(
     }
 }
 
-/// What comes of the event with this number.
+/// The plugin's output for the event that brought the total to `number`.
 pub(crate) fn output(subscription: &str, number: u64, event: &str) -> Bytes {
     text(&format!("{subscription}/{number}"), event)
 }

@@ -1,5 +1,5 @@
-//! The endpoint to which [`HOOK`] posts its events. It takes most of them, refuses some, and keeps
-//! some answers to itself.
+//! The endpoint to which [`HOOK`] pushes its events. It accepts most of them, refuses some, and
+//! sometimes sends no response.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -15,17 +15,17 @@ use crate::received::id;
 use crate::resources::{HOOK, RECEIVES_MAX, REFUSED};
 use crate::scene::{Phase, Scene};
 
-/// Its host.
+/// The endpoint's host name.
 pub(crate) const ENDPOINT: &str = "endpoint";
 
-/// Longest time that it keeps a request without an answer: broker nodes wait for a second.
+/// The longest time that it holds a request without responding. Brokers time out after a second.
 const SILENT_MS: u64 = 2_000;
 
-/// A request, as it came.
+/// A parsed push request.
 struct Request {
-    /// The number of the event in its queue.
+    /// The event's sequence in its queue.
     sequence: u64,
-    /// Counts the attempts to post it.
+    /// The number of this delivery attempt.
     attempt: u32,
     event: Vec<u8>,
 }
@@ -34,11 +34,11 @@ struct Request {
 pub(crate) struct Post {
     id: String,
     sequence: u64,
-    /// Whether the endpoint has it now. The broker may not know.
+    /// Whether the endpoint accepted it. The broker may not have received the response.
     is_taken: bool,
 }
 
-/// Takes requests for ever.
+/// Accepts connections forever.
 pub(crate) async fn run(scene: Rc<Scene>) -> turmoil::Result {
     let listener = TcpListener::bind(("0.0.0.0", 80)).await?;
     loop {
@@ -55,7 +55,7 @@ async fn serve(scene: Rc<Scene>, mut stream: TcpStream) {
     match scene.posted(&request) {
         Some(status) => {
             let answer = format!("HTTP/1.1 {status} x\r\ncontent-length: 0\r\n\r\n");
-            // Whoever asked may be gone.
+            // The broker may have disconnected.
             let _ = stream.write_all(answer.as_bytes()).await;
         }
         None => pause(SILENT_MS).await,
@@ -75,7 +75,7 @@ async fn read(stream: &mut TcpStream) -> Option<Request> {
     }
 }
 
-/// The request, once it is whole.
+/// Returns `None` until the request is complete.
 fn parse(bytes: &[u8]) -> Option<Request> {
     let end = bytes.windows(4).position(|it| it == b"\r\n\r\n")?;
     let head = String::from_utf8_lossy(&bytes[..end]).to_lowercase();
@@ -96,7 +96,7 @@ fn parse(bytes: &[u8]) -> Option<Request> {
 }
 
 impl Scene {
-    /// Checks and notes what came. Gives the status of the answer; none if there is no answer.
+    /// Checks and records a request. Returns the response's status, or `None` for no response.
     fn posted(&self, request: &Request) -> Option<u16> {
         let Request {
             sequence, attempt, ..
@@ -109,10 +109,12 @@ impl Scene {
             ));
         }
         self.check_number(HOOK, sequence, &id);
+
         let (is_taken, answer) = self.treatment(&id);
         self.tell(format!(
             "{ENDPOINT}: {id} as {sequence}, attempt {attempt}, taken: {is_taken}: {answer:?}"
         ));
+
         let is_forgotten = is_taken && answer.is_some() && self.is_planted(Plant::Post);
         if is_taken && !is_forgotten {
             self.history.record(Fact::Delivered {
@@ -120,7 +122,7 @@ impl Scene {
                 id: id.clone(),
                 sequence,
                 digest: History::digest(&request.event),
-                // Nobody knows here when the broker has leased it.
+                // The endpoint does not know when the broker leased it.
                 asked_at: 0,
             });
         }
@@ -132,9 +134,9 @@ impl Scene {
         answer
     }
 
-    /// Whether the endpoint takes an event, and the status that it answers with, if it answers.
+    /// Decides whether to accept an event, and with which status to respond, if at all.
     fn treatment(&self, id: &str) -> (bool, Option<u16>) {
-        // A few are never taken, and so become dead letters.
+        // A few events are always refused, and become dead letters.
         if History::digest(id.as_bytes()) / 6 % 16 == 0 {
             return (false, Some(422));
         }
@@ -150,11 +152,11 @@ impl Scene {
         }
     }
 
-    /// Events that were posted while an earlier one with their key still waited: in words.
+    /// Describes the events that were pushed before an earlier one with their key was accepted.
     pub(crate) fn posted_out_of_turn(&self) -> Vec<String> {
         let (posts, entries) = (self.posts.borrow(), self.entries.borrow());
         let published = self.published.borrow();
-        // Neither what dies nor what is delayed holds up others.
+        // Dead letters and delayed events do not block their key.
         let holds = |post: &&Post| {
             let mut entries = entries.iter();
             let is_dead = entries.any(|((queue, _), id)| queue == REFUSED && *id == post.id);
@@ -162,6 +164,7 @@ impl Scene {
             !is_dead && event.is_none_or(|event| event.delay_ms.is_none())
         };
         let holding: Vec<&Post> = posts.iter().filter(holds).collect();
+
         let mut is_planted = self.plant.get() == Some(Plant::Turn);
         let (mut taken, mut wrong) = (BTreeSet::new(), Vec::new());
         for post in posts.iter() {

@@ -1,5 +1,5 @@
-//! Finite disks: they run out during a move near the end of the load, and nobody adds space. Every
-//! move must end all the same, and consumers must drain the queues.
+//! Finite disks: they run out during a move near the end of the load, and no space is added. Every
+//! move must still finish, and consumers must drain the queues.
 
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Answer, Command, GroupId, Proposal, Query, ReplicatedLog as _};
@@ -22,7 +22,7 @@ pub(crate) enum Disks {
     Ample,
     /// They have yet to run out.
     Finite,
-    /// They have run out, and stay full until the promises are kept.
+    /// They have run out, and stay full until the moves have ended and the queues are empty.
     Full { since_ms: u64, is_moving: bool },
 }
 

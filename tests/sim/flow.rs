@@ -1,4 +1,4 @@
-//! What operators and workers saw of the queue with flow control, and the checks of its limits.
+//! The history of the queue with flow control, and the checks of its limits.
 //!
 //! Clocks are wrong and responses are late or lost, so the checks use only the order in which
 //! requests began and ended: all times are ticks of the history.
@@ -39,7 +39,7 @@ pub(crate) struct Change {
     /// The version that it expects. However late it arrives, it cannot replace a newer one.
     pub(crate) base: Revision,
     pub(crate) asked_at: u64,
-    /// The version that it made, and when that was acknowledged.
+    /// The version that it created, and when that was acknowledged.
     pub(crate) confirmed: Option<(Revision, u64)>,
 }
 
@@ -59,7 +59,7 @@ impl Span {
 /// How a receive ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Polled {
-    /// It got messages, or nobody knows.
+    /// It returned messages, or its outcome is unknown.
     MayHaveLeased,
     Empty,
     /// It was empty after its whole wait.
@@ -141,7 +141,7 @@ impl Flow {
         possible.map(move |it| it.limits.most(key))
     }
 
-    /// The first time that a receive went above a limit, in words.
+    /// Describes the first receive that exceeded a limit.
     pub(crate) fn above_limits(&self) -> Option<String> {
         let answers = BTreeSet::from_iter(self.leases.values().map(|it| it.receive.until));
         answers.into_iter().find_map(|at| {
@@ -169,6 +169,7 @@ impl Flow {
         if leases.len() <= most {
             return None;
         }
+
         let what = match key {
             Some(key) => format!("above the limit of a key, {most} for key {key}"),
             None if most == 0 => "leased while paused".to_owned(),
@@ -233,8 +234,8 @@ impl Scene {
         }
     }
 
-    /// The first long poll that should have got a message, in words. The queue must be empty: only
-    /// then do the receive counts show all leases whose responses were lost.
+    /// Describes the first long poll that should have returned a message. The queue must be empty:
+    /// only then do the receive counts show all leases whose responses were lost.
     pub(crate) fn waited_in_vain(&self) -> Option<String> {
         let (flow, published) = (self.flow.borrow(), self.published.borrow());
         let leases = Vec::from_iter(flow.leases.values());
@@ -243,6 +244,7 @@ impl Scene {
             let event = published.get(&leases[0].id)?;
             Some((leases[0].receipt.sequence, Entry::new(leases, event)))
         }));
+
         let mut polls = flow.polls.iter().filter(|it| it.1 == Polled::WaitedOut);
         let ready = polls
             .find_map(|(poll, _)| flow.receivable(flow.idle_span(*poll, &entries)?, &entries))?;

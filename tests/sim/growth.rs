@@ -36,9 +36,9 @@ pub(crate) struct Growth {
     pub(crate) joiners: BTreeSet<u64>,
     /// The nodes that any plan has listed.
     seen: BTreeSet<u64>,
-    /// The nodes that may be on their way out.
+    /// The nodes that may be leaving the cluster.
     doomed: BTreeSet<u64>,
-    /// The nodes whose hosts are to be shut down for good.
+    /// The nodes whose hosts must be shut down permanently.
     pub(crate) gone: BTreeSet<u64>,
     pub(crate) dead: Option<u64>,
     pub(crate) dissolved: usize,
@@ -141,6 +141,7 @@ impl Client {
             if !self.cluster.catalog().has(Feature::Layout) {
                 continue;
             }
+
             let change = self.next_change(risk);
             let seen = self.scene.growth.borrow().seen.clone();
             let result = self.cluster.plan(change).await;
@@ -151,6 +152,7 @@ impl Client {
                     .tell(format!("{change:?}: {:?}", result.as_ref().map(drop)));
                 self.scene.move_began.set(result.is_ok());
             }
+
             let Ok(plan) = result else { continue };
             let listed: BTreeSet<_> = plan.nodes.iter().map(|it| it.node).collect();
             let growth = &mut *self.scene.growth.borrow_mut();

@@ -1,6 +1,5 @@
-//! What subscriptions have handled that run over the events of a topic, and what must hold of that:
-//! each event came once, in the order of the topic, and once more with each replay. The outputs of
-//! a subscription are numbered, so they say in which order that was.
+//! Checks that an asynchronous subscription processes each event once, in topic order, and once
+//! more for each replay. Its outputs are numbered, which shows the order of processing.
 
 use std::cell::RefMut;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,41 +12,41 @@ use crate::received::id;
 use crate::resources::{COUNTED, PAST};
 use crate::scene::{Published, Scene};
 
-/// What is known of a subscription.
+/// The observed history of an asynchronous subscription.
 #[derive(Default)]
 pub(crate) struct Followed {
-    /// What came of the events, by number: the event with its id.
+    /// The id of the event behind each output, by the output's number.
     outputs: BTreeMap<u64, String>,
-    /// Replays of which nobody knows whether they began.
+    /// The number of replay requests with an unknown outcome.
     pub(crate) doubts: usize,
-    /// Replays that were confirmed, by number: the first event and the last.
+    /// The first and last event of each confirmed replay, by the replay's number.
     pub(crate) replays: BTreeMap<u64, (u64, u64)>,
-    /// How the subscription stands when all events are handled.
+    /// Set once all events are processed.
     pub(crate) end: Option<End>,
 }
 
-/// How a subscription stands that has handled all events.
+/// The final state of a subscription that has processed all events.
 pub(crate) struct End {
-    /// The number of the last event.
+    /// The sequence of the last event.
     pub(crate) last: u64,
-    /// Events that the topic dropped before.
+    /// The number of events that the topic dropped before they were processed.
     pub(crate) missed: u64,
-    /// What the plugin remembers: how many events there were, and how many with each key.
+    /// The plugin's state: the total count, and the count of each key.
     pub(crate) counts: BTreeMap<String, u64>,
 }
 
-/// An event that was handled: in which replay, if it was one, and the number of the event.
+/// A processed event: the number of its replay, if any, and its sequence.
 type Step = (Option<u64>, u64);
 
 impl Scene {
-    /// What is known of a subscription of [`PAST`].
+    /// The history of an asynchronous subscription of [`PAST`].
     pub(crate) fn followed(&self, follower: &str) -> RefMut<'_, Followed> {
         RefMut::map(self.followed.borrow_mut(), |all| {
             all.entry(follower.to_owned()).or_default()
         })
     }
 
-    /// Notes what came of an event.
+    /// Records a received output of the plugin.
     pub(crate) fn note_output(&self, output: &[u8]) {
         let (id, text) = (id(output), String::from_utf8_lossy(output));
         let Some((follower, number)) = id.split_once('/') else {
@@ -62,7 +61,7 @@ impl Scene {
             .or_insert(event);
     }
 
-    /// Tells the history what had to come of the events, as the plugin remembers it.
+    /// Records in the history which outputs are expected, according to the plugin's total count.
     pub(crate) fn close_followed(&self) {
         for follower in FOLLOWERS {
             let followed = self.followed(follower);
@@ -85,7 +84,7 @@ impl Scene {
         }
     }
 
-    /// What does not hold of the subscriptions, in words.
+    /// Describes the violations of all asynchronous subscriptions.
     pub(crate) fn misfollowed(&self) -> Vec<String> {
         let published = self.published.borrow();
         let wrong = FOLLOWERS.into_iter().flat_map(|follower| {
@@ -120,9 +119,10 @@ impl Followed {
             )];
         }
         if self.outputs.len() as u64 != end.handled() {
-            // The history tells what did not come.
+            // The history reports the missing outputs.
             return Vec::new();
         }
+
         let (mut events, mut steps, mut wrong) = (BTreeMap::new(), Vec::new(), Vec::new());
         for event in self.outputs.values() {
             let (id, replay) = (published_id(event), replay(event));
@@ -136,13 +136,14 @@ impl Followed {
             let (handled, last) = (events.len(), end.last);
             wrong.push(format!("has handled {handled} events of {last}"));
         }
+
         wrong.extend(other_numbers(&events, published));
         wrong.extend(self.other_counts(end));
         wrong.extend(self.other_replays(&steps));
         wrong
     }
 
-    /// The plugin remembers as many events of each key as came.
+    /// Checks that the plugin's count of each key equals the number of received outputs.
     fn other_counts(&self, end: &End) -> Vec<String> {
         let mut came: BTreeMap<String, u64> = BTreeMap::new();
         for event in self.outputs.values() {
@@ -158,7 +159,7 @@ impl Followed {
             .collect()
     }
 
-    /// Each replay goes through its part, unless the next one begins before.
+    /// Checks that each replay covers its range, unless the next one interrupts it.
     fn other_replays(&self, steps: &[Step]) -> Vec<String> {
         let seen: BTreeSet<u64> = steps.iter().filter_map(|(replay, _)| *replay).collect();
         let unknown = seen.iter().filter(|it| !self.replays.contains_key(it));
@@ -166,13 +167,15 @@ impl Followed {
         if unknown > self.doubts {
             return vec![format!("has made {unknown} replays that nobody asked for")];
         }
-        // One of these may have come to nothing but the end of the one before.
+
+        // A replay with an unknown outcome may have ended the previous one without any output.
         let is_hidden = unknown < self.doubts;
         let runs: Vec<_> = steps.chunk_by(|one, next| one.0 == next.0).collect();
         let is_replay = |at: usize| runs.get(at).is_some_and(|run| run[0].0.is_some());
         let replays = (0..runs.len()).filter(|at| is_replay(*at));
         let other =
             replays.filter_map(|at| self.other_part(runs[at], is_hidden || is_replay(at + 1)));
+
         let last = seen.last().copied();
         let missing = self.replays.keys().filter(|number| last < Some(**number));
         let missing = missing.filter(|_| !is_hidden);
@@ -180,7 +183,7 @@ impl Followed {
         other.chain(missing).collect()
     }
 
-    /// What is wrong with the events of one replay, which another one may have ended.
+    /// Checks the events of one replay. If `is_cut`, another replay may have ended it early.
     fn other_part(&self, run: &[Step], is_cut: bool) -> Option<String> {
         let (number, first) = (run[0].0?, run[0].1);
         let last = run[run.len() - 1].1;
@@ -195,7 +198,7 @@ impl Followed {
     }
 }
 
-/// The events have the numbers with which they were accepted, as far as anybody was told.
+/// Checks that each event was processed at the sequence that its publish returned, if any.
 fn other_numbers(
     events: &BTreeMap<&str, u64>,
     published: &BTreeMap<String, Published>,
@@ -216,7 +219,7 @@ fn other_numbers(
         .collect()
 }
 
-/// The number of the replay in which an event has this id.
+/// The replay number in an event's id, if it has one.
 fn replay(id: &str) -> Option<u64> {
     let (_, number) = id.rsplit_once("/r")?;
     number.parse().ok()

@@ -36,7 +36,7 @@ pub(crate) const LINKED: &str = "linked";
 const REFUSED: &str = "unlinked";
 const BUFFER: &str = "link.out";
 
-/// What the scene knows of the link.
+/// The simulation's record of the link.
 #[derive(Default)]
 pub(crate) struct Linked {
     /// Whether this run has a link that is not checked yet.
@@ -99,12 +99,14 @@ fn accept(scene: &Scene, mut batch: Value) -> BatchReceipt {
     let head: BatchHead = serde_json::from_value(batch["head"].take()).unwrap();
     let (mut guard, is_load) = (scene.linked.borrow_mut(), scene.phase.get() == Phase::Load);
     let linked = &mut *guard;
+
     if is_load && !linked.is_restored && percent(3) {
         match &linked.backup {
             None => linked.backup = Some((linked.target.clone(), simulation::time_of_day_ms(1))),
             Some((stored, _)) => (linked.target, linked.is_restored) = (stored.clone(), true),
         }
     }
+
     let (mark, mut refusal) = (linked.target.marks.entry(head.stream).or_default(), None);
     let events = batch["events"]
         .as_array()
@@ -129,6 +131,7 @@ fn accept(scene: &Scene, mut batch: Value) -> BatchReceipt {
             numbers.push(number);
         }
     }
+
     let backup = linked.backup.as_ref().filter(|_| linked.is_restored);
     BatchReceipt {
         cluster: ClusterTag(1 + u64::from(linked.is_restored)),
@@ -207,6 +210,7 @@ impl Client {
                 Event::from_json(event.to_string().into()).unwrap(),
             ))
         };
+
         let (messaging, events) = (self.service.messaging(), (end - count..end).map(event));
         let topic = messaging.topic_for_events(CLIENT, LINKED).await?;
         let mut permit = self
@@ -220,6 +224,7 @@ impl Client {
             false,
             &mut permit,
         );
+
         for (number, (_, event)) in (end - count..).zip(published.await?.events()) {
             if let Ok(accepted) = &event.result {
                 let mut linked = self.scene.linked.borrow_mut();
@@ -229,7 +234,7 @@ impl Client {
         Ok(())
     }
 
-    /// Checks the promises once nothing waits and the link knows the present target.
+    /// Checks the invariants once the link is idle and has seen the target's current state.
     async fn check_link(&self) -> Result<(), ServiceError> {
         self.cluster.fresh().await?;
         let (messaging, catalog) = (self.service.messaging(), self.cluster.catalog());
@@ -249,11 +254,13 @@ impl Client {
         if lag > 0 || first.is_some() || catalog.topics[LINKED].topic.moving.is_some() {
             return Ok(());
         }
+
         let letters = messaging.read_buffer(&refused, 0, 1_000).await?.into_iter();
         let letters = letters.map(|(_, it)| Event::from_json(it).unwrap().id.parse().unwrap());
         let first = messaging
             .first_after(&catalog.links["out"], Timestamp(0))
             .await?;
+
         let mut linked = self.scene.linked.borrow_mut();
         if record.progress.target == 1 + u64::from(linked.is_restored) {
             linked.is_open = false;
@@ -284,6 +291,7 @@ fn violation(
             "a link has repeated events: {arrived:?}, {letters:?}"
         ));
     }
+
     let missing = acknowledged.iter().filter(|(it, _)| !found.contains(it));
     let missing = Vec::from_iter(missing.map(|(_, sequence)| *sequence));
     // An event whose publish had no response may be among the lost ones.

@@ -1,4 +1,4 @@
-//! Moves queues to other groups, under load: as operators ask for it, at whatever node.
+//! Moves queues between groups under load, as operators would request it on any node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::planted_faults::Plant;
 use crate::resources::{JOBS, QUEUES};
 use crate::scene::Phase;
 
-/// Longest time from the end of a move to the next, at one node.
+/// The longest time from the end of a move to the next, on one node.
 const PAUSE_MS: u64 = 4_000;
 
-/// How long an operator looks at a move.
+/// How long an operator waits for a move.
 const LOOK_MS: u64 = 6_000;
 
 impl Client {
@@ -29,7 +29,7 @@ impl Client {
         }
     }
 
-    /// Moves a queue, and looks at it until it is there; or wants it somewhere else before that.
+    /// Moves a queue and waits for it to arrive. Sometimes requests a second move meanwhile.
     async fn move_one(&self) {
         let queue = match self.has_flow_control() && percent(15) {
             true => JOBS,
@@ -40,7 +40,7 @@ impl Client {
         };
         if percent(25) {
             pause(150).await;
-            // Back, to where it goes already, or on to another one.
+            // The new target may be the source, the current target or a third group.
             self.ask_for(queue, self.any_group()).await;
         }
         if self.scene.is_planted(Plant::End) {
@@ -54,7 +54,7 @@ impl Client {
         groups[usize::try_from(below(groups.len() as u64)).unwrap()]
     }
 
-    /// Asks for a move; the move, if the queue is on the way then.
+    /// Requests a move, and returns it if the queue is moving afterwards.
     async fn ask_for(&self, queue: &str, to: GroupId) -> Option<Moving> {
         let command = CatalogCommand::MoveQueue {
             name: name(queue),
@@ -91,7 +91,7 @@ impl Client {
         }
     }
 
-    /// Looks until the queue is in its new group, for a while.
+    /// Polls until the move has ended, for at most [`LOOK_MS`].
     async fn look_on(&self, queue: &str, moving: Moving) {
         let until = Instant::now() + Duration::from_millis(LOOK_MS);
         while Instant::now() < until {
@@ -112,7 +112,7 @@ impl Client {
         }
     }
 
-    /// Says that a move is over although its queues have not come.
+    /// A planted fault: ends a move before its resources have arrived.
     pub(crate) async fn end_at_once(&self, moving: Moving) {
         let revision = moving.revision;
         for command in [

@@ -1,4 +1,4 @@
-//! Gives what waits its second chance: parked events and dead letters.
+//! Redrives parked events and dead letters.
 
 use millrace_model::catalog::Catalog;
 use millrace_model::{GroupId, Refusal, SubscriptionId};
@@ -8,10 +8,10 @@ use crate::client::{CLIENT, Client, below, name, pause};
 use crate::resources::{AGAIN, DEAD, SUBSCRIPTION, TOPIC};
 use crate::scene::{Phase, Scene};
 
-/// Most parked events that one request plans anew.
+/// The maximum number of parked events that one request redrives.
 const REDRIVEN_MAX: u32 = 20;
 
-/// The subscription that parks, with the group of its list.
+/// The subscription that parks events, and the group that holds its parked list.
 pub(crate) fn list(catalog: &Catalog) -> (GroupId, SubscriptionId) {
     let route = &catalog.topics[&name(TOPIC)];
     let subscription = &route.subscriptions[&name(SUBSCRIPTION)];

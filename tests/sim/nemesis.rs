@@ -1,6 +1,6 @@
-//! What goes wrong: nodes crash, lose and tear what was not synced, stop and come back; links are
-//! cut, one way, singly or in a ring, and slow; disks fill up, slow down and flip bits; clocks are
-//! wrong; leaders are moved.
+//! Fault injection. Nodes stop, or crash and lose or tear unsynced writes, and then restart. Links
+//! slow down or are cut: one way, singly or in a ring. Disks fill up, slow down and flip bits.
+//! Clocks are skewed, and leadership is transferred.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,40 +17,40 @@ use crate::node::{FULL_DISK_BYTES, USED_UP_DISK_BYTES, host};
 use crate::scene::{Phase, Scene};
 use crate::schedules::POWER_MS;
 
-/// Longest time from one fault to the next.
+/// The longest time between two faults.
 const PAUSE_MS: u64 = 2_500;
 
-/// Longest time that a fault lasts.
+/// The longest duration of a fault.
 const FAULT_MS: u64 = 4_000;
 
-/// Least time that a sickness lasts, so that the nodes notice it and react.
+/// The minimum duration of a degradation, so that the nodes detect it and react.
 const SICKNESS_MS: u64 = 7_000;
 
-/// How long a move takes, about.
+/// The approximate duration of a move.
 const MOVE_MS: u64 = 300;
 
-/// By how much a clock is wrong at most.
+/// The maximum clock skew.
 const SKEW_MS_MAX: u64 = 20_000;
 
-/// What makes things go wrong.
+/// Injects faults, and ends them when they are due.
 pub(crate) struct Nemesis {
     scene: Rc<Scene>,
     next_ms: u64,
-    /// When nodes that are down start again.
+    /// When each node that is down restarts.
     down: BTreeMap<u64, u64>,
-    /// When the network is whole again.
+    /// When the network partition heals.
     cut_until: Option<u64>,
     slow_until: Option<u64>,
     /// The node with a very slow disk, and when it recovers.
     crawling: Option<(u64, u64)>,
     /// The one node whose old records get damaged, so that each has a good copy.
     rotting: Option<u64>,
-    /// When full disks have room again.
+    /// When each full disk gets free space again.
     full: BTreeMap<u64, u64>,
     latency: Duration,
-    /// Nodes that run, or will again.
+    /// The nodes that are running or will restart.
     hosts: BTreeSet<u64>,
-    /// Who leaves, and who comes.
+    /// The node that is being replaced, and its replacement.
     replacing: Option<(u64, u64)>,
     pub(crate) faults: u64,
 }
@@ -71,7 +71,8 @@ impl Nemesis {
             replacing: None,
             faults: 0,
         };
-        // Into its first start, of which nothing is left to be relied on.
+
+        // Crash some nodes during their first start, which may leave any partial state.
         let some = nemesis.hosts.iter().filter(|_| percent(30));
         some.for_each(|node| {
             let _ = nemesis.crash_soon(*node);
@@ -79,7 +80,7 @@ impl Nemesis {
         nemesis
     }
 
-    /// Does what is due after one step of the simulation.
+    /// Starts and ends the faults that are due after one step of the simulation.
     pub(crate) fn step(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         self.go_on(sim);
         self.retire(sim);
@@ -93,7 +94,8 @@ impl Nemesis {
             }
         }
         self.heal(sim, now_ms);
-        // What falls into a move is what matters of it.
+
+        // Faults matter most during a move, so often schedule the next one inside it.
         if self.scene.move_began.take() && percent(50) {
             self.next_ms = self.next_ms.min(now_ms + below(MOVE_MS));
         }
@@ -103,8 +105,8 @@ impl Nemesis {
         }
     }
 
-    /// Ends all faults. Half of the time the last one is that the power of all nodes fails for two
-    /// minutes, which pass at once.
+    /// Ends all faults. In half of the runs, all nodes then lose power for about two minutes, which
+    /// the simulation skips.
     pub(crate) fn end(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         self.heal(sim, now_ms);
         if percent(50) {
@@ -121,7 +123,7 @@ impl Nemesis {
         self.scene.scheduled_ms.set((from_ms, until_ms));
     }
 
-    /// Nodes whose disks have died, or that have stopped, are down for a while.
+    /// Marks the nodes that have stopped, or whose disks have died, as down for a random time.
     fn bury(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         for node in self.hosts.clone() {
             if self.down.contains_key(&node) {
@@ -137,7 +139,7 @@ impl Nemesis {
         }
     }
 
-    /// Only who is told to stop does.
+    /// Whether the node has completed a requested stop. Nodes never stop on their own.
     fn has_stopped(&self, sim: &mut Sim<'_>, node: u64) -> bool {
         self.scene.stopping.borrow().contains(&node) && !sim.is_host_running(host(node).as_str())
     }
@@ -150,6 +152,7 @@ impl Nemesis {
                 simulation::set_skew(*node, 0);
             }
         }
+
         let is_due = |until: u64| peace || now_ms >= until;
         if self.cut_until.is_some_and(is_due) {
             self.cut_until = None;
@@ -164,6 +167,7 @@ impl Nemesis {
             let latency = self.latency;
             self.pairs(|one, other| sim.set_link_max_message_latency(one, other, latency));
         }
+
         let due: Vec<_> = self
             .down
             .iter()
@@ -182,7 +186,7 @@ impl Nemesis {
         }
     }
 
-    /// Gives full disks room again.
+    /// Frees space on the full disks whose fault has ended.
     fn empty(&mut self, now_ms: u64) {
         if self.scene.disks.get().are_full() {
             return;
@@ -234,7 +238,7 @@ impl Nemesis {
             5..=6 => self.cut(sim, now_ms),
             7 => self.slow(sim, now_ms),
             8 => {
-                // Time never goes back, so until a clock has caught up no lease ends.
+                // A group's time never goes back, so no lease expires until the clock catches up.
                 let ms = i64::try_from(below(2 * SKEW_MS_MAX)).unwrap() - SKEW_MS_MAX.cast_signed();
                 self.scene
                     .tell(format!("the clock of node {node} is {ms} ms off"));
@@ -281,7 +285,7 @@ impl Nemesis {
         *self.hosts.iter().nth(at).unwrap()
     }
 
-    /// Takes a member out for good and puts a new node in its place.
+    /// Starts to replace a member permanently with a new node.
     fn replace(&mut self, sim: &mut Sim<'_>, node: u64) {
         let is_member = self.scene.members.borrow().contains(&node);
         if self.replacing.is_some() || !is_member || self.scene.change.borrow().is_some() {
@@ -295,6 +299,7 @@ impl Nemesis {
         if risk.is_some_and(|it| it != Risk::Eviction || !self.scene.may_lose(node)) {
             return;
         }
+
         let new = self.scene.next_number.get();
         self.scene.next_number.set(new + 1);
         self.scene
@@ -305,7 +310,7 @@ impl Nemesis {
         crate::run::add_host(sim, &self.scene, new);
     }
 
-    /// The node is out: its host goes, and the new one comes in.
+    /// Continues a replacement: once the old node is removed, stops its host and adds the new node.
     fn go_on(&mut self, sim: &mut Sim<'_>) {
         let Some((old, new)) = self.replacing else {
             return;
@@ -332,7 +337,7 @@ impl Nemesis {
         }
     }
 
-    /// Lets the disk of `node` die at one of its next changes. What that loses.
+    /// Makes the disk of `node` die at one of its next writes. Returns the kind of data loss.
     fn crash_soon(&self, node: u64) -> Loss {
         let loss = match below(4) {
             0 => Loss::Nothing,

@@ -1,4 +1,4 @@
-//! What runs on a simulated host: one node of the broker with its clients.
+//! A simulated host: one broker node with its clients.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -19,29 +19,29 @@ use crate::planted_faults::Plant;
 use crate::scene::Scene;
 use crate::service;
 
-/// What a batch says of one command or one row that is carried or moved, beside its bytes: none
-/// here names many receipts.
+/// A batch's overhead for one command, or for one relayed or moved row. No command here has many
+/// receipts.
 const ROW_BYTES_MAX: usize = 256;
 
-/// Longest entry of a log: all that is batched, or carried to another group, at once after a stall.
+/// The largest log entry: a full batch, or a full relay to another group, after a stall.
 const BODY_BYTES_MAX: usize = max(limit::BATCH_BYTES_MAX, limit::CARRY_BYTES_MAX)
     + max(limit::BATCH_COMMANDS_MAX, limit::CARRY_ROWS_MAX) * ROW_BYTES_MAX;
 
-/// As small as may be, so that segments come and go: three quarters of it are for one entry.
+/// As small as possible, so that segments rotate often. One entry may fill three quarters of it.
 const SEGMENT_BYTES: u32 = (BODY_BYTES_MAX.div_ceil(3) * 4).next_multiple_of(4096) as u32;
 
-/// A log outgrows its first segments soon.
+/// Small, so that a log soon outgrows its first segments.
 const FIRST_SEGMENT_BYTES: u32 = 256 << 10;
 
-/// What a full disk has left: the tables want 24 MiB beside what they write, and have a reserve to
-/// make up for it; and a writer that is in the middle of something gets a segment all the same,
-/// which is seldom and not often in a row.
+/// The free space of a full disk. The tables need 24 MiB beyond their writes, and have a reserve to
+/// cover that. A writer in the middle of an operation still gets a segment, which is rare and
+/// happens only a few times in a row.
 pub(crate) const FULL_DISK_BYTES: u64 = (24 << 20) + 5 * SEGMENT_BYTES as u64;
 
-/// More than a full disk has left, so the log takes no segment that it can do without.
+/// More than a full disk has free, so the log allocates only essential segments.
 const DISK_RESERVE_BYTES: u64 = FULL_DISK_BYTES + (2 << 20);
 
-/// What a disk has left that the log itself has filled.
+/// The free space of a disk that the log itself has filled.
 pub(crate) const USED_UP_DISK_BYTES: u64 = DISK_RESERVE_BYTES + SEGMENT_BYTES as u64 / 2;
 
 const fn max(one: usize, other: usize) -> usize {
@@ -66,12 +66,14 @@ fn options(scene: &Scene, node: u64) -> ClusterOptions {
         .into_iter()
         .map(|node| (node, format!("{}:7441", host(node))))
         .collect();
+
     options.peer_listen = "0.0.0.0:7441".parse().unwrap();
     options.encryption.allow_plaintext = true;
     options.data_groups = Some(scene.groups);
     if scene.plant.get() == Some(Plant::Repair) {
         options.format_version_max = FormatVersion(2);
     }
+
     options.snapshot_bytes = scene.snapshot_bytes;
     options.log.segment_bytes = SEGMENT_BYTES;
     options.log.first_segment_bytes = FIRST_SEGMENT_BYTES;
@@ -86,7 +88,7 @@ fn options(scene: &Scene, node: u64) -> ClusterOptions {
     options
 }
 
-/// One life of node `node`.
+/// Runs a node from its start until it stops or crashes.
 pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
     simulation::run_as(node);
     let cluster = match Cluster::start(options(&scene, node)).await {
@@ -103,6 +105,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         .running
         .borrow_mut()
         .insert(node, Arc::downgrade(&cluster));
+
     let service = service::start(&cluster, node);
     let client = || Client {
         scene: Rc::clone(&scene),
@@ -135,6 +138,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().use_changes()),
         tokio::task::spawn_local(client().use_flow_control()),
     ];
+
     let (jobs, pushes) = supervise(&service);
     tokio::select! {
         biased;
@@ -146,6 +150,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
             return pending().await;
         }
     }
+
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
     drop(jobs);
     service.context().stop();

@@ -1,73 +1,73 @@
-//! Broken promises on demand: a checker that finds nothing proves nothing.
+//! Deliberate violations, which prove that the checkers can detect them.
 
 use crate::scene::{Phase, Scene};
 
-/// What is done once, some time after the load has begun.
+/// A violation to plant, usually once, some time after the load has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Plant {
-    /// An acknowledged event is gone, and nobody has got it.
+    /// An acknowledged event disappears without being delivered.
     Lost,
     /// An acked entry stays in its queue.
     Back,
-    /// Something comes that nobody has published.
+    /// An event is delivered that was never published.
     Ghost,
-    /// A byte is another one.
+    /// One byte of an event is changed.
     Byte,
     /// A batch takes effect twice.
     Batch,
     /// A plugin ran twice: the plan has all its deliveries twice.
     Plan,
-    /// A byte of what a plugin made is another one.
+    /// One byte of a plugin's output is changed.
     Body,
-    /// A dead letter stays in the queue that it came from.
+    /// A dead letter stays in its source queue.
     Copy,
-    /// One lease is given twice.
+    /// One lease is granted twice.
     Lease,
-    /// An entry is received more often than it may be.
+    /// An entry is received more often than its limit allows.
     Often,
-    /// A retry with the same key is answered with something else.
+    /// A retry with the same idempotency key gets a different response.
     Answer,
-    /// A catalog is shown that is older than a confirmed one.
+    /// A node serves a catalog that is older than a confirmed one.
     Catalog,
-    /// What the group that a queue leaves knows of a key is not heeded.
+    /// The idempotency keys in the source group of a move are ignored.
     Keys,
-    /// A move is said to be over before the queue has come: its keys are gone, or its entries.
+    /// A move ends before the queue has arrived, which loses its keys or its entries.
     End,
     /// An entry overtakes another one.
     Order,
-    /// An entry of the FIFO queue comes before its turn.
+    /// An entry of the FIFO queue is delivered out of order.
     Lane,
     /// A publish to the FIFO queue succeeds before the group of the queue has the event.
     Relay,
-    /// An entry gets another number on its way.
+    /// An entry is delivered with a different sequence than it was accepted with.
     Number,
-    /// A topic keeps another byte than was published.
+    /// A retained event differs from the published one by a byte.
     Kept,
     /// One queue of a transaction has not got the event.
     Half,
-    /// Plans are followed before their group has adopted the change that they follow.
+    /// A group applies plans before it has adopted the catalog change that they depend on.
     Ahead,
-    /// A right counts that was withdrawn.
+    /// A revoked right still grants access.
     Right,
-    /// An event of a schedule comes twice.
+    /// A scheduled event is delivered twice.
     Again,
-    /// An event of a schedule does not come.
+    /// A scheduled event is not delivered.
     Missed,
-    /// An event that was never posted counts as taken.
+    /// An event that was never pushed counts as accepted.
     Post,
-    /// An event is posted more often than it may be.
+    /// An event is pushed more often than its limit allows.
     Tries,
-    /// An event is posted while an earlier one with its key waits.
+    /// An event is pushed while an earlier one with its key is pending.
     Turn,
-    /// A plugin does not remember an event that its subscription has handled.
+    /// A plugin's state misses an event that its subscription has processed.
     State,
-    /// A subscription handles events, and stays where it was.
+    /// A subscription processes events without advancing its cursor.
     Cursor,
     /// A replay ends before its last event.
     Replay,
     /// A topic drops events that a subscription still needs.
     Early,
-    /// A topic does not keep what a redo has made of its events.
+    /// A topic does not record the results of a redo.
     Redo,
     /// Groups end with one replica.
     Replicas,
@@ -75,9 +75,9 @@ pub(crate) enum Plant {
     Zones,
     /// A node keeps a replica that has moved away.
     Stray,
-    /// A topic's move is said to be over before its rows have come.
+    /// A topic's move ends before its rows have arrived.
     Topic,
-    /// A raise is said to be over while the old partitions still have their keys.
+    /// A partition increase ends while the old partitions still have their keys.
     Raise,
     /// A replica that returns to a node elects itself without its old log.
     Fence,
@@ -135,7 +135,7 @@ impl Plant {
         Self::OF_FLOW_CONTROL.contains(&self)
     }
 
-    /// By the name that is given on the command line.
+    /// Parses the name that is given on the command line.
     pub(crate) fn named(name: &str) -> Option<Self> {
         let all = [
             Self::Lost,
@@ -192,9 +192,9 @@ impl Plant {
 }
 
 impl Scene {
-    /// Whether `plant` is to be done now: true once at most.
+    /// Whether to plant this fault now. Returns true at most once.
     pub(crate) fn is_planted(&self, plant: Plant) -> bool {
-        /// Something is there by then.
+        /// By then, the queues have messages.
         const FROM_MS: u64 = 5_000;
         let now = self.phase.get() == Phase::Load && self.now_ms.get() >= FROM_MS;
         let done = now && self.plant.get() == Some(plant);

@@ -13,13 +13,13 @@ use crate::resources::{FOUR, HOOK, ONE, PAST, QUEUES, THREE, TOPIC, TWO};
 use crate::scene::{Phase, Published};
 use crate::transactor::BOTH;
 
-/// Longest event of the usual ones, in bytes.
+/// The maximum size of an ordinary event, in bytes.
 const EVENT_BYTES_MAX: u64 = 6_000;
 
-/// Longest event, in bytes. A few of them that nobody acks, and a queue moves in several parts.
+/// The maximum size of a large event, in bytes. A few unacked ones split a move into several parts.
 const LARGE_BYTES_MAX: u64 = 120_000;
 
-/// Most attempts for one event.
+/// The maximum number of attempts for one event.
 const ATTEMPTS_MAX: u32 = 8;
 
 /// How many partition keys there are.
@@ -41,8 +41,8 @@ impl Client {
         }
     }
 
-    /// An event with a key that is tried again, by whatever client: its outcome is not known, or it
-    /// is and somebody is not sure.
+    /// Claims an event with an idempotency key, from any client, for a retry. Usually it is
+    /// unacknowledged, but sometimes an acknowledged one is repeated.
     fn unfinished(&self) -> Option<String> {
         let leaving = self.leaving();
         let mut published = self.scene.published.borrow_mut();
@@ -62,7 +62,7 @@ impl Client {
         Some(id.clone())
     }
 
-    /// Queues that leave, as far as this node knows: their keys are handed over last.
+    /// The queues that this node sees leaving their group. Their keys are handed over last.
     fn leaving(&self) -> Vec<&'static str> {
         let catalog = self.cluster.catalog();
         let leaves = |queue: &&str| {
@@ -95,6 +95,7 @@ impl Client {
             let bytes = self.scene.past_bytes.get() + stored.len() as u64;
             self.scene.past_bytes.set(bytes);
         }
+
         let is_transaction = queues == [FOUR] && percent(40);
         let queues = if is_transaction { BOTH.into() } else { queues };
         let changes = queues.contains(&TWO) && percent(30);
@@ -121,7 +122,7 @@ impl Client {
         id
     }
 
-    /// Where a new event goes.
+    /// Chooses the destinations of a new event.
     fn choose(&self) -> Vec<&'static str> {
         match below(16) {
             0..4 => vec![ONE, TWO],
@@ -136,13 +137,14 @@ impl Client {
     }
 
     async fn attempt(&self, id: &str) {
-        // If this node dies now, nobody knows.
+        // The outcome is unknown until the response arrives, and this node may crash before that.
         let before = self.with(id, |event| {
             event.attempts += 1;
             std::mem::replace(&mut event.unknown, true)
         });
         let _open = Open { client: self, id };
         self.plant(id).await;
+
         let is_transaction = self.with(id, |event| event.is_transaction);
         let asked = match is_transaction {
             true => self.transact(id).await.map(|()| None),
@@ -234,7 +236,8 @@ impl Client {
         event.stored.clone()
     }
 
-    /// Whether the attempt may have taken effect; `None` when it did not for certain.
+    /// Returns `Some(true)` if the failed attempt may have taken effect, and `None` if it certainly
+    /// did not. Reports unexpected errors.
     pub(crate) fn understand(&self, id: &str, denied: &ServiceError) -> Option<bool> {
         let is_expected = match denied {
             ServiceError::Refused(
@@ -265,7 +268,7 @@ impl Client {
         None
     }
 
-    /// Every attempt for a key has the answer of the first.
+    /// Checks that every attempt with one idempotency key returns the same sequence.
     fn compare(&self, id: &str, accepted: Accepted) {
         let mut number = accepted.sequence;
         let before = self.with(id, |event| event.sequence.replace(number));
@@ -282,7 +285,7 @@ impl Client {
         }
     }
 
-    /// Does what must not be, when it is asked for.
+    /// Sends an invented or duplicate event, if that fault is planted.
     async fn plant(&self, id: &str) {
         let (queue, stored) = {
             let published = self.scene.published.borrow();
@@ -302,7 +305,7 @@ impl Client {
         self.send_planted(queue, event).await;
     }
 
-    /// Sends the event of a planted violation, and again until it is accepted.
+    /// Sends the event of a planted violation, and retries until it is accepted.
     pub(crate) async fn send_planted(&self, queue: &str, event: Bytes) {
         let send = || self.send(queue, event.clone(), Options::default());
         while send().await.is_err() {
@@ -330,7 +333,7 @@ impl Client {
     }
 }
 
-/// Frees the event when the node dies in the middle.
+/// Releases the event for other clients, even if the node crashes during the attempt.
 struct Open<'a> {
     client: &'a Client,
     id: &'a str,
@@ -353,13 +356,13 @@ impl Published {
         }
     }
 
-    /// Whether it goes to a queue past all topics.
+    /// Whether it is sent directly to a queue.
     pub(crate) fn is_sent(&self) -> bool {
         self.topic().is_none()
     }
 }
 
-/// What came of the one event of a request.
+/// The result of a request's only event.
 fn only(published: &millrace_service::Published) -> Result<Accepted, ServiceError> {
     let (_, event) = published.events().next().expect("one event");
     event.result.clone()
@@ -370,7 +373,7 @@ pub(crate) fn incoming(event: Bytes) -> Result<Incoming, Refused> {
     Ok(Incoming::new(event))
 }
 
-/// An event as JSON; the id comes first, and letters last.
+/// An event as JSON, with the id first and the data last.
 pub(crate) fn text(id: &str, letters: &str) -> Bytes {
     let key = key_of(id);
     let attributes = format!(
@@ -386,7 +389,7 @@ pub(crate) fn key_of(id: &str) -> u64 {
     History::digest(id.as_bytes()) % KEYS
 }
 
-/// The same event with another letter at the end.
+/// A copy of the event with the last letter of its data changed.
 pub(crate) fn flipped(event: &Bytes) -> Bytes {
     let mut event = event.to_vec();
     let last_letter = event.len() - r#"x"}"#.len();
@@ -400,7 +403,7 @@ fn key(id: &str) -> DeduplicationKey {
     DeduplicationKey { key, request: 1 }
 }
 
-/// Letters, other ones each time.
+/// `len` random letters.
 pub(crate) fn filler(len: u64) -> String {
     let mut state = simulation::random();
     let mut letter = || {

@@ -1,4 +1,4 @@
-//! Looks at what the topic keeps.
+//! Reads and checks the topic's retained events.
 
 use bytes::Bytes;
 use millrace_model::log::query::KeptEvent;
@@ -40,7 +40,7 @@ impl Client {
         }
     }
 
-    /// Each event was handled by the version of the subscription that was in force.
+    /// Checks that each event was handled by the subscription version that was active at the time.
     async fn check_decisions(&self, events: Vec<u64>) {
         let catalog = self.cluster.catalog();
         let route = &catalog.topics[&name(TOPIC)];
@@ -58,7 +58,8 @@ impl Client {
                     .scene
                     .report_wrong("a question has the answer of another one");
             };
-            // What is newer than the catalog here cannot be judged.
+
+            // Decisions that are newer than this node's catalog cannot be checked.
             let all = all.into_iter().flatten();
             for decisions in all.filter(|it| it.revision <= catalog.revision) {
                 let revision = decisions.revision;
@@ -75,7 +76,7 @@ impl Client {
         }
     }
 
-    /// They are in order, without a gap, and as they were published.
+    /// Checks that the retained events are in order, without gaps, and unchanged.
     fn check_kept(&self, kept: Vec<(KeptEvent, Bytes)>) {
         let first = kept.first().map_or(0, |(event, _)| event.sequence);
         for (sequence, (event, mut stored)) in (first..).zip(kept) {

@@ -31,7 +31,7 @@ impl Reasons {
         self.shown.push((attempt, letter.reason.clone()));
     }
 
-    /// The first dead letter without the reason of its last nack, in words. If that nack was not
+    /// Describes the first dead letter without the reason of its last nack. If that nack was not
     /// confirmed, the lease may have expired instead.
     pub(crate) fn mismatch(&self) -> Option<String> {
         self.shown.iter().find_map(|(attempt, shown)| {

@@ -1,4 +1,4 @@
-//! What must hold of each message that comes, and what the history is told of it.
+//! Checks each received message, and records it in the history.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -17,7 +17,7 @@ use crate::resources::{
 use crate::scene::{Front, Held, Scene};
 
 impl Scene {
-    /// Notes a message that came from `queue` at node `node`, by a receive that began at
+    /// Checks and records a message that `node` received from `queue`, in a request that began at
     /// `asked_at`.
     pub(crate) fn received(&self, node: u64, queue: &str, message: &Message, asked_at: u64) {
         self.check_lease(queue, message);
@@ -25,10 +25,11 @@ impl Scene {
         let id = id(&message.event);
         match queue {
             THREE => self.check_lane(&id, message),
-            // Their keys take turns.
+            // These queues alternate between keys, so they have no total order.
             REFUSED | JOBS => {}
             _ => self.check_order(queue, message, asked_at),
         }
+
         let digest = History::digest(&message.event);
         if queue == TIMES {
             self.times.borrow_mut().entry(id.clone()).or_insert(digest);
@@ -48,6 +49,7 @@ impl Scene {
             digest,
             asked_at,
         });
+
         let left: &[&str] = match queue {
             DEAD => &[FOUR],
             AGAIN => &[FOUR, DEAD],
@@ -64,15 +66,16 @@ impl Scene {
     }
 
     /// Checks the order of the FIFO queue. An entry is received only when each earlier one with its
-    /// key is acked, is still delayed, or comes with the same receive. Answers overtake each other
-    /// on their way, so the times of the leases count. Equal times tell no order: a tick between
-    /// two receives of one batch can end a delay.
+    /// key is acked, is still delayed, or is in the same response. Responses can be reordered, so
+    /// this compares lease times. Equal times imply no order: a tick between two receives of one
+    /// batch can end a delay.
     fn check_lane(&self, id: &str, message: &Message) {
         let (receipt, first) = (message.lease.receipt, message.lease.first_received_at);
         let published = self.published.borrow();
         let event = published.get(id);
         let is_delayed = event.is_none_or(|event| event.delay_ms.is_some());
         drop(published);
+
         let mut held = self.held.borrow_mut();
         let lane = held.entry(key_of(id)).or_default();
         let mut before = lane.range(..receipt.sequence);
@@ -80,16 +83,18 @@ impl Scene {
             held.nonce != receipt.nonce && held.came_at.is_none_or(|came_at| came_at < first)
         };
         let mut overtaken = before.find(other).map(|(sequence, _)| *sequence);
+
         let own = Held {
             nonce: receipt.nonce,
             came_at: is_delayed.then_some(first),
         };
-        // A slow answer can bring a lease of an entry that was received again and acked meanwhile.
+        // A slow response can carry a lease of an entry that was redelivered and acked meanwhile.
         let asked = self.acks_asked.borrow().get(&receipt.sequence).copied();
         if asked < Some(receipt.receive_count) || lane.contains_key(&receipt.sequence) {
             lane.insert(receipt.sequence, own);
         }
         drop(held);
+
         if receipt.receive_count == 1 && self.is_planted(Plant::Lane) {
             overtaken = Some(0);
         }
@@ -115,7 +120,8 @@ impl Scene {
         }
     }
 
-    /// Somebody asks to ack these: whatever is answered, the next ones may come.
+    /// Records that an ack is being sent. From now on, later entries may be delivered, regardless
+    /// of the response.
     pub(crate) fn acking(&self, receipts: &[Receipt]) {
         for receipt in receipts {
             let mut asked = self.acks_asked.borrow_mut();
@@ -128,19 +134,21 @@ impl Scene {
         }
     }
 
-    /// What was received first is not overtaken: it is received once more before what has come
-    /// behind it, or after a delay.
+    /// Checks that entries are first received in sequence order. Only redelivered and delayed
+    /// entries may follow later ones.
     fn check_order(&self, queue: &str, message: &Message, asked_at: u64) {
         let receipt = message.lease.receipt;
         let mut sequence = receipt.sequence;
-        // A lease that nobody saw is not counted, but its entry was handed out before.
+        // A returned lease is not in the receive count, but its entry was handed out before.
         if receipt.receive_count > 1 || self.was_returned(receipt) {
             return;
         }
+
         let published = self.published.borrow();
         let event = published.get(&id(&message.event));
         let is_delayed = event.is_none_or(|event| event.delay_ms.is_some());
         drop(published);
+
         let mut fronts = self.fronts.borrow_mut();
         let fronts = fronts
             .entry(format!("{queue} {}", partition::of_sequence(sequence)))
@@ -150,6 +158,7 @@ impl Scene {
         if front > 0 && !is_delayed && self.is_planted(Plant::Order) {
             sequence = 0;
         }
+
         fronts.push(Front {
             sequence,
             answered_at: self.history.tick(),
@@ -172,7 +181,7 @@ impl Scene {
         })
     }
 
-    /// A number of a queue or topic belongs to one event, wherever the queue goes.
+    /// Checks that a sequence of a queue or topic always names the same event, even across moves.
     pub(crate) fn check_number(&self, queue: &str, sequence: u64, id: &str) {
         let mut entries = self.entries.borrow_mut();
         let entry = (queue.to_owned(), sequence);
@@ -188,7 +197,7 @@ impl Scene {
         }
     }
 
-    /// What was sent came with the number that it was accepted with: in words, what did not.
+    /// Describes the sent events whose delivered sequence differs from the one that was returned.
     pub(crate) fn other_numbers(&self) -> Vec<String> {
         let published = self.published.borrow();
         let mut other = u64::from(self.plant.get() == Some(Plant::Number));
@@ -210,8 +219,8 @@ impl Scene {
         wrong
     }
 
-    /// The events that stand in the FIFO queue before one that was acknowledged before they were
-    /// first published, whichever way the two took.
+    /// Describes the events that precede, in the FIFO queue, an event that was acknowledged before
+    /// their first attempt began. It does not matter whether they were sent or published.
     pub(crate) fn out_of_accepted_order(&self) -> Vec<String> {
         let (published, entries) = (self.published.borrow(), self.entries.borrow());
         let mut latest = BTreeMap::<_, Option<(u64, &str)>>::new();
@@ -220,7 +229,7 @@ impl Scene {
             let Some(event) = published.get(id) else {
                 continue;
             };
-            // Partitions keep the order of each key, and no more.
+            // Partitions preserve only the order within each key.
             let latest = latest
                 .entry(self.spreads.get().then(|| key_of(id)))
                 .or_default();
@@ -236,13 +245,13 @@ impl Scene {
         wrong
     }
 
-    /// Whether each queue may take an event once only.
+    /// Whether the event has an idempotency key, so that each queue may store it only once.
     pub(crate) fn is_once(&self, event: &[u8]) -> bool {
         let published = self.published.borrow();
         published.get(&id(event)).is_some_and(|event| event.has_key)
     }
 
-    /// A lease belongs to one receive.
+    /// Checks that no two receives get the same lease.
     fn check_lease(&self, queue: &str, message: &Message) {
         let receipt = message.lease.receipt;
         let (sequence, count) = (receipt.sequence, receipt.receive_count);
@@ -257,7 +266,7 @@ impl Scene {
         }
     }
 
-    /// Dead letters say so, and what is due to be one is received no more.
+    /// Checks that a dead letter names its source, and that no entry exceeds its receive limit.
     fn check_dead_letter(&self, queue: &str, message: &Message) {
         let receipt = message.lease.receipt;
         let (sequence, count) = (receipt.sequence, receipt.receive_count);
@@ -269,6 +278,7 @@ impl Scene {
                 ));
             }
         }
+
         let letter = message.lease.dead_letter.as_ref();
         if let Some(letter) = letter.filter(|_| queue == DEAD) {
             self.reasons.borrow_mut().note_letter(letter);

@@ -1,5 +1,5 @@
-//! The topic and the queues of a run. They are spread over the data groups, so that whatever leads
-//! from one to another crosses groups when there are several.
+//! The topics and queues of a run. They are spread over the data groups, so that deliveries between
+//! them cross groups when there are several.
 
 use millrace_model::config::push::PushFormat;
 use millrace_model::config::queue::DeadLetter;
@@ -9,21 +9,20 @@ use millrace_model::{GroupId, Push, QueueConfig, QueueKind};
 use crate::client::name;
 use crate::endpoint::ENDPOINT;
 
-/// Its subscriptions lead to [`ONE`], [`TWO`] and [`THREE`].
+/// Its subscriptions deliver to [`ONE`], [`TWO`] and [`THREE`].
 pub(crate) const TOPIC: &str = "topic";
 
-/// The subscription that leads to [`TWO`]; some events are parked at it first.
+/// The subscription that delivers to [`TWO`]. It parks some events first.
 pub(crate) const SUBSCRIPTION: &str = "second";
 
 pub(crate) const ONE: &str = "one";
 pub(crate) const TWO: &str = "two";
 
-/// Takes sends and events of the topic, so many entries at most, keeps the order of events with one
-/// key, and is configured anew again and again.
+/// A bounded FIFO queue for both sent and published events. It is reconfigured repeatedly.
 pub(crate) const THREE: &str = "three";
 const THREE_ENTRIES_MAX: u64 = 150;
 
-/// Takes sends. What is received [`RECEIVES_MAX`] times without an ack goes to [`DEAD`].
+/// A queue for sent events. After [`RECEIVES_MAX`] receives without an ack, they go to [`DEAD`].
 pub(crate) const FOUR: &str = "four";
 pub(crate) const RECEIVES_MAX: u32 = 3;
 
@@ -34,45 +33,45 @@ pub(crate) const DEAD: &str = "dead";
 pub(crate) const AGAIN: &str = "again";
 pub(crate) const AGAIN_ENTRIES_MAX: u64 = 2;
 
-/// Transactions until their end.
+/// Holds transactions until they are committed or rolled back.
 pub(crate) const PENDING: &str = "pending";
 
-/// Takes the events of the schedules.
+/// Receives the events of the schedules.
 pub(crate) const TIMES: &str = "times";
 
-/// A topic that two subscriptions run over: they lead to [`COUNTED`], which has little room.
+/// A topic with two asynchronous subscriptions. They deliver to [`COUNTED`], a small queue.
 pub(crate) const PAST: &str = "past";
 pub(crate) const COUNTED: &str = "counted";
 const COUNTED_ENTRIES_MAX: u64 = 40;
 
-/// Takes what the plugin of another subscription makes of the events of [`PAST`].
+/// Receives the outputs of a third subscription of [`PAST`], which redos correct.
 pub(crate) const CORRECTED: &str = "corrected";
 
-/// Takes sends, and posts them to the endpoint, those with one key in their order. What is posted
-/// [`RECEIVES_MAX`] times in vain goes to [`REFUSED`].
+/// A FIFO queue that pushes sent events to the endpoint. After [`RECEIVES_MAX`] failed attempts,
+/// they go to [`REFUSED`].
 pub(crate) const HOOK: &str = "hook";
 pub(crate) const REFUSED: &str = "refused";
 
-/// A fair queue with limits on its leases. It has its own workers, and is made once the cluster's
-/// format has flow control.
+/// A fair queue with limits on its leases. It has its own workers, and is created once the
+/// cluster's format has flow control.
 pub(crate) const JOBS: &str = "jobs";
 pub(crate) const JOBS_BYTES_MAX: u64 = 32 << 10;
 
-/// All queues that consumers receive from, in the order in which they can be made.
+/// All queues that consumers receive from, in an order in which they can be created.
 pub(crate) const QUEUES: [&str; 10] = [
     ONE, TWO, THREE, DEAD, FOUR, AGAIN, TIMES, REFUSED, COUNTED, CORRECTED,
 ];
 
-/// The others, which can be made after those.
+/// The remaining queues, which are created afterwards.
 pub(crate) const OTHERS: [&str; 2] = [PENDING, HOOK];
 
-/// Queues with the ones that take their dead letters.
+/// Pairs of a queue and its dead-letter queue.
 pub(crate) const DEATHS: [(&str, &str); 2] = [(FOUR, DEAD), (HOOK, REFUSED)];
 
-/// What queues give up, and to which.
+/// Pairs of queues between which messages move, as dead letters or in a redrive.
 pub(crate) const MOVES: [(&str, &str); 3] = [(FOUR, DEAD), (DEAD, AGAIN), (HOOK, REFUSED)];
 
-/// The data group of a queue, of `groups`.
+/// The initial data group of a queue, in a cluster with `groups` data groups.
 pub(crate) fn group(queue: &str, groups: u32) -> GroupId {
     let place = match queue {
         ONE | AGAIN => 0,
@@ -83,7 +82,7 @@ pub(crate) fn group(queue: &str, groups: u32) -> GroupId {
     GroupId(GroupId::DATA.0 + place % groups)
 }
 
-/// The configuration of a queue, whose leases last so many seconds.
+/// The configuration of a queue, with the given visibility timeout.
 pub(crate) fn config(queue: &str, visibility_seconds: u32) -> QueueConfig {
     let dead = DEATHS.into_iter().find(|(from, _)| *from == queue);
     QueueConfig {

@@ -1,5 +1,5 @@
-//! Gives rights to a user, and takes them away. Once the broker has answered that the rights are
-//! gone, no node may let the user in.
+//! Grants and revokes a user's rights. Once a revocation is acknowledged, no node may give the user
+//! access.
 
 use std::cell::RefMut;
 
@@ -13,22 +13,22 @@ use crate::planted_faults::Plant;
 use crate::resources::FOUR;
 use crate::scene::{Phase, Scene};
 
-/// The user.
+/// The user's name.
 const USER: &str = "ann";
 
-/// What is known of the user.
+/// The simulation's record of the user's rights.
 #[derive(Default)]
 pub(crate) struct Rights {
     token: Option<String>,
-    /// A node changes the rights.
+    /// Whether a node is changing the rights.
     is_changing: bool,
-    /// Counts the changes that were begun.
+    /// The number of changes that have begun.
     begun: u64,
-    /// Set while the user has no rights, and nobody gives any: the change that took them away.
+    /// The number of the change that revoked the rights. Cleared when the next change begins.
     shut_out: Option<u64>,
 }
 
-/// A change that one node makes at a time. What comes of it when the node dies nobody knows.
+/// A guard that allows one change at a time. If its node crashes, the outcome stays unknown.
 struct Changing<'a>(&'a Scene);
 
 impl<'a> Changing<'a> {
@@ -55,7 +55,7 @@ impl Drop for Changing<'_> {
 }
 
 impl Client {
-    /// Gives rights to the user, and takes them away.
+    /// Grants and revokes the user's rights at random.
     pub(crate) async fn change_rights(self) {
         while self.phase() != Phase::Done {
             pause(1_500).await;
@@ -63,7 +63,7 @@ impl Client {
                 continue;
             }
             if let Some(changing) = Changing::begin(&self.scene) {
-                // An attempt that is lost is as good as none.
+                // A failed change needs no retry.
                 let _ = self.change(&changing).await;
             }
         }
@@ -85,8 +85,9 @@ impl Client {
             let token = key.await?.secret;
             changing.rights().token = Some(token);
         }
+
         let present = service.catalog().get::<User>(CLIENT, USER).await?;
-        // A change that arrives late comes to nothing: another one was made since.
+        // The precondition stops a delayed change from overwriting a newer one.
         let unchanged = Precondition {
             matches: vec![Tag::Version(present.settings.version)],
             matches_none: Vec::new(),
@@ -100,6 +101,7 @@ impl Client {
             .catalog()
             .put::<User>(CLIENT, name(USER), config, &unchanged);
         put.await?;
+
         let mut rights = changing.rights();
         rights.shut_out = (!gives).then_some(rights.begun);
         let (node, change) = (self.node, rights.begun);
@@ -109,14 +111,14 @@ impl Client {
         Ok(())
     }
 
-    /// Tries whether the user gets in.
+    /// Checks repeatedly that the user has no access while the rights are revoked.
     pub(crate) async fn try_rights(self) {
         let shut_out = || self.scene.rights.borrow().shut_out;
         while self.phase() != Phase::Done {
             pause(200).await;
             let before = shut_out();
             let is_in = self.peek_as_user().await;
-            // Whoever is given rights meanwhile may be let in.
+            // Access is allowed if another change began during the request.
             if before.is_some()
                 && before == shut_out()
                 && (is_in || self.scene.is_planted(Plant::Right))

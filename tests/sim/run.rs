@@ -1,4 +1,4 @@
-//! One run: a seed, a safety phase, a liveness phase, a verdict.
+//! Runs one seed: a safety phase with faults, a liveness phase without them, and the final checks.
 
 use std::process::ExitCode;
 use std::rc::Rc;
@@ -18,19 +18,19 @@ use crate::node::{self, host};
 use crate::planted_faults::Plant;
 use crate::scene::{Phase, Scene};
 
-/// How long things go wrong.
+/// The duration of the load phase, in which faults are injected.
 pub(crate) const LOAD_MS: u64 = 30_000;
 
-/// How long it may take until a catalog is made.
+/// The time limit for creating the catalog.
 const SETUP_MS_MAX: u64 = 20_000;
 
-/// How long it may take, once nothing goes wrong any more, until all is consumed and alike. A push
-/// that was under way at a node that died comes again after 16 s, by a clock that may have to catch
-/// up with one that was 20 s fast.
+/// The time limit, after the last fault, for the queues to drain and the replicas to converge. A
+/// push that was in flight on a crashed node is retried after 16 s, by a clock that may first have
+/// to catch up with one that was 20 s fast.
 const DRAIN_MS_MAX: u64 = 90_000;
 
-/// How long nothing may happen any more before it is the end: what is under way between groups
-/// comes out of nowhere.
+/// How long the cluster must stay settled before the run ends, since deliveries in transit between
+/// groups can still appear.
 const QUIET_MS: u64 = 1_500;
 
 pub(crate) fn main() -> ExitCode {
@@ -58,7 +58,7 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-/// Whether every promise was kept.
+/// Returns whether all invariants held.
 fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     simulation::begin(seed);
     let grows = seed.is_multiple_of(4)
@@ -76,6 +76,7 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     scene.tell(format!(
         "{nodes} nodes, {groups} data groups, a snapshot each {snapshot_bytes} bytes, messages take up to {latency:?}"
     ));
+
     let mut sim = Builder::new()
         .rng_seed(seed)
         .tick_duration(Duration::from_millis(1))
@@ -88,12 +89,14 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     let own = Rc::clone(&scene);
     sim.host(ENDPOINT, move || endpoint::run(Rc::clone(&own)));
     (1..=nodes).for_each(|node| add_host(&mut sim, &scene, node));
+
     let began = Instant::now();
     let mut nemesis = Nemesis::new(&scene, latency);
     let mut phases = Phases::default();
     while scene.phase.get() != Phase::Done {
         step(&mut sim, &scene, &mut nemesis, &mut phases);
     }
+
     let wrong = judge(&scene);
     let (took, figures) = (began.elapsed(), scene.history.figures());
     let simulated = sim.elapsed().as_secs_f64();
@@ -123,12 +126,13 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
             .iter()
             .for_each(|what| println!("seed {seed}: {what}"));
     }
-    // Threads and runtimes of what is left need not be taken down.
+
+    // The process exits next, so the remaining threads and runtimes need no shutdown.
     std::mem::forget(sim);
     wrong.is_empty()
 }
 
-/// Turns on the parts of the workload that the seed or the plant needs.
+/// Turns on the parts of the workload that the seed or the planted fault needs.
 fn choose_workload(scene: &Scene, seed: u64, plant: Option<Plant>, grows: bool) {
     scene.plant.set(plant);
     scene.flow.borrow_mut().is_on = plant.is_none_or(Plant::needs_flow_control);
@@ -181,6 +185,7 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
         scene.phase.set(Phase::Done);
         return;
     }
+
     simulation::take_violations()
         .into_iter()
         .for_each(|what| scene.report_wrong(what));
@@ -188,6 +193,7 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
     scene.note_interruptions();
     let stalls = scene.plant.get() == Some(Plant::Stall) && scene.disks.get().are_full();
     simulation::STALLS_MOVES.store(stalls, Ordering::Relaxed);
+
     match scene.phase.get() {
         Phase::Setup if now_ms > SETUP_MS_MAX => {
             scene.report_wrong("no catalog was made");
@@ -221,6 +227,7 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
         }
         _ => {}
     }
+
     if !scene.wrong.borrow().is_empty() {
         scene.phase.set(Phase::Done);
     }

@@ -1,4 +1,4 @@
-//! What the harness, the nodes' clients and the nemesis share.
+//! The state that the harness, the clients and the nemesis share.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,33 +24,33 @@ use crate::reasons::Reasons;
 use crate::resources::{MOVES, PAST, TWO};
 use crate::rights::Rights;
 
-/// What clients do.
+/// The phase of a run, which determines the clients' work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// The catalog is made.
+    /// Clients create the catalog.
     Setup,
-    /// They publish and consume, while things go wrong.
+    /// Clients publish and consume, while faults are injected.
     Load,
-    /// They consume what is left.
+    /// Clients consume the remaining messages.
     Drain,
-    /// Nothing.
+    /// The run is over.
     Done,
 }
 
-/// An event that clients publish, and try again while its outcome is unknown.
+/// An event that clients publish, and retry while its outcome is unknown.
 pub(crate) struct Published {
     pub(crate) stored: Bytes,
-    /// What queue two gets in place of it, since a plugin made that of it.
+    /// The plugin output that queue two gets instead of the event.
     pub(crate) changed: Option<Bytes>,
-    /// It does not go to queue two at once, but waits in a parked list.
+    /// Whether it is parked before it reaches queue two.
     pub(crate) parks: bool,
     /// How long it is delayed.
     pub(crate) delay_ms: Option<u64>,
-    /// Where it goes.
+    /// Its destinations.
     pub(crate) queues: Vec<&'static str>,
     /// Whether the event is published with an idempotency key.
     pub(crate) has_key: bool,
-    /// A client tries it.
+    /// Whether an attempt is in progress.
     pub(crate) busy: bool,
     pub(crate) acknowledged: bool,
     /// When the first attempt began, by the history's clock.
@@ -62,28 +62,28 @@ pub(crate) struct Published {
     /// Some attempt may have taken effect.
     pub(crate) unknown: bool,
     pub(crate) attempts: u32,
-    /// The number that it was answered with.
+    /// The sequence that the broker returned for it.
     pub(crate) sequence: Option<u64>,
     /// Whether it goes to its queues by a transaction.
     pub(crate) is_transaction: bool,
-    /// The transaction that waits for its end.
+    /// Its prepared transaction, if any.
     pub(crate) transaction: Option<u64>,
 }
 
-/// How one group stands on one node.
+/// The audit result of one group on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Audited {
     pub(crate) applied: u64,
     pub(crate) digest: Digest,
     pub(crate) violations: Vec<String>,
-    /// Deliveries that wait to be carried to other groups.
+    /// The number of deliveries that wait to be relayed to other groups.
     pub(crate) under_way: u64,
 }
 
-/// Something was received for the first time.
+/// The first receive of an entry.
 pub(crate) struct Front {
     pub(crate) sequence: u64,
-    /// Of the history's clock.
+    /// When the response arrived, by the history's clock.
     pub(crate) answered_at: u64,
 }
 
@@ -91,7 +91,7 @@ thread_local! {
     static SCENE: OnceCell<Rc<Scene>> = const { OnceCell::new() };
 }
 
-/// The scene of this run, for what the service calls from within.
+/// The shared state of this run, for code that the service calls.
 pub(crate) fn scene() -> Rc<Scene> {
     SCENE.with(|scene| Rc::clone(scene.get().expect("one thread runs everything")))
 }
@@ -101,21 +101,21 @@ pub(crate) fn scene() -> Rc<Scene> {
 pub(crate) struct Held {
     /// The nonce of the receive.
     pub(crate) nonce: u64,
-    /// When it came first, if it was delayed before: others may have gone ahead of it until then.
+    /// When it was first received, if it was delayed. Until then, later entries may overtake it.
     pub(crate) came_at: Option<Timestamp>,
 }
 
-/// What everybody shares. One thread runs all of it.
+/// The shared state of a run. Everything runs on one thread.
 pub(crate) struct Scene {
-    /// How many nodes the cluster has.
+    /// The initial number of nodes.
     pub(crate) nodes: u64,
-    /// How many data groups.
+    /// The initial number of data groups.
     pub(crate) groups: u32,
-    /// Who they are.
+    /// The current members of the cluster.
     pub(crate) members: RefCell<BTreeSet<u64>>,
     /// The number that a new node gets.
     pub(crate) next_number: Cell<u64>,
-    /// A change of the members that is to be made, until it is.
+    /// The pending membership change.
     pub(crate) change: RefCell<Option<MemberChange>>,
     pub(crate) growth: RefCell<Growth>,
     /// Whether topics move, and queues get partitions.
@@ -133,63 +133,62 @@ pub(crate) struct Scene {
     pub(crate) history: History,
     pub(crate) published: RefCell<BTreeMap<String, Published>>,
     pub(crate) running: RefCell<BTreeMap<u64, std::sync::Weak<Cluster>>>,
-    /// Nodes that are to stop in an orderly way.
+    /// The nodes that must shut down gracefully.
     pub(crate) stopping: RefCell<Vec<u64>>,
-    /// A node that is to lead, if somebody can arrange it.
+    /// The target of a requested leadership transfer.
     pub(crate) leader_wanted: Cell<Option<u64>>,
     /// The last version of a queue's configuration that was confirmed.
     pub(crate) configured: Cell<u64>,
-    /// Leases that were given out: queue, sequence of the entry, receive count.
+    /// The granted leases: queue, sequence of the entry, receive count.
     pub(crate) leases: RefCell<BTreeSet<(String, u64, u32)>>,
-    /// By queue and sequence: the event.
+    /// The event's id, by queue and sequence.
     pub(crate) entries: RefCell<BTreeMap<(String, u64), String>>,
-    /// By queue: every first receive of an entry, with the time of its answer.
+    /// The first receive of each entry, by queue and partition.
     pub(crate) fronts: RefCell<BTreeMap<String, Vec<Front>>>,
-    /// By key: the entries of the FIFO queue that were received last by which receive, and are not
-    /// acked as far as anybody knows.
+    /// The FIFO queue's received entries for which no ack has been sent, by key and sequence.
     pub(crate) held: RefCell<BTreeMap<u64, BTreeMap<u64, Held>>>,
-    /// By entry of the FIFO queue, the highest receive count whose ack was asked for.
+    /// The highest receive count for which an ack was sent, by entry of the FIFO queue.
     pub(crate) acks_asked: RefCell<BTreeMap<u64, u32>>,
-    /// What the endpoint got, in order.
+    /// The pushes that the endpoint received, in order.
     pub(crate) posts: RefCell<Vec<Post>>,
-    /// The events of schedules that came, with their digests.
+    /// The received events of schedules, with their digests.
     pub(crate) times: RefCell<BTreeMap<String, u64>>,
-    /// Bytes of all events that clients have for the topic [`PAST`].
+    /// The total size of the events generated for the topic [`PAST`].
     pub(crate) past_bytes: Cell<u64>,
-    /// Its subscriptions.
+    /// The history of each asynchronous subscription of [`PAST`].
     pub(crate) followed: RefCell<BTreeMap<String, Followed>>,
-    /// The first event and the last of those that a redo has put right.
+    /// The first and last event that the final redo has corrected.
     pub(crate) corrected: Cell<(u64, u64)>,
-    /// What the clocks showed when the schedules were made, and up to when their events must come;
-    /// in milliseconds since the start.
+    /// The period in which scheduled events are checked, in milliseconds of clock time since the
+    /// start. It begins when the schedules are created.
     pub(crate) scheduled_ms: Cell<(u64, u64)>,
-    /// Set when a move begins: the nemesis likes to strike then.
+    /// Set when a move begins, so that the nemesis can inject a fault during it.
     pub(crate) move_began: Cell<bool>,
-    /// The moves that ended, by their revisions, and whether the queue came to its new group.
+    /// The ended moves by revision, and whether the queue arrived in its new group.
     pub(crate) moves: RefCell<BTreeMap<Revision, bool>>,
-    /// Queues that move still, as far as anybody could tell last.
+    /// The resources that were still moving at the last check.
     pub(crate) moving: RefCell<Vec<String>>,
-    /// The user whose rights come and go.
+    /// The user whose rights are granted and revoked.
     pub(crate) rights: RefCell<Rights>,
-    /// What is to be done wrong.
+    /// The fault to plant.
     pub(crate) plant: Cell<Option<Plant>>,
-    /// Plans leave out `since`, so a group follows them too early (`Plant::Ahead`).
+    /// Plans omit `since`, so a group applies them too early (`Plant::Ahead`).
     pub(crate) plans_ahead: Cell<bool>,
-    /// Nobody waits for deliveries between groups (`Plant::Relay`).
+    /// Publishes do not wait for deliveries between groups (`Plant::Relay`).
     pub(crate) skips_relay: Cell<bool>,
     pub(crate) audits: RefCell<BTreeMap<(u64, GroupId), Audited>>,
-    /// What a group is at an entry, and the node that was there first.
+    /// The first node that audited a group at a log index, and its digest.
     pub(crate) digests: RefCell<BTreeMap<(GroupId, u64), (u64, Digest)>>,
-    /// Entries in all queues, and 1 more if events are parked, at the last count.
+    /// The remaining work at the last count: queue entries, parked events and more. 0 is drained.
     pub(crate) left: Cell<Option<u64>>,
-    /// What must not be, in words.
+    /// The violations found so far.
     pub(crate) wrong: RefCell<Vec<String>>,
-    /// What happened, in order, for people.
+    /// The human-readable log of the run.
     pub(crate) story: RefCell<Vec<String>>,
     pub(crate) now_ms: Cell<u64>,
-    /// How long the power was off, which took no time of the run.
+    /// The duration of the power outage, which clocks show but the simulation skips.
     pub(crate) off_ms: Cell<u64>,
-    /// What a clock shows at the start.
+    /// The time of day at the start of the run.
     pub(crate) began_at: Timestamp,
     trace: RefCell<DefaultHasher>,
     pub(crate) verbose: bool,
@@ -257,7 +256,7 @@ impl Scene {
         scene
     }
 
-    /// Notes what happened.
+    /// Appends a line to the log and the trace.
     pub(crate) fn tell(&self, what: impl Into<String>) {
         let line = format!("{:>8.3} s  {}", self.now_ms.get() as f64 / 1e3, what.into());
         line.hash(&mut *self.trace.borrow_mut());
@@ -267,14 +266,14 @@ impl Scene {
         self.story.borrow_mut().push(line);
     }
 
-    /// Notes what must not be.
+    /// Records a violation.
     pub(crate) fn report_wrong(&self, what: impl Into<String>) {
         let what = what.into();
         self.tell(format!("WRONG: {what}"));
         self.wrong.borrow_mut().push(what);
     }
 
-    /// Notes how a group stands on a node: at one entry all are the same.
+    /// Records an audit, and checks that all replicas have the same digest at the same log index.
     pub(crate) fn audited(&self, node: u64, group: GroupId, audited: Audited) {
         for what in &audited.violations {
             self.report_wrong(format!("node {node}, group {group}: {what}"));
@@ -291,18 +290,18 @@ impl Scene {
         self.audits.borrow_mut().insert((node, group), audited);
     }
 
-    /// Notes that a move has ended.
+    /// Records that a move has ended.
     pub(crate) fn note_move(&self, revision: Revision, has_come: bool) {
         self.moves.borrow_mut().insert(revision, has_come);
     }
 
-    /// How many queues have come to their new groups, as far as anybody looked.
+    /// The number of queues that were seen to arrive in their new groups.
     pub(crate) fn moved(&self) -> usize {
         let moves = self.moves.borrow();
         moves.values().filter(|has_come| **has_come).count()
     }
 
-    /// Sets the time, and takes the state of the disks into the trace.
+    /// Sets the time, and adds the state of the disks to the trace.
     pub(crate) fn mark(&self, now_ms: u64) {
         self.now_ms.set(now_ms);
         let mut trace = self.trace.borrow_mut();
@@ -311,12 +310,12 @@ impl Scene {
         }
     }
 
-    /// Two runs of one seed have the same.
+    /// A hash of the run. Two runs of one seed must have the same hash.
     pub(crate) fn trace(&self) -> u64 {
         self.trace.borrow().finish()
     }
 
-    /// Tells the history what became of all publishes.
+    /// Records the outcomes of all publishes in the history.
     pub(crate) fn close_history(&self) {
         for (from, to) in MOVES.map(|(from, to)| (from.to_owned(), to.to_owned())) {
             self.history.record(Fact::Moves { from, to });
@@ -345,7 +344,7 @@ impl Scene {
             if published.queues == [PAST] {
                 self.close_corrected(id, published, outcome);
             }
-            // What comes of the events there has ids of its own.
+            // The outputs of these events have their own ids, and are recorded separately.
             let queues = published.queues.iter().filter(|queue| **queue != PAST);
             self.history.record(Fact::Published {
                 id: id.clone(),

@@ -1,5 +1,5 @@
-//! Schedules: each of their times brings one event, whoever leads the catalog. Each schedule says
-//! what becomes of the events that fall due while no node is on.
+//! Checks that a schedule publishes one event per due time, whichever node leads the catalog. Each
+//! schedule has a different policy for the events that fall due while all nodes are down.
 
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Command, GroupId, Name, Proposal, ReplicatedLog as _, Timestamp};
@@ -9,19 +9,19 @@ use crate::client::{Client, name, pause};
 use crate::resources::TIMES;
 use crate::scene::{Phase, Scene};
 
-/// Schedules, named by what becomes of events that they miss, with the seconds from one event to
-/// the next. The run begins at a full hour.
+/// The schedules, named after their policy for missed events, with their intervals in seconds. The
+/// run begins on the hour.
 const SCHEDULES: [(&str, u64); 3] = [("all", 5), ("one", 100), ("skip", 100)];
 
-/// What the clocks show when the power comes back, counted from the start of the run. The events of
-/// 100 s are missed by then, and older than the minute within which every schedule publishes late.
-/// No clock showed 100 s before, however wrong it was.
+/// The clock time, since the start of the run, at which the power returns. By then the events due
+/// at 100 s are missed, and are past the minute within which every schedule still publishes late.
+/// No clock reaches 100 s before the outage, even with the maximum skew.
 pub(crate) const POWER_MS: u64 = 165_000;
 
-/// No clock ever shows more.
+/// An upper bound for every clock.
 const END_MS: u64 = POWER_MS + 100_000;
 
-/// What makes the schedules.
+/// The commands that create the schedules.
 pub(crate) fn put_schedules() -> impl Iterator<Item = CatalogCommand> {
     SCHEDULES.into_iter().map(|(missed, seconds)| {
         let config = serde_json::json!({
@@ -39,7 +39,7 @@ pub(crate) fn put_schedules() -> impl Iterator<Item = CatalogCommand> {
 }
 
 impl Client {
-    /// Deletes the schedules at the end, when all events have come that must.
+    /// Deletes the schedules at the end, once all required events have arrived.
     pub(crate) async fn end_schedules(self) {
         while self.phase() != Phase::Done {
             pause(500).await;
@@ -53,7 +53,7 @@ impl Client {
                 let deleted = self
                     .cluster
                     .commit(GroupId::CATALOG, Proposal::bare(command));
-                // One that is lost is tried again.
+                // The next round retries a failed deletion.
                 let _ = deleted.await;
             }
         }
@@ -61,7 +61,7 @@ impl Client {
 }
 
 impl Scene {
-    /// How many events of schedules must still come.
+    /// The number of required scheduled events that have not arrived yet.
     pub(crate) fn awaited(&self) -> u64 {
         let came = self.times.borrow();
         let due = self.due().into_iter();
@@ -69,7 +69,7 @@ impl Scene {
         due.filter(|(id, _)| !came.contains_key(id)).count() as u64
     }
 
-    /// Tells the history which events of schedules had to come, and which must not.
+    /// Records in the history which scheduled events are required, and which are forbidden.
     pub(crate) fn note_due(&self) {
         let came = self.times.borrow();
         for (id, outcome) in self.due() {
@@ -83,7 +83,7 @@ impl Scene {
         }
     }
 
-    /// The events of all schedules.
+    /// The id and expected outcome of every scheduled event.
     fn due(&self) -> Vec<(String, Outcome)> {
         let times = SCHEDULES.into_iter().flat_map(|(missed, seconds)| {
             let times = (1..).map(move |count| count * seconds * 1_000);
@@ -97,11 +97,11 @@ impl Scene {
         due.collect()
     }
 
-    /// What must have become of the event that is due so long after the start of the run.
+    /// The expected outcome of the event that is due `at_ms` after the start of the run.
     fn outcome(&self, missed: &str, at_ms: u64) -> Outcome {
         let (from_ms, until_ms) = self.scheduled_ms.get();
         if at_ms <= from_ms || at_ms > until_ms {
-            // The schedule is made or deleted about then.
+            // The schedule may not exist at that time.
             Outcome::Unknown
         } else if missed == "skip" {
             Outcome::Refused

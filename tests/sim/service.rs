@@ -1,5 +1,5 @@
-//! The service of a simulated node: the one that ships, over a ledger and a router that break
-//! promises when they are told to.
+//! The service of a simulated node: the production service, with a replicated log and a router that
+//! can plant faults.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ use crate::redos;
 use crate::resources::{CORRECTED, SUBSCRIPTION, TOPIC, TWO};
 use crate::scene::{Phase, Published, scene};
 
-/// The service of `node`, in one life of it.
+/// Creates the service for one start of `node`.
 pub(crate) fn start(cluster: &Arc<Cluster>, node: u64) -> Service {
     let now = move || Timestamp(simulation::time_of_day_ms(node));
     let mut secret = [0; 32];
@@ -61,7 +61,7 @@ pub(crate) fn start(cluster: &Arc<Cluster>, node: u64) -> Service {
     )
 }
 
-/// What queues and topics look like now. No client of the simulation asks for the past.
+/// Provides the current stats of queues and topics. No simulated client queries their history.
 struct Present(Arc<Cluster>);
 
 impl Watch for Present {
@@ -74,8 +74,8 @@ impl Watch for Present {
     }
 }
 
-/// Decides what filters and plugins would, by what the scene knows of each event. Verdicts vary
-/// between attempts of one event, as a plugin's may when it was changed.
+/// Stands in for filters and plugins, using the simulation's record of each event. Verdicts vary
+/// between attempts of one event, as they can after a plugin change.
 struct Plugins;
 
 impl Router for Plugins {
@@ -148,15 +148,17 @@ fn plan(request: &PlanRequest, event: &Event) -> Plan {
         let (code, detail) = ("paused".to_owned(), "by the simulation".to_owned());
         Park::new(subscription, payload, code, detail, None)
     };
+
     let mut plan = Plan::default();
     if !matches!(request.scope, Scope::Topic) {
-        // A parked event gets its second chance; some must wait for a third.
+        // This is a redrive of a parked event. Some events are parked again.
         match scene.phase.get() == Phase::Load && percent(20) {
             true => plan.parked.push(park(0)),
             false => plan.deliveries.push(delivery(TWO, 0)),
         }
         return plan;
     }
+
     let published = scene.published.borrow();
     let published = &published[&event.id];
     if percent(3) {
@@ -168,6 +170,7 @@ fn plan(request: &PlanRequest, event: &Event) -> Plan {
         });
         return plan;
     }
+
     plan.bodies.extend(changed(published));
     let changed = u32::from(published.changed.is_some());
     for queue in &published.queues {
@@ -182,6 +185,7 @@ fn plan(request: &PlanRequest, event: &Event) -> Plan {
             });
         }
     }
+
     let runs_once = published.attempts > 1 || plan.deliveries.is_empty();
     if !runs_once && scene.is_planted(Plant::Plan) {
         plan.deliveries.extend_from_within(..);
@@ -200,7 +204,7 @@ pub(crate) fn delivery(request: &PlanRequest, queue: &str, payload: u32) -> Deli
     }
 }
 
-/// A decision that bears the version of the subscription as its fuel.
+/// A decision whose `fuel` holds the subscription's version, so that readers can check it.
 pub(crate) fn decision(
     subscription: &Subscription,
     outcome: Verdict,
@@ -217,7 +221,7 @@ pub(crate) fn decision(
     }
 }
 
-/// The plan with its decisions.
+/// Adds the decisions and the catalog revision to a plan.
 fn marked(request: &PlanRequest, mut plan: Plan) -> Plan {
     let subscription = &request.route.subscriptions[&name(SUBSCRIPTION)];
     let deliveries = plan.deliveries.len();
@@ -225,6 +229,7 @@ fn marked(request: &PlanRequest, mut plan: Plan) -> Plan {
     let parks = plan.parked.iter();
     let parks = parks.map(|_| decision(subscription, Verdict::Parked, 0));
     plan.decisions.extend(parks);
+
     let scene = scene();
     if scene.is_planted(Plant::Ahead) {
         scene.plans_ahead.set(true);
@@ -235,7 +240,7 @@ fn marked(request: &PlanRequest, mut plan: Plan) -> Plan {
     plan
 }
 
-/// What a plugin makes of the event for queue two.
+/// The plugin's output for queue two, if it changes the event.
 fn changed(published: &Published) -> Option<Bytes> {
     let changed = published.changed.clone()?;
     if published.attempts == 1 && scene().is_planted(Plant::Body) {
@@ -244,8 +249,8 @@ fn changed(published: &Published) -> Option<Bytes> {
     Some(changed)
 }
 
-/// The cluster of the node. Told to, it denies what a key came to in the group that a queue has
-/// left, and changes the commands of subscriptions that run over events.
+/// Wraps the node's cluster to plant faults. It can hide the idempotency keys in the source group
+/// of a move, skip the wait for a relay, and corrupt the commands of subscriptions.
 struct Forgetful(Arc<Cluster>);
 
 impl ReplicatedLog for Forgetful {

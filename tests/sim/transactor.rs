@@ -1,4 +1,4 @@
-//! Sends events by transactions, and decides about those whose producer says nothing.
+//! Sends events in transactions, and resolves the transactions that their producers abandon.
 
 use std::future::pending;
 
@@ -11,12 +11,11 @@ use crate::planted_faults::Plant;
 use crate::resources::{AGAIN, DEAD, FOUR, PENDING, THREE};
 use crate::scene::{Phase, Scene};
 
-/// Where the event of a transaction goes.
+/// The destinations of a transaction's event.
 pub(crate) const BOTH: [&str; 2] = [FOUR, THREE];
 
 impl Client {
-    /// Commits the transaction of an event, which is prepared before if that was not done, or was
-    /// in vain.
+    /// Commits an event's transaction. First prepares one if the event has none.
     pub(crate) async fn transact(&self, id: &str) -> Result<(), ServiceError> {
         let sequence = match self.with(id, |event| event.transaction) {
             Some(sequence) => sequence,
@@ -37,7 +36,7 @@ impl Client {
             Refusal::TransactionClosed(_) | Refusal::TransactionNotFound(_),
         )) = &committed
         {
-            // Somebody has rolled it back: the next attempt begins anew.
+            // It was rolled back, so the next attempt prepares a new one.
             self.with(id, |event| event.transaction = None);
         }
         committed
@@ -54,7 +53,7 @@ impl Client {
             self.service
                 .messaging()
                 .prepare_transaction(CLIENT, PENDING, messages.into(), None);
-        // Of one whose answer is lost nobody knows: it is never committed.
+        // If the response is lost, the transaction's id is unknown, and it is never committed.
         Ok(prepared.await?.sequence)
     }
 
@@ -84,7 +83,7 @@ impl Client {
                 if self.phase() == Phase::Load && percent(50) {
                     continue;
                 }
-                // Its producer may have committed it in this moment.
+                // This fails if its producer has just committed it.
                 let rolled_back = self
                     .service
                     .messaging()
@@ -96,7 +95,7 @@ impl Client {
 }
 
 impl Scene {
-    /// Transactions of which one queue has the event, and the other one has not.
+    /// Describes the transactions whose event reached only one of the two queues.
     pub(crate) fn half_transactions(&self) -> Vec<String> {
         let entries = self.entries.borrow();
         let came = |id: &str, queues: &[&str]| {

@@ -1,4 +1,4 @@
-//! Changes leaders and members, and looks how everything stands.
+//! Changes leaders and members, audits replicas, and counts the remaining work.
 
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use crate::planted_faults::Plant;
 use crate::resources::{JOBS, OTHERS, QUEUES};
 use crate::scene::{Audited, Phase};
 
-/// Longest time from one audit of a node to the next.
+/// The longest time between two audits of a node.
 const AUDIT_MS: u64 = 5_000;
 
 impl Client {
-    /// Changes leaders and members, says when queues are empty, and how the groups stand here.
+    /// Runs these tasks on this node until the run ends.
     pub(crate) async fn watch_all(self) {
         let mut audit_at = Instant::now();
         loop {
@@ -31,7 +31,7 @@ impl Client {
             self.transfer().await;
             self.change_members().await;
             self.count().await;
-            // An audit reads all rows, so it is for now and then, and for the end.
+            // An audit reads all rows, so it runs only occasionally, and at the end.
             if Instant::now() >= audit_at || self.scene.left.get() == Some(0) {
                 audit_at = Instant::now() + Duration::from_millis(below(AUDIT_MS));
                 self.audit().await;
@@ -46,7 +46,7 @@ impl Client {
         }
     }
 
-    /// Makes the change that is wanted; again, through whatever node, until it is made.
+    /// Attempts the pending membership change. All nodes retry it until it succeeds.
     async fn change_members(&self) {
         let Some(change) = self.scene.change.borrow().clone() else {
             return;
@@ -56,6 +56,7 @@ impl Client {
         if wanted.as_ref() != Some(&change) {
             return;
         }
+
         let is_made = match (&change, &made) {
             (_, Ok(())) => true,
             (MemberChange::Remove { node }, Err(ChangeError::NotFound(other))) => node == other,
@@ -81,7 +82,7 @@ impl Client {
         groups.extend(self.cluster.data_groups());
         for group in groups {
             let answer = self.cluster.query(group, Query::Audit).await;
-            // Disks die here, and nodes stop. But no row is ever damaged.
+            // An audit may fail because a disk died or a node stopped, but never for a damaged row.
             if let Err(why) = &answer
                 && why.to_string().contains("damaged or missing")
             {
@@ -107,7 +108,7 @@ impl Client {
         }
     }
 
-    /// How much waits here to be carried from `group` to others.
+    /// The number of deliveries on this node that wait to be relayed from `group` to other groups.
     fn under_way(&self, group: GroupId) -> u64 {
         let from = format!("millrace_outbox_deliveries{{group=\"{group}\"");
         let mut registry = Registry::default();
@@ -119,7 +120,7 @@ impl Client {
         rows.sum()
     }
 
-    /// Says how much there is left to be consumed.
+    /// Records the remaining work during the drain phase.
     async fn count(&self) {
         if self.phase() == Phase::Drain
             && let Some(left) = self.left().await
@@ -128,9 +129,9 @@ impl Client {
         }
     }
 
-    /// How many entries there are in all queues, how many schedules, how many events that
-    /// subscriptions have still to come to, whether some may be wrong, and how many are parked, as
-    /// far as it matters; `None` when nobody can tell, or a queue moves.
+    /// The remaining work: queue entries, schedules, the lag of asynchronous subscriptions and
+    /// unhealthy nodes, plus 1 each for a needed redo and for parked events. Returns `None` if a
+    /// read fails or a resource is moving.
     async fn left(&self) -> Option<u64> {
         self.cluster.fresh().await.ok()?;
         let catalog = self.catalog()?;
@@ -149,6 +150,7 @@ impl Client {
         if !self.scene.moving.borrow().is_empty() {
             return None;
         }
+
         let mut left = catalog.schedules.len() as u64;
         for queue in QUEUES
             .into_iter()
@@ -165,16 +167,19 @@ impl Client {
                 _ => return None,
             }
         }
+
         for follower in FOLLOWERS {
             left += self.behind(follower).await?;
         }
         left += self.uncorrected().await?;
+
         // Damage must be repaired, and no crash may be mistaken for an older copy of a disk.
         let health = self.cluster.status().health;
         left += health
             .nodes()
             .filter_map(|node| health.sickness(node))
             .count() as u64;
+
         let (group, subscription) = list(&catalog);
         let (after, limit) = (None, 1);
         let question = Query::Parked {

@@ -100,6 +100,7 @@ impl Client {
             among: Vec::new(),
             expect: base.map_or(Expect::Absent, Expect::Version),
         };
+
         let (node, base) = (self.node, base.unwrap_or_default());
         let place = self.scene.flow.borrow().changes.len();
         self.scene.flow.borrow_mut().changes.push(Change {
@@ -110,6 +111,7 @@ impl Client {
         });
         self.scene
             .tell(format!("node {node}: {JOBS} is to have {limits:?}"));
+
         let proposal = Proposal::bare(Command::from(put));
         if let Ok(Outcome::Queue { queue, .. }) =
             self.cluster.commit(GroupId::CATALOG, proposal).await
@@ -162,6 +164,7 @@ impl Client {
                 return Vec::new();
             }
         };
+
         let has_waited = began.elapsed() >= Duration::from_secs(1) && wait_seconds > 0;
         let receipts = self.note_jobs(&mut poll, &messages);
         // After a restart, only a fresh catalog shows whether the queue is moving.
@@ -212,6 +215,7 @@ impl Client {
                 self.settle_jobs(failed, nack).await;
             }
         }
+
         if percent(40) {
             return self.exchange_jobs(receipts).await;
         }
@@ -220,7 +224,7 @@ impl Client {
         Vec::new()
     }
 
-    /// Returns those that were settled.
+    /// Returns the receipts that were settled.
     async fn settle_jobs(&self, receipts: Vec<Receipt>, how: SettleAction) -> Vec<Receipt> {
         let asked_at = self.scene.history.tick();
         let settled = self.settle(JOBS, receipts, how).await;

@@ -1,8 +1,14 @@
-//! [`Machine`]: how much of the machine a test did not have while it ran.
+//! [`Machine`] measures how much time a test lost to other load on its host.
 //!
-//! A promise in seconds is made for a machine that does nothing else. So a test adds to it what it
-//! was robbed of, and nothing that its own processes did or left undone: what other processes
-//! computed, what the host gave to other guests, and the time in which nothing ran at all.
+//! A deadline assumes an idle machine, so tests extend it by the lost time. A background thread
+//! takes a sample about every 200 ms, and estimates the loss in that interval in two ways:
+//!
+//! - Foreign CPU time: the time used by processes outside the test's process tree, plus the time
+//!   that the hypervisor gave to other guests, divided by the number of cores.
+//! - Pauses: the time by which the thread overslept because the whole machine was suspended.
+//!
+//! The larger estimate counts. The CPU time of the test and its brokers never counts, nor does
+//! their idle time, so a slow or stuck broker still misses its deadline.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,17 +16,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// One sleep of the watch.
+/// One sleep of the monitor thread.
 const SLEEP: Duration = Duration::from_millis(10);
-/// Sleeps between two looks at all processes, which take a millisecond.
+/// The number of sleeps between two samples. A sample of all processes takes a millisecond.
 const SLEEPS_A_LOOK: u32 = 20;
-/// A sleep that is longer by this means that the machine stood still: Linux lets nobody who has
-/// slept wait so long for processes that only compute.
+/// A sleep that overruns by this much means that the machine was paused: Linux never delays a
+/// waking thread so long for CPU-bound processes.
 const STOOD_STILL_FROM: Duration = Duration::from_millis(100);
 /// A tick of `/proc`: `USER_HZ`, the same on every Linux that Rust runs on.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Watches the machine from its making to its end.
+/// Monitors the host's load until it is dropped.
 #[derive(Debug)]
 pub struct Machine {
     lost: Arc<Mutex<Vec<Lost>>>,
@@ -28,7 +34,7 @@ pub struct Machine {
     watch: Option<JoinHandle<()>>,
 }
 
-/// What was lost between two looks.
+/// The time lost in the interval between two samples.
 #[derive(Clone, Copy, Debug)]
 struct Lost {
     from: Instant,
@@ -36,25 +42,25 @@ struct Lost {
     lost: Duration,
 }
 
-/// Processor time so far, in ticks.
+/// A sample of cumulative CPU time, in ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Used {
-    /// Of this process, its children and theirs.
+    /// Used by this process and its descendants.
     own: u64,
-    /// Of all other processes, and of other guests of the host.
+    /// Used by all other processes, and by other guests of the hypervisor.
     foreign: u64,
 }
 
-/// One process.
+/// The relevant fields of a process's `/proc/ID/stat`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Process {
     parent: u32,
-    /// Its ticks, with those of its children that have ended.
+    /// Its CPU time, including that of the exited children that it has waited for.
     ticks: u64,
 }
 
 impl Machine {
-    /// Begins to watch.
+    /// Starts the monitor thread.
     #[must_use]
     pub fn watch() -> Self {
         let lost = Arc::default();
@@ -70,10 +76,10 @@ impl Machine {
         }
     }
 
-    /// How much of the time between two moments was lost, to a look's precision.
+    /// The time lost between `from` and `to`, to the precision of a sample. Blocks for 400 ms.
     #[must_use]
     pub fn lost(&self, from: Instant, to: Instant) -> Duration {
-        // What has just passed is known at the next look.
+        // Wait for the sample that covers `to`.
         std::thread::sleep(2 * SLEEP * SLEEPS_A_LOOK);
         let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
         lost.iter().map(|lost| lost.within(from, to)).sum()
@@ -90,7 +96,8 @@ impl Drop for Machine {
 }
 
 impl Lost {
-    /// The share of it that lies between two moments; at most the time that it shares with them.
+    /// The part of this loss that falls between `from` and `to`, assuming that it is spread evenly
+    /// over its interval. It never exceeds the overlap of the two intervals.
     fn within(&self, from: Instant, to: Instant) -> Duration {
         let shared = self
             .to
@@ -100,23 +107,29 @@ impl Lost {
         if whole.is_zero() {
             return Duration::ZERO;
         }
+
         let share = shared.as_secs_f64() / whole.as_secs_f64();
         self.lost.mul_f64(share).min(shared)
     }
 }
 
+/// The monitor thread: appends one interval to `lost` for each sample, until `is_over` is set.
 fn watch(lost: &Mutex<Vec<Lost>>, is_over: &AtomicBool) {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let (mut from, mut used) = (Instant::now(), used());
     while !is_over.load(Ordering::Relaxed) {
+        // Wait for the next sample in short sleeps, each of which can reveal a pause.
         let mut stood_still = Duration::ZERO;
         for _ in 0..SLEEPS_A_LOOK {
             let began = Instant::now();
             std::thread::sleep(SLEEP);
             stood_still += overslept(began.elapsed());
         }
+
+        // A pause can also appear as steal time, so take the larger estimate and not the sum.
         let (to, now) = (Instant::now(), self::used());
         let taken = taken(used, now, cores).max(stood_still);
+
         let mut lost = lost.lock().unwrap_or_else(PoisonError::into_inner);
         lost.push(Lost {
             from,
@@ -127,7 +140,7 @@ fn watch(lost: &Mutex<Vec<Lost>>, is_over: &AtomicBool) {
     }
 }
 
-/// By how much a sleep was too long, if that means that the machine stood still.
+/// The overrun of a sleep if it is long enough to indicate a pause, and zero otherwise.
 fn overslept(slept: Duration) -> Duration {
     let late = slept.saturating_sub(SLEEP);
     if late < STOOD_STILL_FROM {
@@ -136,14 +149,14 @@ fn overslept(slept: Duration) -> Duration {
     late
 }
 
-/// What others took between two looks, as time of the whole machine.
+/// The foreign CPU time between two samples, divided by the number of cores.
 fn taken(before: Used, now: Used, cores: usize) -> Duration {
-    // It goes back when a process ends that nobody waits for.
+    // The total decreases when a process exits and no parent inherits its CPU time.
     let ticks = now.foreign.saturating_sub(before.foreign);
     TICK * u32::try_from(ticks).unwrap_or(u32::MAX) / u32::try_from(cores).unwrap_or(1)
 }
 
-/// What was used so far.
+/// Takes a sample from `/proc`. Skips processes that exit while it is being read.
 fn used() -> Used {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -155,7 +168,7 @@ fn used() -> Used {
     sum(std::process::id(), &processes.collect(), stolen(&stat))
 }
 
-/// Parts the ticks of all processes into those of `root` with its descendants, and the others.
+/// Splits the CPU time into that of `root`'s process tree, and the rest including `stolen`.
 fn sum(root: u32, processes: &BTreeMap<u32, Process>, stolen: u64) -> Used {
     let mut used = Used {
         own: 0,
@@ -171,27 +184,33 @@ fn sum(root: u32, processes: &BTreeMap<u32, Process>, stolen: u64) -> Used {
     used
 }
 
+/// Whether process `id` is `root` or one of its descendants.
 fn is_below(root: u32, id: u32, processes: &BTreeMap<u32, Process>) -> bool {
     let parent = |id: &u32| processes.get(id).map(|process| process.parent);
-    // A chain of parents ends at process 0; the bound is against one that changed while it was
-    // read.
+    // A chain of parents ends at process 0. The limit guards against a cycle, which can appear if
+    // processes change while `/proc` is being read.
     std::iter::successors(Some(id), parent)
         .take(processes.len())
         .any(|id| id == root)
 }
 
-/// A process from its `/proc/ID/stat`; none for a thread of the kernel, which works for everybody.
+/// Parses `/proc/ID/stat`. Returns `None` for a kernel thread, which may be working for the test.
 fn process(stat: &str) -> Option<Process> {
-    /// Where things stand behind the name, which may hold anything.
+    /// The index of the parent's id among the fields after the process name.
     const PARENT: usize = 1;
+    /// The indexes of `utime`, `stime`, `cutime` and `cstime`.
     const TICKS: std::ops::RangeInclusive<usize> = 11..=14;
+    /// The id of `kthreadd`, the parent of all kernel threads.
     const KERNEL: u32 = 2;
+
+    // The line is `ID (NAME) FIELDS`. The name may contain anything, so split at the last `)`.
     let id: u32 = stat.split(' ').next()?.parse().ok()?;
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let parent = fields.get(PARENT)?.parse().ok()?;
     if id == KERNEL || parent == KERNEL {
         return None;
     }
+
     let ticks = fields.get(TICKS)?.iter().map(|ticks| ticks.parse::<u64>());
     Some(Process {
         parent,
@@ -199,19 +218,19 @@ fn process(stat: &str) -> Option<Process> {
     })
 }
 
-/// What the host gave to other guests, from `/proc/stat`.
+/// The steal time in `/proc/stat`: the ticks that the hypervisor gave to other guests.
 fn stolen(stat: &str) -> u64 {
     let all = stat.lines().next().unwrap_or_default();
     let steal = all.split_whitespace().nth(8);
     steal.and_then(|ticks| ticks.parse().ok()).unwrap_or(0)
 }
 
-/// The parts of the watch, to be tested where tests are: the harness has none.
+/// Exposes the calculations to the crash tests, since this crate has no tests of its own.
 pub mod parts {
     use super::{BTreeMap, Duration, Process, Used};
 
-    /// What a machine of so many cores lost between two looks at `/proc/stat` and at each process'
-    /// own.
+    /// The foreign CPU time per core between two samples. Each sample is the text of `/proc/stat`
+    /// and of every process's `/proc/ID/stat`.
     #[must_use]
     pub fn taken(
         root: u32,
@@ -231,7 +250,7 @@ pub mod parts {
         super::sum(root, &processes, super::stolen(all))
     }
 
-    /// By how much a sleep of the watch was too long, as it counts.
+    /// The part of a sleep that counts as a pause of the machine.
     #[must_use]
     pub fn overslept(slept: Duration) -> Duration {
         super::overslept(slept)

@@ -6,7 +6,7 @@ use super::rig::{Answer, Node};
 use super::unauthenticated::TOKEN;
 use super::users::kind;
 
-/// Somebody who asks, always in one account: that of the token if there is no other.
+/// A client that acts in one account, by default that of its token.
 pub(super) struct Client<'a> {
     pub(super) node: &'a Node,
     pub(super) token: String,
@@ -49,7 +49,7 @@ impl Client<'_> {
     }
 }
 
-/// Whoever has the token of the node, in an account.
+/// A client with the node's operator token, acting in an account.
 pub(super) fn operator<'a>(node: &'a Node, account: &'static str) -> Client<'a> {
     Client {
         node,

@@ -37,7 +37,7 @@ async fn furnish(client: &Client<'_>) {
     }
 }
 
-/// Asks every route, what deletes last, and tells who was refused for lack of rights.
+/// Calls every route, deletions last, and returns the routes that were refused for lack of rights.
 async fn refused(client: &Client<'_>, place: impl Fn(String) -> String) -> Vec<&'static str> {
     let mut refused = Vec::new();
     for route in deletions_last() {
@@ -74,7 +74,7 @@ async fn whoever_may_do_everything_at_home_may_do_nothing_elsewhere_by_any_route
     };
     let needs_something = all_that(|id| !needed(id).is_empty());
     assert_eq!(refused(&abroad, |path| path).await, needs_something);
-    // The same things, named in the path.
+    // The same resources, with the account in the path.
     let named = |path: String| {
         ["topics/", "queues/", "users/"]
             .iter()
@@ -228,7 +228,7 @@ async fn each_account_has_alarms_on_its_own_things() {
     let all = broker.names("/v1/alarms").await;
     assert!(own.contains(&"queue-waits".to_owned()) && !own.contains(&"node-down".to_owned()));
     assert!(all.contains(&"node-down".to_owned()) && !all.iter().any(|it| it.contains(':')));
-    // It can name its own things in full, and nothing else.
+    // It can name its own resources in full, and no others.
     for (names, code) in [("222222222222:*", "other_account"), ("123456789012:w*", "")] {
         let rule = json!({"metric": "queue.ready", "threshold": 9, "match": names});
         let put = operator(&node, SHOP).put("/v1/alarms/b", &rule).await;
@@ -383,7 +383,7 @@ async fn an_account_holds_as_many_bytes_as_it_may() {
     for path in [to_queue, to_topic] {
         send(path).await.fails(429, "account_full");
     }
-    // What others hold does not count.
+    // The usage of other accounts does not count.
     let own = operator(&node, "");
     own.put("/v1/queues/work", &json!({})).await.expect(201);
     own.ask("POST", to_queue, &large).await.expect(200);
@@ -459,6 +459,6 @@ async fn a_subscription_leads_to_a_queue_of_another_account_as_long_as_that_lets
     };
     publish().await.expect(200);
     assert_eq!(received().await, 1);
-    // Nobody can keep a queue that is somebody else's.
+    // One account cannot block the deletion of another account's queue.
     bank.ask("DELETE", "/v1/queues/pay", "").await.expect(204);
 }

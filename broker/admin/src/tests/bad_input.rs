@@ -1,5 +1,5 @@
-//! Bad input, as a table: what is sent, and the status and code that it gets. After all of it the
-//! next request is served as if nothing had been.
+//! A table of invalid requests, with the expected status and error code of each. Afterwards, the
+//! node must still serve requests normally.
 
 use serde_json::{Value, json};
 

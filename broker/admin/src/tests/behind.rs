@@ -1,4 +1,4 @@
-//! A node whose catalog is behind: what was acknowledged through another node holds here at once.
+//! A node with a stale catalog must reflect at once the changes that another node has acknowledged.
 
 use millrace_gateway::GatewayConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};

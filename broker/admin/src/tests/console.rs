@@ -92,7 +92,7 @@ async fn lists_have_counters_when_they_are_asked_for() {
         assert_eq!(counters(&found), [json!({"parked": 1})], "{path}");
         assert_eq!(counters(&items(path).await), [Value::Null], "{path}");
     }
-    // What a list shows can be sent back.
+    // A listed item is valid as the body of an update.
     let shown = items("/v1/subscriptions?usage=true").await[0].clone();
     assert_eq!(shown["topic"], "orders");
     node.update(subscription, &shown).await;

@@ -1,4 +1,4 @@
-//! Bodies in gzip and zstd, and answers in gzip.
+//! Request bodies in gzip and zstd, and responses in gzip.
 
 use std::io::Write as _;
 
@@ -135,7 +135,7 @@ async fn assert_expansion_is_refused(mib: usize) {
     assert_eq!(answer.header_text("retry-after"), "1");
 }
 
-/// The document of an answer in gzip.
+/// The JSON body of a gzip response.
 fn decoded(answer: &Answer) -> Value {
     assert_eq!(answer.header_text("content-encoding"), "gzip");
     answer.decoded().json()

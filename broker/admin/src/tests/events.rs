@@ -273,8 +273,8 @@ async fn a_schema_is_checked_with_pointers_or_only_warned_of() {
     assert_eq!(node.receive().await.len(), 2);
 }
 
-/// How many other requests the one thread of this test answers while it publishes numbers of so
-/// many bytes under a schema.
+/// How many other requests the test's single thread serves during a publish of `bytes` bytes of
+/// numbers to a topic with a schema.
 async fn answered_beside(node: &Node, bytes: usize) -> usize {
     let numbers = format!("[{}1]", "1,".repeat(bytes / 2));
     let mut publish = pin!(node.call("POST", TOPIC, &BINARY, numbers));

@@ -1,4 +1,4 @@
-//! A node before several data groups: what clients see is the same.
+//! A node with several data groups behaves the same for its clients.
 
 use millrace_gateway::GatewayConfig;
 use millrace_model::{GroupId, ReplicatedLog as _};

@@ -1,4 +1,4 @@
-//! HTTP/2 without TLS, written by hand: clients that break its rules, and what they could hold open.
+//! Raw HTTP/2 without TLS: clients that violate the protocol, or try to hold resources open.
 
 use std::time::Duration;
 
@@ -95,7 +95,7 @@ async fn the_protocol_is_detected_however_the_first_bytes_arrive() {
     assert_eq!((stream, head[0]), (1, 0x88), "`:status 200`");
     let (_, body) = next(&mut connection, DATA).await;
     assert!(body.starts_with(b"{"), "{body:?}");
-    // What begins in the same way may still be HTTP/1.
+    // A request that starts like the HTTP/2 preface may still be HTTP/1.
     let mut other = server.send(b"P").await;
     tokio::time::sleep(Duration::from_millis(20)).await;
     let rest = b"OST /livez HTTP/1.1\r\nhost: x\r\n\r\n";

@@ -1,5 +1,5 @@
-//! A request with an `Idempotency-Key` is answered as it was at first, whatever would be said of
-//! its events by now.
+//! A retry with an `Idempotency-Key` gets the original response, even if its events would now be
+//! handled differently.
 
 use millrace_model::GroupId;
 use proptest::collection::vec;
@@ -41,8 +41,7 @@ async fn attempt(node: &Node, path: &str, single: Option<usize>) -> Answer {
     }
 }
 
-/// The answer that a request with a key stands by once it was given: one by which an event was
-/// accepted.
+/// The first response that accepted an event. Every retry with the same key must repeat it.
 #[derive(Default)]
 struct First(Option<(u16, Value)>);
 
@@ -57,7 +56,7 @@ impl First {
     }
 }
 
-/// What topic and plugin say of events at the moment.
+/// The current verdicts of the topic and the plugin on events.
 #[derive(Clone, Debug)]
 struct Verdicts {
     largest: usize,
@@ -101,7 +100,7 @@ impl Verdicts {
     }
 }
 
-/// What becomes of a queue between two attempts.
+/// A change to a queue between two attempts.
 #[derive(Clone, Copy, Debug)]
 enum Turn {
     /// It takes so many entries, and events of so many bytes.
@@ -154,7 +153,7 @@ fn run(test: impl Future<Output = ()>) {
 }
 
 proptest! {
-    // Each case serves many requests: a sixteenth of what PROPTEST_CASES asks for.
+// Each case makes many requests, so run a sixteenth of PROPTEST_CASES.
     #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 16))]
 
     #[test]
@@ -185,7 +184,7 @@ proptest! {
                     turn.take(&node).await;
                 }
                 let answer = attempt(&node, QUEUE, single).await;
-                // A queue that is in no group for long is told to be on its way.
+// A request for a queue that stays between groups for long gets `queue_moving`.
                 if answer.code() != "queue_moving" {
                     first.check(&answer);
                 }

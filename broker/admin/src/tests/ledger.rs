@@ -55,20 +55,20 @@ impl Group {
     }
 }
 
-/// What the node sees of a node.
+/// An in-memory stand-in for the cluster.
 pub(super) struct MemoryLedger {
     clock: Clock,
     groups: Mutex<Vec<Group>>,
     arrived: Notify,
     /// Each receive that is under way holds a clone.
     pub(super) receiving: Arc<()>,
-    /// What every commit answers, while it is set.
+    /// While set, every commit fails with this error.
     outage: Mutex<Option<Unavailable>>,
-    /// How many publishes are still to be told that their plan is stale.
+    /// How many more publishes are refused with a stale plan.
     stale: Mutex<usize>,
     /// Whether every wait for deliveries between groups times out.
     pub(super) relays_late: Mutex<bool>,
-    /// Whether nobody hands over what moves.
+    /// Whether the handover of moving queues is suspended.
     holds: Mutex<bool>,
     /// The old catalog that this node still has, until it asks for a fresh one or learns that its
     /// own is old.
@@ -109,7 +109,7 @@ impl MemoryLedger {
         *self.outage.lock().unwrap() = outage;
     }
 
-    /// Tells the next publishes that their plan is stale.
+    /// Refuses the next publishes with a stale plan.
     pub(super) fn make_stale(&self, publishes: usize) {
         *self.stale.lock().unwrap() = publishes;
     }
@@ -193,7 +193,7 @@ impl MemoryLedger {
         self.run(group, &Proposal::bare(Command::Tick))?;
         let leases = match self.run(group, &Proposal::bare(Command::Receive(receive)))? {
             Outcome::Received(leases) => leases,
-            // As the cluster tells whoever waits.
+            // The cluster returns the same refusal to a waiting receive.
             Outcome::Refused(Refusal::QueueMoving(queue)) => {
                 return Ok(Err(Refusal::QueueNotFound(queue)));
             }
@@ -215,7 +215,7 @@ impl MemoryLedger {
     }
 }
 
-/// Tells all data groups what changed in the catalog.
+/// Makes all data groups adopt the changes of the catalog.
 fn adopt(at: Timestamp, groups: &mut [Group]) {
     let (meta, data) = groups.split_first_mut().expect("group 0");
     for (id, group) in (1..).map(GroupId).zip(data) {
@@ -246,7 +246,7 @@ fn hand_over(at: Timestamp, groups: &mut [Group]) {
     adopt(at, groups);
 }
 
-/// Lets leave what is to move, when nothing is left of an earlier stay.
+/// Starts the pending moves, once the remains of a queue's earlier stay in a group are gone.
 fn leave(at: Timestamp, groups: &mut [Group]) {
     for group in &mut groups[1..] {
         while group.machine.next_due().is_some_and(|due| due <= at) {
@@ -268,7 +268,7 @@ fn departures(groups: &[Group]) -> Vec<Departure> {
         .collect()
 }
 
-/// Hands the next part of a queue over: what it needs then.
+/// Hands over the next part of a queue, and returns its next step.
 fn hand_part_over(
     at: Timestamp,
     groups: &mut [Group],
@@ -293,7 +293,7 @@ fn hand_part_over(
     }
 }
 
-/// Carries what waits from each data group to each other one.
+/// Relays the pending deliveries between all data groups.
 fn carry(at: Timestamp, groups: &mut [Group]) {
     for from in 1..groups.len() {
         for to in 1..groups.len() {
@@ -348,7 +348,7 @@ impl ReplicatedLog for MemoryLedger {
         Box::pin(async move { self.run(group, &proposal) })
     }
 
-    /// This ledger carries deliveries between groups within each commit, unless it is told to fail.
+    /// This ledger relays deliveries between groups within each commit, unless it is set to fail.
     fn relayed(&self, _: GroupId, _: Relay) -> BoxFuture<'_, Result<(), Unavailable>> {
         let is_late = *self.relays_late.lock().unwrap();
         Box::pin(async move {

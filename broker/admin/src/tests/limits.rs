@@ -1,4 +1,4 @@
-//! What topics and queues limit, and requests that come late or again.
+//! The limits of topics and queues, and late or repeated requests.
 
 use std::time::Duration;
 
@@ -148,7 +148,7 @@ async fn an_idle_queue_is_deleted_with_its_subscription() {
     node.update("/v1/queues/work", &queue).await;
     let _supervisor = delete_idle_queues(&node);
     pass(&node, 50).await;
-    // Whoever asks uses the queue, also if there is nothing in it.
+    // A receive counts as use of the queue, even if the queue is empty.
     received(&node, json!({})).await;
     pass(&node, 50).await;
     node.get("/v1/queues/work").await.expect(200);

@@ -1,5 +1,6 @@
-//! Every route, asked by everybody: nobody, whoever has a wrong token, users with each policy that
-//! every broker has, and restricted keys. What has to come follows from [`NEEDED`] and the policies.
+//! Calls every route as every kind of client: without a token, with a wrong token, as a user with
+//! each built-in policy, and with restricted keys. [`NEEDED`] and the policies give the expected
+//! results.
 //!
 //! `tests/integration/auth/effects/matrix.rs` continues this from routes to their effects.
 
@@ -16,7 +17,7 @@ use super::unauthenticated::{TOKEN, closed};
 use super::users::{ask, path};
 use crate::routes;
 
-/// What each route needs, with the names of [`path`] and the bodies of [`ask`].
+/// The rights that each route requires, with the names of [`path`] and the bodies of [`ask`].
 #[rustfmt::skip]
 const NEEDED: &[(&str, &[&str])] = &[
     ("list_topics", &["topic:list topic/*"]),
@@ -219,7 +220,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("delete_topic_policy", &["topic:put_policy topic/orders"]),
 ];
 
-/// What needs no token.
+/// The routes that require no token.
 const OPEN: [&str; 10] = [
     "get_front_page",
     "live",
@@ -233,8 +234,8 @@ const OPEN: [&str; 10] = [
     "get_docs_file",
 ];
 
-/// What a key with a restriction cannot do, whatever the restriction allows: it could make one
-/// without.
+/// The routes that a restricted key can never use, since they would let it create an unrestricted
+/// key.
 const RIGHTS: [&str; 16] = [
     "put_user",
     "delete_user",
@@ -259,7 +260,7 @@ pub(super) fn needed(route: &str) -> &'static [&'static str] {
     found.map_or_else(|| panic!("NEEDED lacks {route}"), |(_, requests)| *requests)
 }
 
-/// Whether whoever has all of these policies, each of which takes away, may use a route.
+/// Whether a client that is limited by all of these policies may use a route.
 pub(super) fn may(policies: &[&str], route: &str) -> bool {
     let may_do = |access: &&str| {
         let (action, thing) = access.split_once(' ').expect("an action and a thing");
@@ -348,7 +349,7 @@ async fn whoever_has_no_good_token_gets_nothing_but_what_is_open() {
     }
 }
 
-/// Asks every route with a token, and compares who is refused with what `may` says.
+/// Calls every route with a token, and compares the refusals with `may`.
 async fn compare_token(node: &Node, token: &str, whose: &str, may: impl Fn(&str) -> bool) {
     let ask = async |route: &Route| ask(node, token, route).await;
     compare(ask, whose, may).await;
@@ -420,7 +421,7 @@ async fn a_restricted_key_may_do_what_both_allow() {
     }
 }
 
-/// What the policy of a queue gives to `probe`: most of what can be done with a queue.
+/// The actions that a queue's policy grants to `probe`: most of the actions on a queue.
 const SHARED: [&str; 10] = [
     "get", "put", "receive", "ack", "nack", "reject", "extend", "peek", "purge", "redrive",
 ];

@@ -1,4 +1,4 @@
-//! What requests take of the node's memory beside their bodies, and what they give back.
+//! The memory that requests reserve beyond their bodies, and its release.
 
 use futures::poll;
 use millrace_service::Limits;
@@ -10,7 +10,7 @@ const TOPIC: &str = "/v1/topics/orders/messages";
 const SEND: &str = "/v1/queues/work/messages";
 const TEXT: &[(&str, &str)] = &[("content-type", "text/plain")];
 
-/// A node whose topic leads to so many queues, with room for so many bytes of requests.
+/// A node whose topic delivers to `queues` queues, with a memory budget of `bytes` for requests.
 async fn fan_out(queues: usize, bytes: usize) -> Node {
     let node = Node::with(Limits {
         request_bytes: bytes,
@@ -33,7 +33,7 @@ async fn fan_out(queues: usize, bytes: usize) -> Node {
 async fn a_small_event_for_many_queues_takes_the_memory_of_its_deliveries() {
     let node = fan_out(20, 3_072).await;
     node.submit(TOPIC, TEXT, "x").await;
-    // Each request has what it took back: they add up only while they are in flight.
+    // Each request releases its memory, so reservations add up only while they are in flight.
     node.submit(TOPIC, TEXT, "x").await;
     let node = fan_out(20, 640).await;
     let refused = node.call("POST", TOPIC, TEXT, "x").await;

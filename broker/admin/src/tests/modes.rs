@@ -1,5 +1,5 @@
-//! One idea of what JSON is, in whatever mode an event comes: what is taken is read by filters and
-//! schemas, and the rest is refused with its place.
+//! All content modes accept the same JSON. Filters and schemas can read every accepted event, and
+//! the others are refused with the position of the error.
 
 use millrace_gateway::{GatewayConfig, HeaderEncoding};
 use millrace_model::limit::DATA_LEVELS_MAX;

@@ -128,7 +128,7 @@ async fn requests_wait_for_a_queue_that_moves_and_give_up_after_a_while() {
         let detail = refused.json()["detail"].to_string();
         assert!(detail.contains("work"), "{path}: {detail}");
     }
-    // Begun, it serves all but what has not come.
+    // Once the move has begun, the queue serves everything except entries that have not arrived.
     node.ledger.begin_moves();
     assert_eq!(send(&node, "two", &[]).await, 2);
     assert_eq!(node.receive().await, Vec::<Value>::new(), "the order stays");

@@ -1,4 +1,4 @@
-//! Health, metrics, the cluster, and how outages are told.
+//! Health, metrics, the cluster, and how outages are reported.
 
 use millrace_gateway::GatewayConfig;
 use millrace_model::Unavailable;

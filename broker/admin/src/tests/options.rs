@@ -1,4 +1,4 @@
-//! `OPTIONS`, and what web pages and webhooks are told.
+//! `OPTIONS`, and the responses to web pages and webhooks.
 
 use millrace_gateway::GatewayConfig;
 
@@ -93,7 +93,7 @@ async fn web_pages_of_the_origins_allowed_may_ask_and_no_others() {
     assert_eq!(other.header_text("access-control-allow-origin"), "");
     assert_eq!(other.header_text("access-control-allow-methods"), "");
     assert_eq!(other.header_text("vary"), "origin");
-    // Answers and refusals alike.
+    // This applies to successful responses and to errors.
     let page = [("origin", "http://localhost:3000")];
     for (path, status) in [
         ("/v1/queues", 200),
@@ -165,7 +165,7 @@ async fn a_page_of_another_site_cannot_purge_a_queue() {
 
 #[tokio::test]
 async fn a_page_whose_name_leads_to_this_machine_reads_nothing() {
-    // Browsers send no `Origin` with what such a page reads: it is of the same origin.
+    // Browsers send no `Origin` when such a page reads, since the request is same-origin.
     let config = |tokens| GatewayConfig {
         is_local: true,
         cors_origins: vec!["http://broker.internal:7440".to_owned()],

@@ -1,4 +1,4 @@
-//! A router without a sandbox: filters are real, and a plugin does what its configuration says.
+//! A router without a sandbox: filters are real, and plugins are scripted by their configuration.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Plugin versions, their bindings, and what they do to events.
+//! Plugin versions, their bindings, and their effects on events.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ const WASM: &[(&str, &str)] = &[("content-type", "application/wasm")];
 const VERSION: &str = "/v1/plugins/router/versions/1.2.0";
 const COMPONENT: &[u8] = b"\0asm\x0d and more";
 
-/// Whoever may store nothing does not learn which plugins the broker would take.
+/// A client without the right to upload must not learn which plugins the broker would accept.
 #[tokio::test]
 async fn rights_are_asked_for_before_signatures() {
     let key = "-----BEGIN PUBLIC KEY-----\n\

@@ -44,7 +44,7 @@ async fn a_deny_in_a_queue_policy_binds_every_user() {
     let denial = json!({ "effect": "deny", "principals": ["*"], "actions": ["queue:purge"] });
     share(&node, "queues/work", denial).await.expect(201);
     purge().await.expect(403);
-    // Whoever needs no token is not asked.
+    // A client that needs no token is not checked.
     node.invoke("/v1/queues/work/purge", &json!({})).await;
 }
 

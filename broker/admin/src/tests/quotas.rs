@@ -120,7 +120,7 @@ async fn users_share_the_limits_of_their_account_and_a_host_limits_its_guests() 
     assert_eq!(taken(&node, &root, SEND, &json!(1)).await, 2);
 }
 
-/// The answer to a request over a socket.
+/// Sends a GET over a socket, and returns the response.
 async fn get(stream: &mut TcpStream, bearer: &str, path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nauthorization: {bearer}\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("sent");

@@ -202,7 +202,7 @@ impl Node {
         self.call("POST", path, headers, body).await.with(200)
     }
 
-    /// Sends a request, and checks the answer against the served document.
+    /// Sends a request, and checks the response against the served OpenAPI document.
     pub(super) async fn call(
         &self,
         method: &str,

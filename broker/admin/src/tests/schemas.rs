@@ -1,4 +1,4 @@
-//! Schemas of topics: each draft by its own rules, patterns of ECMA 262, and what is refused.
+//! Schemas of topics: each draft by its own rules, ECMA 262 patterns, and refusals.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ async fn topic(node: &Node, schema: &Value) -> Answer {
         .await
 }
 
-/// Publishes data under a schema: what came of it.
+/// Publishes data under a schema, and returns the status.
 async fn publish(node: &Node, data: &Value) -> u16 {
     let path = "/v1/topics/orders/messages";
     let answer = node.call("POST", path, JSON, data.to_string()).await;

@@ -13,7 +13,7 @@ fn secured() -> Node {
     node
 }
 
-/// What a browser keeps of a session.
+/// The session state that a browser stores.
 struct Browser {
     cookie: String,
     session: String,

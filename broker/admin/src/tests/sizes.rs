@@ -19,7 +19,7 @@ const VERSION: &str = "/v1/plugins/p/versions/1";
 
 const NONE: &[(&str, &str)] = &[];
 
-/// A body that does not say how long it is.
+/// A body without a declared length.
 fn chunked(
     path: &str,
     content_type: &str,

@@ -81,7 +81,7 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
         }
     }
     assert_eq!((served, refused), (1, 19));
-    // All of them have read by now, and what found no room went back.
+    // All have read by now, and the messages that exceeded the memory budget were returned.
     let messages = server.node.receive().await;
     assert_eq!(messages.len(), 8);
 }
@@ -173,7 +173,7 @@ async fn the_listen_backlog_is_as_long_as_the_kernel_allows() {
     let allowed: usize = allowed.trim().parse().expect("a number");
     let listener = listen((Ipv4Addr::LOCALHOST, 0).into()).expect("a port");
     let address = listener.local_addr().expect("an address");
-    // Nobody accepts, so a connection stays in the backlog even after its client has closed it.
+    // Nothing accepts, so a connection stays in the backlog even after its client has closed it.
     for _ in 0..allowed.min(1_500) {
         connect(address);
     }

@@ -1,5 +1,5 @@
-//! The node on a real socket: what a client could hold open is bounded, and a bad request costs one
-//! answer.
+//! The node on a real socket: a client can hold only bounded resources, and a bad request costs one
+//! response.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl Server {
     }
 }
 
-/// Reads one answer: its head as text, and its body by its length.
+/// Reads one response: its head as text, and its body by its length.
 pub(super) async fn answer(stream: &mut TcpStream) -> String {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -108,8 +108,8 @@ async fn requests_may_be_pipelined() {
     }
 }
 
-/// Sends a head that cannot be read, and checks that the answer is a problem as any other, the last
-/// on its connection.
+/// Sends a malformed head, and checks that the response is an ordinary problem document and closes
+/// the connection.
 async fn is_refused(server: &Server, request: &[u8], status: u16, code: &str) {
     let mut stream = server.connect().await;
     stream.write_all(request).await.expect("the node reads on");
@@ -153,7 +153,7 @@ async fn heads_that_cannot_be_read_get_a_problem_and_the_next_client_is_served()
     ] {
         is_refused(&server, malformed.as_bytes(), 400, "malformed_request").await;
     }
-    // Behind answers of ours on the same connection.
+    // A malformed request that follows valid ones on the same connection.
     let mut stream = server.send([LIVE, LIVE, b"GET\r\n\r\n"].concat()).await;
     for status in ["200", "200", "400"] {
         let text = answer(&mut stream).await;
@@ -346,7 +346,7 @@ async fn a_client_that_does_not_read_loses_its_connection() {
         ..GatewayConfig::default()
     };
     let server = server(config).await;
-    // Far more answers than the buffers of both ends hold.
+    // Far more responses than the buffers of both ends hold.
     let openapi = b"GET /openapi.json HTTP/1.1\r\nhost: x\r\n\r\n".repeat(500);
     let deaf = server.send(openapi).await;
     let mut next = server.send(LIVE).await;

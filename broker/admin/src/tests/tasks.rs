@@ -1,4 +1,4 @@
-//! What goes on by itself when it was asked for: who may end it, and what a bug does to it.
+//! Background tasks that a request starts: who may cancel them, and how a bug affects them.
 
 use std::time::Duration;
 
@@ -92,7 +92,7 @@ async fn only_so_many_can_follow_tasks_at_one_time() {
             .observe()
             .open_live_stream(Principal::new(ann, None))
     };
-    // One user leaves room for others.
+    // One user cannot take all the capacity.
     let mut looking: Vec<_> = std::iter::from_fn(|| ann().ok()).collect();
     assert_eq!(looking.len(), limit::LIVE_STREAMS_MAX / 2);
     let others = std::iter::from_fn(|| service.observe().open_live_stream(Principal::BROKER).ok());

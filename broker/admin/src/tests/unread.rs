@@ -1,5 +1,5 @@
-//! Clients that write all of their request before they look for an answer, and clients that send no
-//! more.
+//! Clients that write their whole request before they read the response, and clients that stop
+//! sending.
 
 use millrace_gateway::GatewayConfig;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Who may do what: users, keys and policies.
+//! Access control: users, keys and policies.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::docs;
 use super::rig::{Answer, Node};
 use crate::routes;
 
-/// What everybody may ask.
+/// The routes that every user may call.
 const OPEN: [&str; 17] = [
     "list_routing_changes",
     "convert_policy",
@@ -152,7 +152,7 @@ pub(super) async fn as_user(
     node.call(method, path, &headers, body.to_owned()).await
 }
 
-/// The header that says what a body is, if there is one.
+/// The content type header for a body, if there is one.
 pub(super) fn kind(body: &str) -> Option<(&'static str, &'static str)> {
     let kind = match body {
         "" => return None,
@@ -163,7 +163,7 @@ pub(super) fn kind(body: &str) -> Option<(&'static str, &'static str)> {
     Some(("content-type", kind))
 }
 
-/// The path of a route, with names of things.
+/// The path of a route, with resource names filled in.
 pub(super) fn path(route: &Route) -> String {
     let names = [
         ("{topic}", "orders"),

@@ -26,7 +26,7 @@ impl ClusterAdmin for MemoryLedger {
         Box::pin(async { self.status() })
     }
 
-    /// What is in memory only has nothing to send.
+    /// An in-memory ledger has an empty backup.
     fn backup(&self) -> BoxFuture<'_, Result<Box<dyn Pieces>, Unavailable>> {
         struct Nothing;
         impl Pieces for Nothing {
@@ -41,7 +41,6 @@ impl ClusterAdmin for MemoryLedger {
         Box::pin(async { Ok(ClusterPlan::default()) })
     }
 
-    /// A node alone: it can add nobody, and hand over to nobody.
     fn admit_move(
         &self,
         request: MoveRequest,
@@ -50,6 +49,7 @@ impl ClusterAdmin for MemoryLedger {
         Box::pin(async move { Ok((request.resources, to)) })
     }
 
+    /// Simulates a single node: each membership change has a fixed result.
     fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), ChangeError>> {
         let answer = match change {
             MemberChange::Add { node: 2, .. } => Ok(()),
