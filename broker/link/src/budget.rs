@@ -63,7 +63,7 @@ impl Budget {
 
     /// A permit for one more request. The first one is free, so that no link starves another.
     pub(crate) fn permit(&self, in_flight: usize) -> Option<Charge> {
-        let units = usize::from(in_flight > 0) * REQUEST_UNIT;
+        let units = if in_flight > 0 { REQUEST_UNIT } else { 0 };
         self.shared.requests.try_take(self.holder, units).ok()
     }
 

@@ -48,8 +48,8 @@ impl Transport for HttpClient {
         request: Request<Full<Bytes>>,
     ) -> BoxFuture<'_, Result<Response<ResponseBody>, String>> {
         Box::pin(async {
-            let response = self.request(request).await.map_err(|it| cause(&it))?;
-            Ok(response.map(|body| body.map_err(|it| cause(&it)).boxed_unsync()))
+            let response = self.request(request).await.map_err(|error| cause(&error))?;
+            Ok(response.map(|body| body.map_err(|error| cause(&error)).boxed_unsync()))
         })
     }
 }
@@ -138,33 +138,44 @@ impl Client {
     /// Builds a failure from the remote side's error code and text. Credentials are redacted from
     /// both, because AWS quotes them, and the text stays out of logs.
     pub(crate) fn failure(&self, code: &str, detail: &str, text: &str) -> Failure {
-        // A code is shown without `peek` and is logged, so it is a name or a small number.
-        let is_word = |it: char| it.is_ascii_alphabetic() || "._-".contains(it);
+        // SQS puts a namespace and `#` before its codes.
         let code = self.redact(code.rsplit('#').next().unwrap_or_default());
-        let is_code = (1..=64).contains(&code.len()) && code.chars().all(is_word)
-            || code.parse::<u16>().is_ok();
-        let code = if is_code { &code } else { "remote_error" };
+
+        // A code is shown without `peek` and is logged, so it must be a name or a small number.
+        let is_name_char = |letter: char| letter.is_ascii_alphabetic() || "._-".contains(letter);
+        let is_name = (1..=64).contains(&code.len()) && code.chars().all(is_name_char);
+        let is_safe = is_name || code.parse::<u16>().is_ok();
+        let code = if is_safe { &code } else { "remote_error" };
+
         Failure::new(code, detail).quoting(&self.redact(text))
     }
 
+    /// Replaces the link's credentials in `text`, even if they are encoded.
     pub(crate) fn redact(&self, text: &str) -> String {
         // Replacing a dummy value such as `a` would garble the text.
-        let secrets = self.credentials.values().filter(|it| it.len() >= 8);
-        let forms = secrets.clone().flat_map(|it| {
-            let encoded = form_urlencoded::byte_serialize(it.as_bytes()).collect();
-            [it.clone(), encoded, it.replace('/', "\\/")]
+        let secrets = self.credentials.values().filter(|secret| secret.len() >= 8);
+        let encodings = secrets.clone().flat_map(|secret| {
+            let url_encoded = form_urlencoded::byte_serialize(secret.as_bytes()).collect();
+            [secret.clone(), url_encoded, secret.replace('/', "\\/")]
         });
+
         // Other encodings leave letters and digits as they are, so hide long runs of them too.
-        let runs = secrets.flat_map(|it| it.split(|it: char| !it.is_ascii_alphanumeric()));
-        let forms = forms.chain(runs.filter(|it| it.len() >= 6).map(str::to_owned));
-        forms.fold(text.to_owned(), |text, form| text.replace(&form, "***"))
+        let runs = secrets
+            .flat_map(|secret| secret.split(|letter: char| !letter.is_ascii_alphanumeric()))
+            .filter(|run| run.len() >= 6)
+            .map(str::to_owned);
+
+        encodings
+            .chain(runs)
+            .fold(text.to_owned(), |text, secret| text.replace(&secret, "***"))
     }
 
+    /// Sends a request with the link's headers, and reads the response within `limits`.
     pub(crate) async fn send(
         &self,
         request: Builder,
         body: Vec<u8>,
-        expect: Expect,
+        limits: Expect,
     ) -> Result<Reply, Failure> {
         let request = request
             .header(USER_AGENT, concat!("millrace/", env!("CARGO_PKG_VERSION")))
@@ -172,51 +183,66 @@ impl Client {
             .body(Full::from(body))
             .map_err(|error| Failure::new("invalid_url", error.to_string()))?;
         let server = origin(request.uri());
-        let unreachable = |why: &str| {
-            let detail = format!("cannot reach {server}: {}", self.redact(why));
-            Failure::new("unreachable", detail)
-        };
-        let exchange = async {
-            let response = self.transport.exchange(request).await;
-            let (head, body) = response.map_err(|it| unreachable(&it))?.into_parts();
-            if !head.status.is_success() {
-                let read = read(body, ERROR_BYTES_MAX).await;
-                return Err(self.refusal(&server, &head, read.unwrap_or_default()));
-            }
-            let too_large = || {
-                let detail = format!("{server} sent more than {} bytes", expect.bytes_max);
-                Failure::new("response_too_large", detail)
-            };
-            let declared = head.headers.get(CONTENT_LENGTH);
-            let bytes = declared.and_then(|it| it.to_str().ok()?.parse().ok());
-            let bytes = bytes.unwrap_or(expect.bytes_max);
-            if bytes > expect.bytes_max {
-                return Err(too_large());
-            }
-            let charge = Arc::new(self.budget.take(COPIES * bytes).await?);
-            match read(body, bytes).await.map_err(|it| unreachable(&it))? {
-                (_, true) => Err(too_large()),
-                (text, false) => Ok(Reply {
-                    text: text.into(),
-                    charge,
-                }),
-            }
-        };
-        let limit = TIMEOUT + Duration::from_secs(expect.wait_seconds.into());
-        let late = |_| {
-            Err(unreachable(&format!(
-                "no response within {} s",
-                limit.as_secs()
-            )))
-        };
-        tokio::time::timeout(limit, exchange)
+
+        let timeout = TIMEOUT + Duration::from_secs(limits.wait_seconds.into());
+        let exchange = self.exchange(request, &server, limits.bytes_max);
+        tokio::time::timeout(timeout, exchange)
             .await
-            .unwrap_or_else(late)
+            .unwrap_or_else(|_| {
+                let reason = format!("no response within {} s", timeout.as_secs());
+                Err(self.unreachable(&server, &reason))
+            })
     }
 
-    fn refusal(&self, server: &str, head: &Parts, (mut body, is_cut): (Vec<u8>, bool)) -> Failure {
-        if is_cut {
-            // A credential that the cut has split would not be recognized.
+    /// Sends a request to `server`, and reads a successful response of at most `bytes_max`.
+    async fn exchange(
+        &self,
+        request: Request<Full<Bytes>>,
+        server: &str,
+        bytes_max: usize,
+    ) -> Result<Reply, Failure> {
+        let unreachable = |reason: String| self.unreachable(server, &reason);
+        let response = self.transport.exchange(request).await;
+        let (head, body) = response.map_err(unreachable)?.into_parts();
+        if !head.status.is_success() {
+            let (text, is_truncated) = read(body, ERROR_BYTES_MAX).await.unwrap_or_default();
+            return Err(self.error_response(server, &head, text, is_truncated));
+        }
+
+        // Reserve memory before reading: for the declared length, or else for the limit.
+        let declared = head.headers.get(CONTENT_LENGTH);
+        let declared = declared.and_then(|value| value.to_str().ok()?.parse().ok());
+        let bytes = declared.unwrap_or(bytes_max);
+        if bytes > bytes_max {
+            return Err(too_large(server, bytes_max));
+        }
+        let charge = Arc::new(self.budget.take(COPIES * bytes).await?);
+
+        let (text, is_truncated) = read(body, bytes).await.map_err(unreachable)?;
+        if is_truncated {
+            return Err(too_large(server, bytes_max));
+        }
+        Ok(Reply {
+            text: text.into(),
+            charge,
+        })
+    }
+
+    fn unreachable(&self, server: &str, reason: &str) -> Failure {
+        let detail = format!("cannot reach {server}: {}", self.redact(reason));
+        Failure::new("unreachable", detail)
+    }
+
+    /// Builds the failure for a response whose status is not 2xx.
+    fn error_response(
+        &self,
+        server: &str,
+        head: &Parts,
+        mut body: Vec<u8>,
+        is_truncated: bool,
+    ) -> Failure {
+        // Redaction would miss a credential that is cut in two, so the last word is dropped below.
+        if is_truncated {
             body.truncate(ERROR_BYTES_MAX / 4);
         }
         let ErrorBody { code, detail } =
@@ -225,13 +251,14 @@ impl Client {
                 detail: String::from_utf8_lossy(&body).into_owned(),
             });
         let mut text = self.redact(&detail);
-        if is_cut {
+        if is_truncated {
             text.truncate(text.rfind(' ').unwrap_or(0));
         }
+
         let status = head.status.as_u16();
         let mut failure = self.failure(&code, &format!("{server} responded {status}"), &text);
         let seconds = head.headers.get(RETRY_AFTER);
-        let seconds = seconds.and_then(|it| it.to_str().ok()?.parse().ok());
+        let seconds = seconds.and_then(|value| value.to_str().ok()?.parse().ok());
         failure.retry_after = Duration::from_secs(seconds.unwrap_or(0));
         failure
     }
@@ -255,17 +282,22 @@ impl Client {
     where
         T: serde::de::DeserializeOwned + Send + 'static,
     {
-        self.parse(reply, |it| serde_json::from_slice(&it.text))
+        self.parse(reply, |reply| serde_json::from_slice(&reply.text))
             .await
     }
 }
 
-/// Reads at most `most` bytes, and returns whether the body has more.
-async fn read(mut body: ResponseBody, most: usize) -> Result<(Vec<u8>, bool), String> {
-    let mut text = Vec::with_capacity(most);
+fn too_large(server: &str, bytes_max: usize) -> Failure {
+    let detail = format!("{server} sent more than {bytes_max} bytes");
+    Failure::new("response_too_large", detail)
+}
+
+/// Reads at most `bytes_max` bytes, and returns whether the body has more.
+async fn read(mut body: ResponseBody, bytes_max: usize) -> Result<(Vec<u8>, bool), String> {
+    let mut text = Vec::with_capacity(bytes_max);
     while let Some(frame) = body.frame().await {
         let data = frame?.into_data().unwrap_or_default();
-        let fitting = data.len().min(most - text.len());
+        let fitting = data.len().min(bytes_max - text.len());
         text.extend_from_slice(&data[..fitting]);
         if fitting < data.len() {
             return Ok((text, true));
@@ -275,7 +307,7 @@ async fn read(mut body: ResponseBody, most: usize) -> Result<(Vec<u8>, bool), St
 }
 
 pub(crate) fn host(url: &Uri) -> &str {
-    url.authority().map_or("", |it| it.as_str())
+    url.authority().map_or("", |authority| authority.as_str())
 }
 
 /// The scheme, host and port.

@@ -19,10 +19,10 @@ use crate::status::Part;
 use crate::worker::Worker;
 use pull::{Pull, Puller};
 
-/// The pause after a receive that found nothing, and between two looks at a full destination.
+/// The pause after a receive that found nothing, and between two checks of a full destination.
 const EMPTY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The longest pause between two looks for waiting consumers.
+/// The longest pause between two checks for waiting consumers.
 const DEMAND_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How often the remote queue is counted.
@@ -31,11 +31,12 @@ const MONITOR_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a link waits for a full queue behind its topic before it tries another message.
 const DOUBT_MAX: Duration = Duration::from_secs(300);
 
+/// Starts the pulls of a link, and adapts their number and size.
 struct Driver {
     puller: Arc<Puller>,
-    flights: JoinSet<(Poll, Result<Pull, Failure>)>,
-    /// The messages that the receives in flight have asked for.
-    asked: u32,
+    in_flight: JoinSet<(Poll, Result<Pull, Failure>)>,
+    /// The number of messages that the receives in flight have requested.
+    requested: u32,
     /// The size of the next receive. It starts at one, and grows while all can be stored.
     batch: u32,
     /// The average size of the last messages.
@@ -48,12 +49,13 @@ struct Driver {
     backoff: Backoff,
 }
 
+/// Runs an inbound link until it is stopped.
 pub(crate) async fn run(worker: Arc<Worker>) {
     let puller = Arc::new(Puller::new(Arc::clone(&worker)));
     let mut driver = Driver {
         puller: Arc::clone(&puller),
-        flights: JoinSet::new(),
-        asked: 0,
+        in_flight: JoinSet::new(),
+        requested: 0,
         batch: if worker.config().on_demand {
             u32::MAX
         } else {
@@ -65,10 +67,12 @@ pub(crate) async fn run(worker: Arc<Worker>) {
         pace: worker.pace(),
         backoff: Backoff::default(),
     };
+
     let running = futures::future::join(driver.run(), monitor(&puller));
     tokio::join!(worker.unless_stopped(running), puller.keep_held());
+
     // Messages that were received are still stored and deleted.
-    driver.flights.join_all().await;
+    driver.in_flight.join_all().await;
     puller.release_held().await;
 }
 
@@ -79,9 +83,10 @@ impl Driver {
             let Err(failure) = self.pull_all(&worker).await;
             worker.client.rotate();
             sleep(worker.failed(Part::Remote, &failure, &mut self.backoff)).await;
+
             // The other requests of that time must not count as further failures.
-            while let Some(done) = self.flights.try_join_next() {
-                self.asked -= done.map_or(0, |(poll, _)| poll.max);
+            while let Some(finished) = self.in_flight.try_join_next() {
+                self.requested -= finished.map_or(0, |(poll, _)| poll.max);
             }
         }
     }
@@ -93,58 +98,74 @@ impl Driver {
         if let Some(remote) = remote {
             worker.service.context().check_other_cluster(remote)?;
         }
-        let (limits, on_demand) = (self.puller.source.limits(worker), worker.config().on_demand);
-        let (mut window, mut wait_seconds) = (1, limits.wait_seconds_min);
+
+        let limits = self.puller.source.limits(worker);
+        let mut window = 1;
+        let mut wait_seconds = limits.wait_seconds_min;
         loop {
-            while self.flights.len() < window
-                && let Some(permit) = worker.client.budget.permit(self.flights.len())
-                && let Some(poll) = self.next_ask(worker, &limits, wait_seconds).await
+            // Fill the window with pulls.
+            while self.in_flight.len() < window
+                && let Some(permit) = worker.client.budget.permit(self.in_flight.len())
+                && let Some(poll) = self.next_poll(worker, &limits, wait_seconds).await
             {
-                self.asked += poll.max;
+                self.requested += poll.max;
                 let puller = Arc::clone(&self.puller);
-                self.flights.spawn(async move {
+                self.in_flight.spawn(async move {
                     let _permit = permit;
                     (poll, puller.pull(remote, poll).await)
                 });
             }
-            let Some(done) = self.flights.join_next().await else {
-                self.asked = 0;
+
+            let Some(finished) = self.in_flight.join_next().await else {
+                self.requested = 0;
                 sleep(EMPTY_PAUSE).await;
                 continue;
             };
-            let (poll, pulled) = done.map_err(|it| Failure::new("internal", it.to_string()))?;
-            let pull = self.landed(poll, pulled)?;
+            let (poll, pulled) =
+                finished.map_err(|error| Failure::new("internal", error.to_string()))?;
+            let pull = self.record_result(poll, pulled)?;
             worker.status.set(Part::Remote, None);
+
             if let Some(failure) = &pull.blocked {
                 self.refused_at = (failure.cause.code == "queue_full").then(Instant::now);
                 window = 1;
                 sleep(worker.failed(Part::Destination, failure, &mut self.backoff)).await;
                 continue;
             }
+
             self.backoff = Backoff::default();
-            if pull.moved == 0 && self.flights.is_empty() {
+            if pull.moved == 0 && self.in_flight.is_empty() {
                 sleep(EMPTY_PAUSE).await;
             }
-            // A long poll would count as a waiting consumer there, and outlast those here.
-            if !on_demand {
+
+            // An on-demand link keeps to one short poll. A long one would count as a waiting
+            // consumer at the source, and outlast the consumers here.
+            if !worker.config().on_demand {
                 wait_seconds = limits.wait_seconds_max;
-                window = match pull.moved {
-                    _ if self.puller.is_careful() => 1,
-                    0 => window.div_ceil(2),
-                    _ => limits.receives.min(window + 1),
+                window = if self.puller.must_receive_singly() {
+                    1
+                } else if pull.moved == 0 {
+                    window.div_ceil(2)
+                } else {
+                    limits.receives.min(window + 1)
                 };
             }
         }
     }
 
-    /// Learns from the end of a pull how large the next may be.
-    fn landed(&mut self, poll: Poll, pulled: Result<Pull, Failure>) -> Result<Pull, Failure> {
-        self.asked -= poll.max;
+    /// Adapts the size of the next receive to the result of a pull, and passes that result on.
+    fn record_result(
+        &mut self,
+        poll: Poll,
+        pulled: Result<Pull, Failure>,
+    ) -> Result<Pull, Failure> {
+        self.requested -= poll.max;
         let pull = pulled.inspect_err(|failure| match failure.cause.code.as_str() {
             "unreachable" => self.lost = Some(poll),
             "response_too_large" | "overloaded" => self.batch = 1,
             _ => {}
         })?;
+
         self.message_bytes = pull.message_bytes.unwrap_or(self.message_bytes);
         if pull.blocked.is_some() {
             self.batch = pull.moved.max(1);
@@ -155,8 +176,8 @@ impl Driver {
         Ok(pull)
     }
 
-    /// The next receive, unless nothing could be stored now.
-    async fn next_ask(
+    /// Returns the parameters of the next receive, unless nothing could be stored now.
+    async fn next_poll(
         &mut self,
         worker: &Worker,
         limits: &Limits,
@@ -168,26 +189,35 @@ impl Driver {
         if self.puller.is_blocked() {
             return None;
         }
-        let free = capacity.inspect_err(|it| {
-            // While receives are in flight, they may be what has filled the queue.
-            if self.flights.is_empty() {
-                worker.status.set(Part::Destination, Some(&it.cause));
+
+        let free = match capacity {
+            Ok(free) => u32::try_from(free).unwrap_or(u32::MAX),
+            Err(failure) => {
+                // While receives are in flight, they may be what has filled the queue.
+                if self.in_flight.is_empty() {
+                    worker.status.set(Part::Destination, Some(&failure.cause));
+                }
+                return None;
             }
-        });
-        let free = u32::try_from(free.ok()?).unwrap_or(u32::MAX);
-        let batch = if self.puller.is_careful() {
+        };
+
+        let batch = if self.puller.must_receive_singly() {
             1
         } else {
             self.batch
         };
-        let sizes = [wanted, batch, limits.batch, self.pace.allowance()];
-        let max = sizes
-            .into_iter()
-            .fold(free.saturating_sub(self.asked), u32::min);
+        let max = free
+            .saturating_sub(self.requested)
+            .min(wanted)
+            .min(batch)
+            .min(limits.batch)
+            .min(self.pace.allowance());
         if max == 0 {
             return None;
         }
         self.pace.spend(max);
+
+        // Repeating a receive whose response was lost lets a FIFO source return the same messages.
         Some(self.lost.take().unwrap_or_else(|| Poll {
             max,
             wait_seconds,
@@ -195,17 +225,24 @@ impl Driver {
         }))
     }
 
+    /// Estimates how many messages the destination can take.
     async fn capacity(&self, worker: &Worker) -> Result<u64, Failure> {
         let service = worker.service.for_link(&worker.link);
         let capacity = service
             .messaging()
             .capacity(&worker.link, self.message_bytes)
             .await?;
+
         // Without memory for its response, a receive would only use up attempts.
         drop(worker.client.budget.take(1 << 20).await?);
+
         match capacity {
             Capacity::Messages(count) => Ok(count),
-            Capacity::Doubtful if self.refused_at.is_none_or(|it| it.elapsed() > DOUBT_MAX) => {
+            Capacity::Doubtful
+                if self
+                    .refused_at
+                    .is_none_or(|time| time.elapsed() > DOUBT_MAX) =>
+            {
                 Ok(1)
             }
             Capacity::Doubtful => Err(Failure::new("queue_full", "a queue of the topic is full")),
@@ -219,16 +256,19 @@ async fn demand(worker: &Worker) -> u32 {
     else {
         return u32::MAX;
     };
-    let (mut pause, mut since) = (Duration::from_millis(1), Some(Instant::now()));
+
+    let mut pause = Duration::from_millis(1);
+    let mut idle_since = Some(Instant::now());
     loop {
         match worker.service.messaging().demand(queue.as_str()).await {
             0 => sleep(pause).await,
             wanted => return wanted,
         }
         pause = DEMAND_INTERVAL.min(pause * 2);
+
         // Without consumers, no pull would clear an old error.
-        if since
-            .take_if(|it| it.elapsed() >= MONITOR_INTERVAL)
+        if idle_since
+            .take_if(|time| time.elapsed() >= MONITOR_INTERVAL)
             .is_some()
         {
             worker.status.set(Part::Remote, None);
@@ -237,24 +277,31 @@ async fn demand(worker: &Worker) -> u32 {
     }
 }
 
+/// Periodically counts the messages of the remote queue, for the link's status.
 async fn monitor(puller: &Puller) {
     let worker = &*puller.worker;
     loop {
         let backlog = puller.source.backlog(worker).await;
-        let cause = backlog.as_ref().err().map(|it| &*it.cause);
-        let unknown = cause.map(|it| {
-            let detail = format!("cannot count the remote queue: {}: {}", it.code, it.detail);
-            Cause::new("lag_unknown", &detail).quoting(&it.quote)
+        let cause = backlog.as_ref().err().map(|failure| &*failure.cause);
+        let backlog_error = cause.map(|cause| {
+            let detail = format!(
+                "cannot count the remote queue: {}: {}",
+                cause.code, cause.detail
+            );
+            Cause::new("lag_unknown", &detail).quoting(&cause.quote)
         });
-        let count = backlog.as_ref().ok().copied();
-        worker
-            .status
-            .update(|it| (it.backlog, it.backlog_error) = (count, unknown));
-        // Counting needs a right of its own. But an on-demand link may make no other request.
+        worker.status.update(|activity| {
+            activity.backlog = backlog.as_ref().ok().copied();
+            activity.backlog_error = backlog_error;
+        });
+
+        // Counting needs a right of its own, so its failure is not the link's. But an on-demand
+        // link may make no other request that would show that the source is unreachable.
         if worker.config().on_demand {
-            let error = cause.filter(|it| it.code == "unreachable");
+            let error = cause.filter(|cause| cause.code == "unreachable");
             worker.status.set(Part::Monitor, error);
         }
+
         puller.expire_message_error();
         sleep(MONITOR_INTERVAL).await;
     }

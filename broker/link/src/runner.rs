@@ -59,19 +59,24 @@ impl Links {
 
     /// Runs them until the supervisor stops.
     pub fn run(self, supervisor: &Supervisor) {
-        let (status, links) = (Arc::clone(&self.status), Arc::new(self));
+        let status = Arc::clone(&self.status);
+        let links = Arc::new(self);
+
         let wanted = move |leadership: &Leadership| {
+            // Drop the reports of deleted links.
             let ids: BTreeSet<_> = leadership
                 .links()
                 .map(|(link, _)| link.id(Account::DEFAULT))
                 .collect();
             status.links.lock().retain(|id, _| ids.contains(id));
+
             leadership
                 .links()
-                .filter(|(_, is_here)| *is_here && !leadership.is_held())
+                .filter(|(_, runs_here)| *runs_here && !leadership.is_held())
                 .map(|(link, _)| ((link.name.clone(), link.settings.version), Arc::clone(link)))
                 .collect()
         };
+
         supervisor.spawn_each(
             "links",
             Stop::Graceful(STOP_MAX),
@@ -86,6 +91,8 @@ impl Links {
             Arc::clone(&link),
             self.service.context().clone(),
         );
+
+        // Retry, since the key that opens the credentials may be added later.
         let client = loop {
             match self.client(&link) {
                 Ok(client) => break client,
@@ -98,6 +105,7 @@ impl Links {
                 return;
             }
         };
+
         let worker = Arc::new(Worker {
             service: self.service.clone(),
             link,
@@ -112,10 +120,8 @@ impl Links {
     }
 
     fn client(&self, link: &Link) -> Result<Client, Failure> {
-        let (remote, keys) = (
-            &link.settings.config.remote,
-            self.service.auth().sealing_keys(),
-        );
+        let remote = &link.settings.config.remote;
+        let keys = self.service.auth().sealing_keys();
         let missing = "the node lacks the shared secret that encrypted the credentials: add it to \
                        --shared-secrets, or set them again";
         let credentials = remote.open(|sealed| {
@@ -123,22 +129,25 @@ impl Links {
                 .find_map(|key| millrace_trust::open(key, sealed))
         });
         let credentials = credentials.ok_or_else(|| Failure::new("secrets_missing", missing))?;
+
         let transport: Arc<dyn Transport> = match &remote.ca {
             Some(ca) => Arc::new(HttpClient::http1(
                 &self.route,
-                &ClientTls::from_pem(ca).map_err(|why| Failure::new("invalid_value", why))?,
+                &ClientTls::from_pem(ca).map_err(|reason| Failure::new("invalid_value", reason))?,
             )),
             None => self
                 .system_client
                 .get_or_init(|| Arc::new(HttpClient::http1(&self.route, &ClientTls::system())))
                 .clone(),
         };
+
         let urls: Result<_, _> = remote
             .urls
             .iter()
-            .map(|it| it.parse::<http::Uri>())
+            .map(|url| url.parse::<http::Uri>())
             .collect();
         let urls = urls.map_err(|error| Failure::new("invalid_url", error.to_string()))?;
+
         Ok(Client {
             transport,
             urls,

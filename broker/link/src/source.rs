@@ -79,18 +79,20 @@ impl Arrival {
         id: String,
         receipt: String,
         text: Bytes,
-        past: SourceHistory,
+        history: SourceHistory,
     ) -> serde_json::Result<Message> {
         if id.len().max(receipt.len()) > HANDLE_BYTES_MAX {
             return Err(serde_json::Error::custom("an id or receipt is too long"));
         }
-        let parsed = match depth::is_deeper(&text, 1 + limit::DATA_LEVELS_MAX) {
-            true => Err(ServiceError::problem(
+
+        let parsed = if depth::is_deeper(&text, 1 + limit::DATA_LEVELS_MAX) {
+            Err(ServiceError::problem(
                 "/data",
                 "invalid_value",
                 "the data is nested too deeply",
-            )),
-            false => Event::from_json(text.clone()).map_err(ServiceError::Problems),
+            ))
+        } else {
+            Event::from_json(text.clone()).map_err(ServiceError::Problems)
         };
         let problem = parsed.as_ref().err().cloned();
         let event = parsed.unwrap_or_else(|_| Event {
@@ -100,12 +102,13 @@ impl Arrival {
             data: Data::Binary(text),
             ..Event::default()
         });
+
         Ok(Message {
             id,
             receipt,
             event,
             problem,
-            past,
+            past: history,
             is_new: false,
             leased_until: self.at + Duration::from_secs(VISIBILITY_SECONDS.into()),
             charge: Arc::clone(&self.charge),
@@ -119,16 +122,18 @@ impl Arrival {
         receipt: String,
         receives: u32,
     ) -> serde_json::Result<Message> {
-        let past = SourceHistory {
+        let history = SourceHistory {
             receives: receives.saturating_sub(1),
             sent_at: Some(message.sent_at),
             letter: None,
         };
+
         // The digest keeps different messages apart even if their source reuses an id.
         let digest = digest::of(message.body.as_bytes()).to_string();
         let id = format!("{}/{}/{digest:.16}", message.queue, message.id);
+
         let event = message.into_event(self.format);
-        let mut message = self.message(id, receipt, event.stored(), past)?;
+        let mut message = self.message(id, receipt, event.stored(), history)?;
         // Lets the service choose a shorter encoding for large text.
         message.event.text = None;
         Ok(message)
@@ -137,20 +142,27 @@ impl Arrival {
 
 impl Message {
     pub(crate) fn pulled(&self) -> Pulled<'_> {
-        let problem = self.problem.clone();
+        let event = match &self.problem {
+            Some(problem) => Err(problem.clone().into()),
+            None => Ok(self.event.clone()),
+        };
         Pulled {
             id: &self.id,
-            event: problem.map_or_else(|| Ok(self.event.clone()), |it| Err(it.into())),
+            event,
             past: self.past.clone(),
         }
     }
 
     /// The same message with memory of its own, so that it does not keep its whole response.
     pub(crate) fn detached(mut self, worker: &Worker) -> Option<Self> {
-        let (text, has_text) = (self.event.stored(), self.event.text.is_some());
+        let text = self.event.stored();
+        let had_text = self.event.text.is_some();
         self.charge = Arc::new(worker.client.budget.try_take(2 * text.len())?);
+
         self.event = Event::from_json(Bytes::copy_from_slice(&text)).ok()?;
-        self.event.text.take_if(|_| !has_text);
+        if !had_text {
+            self.event.text = None;
+        }
         Some(self)
     }
 }
@@ -234,7 +246,7 @@ pub(crate) fn of(kind: RemoteKind) -> &'static dyn Source {
 
 fn queue_name(worker: &Worker) -> &str {
     let queue = worker.config().remote.queue.as_ref();
-    queue.map_or("", |it| it.as_str())
+    queue.map_or("", |name| name.as_str())
 }
 
 /// Parses a response of SQS or CMQ, which may have as many values as a request.

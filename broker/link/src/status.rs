@@ -17,7 +17,7 @@ pub(crate) enum Part {
     Remote,
     /// A message that stays at its source, and will come again.
     Message,
-    /// The periodic look at the remote queue.
+    /// The periodic count of the remote queue.
     Monitor,
 }
 
@@ -39,6 +39,7 @@ impl Status {
         }
     }
 
+    /// Changes the link's entry in the node's report, and creates it if necessary.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Activity)) {
         let new = || Activity {
             started_at: self.context.clock().now(),
@@ -56,14 +57,20 @@ impl Status {
     /// Records the error of a part, or with `None` that the part works.
     pub(crate) fn set(&self, part: Part, error: Option<&Cause>) {
         let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = errors.remove(&part);
+        let previous = errors.remove(&part);
+
         if let Some(error) = error {
-            if before.as_ref().is_none_or(|it| it.code != error.code) {
-                let (code, detail) = (&error.code, &error.detail);
+            // A repeated error is logged only once.
+            if previous
+                .as_ref()
+                .is_none_or(|previous| previous.code != error.code)
+            {
+                let Cause { code, detail, .. } = error;
                 tracing::warn!(link = %self.link.name, code, detail, "a link fails; retrying");
             }
-            let since = before
-                .and_then(|it| it.since)
+
+            let since = previous
+                .and_then(|previous| previous.since)
                 .or(Some(self.context.clock().now()));
             errors.insert(
                 part,
@@ -73,11 +80,13 @@ impl Status {
                 },
             );
         }
+
+        // The task of an earlier version may still be finishing, and must not replace this report.
         let version = Some(self.link.settings.version);
-        // The task of an earlier version may still be finishing.
-        self.update(|it| {
-            if it.running <= version {
-                (it.running, it.error) = (version, errors.values().next().cloned());
+        self.update(|activity| {
+            if activity.running <= version {
+                activity.running = version;
+                activity.error = errors.values().next().cloned();
             }
         });
     }
@@ -85,8 +94,10 @@ impl Status {
 
 impl Drop for Status {
     fn drop(&mut self) {
-        self.update(|it| {
-            it.running.take_if(|it| *it == self.link.settings.version);
+        self.update(|activity| {
+            if activity.running == Some(self.link.settings.version) {
+                activity.running = None;
+            }
         });
     }
 }

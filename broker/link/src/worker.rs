@@ -42,7 +42,7 @@ impl Worker {
             return false;
         };
         let queue = self.service.context().known_queue(name.as_str());
-        queue.is_some_and(|it| it.settings.config.kind == QueueKind::Fifo)
+        queue.is_some_and(|queue| queue.settings.config.kind == QueueKind::Fifo)
     }
 
     /// Runs `work`, unless the link or the node stops first.
@@ -76,12 +76,14 @@ impl Worker {
             quote,
             ..
         } = cause;
-        let stays = |advice: &str| Failure::new(code, format!("{detail}. {advice}")).quoting(quote);
+        let failure_with =
+            |advice: &str| Failure::new(code, format!("{detail}. {advice}")).quoting(quote);
         let Some(queue) = &self.config().dead_letter else {
-            return Err(stays(
+            return Err(failure_with(
                 "Fix the destination, or set the link's `dead_letter`",
             ));
         };
+
         let messaging = self.service.messaging();
         let stored = messaging.store_rejected(&self.link, queue, id, event, sequence, cause);
         let BatchResult {
@@ -90,15 +92,18 @@ impl Worker {
         } = stored.await?;
         if let Some(stopped) = stopped {
             let code = stopped.error.code();
-            return Err(stays(&format!(
+            return Err(failure_with(&format!(
                 "The dead-letter queue refuses it with `{code}`"
             )));
         }
+
         tracing::warn!(link = %self.link.name, code, detail, "a link has dead-lettered an event");
         let since = Some(self.service.context().clock().now());
-        self.status.update(|it| {
-            it.dead_lettered += u64::from(duplicates == [false]);
-            it.last_dead_letter = Some(Cause {
+        self.status.update(|activity| {
+            if duplicates == [false] {
+                activity.dead_lettered += 1;
+            }
+            activity.last_dead_letter = Some(Cause {
                 since,
                 ..Cause::new("dead_lettered", &format!("{detail} with `{code}`")).quoting(quote)
             });

@@ -36,10 +36,12 @@ impl Puller {
         if rejected.is_empty() && blocked.is_empty() {
             return;
         }
+
         let mut held = self.held.lock().await;
         self.is_blocked.fetch_or(!blocked.is_empty(), Relaxed);
-        let (all, free) = (rejected.into_iter().chain(blocked), HELD_MAX - held.len());
-        held.extend(all.take(free).map_while(|it| it.detached(&self.worker)));
+        let free = HELD_MAX - held.len();
+        let messages = rejected.into_iter().chain(blocked).take(free);
+        held.extend(messages.map_while(|message| message.detached(&self.worker)));
     }
 
     /// Retries the held messages and renews their leases, until the link stops.
@@ -49,17 +51,22 @@ impl Puller {
             if !self.is_blocked() && tried_at.elapsed() < RETRY_INTERVAL {
                 continue;
             }
+
             let mut held = self.held.lock().await;
             tried_at = Instant::now();
-            held.retain(|it| it.leased_until > tried_at + MARGIN);
+            held.retain(|message| message.leased_until > tried_at + MARGIN);
+
             let mut batch = Batch::new(std::mem::take(&mut *held));
-            let is_blocked = self.advance(&mut batch).await.is_err();
+            let is_blocked = self.transfer(&mut batch).await.is_err();
             self.is_blocked.store(is_blocked, Relaxed);
             if batch.moved > 0 && batch.rejected.is_empty() && !is_blocked {
                 self.clear_message_error();
             }
+
             held.extend(batch.rejected.into_iter().chain(batch.open));
-            let is_due = |it: &Message| it.leased_until < Instant::now() + RENEW_WITHIN;
+
+            // Before a lease expires, renew it, or else return the message to its source.
+            let is_due = |message: &Message| message.leased_until < Instant::now() + RENEW_WITHIN;
             if held.iter().any(is_due) {
                 let is_kept = self.extend(&mut held).await || self.release(&mut held).await;
                 self.can_keep.store(is_kept, Relaxed);
@@ -90,7 +97,8 @@ impl Puller {
     async fn extend(&self, messages: &mut Vec<Message>) -> bool {
         let mut is_kept = true;
         for part in messages.chunks_mut(self.part_size()) {
-            let (now, receipts) = (Instant::now(), receipts(part));
+            let now = Instant::now();
+            let receipts = receipts(part);
             let Ok(results) = self.source.extend(&self.worker, &receipts).await else {
                 is_kept = false;
                 break;
@@ -100,7 +108,8 @@ impl Puller {
                 message.leased_until = now + Duration::from_secs(seconds.into());
             }
         }
-        messages.retain(|it| it.leased_until > Instant::now());
+
+        messages.retain(|message| message.leased_until > Instant::now());
         is_kept
     }
 

@@ -22,11 +22,12 @@ const DELETE_ATTEMPTS_MAX: u32 = 4;
 const REFUSED_IDS_MAX: usize = 100;
 
 /// How long a pull retries a destination that is throttled or unavailable.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_DURATION_MAX: Duration = Duration::from_secs(5);
 
 /// How long the error of a message is shown unless it recurs.
 const MESSAGE_ERROR_MAX: Duration = Duration::from_secs(2 * VISIBILITY_SECONDS as u64);
 
+/// The state that the concurrent pulls of one link share.
 pub(super) struct Puller {
     pub(super) worker: Arc<Worker>,
     pub(super) source: &'static dyn Source,
@@ -35,17 +36,19 @@ pub(super) struct Puller {
     /// Whether some of them wait for the destination.
     pub(super) is_blocked: AtomicBool,
     /// Digests of the ids in deletions that the source has refused since it last accepted one.
-    refused: Mutex<BTreeSet<String>>,
+    refused_deletions: Mutex<BTreeSet<String>>,
     /// Whether the last attempt to extend or release leases has worked.
     pub(super) can_keep: AtomicBool,
+    /// When a single message last failed, while that error is shown.
     message_failed_at: Mutex<Option<Instant>>,
 }
 
 /// The result of a pull.
 #[derive(Default)]
 pub(super) struct Pull {
+    /// The number of messages that were stored here.
     pub(super) moved: u32,
-    /// Their average size.
+    /// The average size of the received messages.
     pub(super) message_bytes: Option<u64>,
     /// Why the destination has not taken the rest.
     pub(super) blocked: Option<Failure>,
@@ -54,12 +57,13 @@ pub(super) struct Pull {
 /// Messages on their way to the destination.
 #[derive(Default)]
 pub(super) struct Batch {
+    /// Those that have yet to be stored, in order.
     pub(super) open: Vec<Message>,
-    /// Those that the destination has rejected, and their successors.
+    /// Those that the destination has rejected, and the later ones with the same keys.
     pub(super) rejected: Vec<Message>,
     pub(super) moved: u32,
-    /// Why stored messages are still at their source.
-    undeleted: Option<Failure>,
+    /// The first failure to delete stored messages at their source.
+    delete_failure: Option<Failure>,
 }
 
 impl Batch {
@@ -70,14 +74,14 @@ impl Batch {
         }
     }
 
-    /// Sets the open messages aside that have one of these keys.
+    /// Moves the open messages with one of these partition keys to `rejected`, so that they do not
+    /// overtake an earlier message that could not be stored.
     fn set_aside(&mut self, keys: &BTreeSet<Cow<'_, str>>) {
-        let follows = |it: &mut Message| {
-            it.event
-                .partition_key()
-                .is_some_and(|it| keys.contains(&it))
+        let has_key = |message: &mut Message| {
+            let key = message.event.partition_key();
+            key.is_some_and(|key| keys.contains(&key))
         };
-        self.rejected.extend(self.open.extract_if(.., follows));
+        self.rejected.extend(self.open.extract_if(.., has_key));
     }
 }
 
@@ -88,7 +92,7 @@ impl Puller {
             worker,
             held: tokio::sync::Mutex::default(),
             is_blocked: false.into(),
-            refused: Mutex::default(),
+            refused_deletions: Mutex::default(),
             can_keep: false.into(),
             message_failed_at: Mutex::default(),
         }
@@ -100,12 +104,14 @@ impl Puller {
         self.is_blocked.load(Relaxed)
     }
 
-    /// Whether a rejected message will come back. Its successors must not come with it, and use up
-    /// their attempts too.
-    pub(super) fn is_careful(&self) -> bool {
+    /// Whether a rejected message will be delivered again. The link must then receive one message
+    /// at a time, or its successors would come with it, and use up their attempts too.
+    pub(super) fn must_receive_singly(&self) -> bool {
         !self.can_keep.load(Relaxed) && self.failed_at().is_some()
     }
 
+    /// Receives one batch, stores what the destination accepts, and releases or holds the rest.
+    /// `remote` is the source's tag, if the source is Millrace.
     pub(super) async fn pull(
         &self,
         remote: Option<ClusterTag>,
@@ -117,36 +123,36 @@ impl Puller {
             return Ok(Pull::default());
         };
         let mut batch = Batch::new(received?);
-        for message in batch.open.iter_mut().filter(|it| it.problem.is_none()) {
-            message.problem = self.stamp(&mut message.event, remote).err();
+
+        for message in &mut batch.open {
+            if message.problem.is_none() {
+                message.problem = self.extend_path(&mut message.event, remote).err();
+            }
         }
-        let sent_at = batch.open.first().and_then(|it| it.past.sent_at);
-        worker.status.update(|it| it.sent_at = sent_at);
-        let bytes: u64 = batch.open.iter().map(|it| size(it) as u64).sum();
+
+        let sent_at = batch.open.first().and_then(|first| first.past.sent_at);
+        worker.status.update(|activity| activity.sent_at = sent_at);
+        let bytes: u64 = batch.open.iter().map(|message| size(message) as u64).sum();
         let message_bytes = bytes.checked_div(batch.open.len() as u64);
+
+        // No message may overtake a held one with the same key.
         if self.is_ordered() {
             let held = self.held.lock().await;
-            let keys = held.iter().filter_map(|it| it.event.partition_key());
+            let keys = held
+                .iter()
+                .filter_map(|message| message.event.partition_key());
             batch.set_aside(&keys.collect());
         }
-        let (began, mut backoff) = (Instant::now(), Backoff::default());
-        let blocked = loop {
-            let Err(failure) = self.advance(&mut batch).await else {
-                break None;
-            };
-            let pause = backoff.after(&failure, worker.service.context().entropy());
-            if failure.cause.code == "queue_full"
-                || began.elapsed() + pause > PATIENCE
-                || worker.unless_stopped(sleep(pause)).await.is_none()
-            {
-                break Some(failure);
-            }
-        };
+
+        let blocked = self.transfer_with_retries(&mut batch).await.err();
         if blocked.is_none() && !self.is_blocked() {
             worker.status.set(Part::Destination, None);
         }
+
         self.put_back(batch.rejected, batch.open).await;
-        batch.undeleted.map_or(Ok(()), Err)?;
+        if let Some(failure) = batch.delete_failure {
+            return Err(failure);
+        }
         Ok(Pull {
             moved: batch.moved,
             message_bytes,
@@ -154,130 +160,189 @@ impl Puller {
         })
     }
 
-    /// Adds the source to the event's path.
-    fn stamp(&self, event: &mut Event, remote: Option<ClusterTag>) -> Result<(), ServiceError> {
+    /// Adds the source to the event's path, and refuses an event that is caught in a loop.
+    fn extend_path(
+        &self,
+        event: &mut Event,
+        remote: Option<ClusterTag>,
+    ) -> Result<(), ServiceError> {
         let Some(remote) = remote else { return Ok(()) };
-        match (
-            Path::of(event).visits(remote),
-            self.worker.config().on_demand,
-        ) {
-            (1.., true) => Ok(()),
-            // One return is the way back from a move.
-            (2.., false) => Err(ServiceError::problem(
+        let visits = Path::of(event).visits(remote);
+        let on_demand = self.worker.config().on_demand;
+
+        // On-demand links may pull a message back and forth, following the consumers.
+        if on_demand && visits >= 1 {
+            return Ok(());
+        }
+
+        // For other links, one return is the way back from a move, and a second one is a loop.
+        if visits >= 2 {
+            return Err(ServiceError::problem(
                 "",
                 "link_loop",
                 "links pull it back and forth: pause one, or set `on_demand` on both",
-            )),
-            _ => Path::extend(event, remote).map_err(ServiceError::Problem),
+            ));
         }
+        Path::extend(event, remote).map_err(ServiceError::Problem)
     }
 
-    /// Stores the open messages in order, and deletes each part at once.
+    /// Calls [`Self::transfer`], and retries for a short time unless a queue is full.
+    async fn transfer_with_retries(&self, batch: &mut Batch) -> Result<(), Failure> {
+        let worker = &*self.worker;
+        let began = Instant::now();
+        let mut backoff = Backoff::default();
+
+        while let Err(failure) = self.transfer(batch).await {
+            let pause = backoff.after(&failure, worker.service.context().entropy());
+            if failure.cause.code == "queue_full"
+                || began.elapsed() + pause > RETRY_DURATION_MAX
+                || worker.unless_stopped(sleep(pause)).await.is_none()
+            {
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the open messages in order, part by part, and deletes each stored part at the source.
     ///
     /// # Errors
     /// Why the destination takes no more.
-    pub(super) async fn advance(&self, batch: &mut Batch) -> Result<(), Failure> {
-        let mut most = usize::MAX;
+    pub(super) async fn transfer(&self, batch: &mut Batch) -> Result<(), Failure> {
+        let mut count_max = usize::MAX;
         while !batch.open.is_empty() {
-            let count = fitting(&batch.open).min(most);
-            let (done, stopped) = match self.store(&mut batch.open[..count]).await {
-                // The size of the batch may be the cause.
-                Err(error) if count > 1 && error.code() == "rate_limited" && most > 1 => {
-                    most = count / 2;
+            let count = count_fitting(&batch.open).min(count_max);
+            let (stored_count, stopped) = match self.store(&mut batch.open[..count]).await {
+                // A smaller part may be within the rate limit.
+                Err(error) if count > 1 && error.code() == "rate_limited" && count_max > 1 => {
+                    count_max = count / 2;
                     continue;
                 }
                 stored => stored?,
             };
-            self.finish(batch, done).await;
+            self.finish(batch, stored_count).await;
+
             match stopped {
-                None => most = most.saturating_mul(2),
+                None => count_max = count_max.saturating_mul(2),
                 Some(stopped) if !stopped.is_permanent() => return Err(stopped.into()),
                 Some(stopped) if stopped.at == 0 => {
-                    self.reject(batch, &stopped).await;
-                    most = 1;
+                    self.reject_first(batch, &stopped).await;
+                    count_max = 1;
                 }
+                // A rejection is certain only for the first message of a part. This one is next.
                 Some(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Returns how many of the messages are safe here.
+    /// Stores `messages` with one command. Returns how many of the first ones are safely stored,
+    /// and the error of the next one, if it has one.
     async fn store(
         &self,
         messages: &mut [Message],
     ) -> Result<(usize, Option<Stopped>), ServiceError> {
-        let (worker, pulled) = (&*self.worker, messages.iter().map(Message::pulled));
+        let worker = &*self.worker;
+        let pulled = messages.iter().map(Message::pulled).collect();
         let service = worker.service.for_link(&worker.link);
-        let stored = service
-            .messaging()
-            .store_pulled(&worker.link, pulled.collect());
-        let stored = stored.await;
-        let were_new = Vec::from_iter(messages.iter_mut().map(|it| std::mem::take(&mut it.is_new)));
+        let result = service.messaging().store_pulled(&worker.link, pulled).await;
+
+        // Even a failed attempt may have stored the messages, so a retry can find real duplicates.
+        let were_new: Vec<bool> = messages
+            .iter_mut()
+            .map(|message| std::mem::take(&mut message.is_new))
+            .collect();
         let BatchResult {
             duplicates,
             stopped,
-        } = stored?;
-        let count = duplicates.iter().filter(|it| !**it).count() as u64;
-        worker.status.update(|it| it.transferred += count);
-        let mut done = duplicates.len();
-        // A first delivery that is known here was sent again on purpose, as by a rewind.
-        for at in (0..done)
-            .rev()
-            .filter(|at| duplicates[*at] && were_new[*at])
-        {
-            messages[at].id = format!("{}/{}", messages[at].id, messages[at].receipt);
-            done = at;
+        } = result?;
+
+        let added = duplicates
+            .iter()
+            .filter(|is_duplicate| !**is_duplicate)
+            .count() as u64;
+        worker
+            .status
+            .update(|activity| activity.transferred += added);
+
+        // A first delivery that looks like a duplicate was sent again on purpose, as by a rewind.
+        // It gets a new id, and stays open together with all messages after it.
+        let mut stored_count = duplicates.len();
+        for index in (0..duplicates.len()).rev() {
+            if duplicates[index] && were_new[index] {
+                let message = &mut messages[index];
+                message.id = format!("{}/{}", message.id, message.receipt);
+                stored_count = index;
+            }
         }
+
+        // The messages that the command did not reach are certainly not stored.
         for (message, was_new) in messages.iter_mut().zip(were_new).skip(duplicates.len()) {
             message.is_new = was_new;
         }
-        Ok((done, stopped.filter(|it| it.at == done)))
+        Ok((
+            stored_count,
+            stopped.filter(|stopped| stopped.at == stored_count),
+        ))
     }
 
-    /// Deletes the first `count` open messages at their source.
+    /// Counts the first `count` open messages as moved, and deletes them at their source.
     async fn finish(&self, batch: &mut Batch, count: usize) {
-        let done = Vec::from_iter(batch.open.drain(..count));
+        let stored = Vec::from_iter(batch.open.drain(..count));
         batch.moved += count as u32;
-        for messages in done.chunks(self.source.limits(&self.worker).batch as usize) {
-            if batch.undeleted.is_none() {
-                batch.undeleted = self.delete(messages).await.err();
+
+        for messages in stored.chunks(self.source.limits(&self.worker).batch as usize) {
+            if batch.delete_failure.is_none() {
+                batch.delete_failure = self.delete(messages).await.err();
             }
         }
     }
 
     /// Makes the first open message a dead letter, or else sets it aside.
-    async fn reject(&self, batch: &mut Batch, stopped: &Stopped) {
-        let (worker, message) = (&*self.worker, &batch.open[0]);
+    async fn reject_first(&self, batch: &mut Batch, stopped: &Stopped) {
+        let worker = &*self.worker;
+        let message = &batch.open[0];
         let quote = worker.client.redact(&stopped.error.to_string());
-        let cause = Cause::new(stopped.error.code(), "the destination rejects a message");
-        let (event, cause) = (Ok(message.event.clone()), cause.quoting(&quote));
-        match worker.dead_letter(&message.id, event, 0, &cause).await {
-            Ok(()) => self.finish(batch, 1).await,
-            Err(failure) => {
-                let message = batch.open.remove(0);
-                let quote = format!("{quote}; message {}", worker.client.redact(&message.id));
-                self.note_message_error(&failure.quoting(&quote).cause);
-                let key = message.event.partition_key().filter(|_| self.is_ordered());
-                let keys = BTreeSet::from_iter(key.map(|it| Cow::Owned(it.into_owned())));
-                batch.rejected.push(message);
-                batch.set_aside(&keys);
-            }
+        let cause =
+            Cause::new(stopped.error.code(), "the destination rejects a message").quoting(&quote);
+
+        let event = Ok(message.event.clone());
+        let Err(failure) = worker.dead_letter(&message.id, event, 0, &cause).await else {
+            return self.finish(batch, 1).await;
+        };
+
+        let message = batch.open.remove(0);
+        let quote = format!("{quote}; message {}", worker.client.redact(&message.id));
+        self.note_message_error(&failure.quoting(&quote).cause);
+
+        // The later messages with the same key must wait for this one.
+        let mut keys = BTreeSet::new();
+        if let Some(key) = message.event.partition_key()
+            && self.is_ordered()
+        {
+            keys.insert(Cow::Owned(key.into_owned()));
         }
+        batch.rejected.push(message);
+        batch.set_aside(&keys);
     }
 
+    /// Whether the destination keeps the order of messages with the same key.
     fn is_ordered(&self) -> bool {
         matches!(self.worker.config().local, Destination::Topic(_)) || self.worker.has_fifo_queue()
     }
 
+    /// Deletes stored messages at their source, with a few retries.
     async fn delete(&self, messages: &[Message]) -> Result<(), Failure> {
         let receipts = receipts(messages);
-        let (mut backoff, mut attempts) = (Backoff::default(), 0);
+        let mut backoff = Backoff::default();
+        let mut attempts = 0;
+
         let are_valid = loop {
             let failure = match self.source.delete(&self.worker, &receipts).await {
                 Ok(are_valid) => break are_valid,
                 Err(failure) => failure,
             };
+
             attempts += 1;
             if attempts == DELETE_ATTEMPTS_MAX {
                 let detail = format!("cannot delete stored messages: {}", failure.cause.detail);
@@ -287,27 +352,34 @@ impl Puller {
                 });
                 return Err(failure);
             }
+
             if failure.cause.code == "unreachable" {
                 self.worker.client.rotate();
             }
             sleep(backoff.after(&failure, self.worker.service.context().entropy())).await;
         };
+
         self.note_deletion(messages, are_valid);
         Ok(())
     }
 
     /// Receipts expire after a pause, so only a second refusal for one message is an error.
     fn note_deletion(&self, messages: &[Message], are_valid: bool) {
-        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refused = self
+            .refused_deletions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if are_valid {
             return refused.clear();
         }
+
         let ids = messages
             .iter()
-            .map(|it| digest::of(it.id.as_bytes()).to_string());
-        let is_repeated = ids.clone().any(|it| refused.contains(&it));
-        let more = REFUSED_IDS_MAX.saturating_sub(refused.len());
-        refused.extend(ids.take(more));
+            .map(|message| digest::of(message.id.as_bytes()).to_string());
+        let is_repeated = ids.clone().any(|id| refused.contains(&id));
+        let free = REFUSED_IDS_MAX.saturating_sub(refused.len());
+        refused.extend(ids.take(free));
+
         if is_repeated {
             let detail = "cannot delete stored messages: the source keeps refusing their receipts";
             self.note_message_error(&Cause::new("invalid_receipt", detail));
@@ -332,27 +404,31 @@ impl Puller {
 
     pub(super) fn expire_message_error(&self) {
         let failed_at = *self.failed_at();
-        if failed_at.is_some_and(|it| it.elapsed() >= MESSAGE_ERROR_MAX) {
+        if failed_at.is_some_and(|time| time.elapsed() >= MESSAGE_ERROR_MAX) {
             self.clear_message_error();
         }
     }
 }
 
 pub(super) fn receipts(messages: &[Message]) -> Vec<&str> {
-    messages.iter().map(|it| it.receipt.as_str()).collect()
+    messages
+        .iter()
+        .map(|message| message.receipt.as_str())
+        .collect()
 }
 
+/// Estimates the size of a message from its data and extensions.
 fn size(message: &Message) -> usize {
     let event = &message.event;
-    let extensions = event.extensions.iter().map(|(_, it)| it.text().len());
+    let extensions = event.extensions.iter().map(|(_, value)| value.text().len());
     event.data.bytes().len() + extensions.sum::<usize>()
 }
 
 /// How many of the first messages go into one command.
-fn fitting(messages: &[Message]) -> usize {
+fn count_fitting(messages: &[Message]) -> usize {
     let mut bytes = 0;
-    let fits = |it: &&Message| {
-        bytes += size(it);
+    let fits = |message: &&Message| {
+        bytes += size(message);
         bytes <= limit::LINK_BATCH_BYTES
     };
     messages.iter().take_while(fits).count().max(1)

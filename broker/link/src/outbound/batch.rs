@@ -10,7 +10,7 @@ use millrace_service::Charge;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::target::{Echoes, source_of};
+use super::target::{Echoes, topic_sequence};
 use crate::client::Expect;
 use crate::failure::Failure;
 use crate::worker::Worker;
@@ -22,8 +22,8 @@ pub(super) struct Batch {
     head: BatchHead,
     events: Vec<Bytes>,
     echoes: u64,
-    upto: u64,
-    sources: Vec<u64>,
+    last_read: u64,
+    topic_sequences: Vec<u64>,
 }
 
 /// A batch with its response.
@@ -33,11 +33,11 @@ pub(super) struct Sent {
     pub(super) events: u64,
     pub(super) echoes: u64,
     /// The last sequence that was sent.
-    pub(super) last: u64,
+    pub(super) last_sent: u64,
     /// The last sequence that was sent or skipped.
-    pub(super) upto: u64,
+    pub(super) last_read: u64,
     /// The sequences that its entries have in the topic.
-    pub(super) sources: Vec<u64>,
+    pub(super) topic_sequences: Vec<u64>,
     pub(super) took: Duration,
 }
 
@@ -55,8 +55,8 @@ impl Batch {
             head,
             events: Vec::new(),
             echoes: 0,
-            upto: 0,
-            sources: Vec::new(),
+            last_read: 0,
+            topic_sequences: Vec::new(),
         }
     }
 
@@ -64,29 +64,31 @@ impl Batch {
         &self.head.sequences
     }
 
-    /// Adds the entries that have not passed the target.
-    pub(super) fn fill(&mut self, entries: Vec<(Peeked, Bytes)>, echoes: &Echoes) {
+    /// Adds the entries that are not echoes.
+    pub(super) fn fill(&mut self, entries: Vec<(Peeked, Bytes)>, loop_filter: &Echoes) {
         for (entry, event) in entries {
-            self.upto = entry.sequence;
-            self.sources.extend(source_of(&entry));
-            if echoes.has(&entry, &event) {
+            self.last_read = entry.sequence;
+            self.topic_sequences.extend(topic_sequence(&entry));
+            if loop_filter.is_echo(&entry, &event) {
                 self.echoes += 1;
                 continue;
             }
+
             self.head.sequences.push(entry.sequence);
             self.head.time = self.head.time.max(entry.enqueued_at.0);
             self.events.push(event);
         }
     }
 
-    pub(super) async fn send(mut self, worker: Arc<Worker>, _charges: [Charge; 2]) -> Sent {
-        let sources = std::mem::take(&mut self.sources);
-        let (began, events) = (Instant::now(), self.events.len() as u64);
-        let (echoes, upto, last) = (
-            self.echoes,
-            self.upto,
-            self.sequences().last().copied().unwrap_or(0),
-        );
+    /// Posts the batch unless it is empty, and holds the reservations until the response arrives.
+    pub(super) async fn send(mut self, worker: Arc<Worker>, _reservations: [Charge; 2]) -> Sent {
+        let began = Instant::now();
+        let topic_sequences = std::mem::take(&mut self.topic_sequences);
+        let events = self.events.len() as u64;
+        let echoes = self.echoes;
+        let last_read = self.last_read;
+        let last_sent = self.sequences().last().copied().unwrap_or(0);
+
         let response = if events == 0 {
             None
         } else {
@@ -96,9 +98,9 @@ impl Batch {
             response,
             events,
             echoes,
-            last,
-            upto,
-            sources,
+            last_sent,
+            last_read,
+            topic_sequences,
             took: began.elapsed(),
         }
     }
@@ -112,6 +114,7 @@ impl Batch {
                 queue.as_ref().expect("the configuration was checked")
             ),
         };
+
         let reply = worker.client.native(&path, self.into_body(), Expect::SMALL);
         let receipt: BatchReceipt = worker.client.json(reply.await?).await?;
         if receipt.count > COUNT_MAX {
@@ -126,9 +129,16 @@ impl Batch {
     /// The stored events are JSON already, and are copied unparsed.
     fn into_body(self) -> Vec<u8> {
         let mut body = format!("{{\"head\":{}", json!(self.head)).into_bytes();
-        body.reserve(self.events.iter().map(|it| it.len() + 1).sum::<usize>() + 16);
-        for (at, event) in self.events.iter().enumerate() {
-            body.extend_from_slice(if at == 0 { b",\"events\":[" } else { b"," });
+        body.reserve(
+            self.events
+                .iter()
+                .map(|event| event.len() + 1)
+                .sum::<usize>()
+                + 16,
+        );
+
+        for (index, event) in self.events.iter().enumerate() {
+            body.extend_from_slice(if index == 0 { b",\"events\":[" } else { b"," });
             body.extend_from_slice(event);
         }
         body.extend_from_slice(if self.events.is_empty() { b"}" } else { b"]}" });

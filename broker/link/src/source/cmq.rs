@@ -69,15 +69,16 @@ impl Source for Cmq {
             ("pollingWaitSeconds", poll.wait_seconds),
         ]
         .map(|(name, value)| (name.to_owned(), value.to_string()));
+
         Box::pin(async move {
             let reply = call(worker, "BatchReceiveMessage", input.into(), poll.expect()).await?;
-            let arrival = Arrival::new(worker, queue_name(worker), &reply.charge);
+            let context = Arrival::new(worker, queue_name(worker), &reply.charge);
             let parse = move |Reply { text, .. }| {
                 let mut response: Response = bounded(&text)?;
                 let messages = response.msg_info_list.take().into_iter().flatten();
                 let messages = messages
                     .take(poll.max as usize)
-                    .map(|it| it.convert(&arrival));
+                    .map(|leased| leased.convert(&context));
                 Ok((response, messages.collect::<Result<_, _>>()?))
             };
             let (response, messages) = worker.client.parse(reply, parse).await?;
@@ -88,11 +89,11 @@ impl Source for Cmq {
     fn delete<'a>(&self, worker: &'a Worker, receipts: &'a [&'a str]) -> Pending<'a, bool> {
         let input = (1..)
             .zip(receipts)
-            .map(|(at, it)| (format!("receiptHandle.{at}"), (*it).to_owned()))
+            .map(|(number, receipt)| (format!("receiptHandle.{number}"), (*receipt).to_owned()))
             .collect();
         Box::pin(async move {
             let response = call_small(worker, "BatchDeleteMessage", input).await?;
-            Ok(response.error_list.is_none_or(|it| it.is_empty()))
+            Ok(response.error_list.is_none_or(|errors| errors.is_empty()))
         })
     }
 
@@ -110,37 +111,43 @@ impl Source for Cmq {
 }
 
 impl Response {
+    /// Fails if the response reports an error other than an empty queue or expired receipts.
     fn check(self, worker: &Worker) -> Result<Self, Failure> {
         let errors = self.error_list.as_deref().unwrap_or_default();
-        let are_expired = !errors.is_empty() && errors.iter().all(|it| it.code == INVALID_RECEIPT);
+        let are_expired =
+            !errors.is_empty() && errors.iter().all(|error| error.code == INVALID_RECEIPT);
         if matches!(self.code, 0 | NO_MESSAGE) || are_expired {
             return Ok(self);
         }
+
         let detail = format!("{} responded with an error", origin(worker.client.url()));
-        let (code, text) = (self.code.to_string(), self.message.unwrap_or_default());
+        let code = self.code.to_string();
+        let text = self.message.unwrap_or_default();
         Err(worker.client.failure(&code, &detail, &text))
     }
 }
 
 impl Leased {
-    fn convert(self, arrival: &Arrival) -> serde_json::Result<Message> {
+    fn convert(self, context: &Arrival) -> serde_json::Result<Message> {
         let time = |seconds: u64| Timestamp(seconds.saturating_mul(1_000));
-        let tags = self.msg_tag.filter(|it| !it.is_empty());
+        let tags = self.msg_tag.filter(|tags| !tags.is_empty());
         let message = PulledMessage {
             id: self.msg_id,
-            queue: arrival.queue.clone(),
-            sent_at: time(self.enqueue_time).min(arrival.now),
+            queue: context.queue.clone(),
+            sent_at: time(self.enqueue_time).min(context.now),
             body: self.msg_body,
-            extensions: Vec::from_iter(tags.map(|it| ("tags", it.join(",")))),
+            extensions: Vec::from_iter(tags.map(|tags| ("tags", tags.join(",")))),
             attributes: MessageAttributes::default(),
         };
+
         let receives = self.dequeue_count.unwrap_or(0);
-        let mut message = arrival.converted(message, self.receipt_handle, receives)?;
+        let mut message = context.converted(message, self.receipt_handle, receives)?;
         message.is_new = receives == 1;
+
         // The length of a lease is a setting of the queue.
         if let Some(until) = self.next_visible_time {
-            let ms = time(until).since(arrival.now).min(LEASE_MS_MAX);
-            message.leased_until = arrival.at + Duration::from_millis(ms);
+            let ms = time(until).since(context.now).min(LEASE_MS_MAX);
+            message.leased_until = context.at + Duration::from_millis(ms);
         }
         Ok(message)
     }
@@ -153,18 +160,24 @@ async fn call_small(
     parameters: BTreeMap<String, String>,
 ) -> Result<Response, Failure> {
     let reply = call(worker, action, parameters, Expect::SMALL).await?;
-    let response: Response = worker.client.parse(reply, |it| bounded(&it.text)).await?;
+    let response: Response = worker
+        .client
+        .parse(reply, |reply| bounded(&reply.text))
+        .await?;
     response.check(worker)
 }
 
+/// Sends a request for `action` on the link's queue, which is signed if the link has a secret.
 async fn call(
     worker: &Worker,
     action: &str,
     mut parameters: BTreeMap<String, String>,
-    expect: Expect,
+    limits: Expect,
 ) -> Result<Reply, Failure> {
-    let (client, context) = (&worker.client, worker.service.context());
+    let client = &worker.client;
+    let context = worker.service.context();
     let url = client.url();
+
     let timestamp = (context.clock().now().0 / 1_000).to_string();
     let nonce = (context.entropy().number() >> 33).max(1).to_string();
     for (name, value) in [
@@ -176,8 +189,9 @@ async fn call(
         ("SecretId", client.credential("key_id")),
         ("Token", client.credential("session_token")),
     ] {
-        parameters.extend(value.map(|it| (name.to_owned(), it.to_owned())));
+        parameters.extend(value.map(|value| (name.to_owned(), value.to_owned())));
     }
+
     if let Some(secret) = client.credential("secret") {
         let signature = qcloud::Request {
             method: "POST",
@@ -188,11 +202,12 @@ async fn call(
         .sign(secret);
         parameters.insert("Signature".to_owned(), signature);
     }
+
     let body = form_urlencoded::Serializer::new(String::new())
         .extend_pairs(&parameters)
         .finish();
     let request = Request::post(origin(url) + PATH)
         .header(HOST, host(url))
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    client.send(request, body.into(), expect).await
+    client.send(request, body.into(), limits).await
 }

@@ -18,14 +18,16 @@ use crate::client::{Expect, Reply};
 use crate::failure::Failure;
 use crate::worker::Worker;
 
-/// The fields of a received message beside its event.
+/// The size limit of the fields of a received message other than its event.
 const FRAME_BYTES_MAX: usize = 2_048;
 
-/// A queue with all its labels, a user with all policies, or 1,000 failed receipts.
+/// The limit for a response without events. The largest are a queue with all its labels, a user
+/// with all policies, and 1,000 failed receipts.
 const DOCUMENT: Expect = Expect::at_once(512 << 10);
 
 pub(super) struct Millrace;
 
+/// The response of `/v1/me`.
 #[derive(Deserialize)]
 struct Me {
     cluster: Option<ClusterTag>,
@@ -36,9 +38,10 @@ struct Queue {
     counters: QueueCounters,
 }
 
+/// The response to a receive.
 #[derive(Deserialize)]
 struct Received<'a> {
-    #[serde(borrow, deserialize_with = "one_batch")]
+    #[serde(borrow, deserialize_with = "deserialize_batch")]
     messages: Vec<Leased<'a>>,
 }
 
@@ -68,6 +71,7 @@ struct DeadLetter {
     dead_at: Timestamp,
 }
 
+/// The response to an extension of leases.
 #[derive(Deserialize)]
 struct Extended {
     failed: Vec<Failed>,
@@ -102,19 +106,24 @@ impl Source for Millrace {
         if worker.has_fifo_queue() {
             request["attempt"] = format!("link-{:x}", poll.attempt).into();
         }
-        let (max, largest) = (poll.max as usize, limit::STORED_EVENT_BYTES_MAX);
-        let events = (max * largest).min(limit::RECEIVE_BYTES_MAX as usize);
-        let expect = Expect {
-            bytes_max: events + (max + 1) * FRAME_BYTES_MAX,
+
+        let count_max = poll.max as usize;
+        let event_bytes_max =
+            (count_max * limit::STORED_EVENT_BYTES_MAX).min(limit::RECEIVE_BYTES_MAX as usize);
+        let response_limits = Expect {
+            bytes_max: event_bytes_max + (count_max + 1) * FRAME_BYTES_MAX,
             wait_seconds: poll.wait_seconds,
         };
+
         Box::pin(async move {
-            let reply = post(worker, "receive", &request, expect).await?;
-            let arrival = Arrival::new(worker, queue_name(worker), &reply.charge);
+            let reply = post(worker, "receive", &request, response_limits).await?;
+            let context = Arrival::new(worker, queue_name(worker), &reply.charge);
             let parse = move |Reply { text, .. }| {
                 let Received { messages } = serde_json::from_slice(&text)?;
-                let messages = messages.into_iter().take(max);
-                messages.map(|it| it.convert(&arrival, &text)).collect()
+                let messages = messages.into_iter().take(count_max);
+                messages
+                    .map(|leased| leased.convert(&context, &text))
+                    .collect()
             };
             worker.client.parse(reply, parse).await
         })
@@ -130,11 +139,16 @@ impl Source for Millrace {
         Box::pin(async move {
             let reply = post(worker, "extend", &request, DOCUMENT).await?;
             let Extended { failed } = worker.client.json(reply).await?;
-            if failed.iter().any(|it| it.code == "queue_moving") {
+            if failed.iter().any(|failure| failure.code == "queue_moving") {
                 return Err(Failure::new("queue_moving", "the remote queue is moving"));
             }
-            let failed = BTreeSet::from_iter(failed.iter().map(|it| it.receipt.as_str()));
-            Ok(receipts.iter().map(|it| !failed.contains(it)).collect())
+
+            let expired =
+                BTreeSet::from_iter(failed.iter().map(|failure| failure.receipt.as_str()));
+            Ok(receipts
+                .iter()
+                .map(|receipt| !expired.contains(receipt))
+                .collect())
         })
     }
 
@@ -154,29 +168,46 @@ impl Source for Millrace {
     }
 }
 
-async fn post(worker: &Worker, verb: &str, body: &Value, expect: Expect) -> Result<Reply, Failure> {
-    let path = format!("/v1/queues/{}/{verb}", queue_name(worker));
+/// Calls an operation of the remote queue, such as `receive` or `ack`.
+async fn post(
+    worker: &Worker,
+    operation: &str,
+    body: &Value,
+    limits: Expect,
+) -> Result<Reply, Failure> {
+    let path = format!("/v1/queues/{}/{operation}", queue_name(worker));
     let body = body.to_string().into();
-    worker.client.native(&path, body, expect).await
+    worker.client.native(&path, body, limits).await
 }
 
 impl Leased<'_> {
-    fn convert(self, arrival: &Arrival, body: &bytes::Bytes) -> serde_json::Result<Message> {
+    /// Converts a received message. Its event stays a slice of the response's `body`.
+    fn convert(self, context: &Arrival, body: &bytes::Bytes) -> serde_json::Result<Message> {
         let text = body.slice_ref(self.event.get().as_bytes());
-        // Restored clusters, and queues of other clusters, use the same sequences.
-        let (at, digest) = (self.enqueued_at, digest::of(&text).to_string());
-        let id = format!("{}/{}/{}/{digest:.16}", arrival.queue, self.sequence, at.0);
-        let past = SourceHistory {
+
+        // The sequence alone is no id: restored clusters and other clusters use the same ones.
+        let enqueued_at = self.enqueued_at;
+        let digest = digest::of(&text).to_string();
+        let id = format!(
+            "{}/{}/{}/{digest:.16}",
+            context.queue, self.sequence, enqueued_at.0
+        );
+
+        // The link's own receive does not count, and the source's clock may be ahead.
+        let history = SourceHistory {
             receives: self.receive_count.saturating_sub(1),
-            sent_at: Some(at.min(arrival.now)),
-            letter: self.dead_letter.map(|it| it.into_letter(arrival.now)),
+            sent_at: Some(enqueued_at.min(context.now)),
+            letter: self
+                .dead_letter
+                .map(|letter| letter.into_origin(context.now)),
         };
-        arrival.message(id, self.receipt, text, past)
+        context.message(id, self.receipt, text, history)
     }
 }
 
 impl DeadLetter {
-    fn into_letter(self, now: Timestamp) -> DeadLetterOrigin {
+    /// Converts the source's description. The queue's id is resolved when the message is stored.
+    fn into_origin(self, now: Timestamp) -> DeadLetterOrigin {
         DeadLetterOrigin {
             queue: QueueId(0),
             name: self.queue,
@@ -191,9 +222,12 @@ impl DeadLetter {
 }
 
 /// Reads a list of messages, and fails before it is longer than a batch can be.
-fn one_batch<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Vec<Leased<'a>>, D::Error> {
-    struct Batch;
-    impl<'de> Visitor<'de> for Batch {
+fn deserialize_batch<'de: 'a, 'a, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<Leased<'a>>, D::Error> {
+    struct BatchVisitor;
+
+    impl<'de> Visitor<'de> for BatchVisitor {
         type Value = Vec<Leased<'de>>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -201,15 +235,16 @@ fn one_batch<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Vec<Leased<'a
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
-            let mut all = Vec::new();
+            let mut messages = Vec::new();
             while let Some(item) = items.next_element()? {
-                if all.len() == limit::RECEIVE_MESSAGES_MAX as usize {
-                    return Err(A::Error::invalid_length(all.len() + 1, &self));
+                if messages.len() == limit::RECEIVE_MESSAGES_MAX as usize {
+                    return Err(A::Error::invalid_length(messages.len() + 1, &self));
                 }
-                all.push(item);
+                messages.push(item);
             }
-            Ok(all)
+            Ok(messages)
         }
     }
-    from.deserialize_seq(Batch)
+
+    deserializer.deserialize_seq(BatchVisitor)
 }

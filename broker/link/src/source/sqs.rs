@@ -94,14 +94,15 @@ impl Source for Sqs {
         if is_fifo(worker) {
             request["ReceiveRequestAttemptId"] = format!("link-{:x}", poll.attempt).into();
         }
+
         Box::pin(async move {
             let reply = call(worker, "ReceiveMessage", request, poll.expect()).await?;
             let queue = worker.client.url().path().rsplit('/').next();
-            let arrival = Arrival::new(worker, queue.unwrap_or_default(), &reply.charge);
+            let context = Arrival::new(worker, queue.unwrap_or_default(), &reply.charge);
             let parse = move |reply| {
                 let messages = response(&reply)?.messages.into_iter().flatten();
                 let messages = messages.take(poll.max as usize);
-                messages.map(|it| it.convert(&arrival)).collect()
+                messages.map(|leased| leased.convert(&context)).collect()
             };
             worker.client.parse(reply, parse).await
         })
@@ -132,7 +133,7 @@ impl Source for Sqs {
                 .attributes;
             let counts = COUNTS
                 .iter()
-                .filter_map(|it| attributes.get(*it)?.parse().ok());
+                .filter_map(|name| attributes.get(*name)?.parse().ok());
             Ok(counts.fold(0, u64::saturating_add))
         })
     }
@@ -149,48 +150,57 @@ async fn settle(
     receipts: &[&str],
     mut entry: Value,
 ) -> Result<Vec<bool>, Failure> {
-    let entries = receipts.iter().enumerate().map(|(at, receipt)| {
-        (entry["Id"], entry["ReceiptHandle"]) = (at.to_string().into(), (*receipt).into());
+    let entries = receipts.iter().enumerate().map(|(index, receipt)| {
+        entry["Id"] = index.to_string().into();
+        entry["ReceiptHandle"] = (*receipt).into();
         entry.clone()
     });
+
     let request = json!({ "Entries": Value::from_iter(entries) });
     let failed = call_small(worker, action, request)
         .await?
         .failed
         .unwrap_or_default();
-    if let Some(failed) = failed
+
+    if let Some(failure) = failed
         .iter()
-        .find(|it| !EXPIRED.contains(&it.code.as_str()))
+        .find(|failure| !EXPIRED.contains(&failure.code.as_str()))
     {
         let detail = format!("{action} has failed");
-        let text = failed.message.as_deref().unwrap_or_default();
-        return Err(worker.client.failure(&failed.code, &detail, text));
+        let text = failure.message.as_deref().unwrap_or_default();
+        return Err(worker.client.failure(&failure.code, &detail, text));
     }
-    let is_valid = |at: usize| failed.iter().all(|it| it.id.parse() != Ok(at));
+
+    let is_valid = |index: usize| failed.iter().all(|failure| failure.id.parse() != Ok(index));
+
     Ok((0..receipts.len()).map(is_valid).collect())
 }
 
 impl Leased {
-    fn convert(self, arrival: &Arrival) -> serde_json::Result<Message> {
+    fn convert(self, context: &Arrival) -> serde_json::Result<Message> {
         let mut system = self.attributes.unwrap_or_default();
-        let number = |name: &str| system.get(name).and_then(|it| it.parse::<u64>().ok());
-        let sent_at = number("SentTimestamp").map_or(arrival.now, Timestamp);
-        let receives = number("ApproximateReceiveCount").and_then(|it| it.try_into().ok());
-        let is_current = arrival.format.has(Feature::AccountableLinks);
-        let kept = KEPT
-            .into_iter()
-            .chain(KEPT_LATER.into_iter().filter(|_| is_current));
-        let kept = kept.filter_map(|(name, extension)| Some((extension, system.remove(name)?)));
-        let id = is_current.then(|| (SQS_ID, self.message_id.clone()));
+        let number = |name: &str| system.get(name).and_then(|value| value.parse::<u64>().ok());
+        let sent_at = number("SentTimestamp").map_or(context.now, Timestamp);
+        let receives = number("ApproximateReceiveCount").and_then(|count| count.try_into().ok());
+
+        // Turn system attributes into extensions, as far as all nodes know those.
+        let knows_all = context.format.has(Feature::AccountableLinks);
+        let later_attributes: &[_] = if knows_all { &KEPT_LATER } else { &[] };
+        let extensions = KEPT
+            .iter()
+            .chain(later_attributes)
+            .filter_map(|&(name, extension)| Some((extension, system.remove(name)?)));
+        let id = knows_all.then(|| (SQS_ID, self.message_id.clone()));
+
         let message = PulledMessage {
-            extensions: kept.chain(id).collect(),
+            extensions: extensions.chain(id).collect(),
             id: self.message_id,
-            queue: arrival.queue.clone(),
-            sent_at: sent_at.min(arrival.now),
+            queue: context.queue.clone(),
+            sent_at: sent_at.min(context.now),
             body: self.body,
             attributes: self.message_attributes.unwrap_or_default(),
         };
-        arrival.converted(message, self.receipt_handle, receives.unwrap_or(1))
+        context.converted(message, self.receipt_handle, receives.unwrap_or(1))
     }
 }
 
@@ -204,25 +214,31 @@ fn response(reply: &Reply) -> serde_json::Result<Response> {
 /// Calls an action that returns no messages.
 async fn call_small(worker: &Worker, action: &str, input: Value) -> Result<Response, Failure> {
     let reply = call(worker, action, input, Expect::SMALL).await?;
-    worker.client.parse(reply, |it| response(&it)).await
+    worker.client.parse(reply, |reply| response(&reply)).await
 }
 
+/// Sends a signed request for `action` on the link's queue.
 async fn call(
     worker: &Worker,
     action: &str,
     mut input: Value,
-    expect: Expect,
+    limits: Expect,
 ) -> Result<Reply, Failure> {
-    let (client, remote) = (&worker.client, &worker.config().remote);
+    let client = &worker.client;
+    let remote = &worker.config().remote;
     let queue = client.url();
     input["QueueUrl"] = queue.to_string().into();
+
     let endpoint = remote
         .endpoint
         .as_deref()
         .map(str::parse::<Uri>)
         .transpose();
-    let endpoint = endpoint.map_err(|it| Failure::new("invalid_url", it.to_string()))?;
-    let (url, path) = endpoint.as_ref().map_or((queue, "/"), |it| (it, it.path()));
+    let endpoint = endpoint.map_err(|error| Failure::new("invalid_url", error.to_string()))?;
+    let (url, path) = endpoint
+        .as_ref()
+        .map_or((queue, "/"), |endpoint| (endpoint, endpoint.path()));
+
     let signer = Signer {
         service: Service::Sqs,
         region: remote.region.as_deref().unwrap_or_default(),
@@ -230,7 +246,8 @@ async fn call(
         secret: client.credential("secret"),
         session_token: client.credential("session_token"),
     };
+
     let body = input.to_string().into_bytes();
     let request = signer.post(url, path, action, &body);
-    client.send(request, body, expect).await
+    client.send(request, body, limits).await
 }
