@@ -23,7 +23,7 @@ impl Attempt {
         let max = limit::ATTEMPT_BYTES_MAX as u64;
         ServiceError::check_range("/attempt", name.len() as u64, 1, max)?;
         let key = key_of("attempt", name.as_bytes()).key;
-        let nonce = u64::from_be_bytes(std::array::from_fn(|at| key[at]));
+        let nonce = u64::from_be_bytes(std::array::from_fn(|index| key[index]));
         Ok(Self(nonce | Receive::AGAIN))
     }
 }
@@ -36,9 +36,9 @@ impl Messaging<'_> {
         queue: &Queue,
         receive: Receive,
     ) -> GroupResult<Vec<Message>> {
-        let mut found = Ok(Ok(Vec::new()));
+        let mut renewed = Ok(Ok(Vec::new()));
         for index in 0..queue.partition_count() {
-            found = match self
+            renewed = match self
                 .renew_in_partition(queue.partition(index), receive)
                 .await
             {
@@ -46,11 +46,11 @@ impl Messaging<'_> {
                 Err(_) if queue.is_partitioned() => continue,
                 leased => leased,
             };
-            if !matches!(&found, Ok(Ok(messages)) if messages.is_empty()) {
+            if !matches!(&renewed, Ok(Ok(messages)) if messages.is_empty()) {
                 break;
             }
         }
-        found
+        renewed
     }
 
     async fn renew_in_partition(
@@ -62,6 +62,7 @@ impl Messaging<'_> {
             Ok(leases) if !leases.is_empty() => leases,
             outcome => return Ok(outcome.map(|_| Vec::new())),
         };
+
         let default_ms = u64::from(queue.settings.config.visibility_seconds) * 1_000;
         let visibility_ms = receive.visibility_ms.unwrap_or(default_ms);
         let receipts = leases.iter().map(|lease| lease.receipt);
@@ -69,14 +70,17 @@ impl Messaging<'_> {
         if let Err(refusal) = self.context.commit_bare(queue.group, extend).await? {
             return Ok(Err(refusal));
         }
+
         let leases = self.leases_of(queue, receive.nonce).await?;
         Ok(leases.map(to_unread_messages))
     }
 
     async fn leases_of(self, queue: &Queue, nonce: u64) -> GroupResult<Vec<Lease>> {
-        let (group, queue) = (queue.group, queue.id);
-        let query = Query::LeasesOf { queue, nonce };
-        self.context.read(group, query).await
+        let query = Query::LeasesOf {
+            queue: queue.id,
+            nonce,
+        };
+        self.context.read(queue.group, query).await
     }
 }
 

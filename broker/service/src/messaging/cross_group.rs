@@ -9,23 +9,27 @@ pub(crate) fn elsewhere<'a>(
     home: GroupId,
     plans: impl Iterator<Item = (&'a Vec<Delivery>, &'a Vec<Park>)>,
 ) -> Elsewhere {
-    let (placement, mut found) = (&catalog.placement, Elsewhere::default());
+    let placement = &catalog.placement;
+    let mut remote = Elsewhere::default();
     if placement.groups().all(|group| group == home) {
-        return found;
+        return remote;
     }
+
     for (deliveries, parked) in plans {
         let queues = deliveries.iter().map(Delivery::target);
         let queues = queues.map(|queue| (queue, placement.queue(queue)));
         let queues = queues.filter(|(_, group)| *group != home);
-        found.queues.extend(queues);
+        remote.queues.extend(queues);
+
         let lists = parked.iter().map(|park| park.subscription);
         let lists = lists.map(|list| (list, placement.subscription(list)));
         let lists = lists.filter(|(_, group)| *group != home);
-        found.subscriptions.extend(lists);
+        remote.subscriptions.extend(lists);
     }
-    found.queues.sort_unstable();
-    found.queues.dedup();
-    found.subscriptions.sort_unstable();
-    found.subscriptions.dedup();
-    found
+
+    remote.queues.sort_unstable();
+    remote.queues.dedup();
+    remote.subscriptions.sort_unstable();
+    remote.subscriptions.dedup();
+    remote
 }

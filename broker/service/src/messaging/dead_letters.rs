@@ -41,30 +41,40 @@ impl Messaging<'_> {
         self.auth()
             .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
+
         let max = limit::REDRIVE_MESSAGES_MAX;
         ServiceError::check_range("/max", request.max.into(), 1, max.into())?;
         self.context.await_arrival(queue).await?;
+
         // Each step is bounded, and may find only entries that have to stay.
-        let (mut moved, mut cursor, mut is_repeat) = (0, None, false);
+        let mut moved = 0;
+        let mut cursor = None;
+        let mut is_repeat = false;
         for number in 0.. {
             let left = u64::from(request.max) - moved;
             let key = key.map(|key| key.step(number));
             let step = self.redrive_step(queue, request, left, cursor.as_ref(), key);
-            let (count, has_more);
-            (count, has_more, cursor) = match step.await? {
-                Execution::First(step) => (step.moved, step.next.is_some(), step.next),
+            let has_more = match step.await? {
+                Execution::First(step) => {
+                    moved += step.moved;
+                    cursor = step.next;
+                    cursor.is_some()
+                }
                 // The record of a step has no cursor, so the next new step starts at the front.
                 Execution::Repeat(record) => {
+                    let [count, has_more] = numbers(&record)?;
+                    moved += count;
+                    cursor = None;
                     is_repeat = true;
-                    let [moved, has_more] = numbers(&record)?;
-                    (moved, has_more == 1, None)
+                    has_more == 1
                 }
             };
-            moved += count;
             if !has_more || moved >= u64::from(request.max) {
                 break;
             }
         }
+
+        // The steps leave out those dead letters of links that the state machine cannot move.
         let left = u64::from(request.max).saturating_sub(moved);
         if request.to.is_none() && !is_repeat && left > 0 {
             moved += Box::pin(self.redrive_to_links(principal, queue, None, left)).await?;
@@ -126,6 +136,7 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Purge, Resource::Queue(queue))
             .await?;
+
         let mut total = 0;
         for index in 0..self.partition_count(queue).await? {
             let purged = self.context.locate(queue, |_, queue| async move {
@@ -182,13 +193,15 @@ pub(super) fn command(
     if let Some(to) = to {
         check_same_kind(queue, to)?;
     }
+
     // Like deliveries, messages for a moving queue go to its old group, which forwards them. If the
     // old group is this one, they go to the new group.
-    let far = to.filter(|to| to.group != queue.group);
-    let group = far.map(|to| match to.delivered_to() {
+    let remote = to.filter(|to| to.group != queue.group);
+    let group = remote.map(|to| match to.delivered_to() {
         group if group != queue.group => group,
         _ => to.group,
     });
+
     Ok(Redrive {
         queue: queue.id,
         to: to.map(|to| to.id),
@@ -210,7 +223,9 @@ pub(crate) fn check_same_kind(from: &Queue, to: &Queue) -> Result<(), ServiceErr
     if from.settings.config.kind == to.settings.config.kind {
         return Ok(());
     }
-    let (from, to) = (&from.name, &to.name);
-    let reason = format!("queues {from:?} and {to:?} must be of the same `kind`");
+    let reason = format!(
+        "queues {:?} and {:?} must be of the same `kind`",
+        from.name, to.name
+    );
     Err(Refusal::KindsDiffer(reason).into())
 }

@@ -79,20 +79,32 @@ impl DeduplicationRules {
 
     /// Returns the deduplication key of an event. It never collides with an idempotency key.
     fn key(self, event: &Event) -> Option<DeduplicationKey> {
-        let key = |id: &[u8]| match event.partition_key().filter(|_| self.by_key) {
-            Some(own) => key_of("event of a key", &[own.as_bytes(), b"\n", id].concat()),
-            None => key_of("event", id),
-        };
-        match event.deduplication_id() {
-            _ if self.window_ms == 0 => None,
-            Some(id) => Some(key(id.as_bytes())),
-            None if !self.by_content => None,
-            None => {
-                // Events without data would all be duplicates of each other.
-                let data = event.data.bytes();
-                (!data.is_empty()).then(|| key(&content_id(&data)))
-            }
+        if self.window_ms == 0 {
+            return None;
         }
+        if let Some(id) = event.deduplication_id() {
+            return Some(self.key_for_id(event, id.as_bytes()));
+        }
+        if !self.by_content {
+            return None;
+        }
+
+        // Events without data would all be duplicates of each other.
+        let data = event.data.bytes();
+        (!data.is_empty()).then(|| self.key_for_id(event, &content_id(&data)))
+    }
+
+    /// Derives the key for a deduplication id, within the event's `partitionkey` if that counts.
+    fn key_for_id(self, event: &Event, id: &[u8]) -> DeduplicationKey {
+        if self.by_key
+            && let Some(partition_key) = event.partition_key()
+        {
+            return key_of(
+                "event of a key",
+                &[partition_key.as_bytes(), b"\n", id].concat(),
+            );
+        }
+        key_of("event", id)
     }
 }
 
@@ -103,7 +115,11 @@ impl Options {
         // The broker's own events are not deduplicated by content or id. The parts of a split have
         // a key of the broker too, but their events are a client's.
         let is_from_client = self.window_ms.is_none() || self.split.is_some();
-        let key = rules.key(event).filter(|_| is_from_client);
+        let key = if is_from_client {
+            rules.key(event)
+        } else {
+            None
+        };
         EventOptions {
             delay_ms: self.delay_ms,
             once: key.map(|key| EventDeduplication { key, window_ms }),
@@ -116,7 +132,7 @@ impl Options {
 pub(crate) fn key_of(kind: &str, text: &[u8]) -> DeduplicationKey {
     let digest = digest::of(&[kind.as_bytes(), b"\n", text].concat());
     DeduplicationKey {
-        key: std::array::from_fn(|at| digest.0[at]),
+        key: std::array::from_fn(|index| digest.0[index]),
         request: 0,
     }
 }
@@ -167,7 +183,7 @@ impl Incoming {
     pub(crate) fn linked(event: Event, is_from_queue: bool) -> Self {
         const ADDED_BYTES_MAX: usize = 2_048;
         let charged = content_bytes(&event);
-        let path = event.attribute(PATH).map_or(0, |it| it.len());
+        let path = event.attribute(PATH).map_or(0, |path| path.len());
         let added = ADDED_BYTES_MAX + path + event.attribute_encoding_bytes();
         let mut bytes = charged.saturating_sub(added).max(event.data.bytes().len());
         if is_from_queue && event.kind == NOTIFICATION {
@@ -207,8 +223,8 @@ impl Incoming {
         now: Timestamp,
         delay_ms: Option<u64>,
     ) -> Result<Self, Refused> {
-        let own = self.event.deliver_at().map(|at| at.since(now));
-        match expiry_error(queue, own.or(delay_ms)) {
+        let event_delay_ms = self.event.deliver_at().map(|at| at.since(now));
+        match expiry_error(queue, event_delay_ms.or(delay_ms)) {
             Some(error) => Err(refused(self.event, error)),
             None => Ok(self),
         }
@@ -230,6 +246,7 @@ impl Incoming {
         if bytes > bytes_max {
             return Err(refused(event, too_large(bytes, bytes_max)));
         }
+
         let mut stored = event.stored();
         if stored.len() > limit::STORED_EVENT_BYTES_MAX
             && let Data::Text(text) = &event.data
@@ -266,12 +283,12 @@ pub(crate) fn missing_key() -> ServiceError {
 
 /// Returns an error if the queue's retention would drop an event before this delay ends.
 pub(crate) fn expiry_error(queue: &Queue, delay_ms: Option<u64>) -> Option<ServiceError> {
-    let kept = queue.settings.config.retention_seconds?;
+    let seconds = queue.settings.config.retention_seconds?;
     if !queue.drops_before(delay_ms?) {
         return None;
     }
     let detail = format!(
-        "queue {:?} retains messages for {kept} s, and this one would expire before it is due: \
+        "queue {:?} retains messages for {seconds} s, and this one would expire before it is due: \
          raise its `retention_seconds`",
         queue.name
     );

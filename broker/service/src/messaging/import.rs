@@ -88,35 +88,46 @@ impl<T> Draft<T> {
         entries: &[ImportEntry<S>],
         copy: impl Fn(&Event, &S, u32) -> Result<T, ServiceError>,
     ) -> Self {
-        let (mut items, mut payloads, mut refusals) = (Vec::new(), Vec::new(), Vec::new());
+        let mut draft = Self {
+            items: Vec::new(),
+            payloads: Vec::new(),
+            refusals: Vec::new(),
+        };
         for entry in entries {
-            let ordinal = u32::try_from(payloads.len()).expect("the count was checked");
-            let copied = entry
-                .event
-                .as_ref()
-                .map_err(Clone::clone)
-                .and_then(|event| {
-                    let bytes = Incoming::linked(event.clone(), true).bytes();
-                    if bytes > limit::EVENT_BYTES_MAX {
-                        return Err(too_large(bytes, limit::EVENT_BYTES_MAX));
-                    }
-                    let (stored, max) = (event.stored(), limit::STORED_EVENT_BYTES_MAX);
-                    if stored.len() > max {
-                        return Err(too_large(stored.len(), max));
-                    }
-                    let copied = copy(event, &entry.state, ordinal)?;
-                    payloads.push(stored);
-                    Ok(copied)
-                });
+            // A refused entry gets an item too, so that the position passes it.
             let sequence = entry.sequence;
-            let copy = copied.map_err(|why| refusals.push((sequence, why))).ok();
-            items.push(ImportItem { sequence, copy });
+            let copy = match draft.add_event(entry, &copy) {
+                Ok(copied) => Some(copied),
+                Err(error) => {
+                    draft.refusals.push((sequence, error));
+                    None
+                }
+            };
+            draft.items.push(ImportItem { sequence, copy });
         }
-        Self {
-            items,
-            payloads,
-            refusals,
+        draft
+    }
+
+    /// Checks the size of an entry's event, adds it to the payloads, and returns its copy.
+    fn add_event<S>(
+        &mut self,
+        entry: &ImportEntry<S>,
+        copy: impl Fn(&Event, &S, u32) -> Result<T, ServiceError>,
+    ) -> Result<T, ServiceError> {
+        let event = entry.event.as_ref().map_err(Clone::clone)?;
+        let bytes = Incoming::linked(event.clone(), true).bytes();
+        if bytes > limit::EVENT_BYTES_MAX {
+            return Err(too_large(bytes, limit::EVENT_BYTES_MAX));
         }
+        let stored = event.stored();
+        if stored.len() > limit::STORED_EVENT_BYTES_MAX {
+            return Err(too_large(stored.len(), limit::STORED_EVENT_BYTES_MAX));
+        }
+
+        let ordinal = u32::try_from(self.payloads.len()).expect("the count was checked");
+        let copied = copy(event, &entry.state, ordinal)?;
+        self.payloads.push(stored);
+        Ok(copied)
     }
 }
 
@@ -176,36 +187,11 @@ impl Messaging<'_> {
     ) -> Result<ImportResult, ServiceError> {
         self.may_import_messages(principal, queue).await?;
         let catalog = self.check_import(origin, messages).await?;
-        // A redrive sends dead letters to the queues that they name.
         for name in letter_queues(messages) {
-            let name = Name::new(name)
-                .map_err(|why| ServiceError::problem("/items", "invalid_name", why.to_string()))?;
-            let sent =
-                self.auth()
-                    .authorize(principal, Action::Send, Resource::Queue(name.as_str()));
-            let link = catalog.owner(Resource::Queue(name.as_str()));
-            // A link takes the dead letters of its name, even if it is inbound or is created later.
-            let (account, own) = Account::split(name.as_str());
-            if let Some(owner) = link::Parts::link_name(own)
-                && (link.is_some() || !catalog.queues.contains_key(&name))
-            {
-                let owner = account.map_or(owner.into(), |it| it.full(owner));
-                self.auth()
-                    .authorize(principal, Action::Put, Resource::Link(&owner))
-                    .await?;
-            }
-            match (sent.await, link.and_then(|it| it.parts())) {
-                // A link's buffer accepts no sends. Its messages come from the topic, so the right
-                // to publish there is required instead.
-                (Err(error), Some(parts)) if error.code() == "in_use" => {
-                    let topic = Resource::Topic(parts.topic.as_str());
-                    self.auth()
-                        .authorize(principal, Action::Publish, topic)
-                        .await?;
-                }
-                (sent, _) => sent?,
-            }
+            self.authorize_letter_source(principal, &catalog, name)
+                .await?;
         }
+
         let origin = key_of("import", origin.as_bytes()).key;
         let imported = self.context.locate(queue, |catalog, queue| async move {
             if queue.settings.config.transactions.is_some() {
@@ -215,20 +201,62 @@ impl Messaging<'_> {
             let draft = Draft::new(messages, |event, state, payload| {
                 self.copy_message(&catalog, &queue, event, payload, state)
             });
+
             if queue.is_partitioned() {
                 let imported = Box::pin(self.import_partitioned(&queue, origin, &draft)).await?;
                 let refusals = draft.refusals;
                 return Ok(imported.map(|imported| ImportResult { imported, refusals }));
             }
+
             let target = ImportTarget::Queue(queue.id, draft.items);
-            let (command, payloads) = (Import { origin, target }, draft.payloads);
-            let imported = self
-                .context
-                .commit(queue.group, Proposal { command, payloads });
+            let command = Import { origin, target };
+            let proposal = Proposal {
+                command,
+                payloads: draft.payloads,
+            };
+            let imported = self.context.commit(queue.group, proposal).await?;
             let refusals = draft.refusals;
-            Ok((imported.await?).map(|imported| ImportResult { imported, refusals }))
+            Ok(imported.map(|imported| ImportResult { imported, refusals }))
         });
         imported.await
+    }
+
+    /// Authorizes the import of dead letters that name the queue `name` as their source. A redrive
+    /// would send them there.
+    async fn authorize_letter_source(
+        self,
+        principal: Principal,
+        catalog: &Catalog,
+        name: &str,
+    ) -> Result<(), ServiceError> {
+        let name = Name::new(name)
+            .map_err(|error| ServiceError::problem("/items", "invalid_name", error.to_string()))?;
+        let queue = Resource::Queue(name.as_str());
+        let may_send = self.auth().authorize(principal, Action::Send, queue);
+        let owner = catalog.owner(queue);
+
+        // A link takes the dead letters of its name, even if it is inbound or is created later.
+        let (account, short_name) = Account::split(name.as_str());
+        if let Some(link_name) = link::Parts::link_name(short_name)
+            && (owner.is_some() || !catalog.queues.contains_key(&name))
+        {
+            let link_name = account.map_or(link_name.into(), |account| account.full(link_name));
+            self.auth()
+                .authorize(principal, Action::Put, Resource::Link(&link_name))
+                .await?;
+        }
+
+        match (may_send.await, owner.and_then(|link| link.parts())) {
+            // A link's buffer accepts no sends. Its messages come from the topic, so the right to
+            // publish there is required instead.
+            (Err(error), Some(parts)) if error.code() == "in_use" => {
+                let topic = Resource::Topic(parts.topic.as_str());
+                self.auth()
+                    .authorize(principal, Action::Publish, topic)
+                    .await
+            }
+            (may_send, _) => may_send,
+        }
     }
 
     /// Appends the events of an origin that a parked list has not imported yet. Without events,
@@ -248,34 +276,45 @@ impl Messaging<'_> {
         self.check_import(origin, events).await?;
         let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, list.topic, list.subscription)?;
-        let mut readable = events.iter().filter_map(|it| it.event.as_ref().ok());
+
         // A redrive fires a parked timer, which needs the same permission as setting a timer.
-        if readable.any(|it| timer::is_event_of(it, &route.topic.name, &subscription.name)) {
+        let mut readable = events.iter().filter_map(|entry| entry.event.as_ref().ok());
+        if readable.any(|event| timer::is_event_of(event, &route.topic.name, &subscription.name)) {
             self.auth()
                 .authorize_destinations(principal, list.topic, &subscription.settings.config)
                 .await?;
         }
+
         let id = subscription.id;
         let draft = Draft::new(events, |_, state, payload| {
-            let (code, reason) = (state.code.clone(), state.reason.clone());
             let plugin = state.plugin.as_deref();
-            let plugin = plugin.map(|it| cut(it, limit::PARK_DETAIL_BYTES_MAX));
+            let plugin = plugin.map(|plugin| cut(plugin, limit::PARK_DETAIL_BYTES_MAX));
             Ok(CopiedPark {
-                park: Park::new(id, payload, code, reason, plugin),
+                park: Park::new(
+                    id,
+                    payload,
+                    state.code.clone(),
+                    state.reason.clone(),
+                    plugin,
+                ),
                 parked_at: state.parked_at,
             })
         });
+
         let command = Import {
             // The lists of a topic share one scope of keys.
             origin: key_of("parked import", format!("{id} {origin}").as_bytes()).key,
             target: ImportTarget::Parked(route.topic.id, id, draft.items),
         };
-        let (payloads, refusals) = (draft.payloads, draft.refusals);
-        let imported = self
-            .context
-            .commit(route.topic.group, Proposal { command, payloads });
-        let imported = imported.await??;
-        Ok(ImportResult { imported, refusals })
+        let proposal = Proposal {
+            command,
+            payloads: draft.payloads,
+        };
+        let imported = self.context.commit(route.topic.group, proposal).await??;
+        Ok(ImportResult {
+            imported,
+            refusals: draft.refusals,
+        })
     }
 
     /// Checks the request, the cluster's format and the quotas. Returns the current catalog.
@@ -287,12 +326,15 @@ impl Messaging<'_> {
         ServiceError::check_range("/origin", origin.len() as u64, 1, ORIGIN_BYTES_MAX)?;
         let max = limit::REQUEST_EVENTS_MAX as u64;
         ServiceError::check_range("/items", entries.len() as u64, 0, max)?;
+
+        // The sequences must ascend, and be exact as JSON numbers.
         let mut last = 0;
-        for (at, entry) in entries.iter().enumerate() {
-            let pointer = format!("/items/{at}/sequence");
+        for (index, entry) in entries.iter().enumerate() {
+            let pointer = format!("/items/{index}/sequence");
             ServiceError::check_range(&pointer, entry.sequence, last + 1, (1 << 53) - 1)?;
             last = entry.sequence;
         }
+
         let catalog = self.context.fresh().await?;
         if !catalog.has(Feature::Import) {
             let detail = format!(
@@ -302,15 +344,17 @@ impl Messaging<'_> {
             );
             return Err(ServiceError::problem("", "upgrade_first", detail));
         }
+
         if !entries.is_empty() {
             self.check_storage()?;
-            let events = entries.iter().filter_map(|it| it.event.clone().ok());
+            let events = entries.iter().filter_map(|entry| entry.event.clone().ok());
             let sizes = events.map(|event| Incoming::new(event).bytes());
             self.context.take_bytes(sizes)?;
         }
         Ok(catalog)
     }
 
+    /// Converts a message for `queue`. `payload` is the ordinal of its event in the command.
     fn copy_message(
         self,
         catalog: &Catalog,
@@ -323,25 +367,31 @@ impl Messaging<'_> {
         if let Some(error) = expiry_error(queue, state.deliver_at.map(|at| at.since(now))) {
             return Err(error);
         }
+
         let letter = state.letter.as_ref().map(|letter| DeadLetterOrigin {
-            queue: (catalog.queues.get(&*letter.name)).map_or(NO_QUEUE, |it| it.id),
+            queue: (catalog.queues.get(&*letter.name)).map_or(NO_QUEUE, |source| source.id),
             name: self.context.account().full(&letter.name).into_owned(),
-            reason: (letter.reason.as_deref()).map(|it| cut(it, limit::REJECT_REASON_BYTES_MAX)),
+            reason: (letter.reason.as_deref())
+                .map(|reason| cut(reason, limit::REJECT_REASON_BYTES_MAX)),
             death: letter.death.stored_at(self.context.format()),
             ..*letter
         });
-        let mut marks = queue.settings.config.kind.marks(event, "");
-        marks.stamp = self.stamp_seed().map_or(Stamp::None, Stamp::Random);
+
+        let mut metadata = queue.settings.config.kind.marks(event, "");
+        metadata.stamp = self.stamp_seed().map_or(Stamp::None, Stamp::Random);
         // Dead letters do not expire. Neither does a message that the origin still holds after its
         // `expirytime`: it was redriven, or the origin does not know the attribute.
-        marks.expires_at = marks.expires_at.filter(|at| letter.is_none() && *at > now);
+        metadata.expires_at = metadata
+            .expires_at
+            .filter(|time| letter.is_none() && *time > now);
+
         let has_digest = letter.is_some() || state.leased_until.is_some();
         Ok(CopiedMessage {
             payload,
             digest: has_digest.then(|| key_of("imported lease", &event.stored()).key),
             deliver_at: state.deliver_at,
             leased_until: state.leased_until,
-            marks,
+            marks: metadata,
             letter: letter.map(Box::new),
         })
     }
@@ -349,10 +399,13 @@ impl Messaging<'_> {
 
 /// Returns the names of the dead letters' source queues.
 fn letter_queues(messages: &[ImportEntry<MessageState>]) -> BTreeSet<&str> {
-    let letters = messages.iter().filter_map(|it| it.state.letter.as_ref());
-    letters.map(|it| it.name.as_str()).collect()
+    let letters = messages
+        .iter()
+        .filter_map(|message| message.state.letter.as_ref());
+    letters.map(|letter| letter.name.as_str()).collect()
 }
 
+/// Truncates `text` to at most `bytes_max`, at a character boundary.
 pub(crate) fn cut(text: &str, bytes_max: usize) -> String {
     text[..text.floor_char_boundary(bytes_max)].to_owned()
 }

@@ -63,16 +63,15 @@ impl Leadership {
             let group = match (self.catalog.link_parts(link), &config.local) {
                 (Some((_, buffer)), _) => Some(buffer.group),
                 (None, Destination::Queue(name)) => {
-                    self.catalog.queues.get(name).map(|it| it.group)
+                    self.catalog.queues.get(name).map(|queue| queue.group)
                 }
                 (None, Destination::Topic(name)) => {
-                    self.catalog.topics.get(name).map(|it| it.topic.group)
+                    self.catalog.topics.get(name).map(|route| route.topic.group)
                 }
             };
-            (
-                link,
-                !config.paused && group.is_some_and(|it| self.groups.contains(&it)),
-            )
+
+            let is_led_here = group.is_some_and(|group| self.groups.contains(&group));
+            (link, !config.paused && is_led_here)
         })
     }
 }
@@ -84,7 +83,7 @@ impl Messaging<'_> {
         link: u64,
         to: DestinationRef<'_>,
     ) -> Result<u64, ServiceError> {
-        let places: Vec<_> = match to {
+        let scopes: Vec<_> = match to {
             DestinationRef::Topic(name) => {
                 let topic = self.context.topic(name.as_str()).await?;
                 vec![(topic.group, KeyScope::Topic(topic.id))]
@@ -93,18 +92,20 @@ impl Messaging<'_> {
                 let queue = self.context.queue(name.as_str()).await?;
                 let partitions = queue.partitions();
                 partitions
-                    .map(|it| (it.group, KeyScope::Queue(it.id)))
+                    .map(|partition| (partition.group, KeyScope::Queue(partition.id)))
                     .collect()
             }
         };
+
         let mut sum = 0_u64;
-        for (group, scope) in places {
+        for (group, scope) in scopes {
             let [count] = self.link_record(group, scope, link).await??;
             sum = sum.saturating_add(count);
         }
         Ok(sum)
     }
 
+    /// Publishes or sends a link's events in order, and stops at the first that is refused.
     async fn store_linked(
         self,
         to: DestinationRef<'_>,
@@ -112,11 +113,13 @@ impl Messaging<'_> {
         origin: &Origin,
         permit: &mut Permit,
     ) -> Result<BatchResult, ServiceError> {
-        let (mut options, is_pulled) = (Options::default(), matches!(origin, Origin::Pulled(_)));
+        let is_pulled = matches!(origin, Origin::Pulled(_));
+        let mut options = Options::default();
         let events = events
             .into_iter()
-            .map(|it| it.map(|event| Incoming::linked(event, is_pulled)))
+            .map(|result| result.map(|event| Incoming::linked(event, is_pulled)))
             .collect();
+
         let published = match to {
             DestinationRef::Topic(name) => {
                 let topic = self.context.topic(name.as_str()).await?;
@@ -138,21 +141,28 @@ impl Messaging<'_> {
                     .await?
             }
         };
-        let results = || published.events().map(|(_, it)| &it.result);
-        let duplicates = results().map_while(|it| Some(it.as_ref().ok()?.is_duplicate));
-        let duplicates = Vec::from_iter(duplicates);
-        let stopped = results()
-            .find_map(|it| it.clone().err())
-            .map(|error| Stopped {
-                at: duplicates.len(),
-                error,
-            });
+
+        let mut duplicates = Vec::new();
+        let mut stopped = None;
+        for (_, event) in published.events() {
+            match &event.result {
+                Ok(accepted) => duplicates.push(accepted.is_duplicate),
+                Err(error) => {
+                    stopped = Some(Stopped {
+                        at: duplicates.len(),
+                        error: error.clone(),
+                    });
+                    break;
+                }
+            }
+        }
         Ok(BatchResult {
             duplicates,
             stopped,
         })
     }
 
+    /// Reads the `N` numbers that a topic or queue keeps for a link's `stream`. Missing ones are 0.
     async fn link_record<const N: usize>(
         self,
         group: GroupId,
@@ -163,9 +173,11 @@ impl Messaging<'_> {
             .context
             .read::<Option<Vec<Result<Accepted, Refusal>>>>(group, Query::LinkRecord(scope, stream))
             .await?;
+
+        // The record has the form of a request's results, with one number in each sequence.
         Ok(stored.map(|stored| {
             let mut numbers = stored.into_iter().flatten().flatten();
-            std::array::from_fn(|_| numbers.next().map_or(0, |it| it.sequence))
+            std::array::from_fn(|_| numbers.next().map_or(0, |accepted| accepted.sequence))
         }))
     }
 }

@@ -134,14 +134,17 @@ impl Metrics {
             ChangeState::RolledBack => "rolled_back",
         }));
         for label in ["running", "closing", "promoted", "rolled_back"] {
-            let count = states.iter().map(|state| i64::from(*state == label)).sum();
+            let count = states.iter().filter(|state| **state == label).count() as i64;
             self.changes.get_or_create(&[("state", label)]).set(count);
         }
     }
 
     /// Counts the results of a publish.
     pub(crate) fn published(&self, results: &[EventResult]) {
-        let (mut published, mut delivered, mut parked, mut dropped) = (0, 0, 0, 0);
+        let mut published = 0;
+        let mut delivered = 0;
+        let mut parked = 0;
+        let mut dropped = 0;
         for event in results {
             let Ok(accepted) = &event.result else {
                 continue;
@@ -149,19 +152,23 @@ impl Metrics {
             published += 1;
             delivered += u64::from(accepted.deliveries);
             parked += event.parked as u64;
-            dropped += u64::from(accepted.deliveries == 0 && event.parked == 0);
+            if accepted.deliveries == 0 && event.parked == 0 {
+                dropped += 1;
+            }
         }
+
+        // All cores share these counters, so additions of zero are skipped to reduce contention.
         let counts = [
             (&self.published, published),
             (&self.delivered, delivered),
             (&self.parked, parked),
             (&self.dropped, dropped),
         ];
-        // All cores share these counters, so additions of zero are skipped to reduce contention.
-        let counts = counts.into_iter().filter(|(_, more)| *more > 0);
-        counts.for_each(|(counter, more)| {
-            counter.inc_by(more);
-        });
+        for (counter, count) in counts {
+            if count > 0 {
+                counter.inc_by(count);
+            }
+        }
     }
 
     /// Counts events for which a publisher gets an error with this code.

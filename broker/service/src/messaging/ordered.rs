@@ -20,14 +20,14 @@ pub(super) fn check(context: &Context, options: Options) -> Result<(), ServiceEr
 
 /// Extends the first refusal to all later events, so that none overtakes the refused one.
 pub(super) fn keep_order(events: &mut [Result<CheckedEvent, Refused>]) {
-    for at in 1..events.len() {
-        if let Err(Refused { error, .. }) = &events[at - 1] {
-            let id = match &events[at] {
+    for index in 1..events.len() {
+        if let Err(Refused { error, .. }) = &events[index - 1] {
+            let id = match &events[index] {
                 Ok(checked) => Some(checked.event.id.clone()),
                 Err(refused) => refused.id.clone(),
             };
             let error = error.clone();
-            events[at] = Err(Refused { id, error });
+            events[index] = Err(Refused { id, error });
         }
     }
 }
@@ -52,7 +52,7 @@ pub(super) fn unattempted(options: Options, results: &[EventResult]) -> usize {
     }
     results
         .iter()
-        .filter(|it| it.result.is_err())
+        .filter(|event| event.result.is_err())
         .skip(1)
         .count()
 }
@@ -60,7 +60,11 @@ pub(super) fn unattempted(options: Options, results: &[EventResult]) -> usize {
 /// Replaces the copies of the first refusal with `not_attempted`, since those events were not
 /// tried.
 pub(super) fn mark_unattempted(results: &mut [EventResult]) {
-    for event in results.iter_mut().filter(|it| it.result.is_err()).skip(1) {
+    for event in results
+        .iter_mut()
+        .filter(|event| event.result.is_err())
+        .skip(1)
+    {
         event.result = Err(not_attempted());
         event.explained.clear();
     }

@@ -140,37 +140,46 @@ impl Messaging<'_> {
             .await?;
         let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = list.find(&catalog)?;
-        let (group, id) = (route.topic.group, subscription.id);
-        let found = self.find_parked(group, id, selection, limit::REDRIVE_MESSAGES_MAX);
-        let ParkedMatches { mut found, next } = found.await?;
-        // A retry completes the selection of the first request, and takes no later event.
-        let last = found.last().map_or(0, |event| event.sequence);
-        let record = vec![last, found.len() as u64, encode_next(next)];
+        let group = route.topic.group;
+        let id = subscription.id;
+        let matches = self.find_parked(group, id, selection, limit::REDRIVE_MESSAGES_MAX);
+        let ParkedMatches {
+            found: mut events,
+            next,
+        } = matches.await?;
+
+        // Record the selection under the idempotency key. A retry gets the first request's record,
+        // and so completes that selection without taking later events.
+        let last = events.last().map_or(0, |event| event.sequence);
+        let record = vec![last, events.len() as u64, encode_next(next)];
         let record = self
             .context
             .first_context(self.context.topic_target(&route.topic, key), record);
         let [last, selected, next] = numbers(&record.await?)?;
-        found.retain(|event| event.sequence <= last);
-        let earlier = selected.saturating_sub(found.len() as u64);
+        events.retain(|event| event.sequence <= last);
+        let discarded_earlier = selected.saturating_sub(events.len() as u64);
+
         // Proposed at once, so that they go into the log together.
-        let discards = found.iter().map(|event| {
+        let discards = events.iter().map(|event| {
             let discard = Discard {
                 subscription: id,
                 sequence: Some(event.sequence),
             };
             self.context.commit_bare(group, discard)
         });
-        let (mut count, mut failure) = (0, None);
+        let mut count = 0;
+        let mut failure = None;
         for discarded in join_all(discards).await {
             match discarded {
-                Ok(Ok(one)) => count += one,
+                Ok(Ok(deleted)) => count += deleted,
                 Ok(Err(refusal)) => failure = failure.or(Some(refusal.into())),
                 Err(unavailable) => failure = failure.or(Some(unavailable)),
             }
         }
+
         self.state.metrics.discarded.inc_by(count);
         let discard = ParkedDiscard {
-            discarded: earlier + count,
+            discarded: discarded_earlier + count,
             next: decode_next(next),
         };
         failure.map_or(Ok(discard), Err)
@@ -193,6 +202,7 @@ impl Messaging<'_> {
             .await?;
         let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = list.find(&catalog)?;
+
         let discard = Discard {
             subscription: subscription.id,
             sequence,
@@ -205,6 +215,7 @@ impl Messaging<'_> {
             Execution::First(count) => count,
             repeat @ Execution::Repeat(_) => return repeat.count(),
         };
+
         if let (0, Some(sequence)) = (count, sequence) {
             return Err(not_parked(sequence));
         }
@@ -229,15 +240,16 @@ impl Messaging<'_> {
             .await?;
         let catalog = self.context.fresh_for_topic(list.topic).await?;
         let (route, subscription) = list.find(&catalog)?;
-        let found = self.read_parked(route.topic.group, subscription.id, selection, limit);
-        let mut found = found.await?;
-        for (event, _) in &mut found.items {
+
+        let page = self.read_parked(route.topic.group, subscription.id, selection, limit);
+        let mut page = page.await?;
+        for (event, _) in &mut page.items {
             event.plugin = event
                 .plugin
                 .as_deref()
-                .map(|it| without_account(it).to_owned());
+                .map(|plugin| without_account(plugin).to_owned());
         }
-        Ok(found)
+        Ok(page)
     }
 
     /// Returns one parked event, with its plugin's log lines about it that the nodes still have.
@@ -254,16 +266,20 @@ impl Messaging<'_> {
             sequences: Some(BTreeSet::from([sequence])),
             ..ParkedSelection::default()
         };
-        let found = self.parked(principal, list, &selection, 1).await?;
-        let Some((parked, stored)) = found.items.first() else {
+        let page = self.parked(principal, list, &selection, 1).await?;
+        let Some((parked, stored)) = page.items.first() else {
             return Err(not_parked(sequence));
         };
+
+        // The log lines need a right of their own.
         let event = Event::from_json(stored.clone()).ok();
         let plugin = parked.plugin.clone();
-        let plugin = plugin.filter(|it| self.auth().may_read_log(principal, list.resource(), it));
+        let plugin =
+            plugin.filter(|plugin| self.auth().may_read_log(principal, list.resource(), plugin));
         let Some((plugin, event)) = plugin.zip(event) else {
-            return Ok((found, Vec::new()));
+            return Ok((page, Vec::new()));
         };
+
         let query = LogQuery {
             plugin: Some(plugin),
             topic: Some(list.topic.to_owned()),
@@ -273,7 +289,7 @@ impl Messaging<'_> {
             ..LogQuery::default()
         };
         let lines = self.plugin_lines(query).await.lines;
-        Ok((found, lines))
+        Ok((page, lines))
     }
 
     /// Finds up to `max` matching parked events, without their payloads.
@@ -284,27 +300,42 @@ impl Messaging<'_> {
         selection: &ParkedSelection,
         max: u32,
     ) -> Result<ParkedMatches, ServiceError> {
-        let page = if selection.has_no_filter() {
+        let page_size = if selection.has_no_filter() {
             max
         } else {
             limit::PAGE_ITEMS_MAX
         };
-        let (mut found, mut after) = (Vec::new(), selection.begins_after());
+
+        let mut events = Vec::new();
+        let mut after = selection.begins_after();
         for _ in 0..PAGES_MAX {
-            let parked = self.parked_page(group, subscription, after, page).await?;
-            let (count, last) = (parked.len(), parked.last().map(|event| event.sequence));
-            found.extend(parked.into_iter().filter(|event| selection.matches(event)));
-            if found.len() >= max as usize {
-                found.truncate(max as usize);
-                let next = found.last().map(|event| event.sequence);
-                return Ok(ParkedMatches { found, next });
+            let page = self
+                .parked_page(group, subscription, after, page_size)
+                .await?;
+            let is_last_page = page.len() < page_size as usize;
+            let last = page.last().map(|event| event.sequence);
+            events.extend(page.into_iter().filter(|event| selection.matches(event)));
+
+            if events.len() >= max as usize {
+                events.truncate(max as usize);
+                let next = events.last().map(|event| event.sequence);
+                return Ok(ParkedMatches {
+                    found: events,
+                    next,
+                });
             }
-            if count < page as usize || last.is_none_or(|last| selection.ends_at(last)) {
-                return Ok(ParkedMatches { found, next: None });
+            if is_last_page || last.is_none_or(|last| selection.ends_at(last)) {
+                return Ok(ParkedMatches {
+                    found: events,
+                    next: None,
+                });
             }
             after = last;
         }
-        Ok(ParkedMatches { found, next: after })
+        Ok(ParkedMatches {
+            found: events,
+            next: after,
+        })
     }
 
     /// Reads up to `limit` events of a parked list, without their payloads.
@@ -323,6 +354,7 @@ impl Messaging<'_> {
         Ok(self.context.read(group, query).await??)
     }
 
+    /// Reads up to `max` matching parked events with their payloads, within one response.
     async fn read_parked(
         self,
         group: GroupId,
@@ -330,14 +362,15 @@ impl Messaging<'_> {
         selection: &ParkedSelection,
         max: u32,
     ) -> Result<Listed<ParkedEvent>, ServiceError> {
-        let found = self.find_parked(group, subscription, selection, max);
+        let matches = self.find_parked(group, subscription, selection, max);
         let ParkedMatches {
             found: mut parked,
             mut next,
-        } = found.await?;
+        } = matches.await?;
         if cut(&mut parked, |event| event.payload) {
             next = parked.last().map(|event| event.sequence);
         }
-        self.listed(group, parked, |it| it.payload, next).await
+        self.listed(group, parked, |event| event.payload, next)
+            .await
     }
 }

@@ -42,20 +42,24 @@ impl Partitions {
         let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
         failed
             .get(&group)
-            .is_some_and(|at| at.elapsed() < AVOID_FOR)
+            .is_some_and(|failed_at| failed_at.elapsed() < AVOID_FOR)
     }
 
+    /// Returns the lock that this node's receivers of `queue` share. It lives while one holds it.
     pub(super) fn turn(&self, queue: &Queue) -> Arc<Turn> {
         let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (queue.id, queue.partition_count());
-        turns.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            if !turns.contains_key(&key) {
-                turns.retain(|_, it| it.strong_count() > 0);
-            }
-            let turn = Arc::default();
-            turns.insert(key, Arc::downgrade(&turn));
-            turn
-        })
+        if let Some(turn) = turns.get(&key).and_then(Weak::upgrade) {
+            return turn;
+        }
+
+        // Drop the unused entries before the map grows.
+        if !turns.contains_key(&key) {
+            turns.retain(|_, turn| turn.strong_count() > 0);
+        }
+        let turn = Arc::default();
+        turns.insert(key, Arc::downgrade(&turn));
+        turn
     }
 }
 
@@ -66,45 +70,50 @@ impl Messaging<'_> {
         Ok(self.context.queue(queue).await?.partition_count())
     }
 
-    /// Picks a random partition whose index is not in `tried`. Prefers groups without recent
+    /// Picks a random partition whose index is not `excluded`. Prefers groups without recent
     /// failures.
     pub(super) fn any_partition<'q>(
         self,
         queue: &'q Queue,
-        tried: &BTreeSet<u32>,
+        excluded: &BTreeSet<u32>,
     ) -> Option<&'q Queue> {
         let count = queue.partition_count();
         let first = self.context.entropy().number() as u32 % count;
-        let indexes = (first..count)
+        (first..count)
             .chain(0..first)
-            .filter(|it| !tried.contains(it));
-        indexes
-            .map(|it| queue.partition(it))
-            .min_by_key(|it| self.state.partitions.has_failed(it.group))
+            .filter(|index| !excluded.contains(index))
+            .map(|index| queue.partition(index))
+            .min_by_key(|partition| self.state.partitions.has_failed(partition.group))
     }
 
     /// Assigns a partition to each delivery. Without a FIFO key, a partition in the group `home` is
     /// preferred, because the delivery then bypasses the outbox.
     pub(super) fn assign_partitions(self, catalog: &Catalog, home: GroupId, plans: &mut [Plan]) {
         // A queue may belong to another account.
-        let catalog = catalog.whole.as_ref().map_or(catalog, |it| &it.catalog);
-        let deliveries = plans.iter_mut().flat_map(|it| &mut it.deliveries);
-        for delivery in deliveries.filter(|it| catalog.placement.partitions.contains_key(&it.queue))
-        {
+        let catalog = catalog
+            .whole
+            .as_ref()
+            .map_or(catalog, |whole| &whole.catalog);
+
+        for delivery in plans.iter_mut().flat_map(|plan| &mut plan.deliveries) {
+            if !catalog.placement.partitions.contains_key(&delivery.queue) {
+                continue;
+            }
             let Some(queue) = catalog.queue(delivery.queue) else {
                 continue;
             };
+
             let partition = if queue.settings.config.kind == QueueKind::Fifo {
                 Some(queue.partition_for(delivery.marks.lane.unwrap_or_default().0))
             } else {
                 let remote = queue
                     .partitions()
-                    .filter(|it| it.delivered_to() != home)
-                    .map(|it| it.partitioning.index);
+                    .filter(|partition| partition.delivered_to() != home)
+                    .map(|partition| partition.partitioning.index);
                 self.any_partition(queue, &remote.collect())
                     .or_else(|| self.any_partition(queue, &BTreeSet::new()))
             };
-            delivery.partition = partition.map(|it| it.id);
+            delivery.partition = partition.map(|partition| partition.id);
         }
     }
 }

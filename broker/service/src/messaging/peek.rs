@@ -43,42 +43,49 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
-        let first = request.after.map_or(0, |it| it.saturating_add(1));
+        let first = request.after.map_or(0, |after| after.saturating_add(1));
         self.context.learn_partition(queue, first).await?;
-        let (count, mut entries) = (
-            self.context.queue(queue).await?.partition_count(),
-            Vec::new(),
-        );
+        let partition_count = self.context.queue(queue).await?.partition_count();
+
+        // Fill the page from one partition after the other.
+        let mut entries = Vec::new();
         let mut groups = Vec::new();
-        for index in partition::of_sequence(first)..count {
+        for index in partition::of_sequence(first)..partition_count {
             let limit = request.limit - entries.len() as u32;
-            let (group, more) = self
+            let (group, page) = self
                 .entries(queue, index, PeekRequest { limit, ..request })
                 .await?;
             groups.push((index, group));
             entries.extend(
-                more.into_iter()
-                    .filter(|it| partition::of_sequence(it.sequence) == index),
+                page.into_iter()
+                    .filter(|entry| is_in_partition(entry, index)),
             );
             if entries.len() >= request.limit as usize {
                 break;
             }
         }
+
         let is_full = entries.len() >= request.limit as usize;
-        let is_cut = cut(&mut entries, |entry| entry.payload);
-        let next = entries.last().filter(|_| is_full || is_cut);
-        let next = next.map(|entry| entry.sequence);
-        let bytes = response_bytes(entries.iter().map(|it| it.payload));
+        let is_truncated = cut(&mut entries, |entry| entry.payload);
+        let next = if is_full || is_truncated {
+            entries.last().map(|entry| entry.sequence)
+        } else {
+            None
+        };
+
+        // Reserve memory for the response, and read the events from each partition's group.
+        let bytes = response_bytes(entries.iter().map(|entry| entry.payload));
         let charge = self.context.charge(bytes).await?;
         let mut events = Vec::new();
         for (index, group) in groups {
-            let places = entries
+            let payloads = entries
                 .iter()
-                .filter(|it| partition::of_sequence(it.sequence) == index)
-                .map(|it| it.payload)
+                .filter(|entry| is_in_partition(entry, index))
+                .map(|entry| entry.payload)
                 .collect();
-            events.extend(self.context.log().payloads(group, places).await?);
+            events.extend(self.context.log().payloads(group, payloads).await?);
         }
+
         Ok(Listed {
             items: entries.into_iter().zip(events).collect(),
             next,
@@ -87,18 +94,18 @@ impl Messaging<'_> {
         })
     }
 
-    /// Reserves memory for a page of `items`, and then reads the event at each one's `place`.
+    /// Reserves memory for a page of `items`, and then reads the event of each.
     pub(super) async fn listed<T>(
         self,
         group: GroupId,
         items: Vec<T>,
-        place: fn(&T) -> PayloadRef,
+        payload_of: fn(&T) -> PayloadRef,
         next: Option<u64>,
     ) -> Result<Listed<T>, ServiceError> {
-        let places: Vec<_> = items.iter().map(place).collect();
-        let bytes = response_bytes(places.iter().copied());
+        let payloads: Vec<_> = items.iter().map(payload_of).collect();
+        let bytes = response_bytes(payloads.iter().copied());
         let charge = self.context.charge(bytes).await?;
-        let events = self.context.log().payloads(group, places).await?;
+        let events = self.context.log().payloads(group, payloads).await?;
         Ok(Listed {
             items: items.into_iter().zip(events).collect(),
             next,
@@ -130,7 +137,7 @@ impl Messaging<'_> {
         index: u32,
         request: PeekRequest,
     ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
-        let found = self.context.locate(queue, |_, queue| async move {
+        let read = self.context.locate(queue, |_, queue| async move {
             let queue = queue.partition(index);
             let query = Query::Peek {
                 queue: queue.id,
@@ -141,6 +148,10 @@ impl Messaging<'_> {
             let entries = self.context.read(queue.group, query).await?;
             Ok(entries.map(|entries| (queue.group, entries)))
         });
-        found.await
+        read.await
     }
+}
+
+fn is_in_partition(entry: &Peeked, index: u32) -> bool {
+    partition::of_sequence(entry.sequence) == index
 }

@@ -33,7 +33,8 @@ impl Messaging<'_> {
 fn merge(query: &LogQuery, now: Timestamp, logs: BTreeMap<u64, Option<NodeLog>>) -> PluginLines {
     let before = query.after.clone();
     let mut next = before.clone().unwrap_or_else(|| LogPosition::before(now));
-    let (mut lines, mut missing) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut missing = Vec::new();
     for (node, log) in logs {
         let Some(log) = log else {
             missing.push(node);
@@ -42,9 +43,11 @@ fn merge(query: &LogQuery, now: Timestamp, logs: BTreeMap<u64, Option<NodeLog>>)
         next.nodes.insert(node, log.upto_us);
         lines.extend(log.lines.into_iter().map(|line| (node, line)));
     }
+
     lines.sort_by_key(|(node, line)| (line.at_us, *node));
     let limit = query.limit as usize;
     match before {
+        // The first page has the newest lines.
         None => drop(lines.drain(..lines.len().saturating_sub(limit))),
         Some(_) => {
             // For each node, the next page begins with its first line that did not fit.

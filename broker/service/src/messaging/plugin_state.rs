@@ -73,8 +73,8 @@ pub(crate) struct StateSizes {
 impl fmt::Debug for StepMemory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let committed = self.committed.as_ref();
-        let place = committed.map(|it| (it.subscription, it.step));
-        f.debug_tuple("StepMemory").field(&place).finish()
+        let location = committed.map(|committed| (committed.subscription, committed.step));
+        f.debug_tuple("StepMemory").field(&location).finish()
     }
 }
 
@@ -88,16 +88,21 @@ impl Messaging<'_> {
     ) -> Result<Option<Arc<StepMemory>>, ServiceError> {
         let config = &resolved.subscription.settings.config;
         let trial = config.canary.as_ref().filter(|canary| !canary.migrates);
-        let present = is_stateful(resolved.catalog, config.stages());
-        let new = trial.is_some_and(|canary| is_stateful(resolved.catalog, canary.stages()));
-        if !present && !new {
+        let is_current_stateful = is_stateful(resolved.catalog, config.stages());
+        let is_trial_stateful =
+            trial.is_some_and(|canary| is_stateful(resolved.catalog, canary.stages()));
+        if !is_current_stateful && !is_trial_stateful {
             return Ok(None);
         }
-        let (group, subscription) = (resolved.group(), resolved.subscription.id);
-        let place = |cursor: &Cursor| (cursor.step, cursor.state);
+
+        let group = resolved.group();
+        let subscription = resolved.subscription.id;
         let (step, size) = match cursor {
-            Some(cursor) => place(cursor),
-            None => place(&self.cursor_of(group, subscription).await??.cursor),
+            Some(cursor) => (cursor.step, cursor.state),
+            None => {
+                let cursor = self.cursor_of(group, subscription).await??.cursor;
+                (cursor.step, cursor.state)
+            }
         };
         let memory = StepMemory::of(CommittedState {
             context: self.context.clone(),
@@ -107,10 +112,12 @@ impl Messaging<'_> {
             size,
             of_next: false,
         });
-        // A version that decides some events must not see writes that were never stored.
+
+        // Only a version that decides no events gets a copy. One that decides some must not see
+        // writes that were never stored.
         let has_copy = match trial.map(|canary| canary.share_percent) {
-            Some(0) => new,
-            Some(100) => present,
+            Some(0) => is_trial_stateful,
+            Some(100) => is_current_stateful,
             _ => false,
         };
         let copy = has_copy.then(|| Arc::new(memory.copied()));
@@ -178,7 +185,7 @@ impl StepMemory {
     /// Gives the copy the changes of earlier steps, unless they are too many.
     pub(crate) fn resume_canary(&self, changed: Changes) {
         let are_few = changed.keys() <= COPY_KEYS_MAX && changed.bytes() <= COPY_BYTES_MAX / 2;
-        if let Some(copy) = self.copy.as_ref().filter(|_| are_few) {
+        if are_few && let Some(copy) = &self.copy {
             *copy.changes() = changed;
         }
     }
@@ -214,13 +221,16 @@ impl StepMemory {
 
     /// Returns the cursor step at which the committed state is read.
     pub(crate) fn step(&self) -> u64 {
-        self.committed.as_ref().map_or(0, |it| it.step)
+        self.committed
+            .as_ref()
+            .map_or(0, |committed| committed.step)
     }
 
     fn changes(&self) -> MutexGuard<'_, Changes> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Reads committed values from this node's replica.
     async fn read(&self, wanted: StateSelection) -> Result<Vec<Entry>, Moved> {
         let Some(committed) = &self.committed else {
             return Ok(Vec::new());
@@ -228,6 +238,7 @@ impl StepMemory {
         if committed.size.keys == 0 {
             return Ok(Vec::new());
         }
+
         let query = Query::State {
             subscription: committed.subscription,
             step: Some(committed.step),
@@ -241,30 +252,34 @@ impl StepMemory {
         }
     }
 
+    /// Returns the live value of each key: the step's own write, or else the committed value.
     async fn find(&self, keys: Vec<String>) -> Result<Vec<Option<Value>>, Moved> {
         let (at, written): (_, Vec<_>) = {
             let changes = &self.changes().values;
             let written = keys.iter().map(|key| changes.written.get(key).cloned());
             (changes.at, written.collect())
         };
-        let pairs = keys.iter().zip(&written);
-        let unknown: Vec<_> = pairs
+
+        let unwritten: Vec<_> = keys
+            .iter()
+            .zip(&written)
             .filter(|(_, written)| written.is_none())
             .map(|(key, _)| key.clone())
             .collect();
         let mut committed = BTreeMap::new();
-        if !unknown.is_empty() {
-            committed.extend(self.read(StateSelection::Keys(unknown)).await?);
+        if !unwritten.is_empty() {
+            committed.extend(self.read(StateSelection::Keys(unwritten)).await?);
         }
-        let values = keys.iter().zip(written);
-        let values =
-            values.map(|(key, written)| written.unwrap_or_else(|| committed.get(key).cloned()));
-        Ok(values
-            .map(|value| value.filter(|value| value.is_there(at)))
-            .collect())
+
+        let values = keys.iter().zip(written).map(|(key, written)| {
+            let value = written.unwrap_or_else(|| committed.get(key).cloned());
+            value.filter(|value| value.is_there(at))
+        });
+        Ok(values.collect())
     }
 
-    /// Reads at most two pages of the committed state, and as many of the changes.
+    /// Lists the next live values with a prefix. Reads at most two pages of the committed state,
+    /// and as many of the changes. If those have no live value, returns the key to continue after.
     async fn list(
         &self,
         prefix: String,
@@ -272,30 +287,47 @@ impl StepMemory {
         limit: u32,
     ) -> Result<Scanned, Moved> {
         let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX);
-        let (mut max, at) = (limit, self.changes().values.at);
+        let at = self.changes().values.at;
+        let mut page_size = limit;
         loop {
-            let page = self.read_page(&prefix, after.clone(), max, at).await?;
-            let end = page.last().map(|(key, _)| key.clone());
-            let (changed, cut) =
-                self.changes()
-                    .values
-                    .scan_writes(&prefix, after.as_deref(), end.as_deref(), limit);
-            let end = cut.or(end);
-            let page = page.into_iter().map(|(key, value)| (key, Some(value)));
-            let mut part: BTreeMap<_, _> = page.filter(|it| Some(&it.0) <= end.as_ref()).collect();
-            part.extend(changed);
-            let values = part
+            // Read the committed values and the writes for the same range of keys.
+            let page = self
+                .read_page(&prefix, after.clone(), page_size, at)
+                .await?;
+            let page_end = page.last().map(|(key, _)| key.clone());
+            let (writes, writes_end) = self.changes().values.scan_writes(
+                &prefix,
+                after.as_deref(),
+                page_end.as_deref(),
+                limit,
+            );
+            let end = writes_end.or(page_end);
+
+            // The writes replace or delete committed values.
+            let mut merged: BTreeMap<_, _> = page
                 .into_iter()
-                .filter_map(|(key, value)| Some((key, value?)));
-            let values = values.filter(|(_, value)| value.is_there(at));
-            let found: Vec<_> = values.take(limit as usize).collect();
-            let Some(end) = end.filter(|_| found.is_empty()) else {
-                return Ok(Scanned::Entries(found));
-            };
-            if max == limit::PAGE_ITEMS_MAX {
-                return Ok(Scanned::Skipped(end));
+                .filter(|(key, _)| Some(key) <= end.as_ref())
+                .map(|(key, value)| (key, Some(value)))
+                .collect();
+            merged.extend(writes);
+            let live: Vec<_> = merged
+                .into_iter()
+                .filter_map(|(key, value)| Some((key, value?)))
+                .filter(|(_, value)| value.is_there(at))
+                .take(limit as usize)
+                .collect();
+
+            // If the range had only deleted and expired values, try a full page after it.
+            match end {
+                Some(end) if live.is_empty() => {
+                    if page_size == limit::PAGE_ITEMS_MAX {
+                        return Ok(Scanned::Skipped(end));
+                    }
+                    after = Some(end);
+                    page_size = limit::PAGE_ITEMS_MAX;
+                }
+                _ => return Ok(Scanned::Entries(live)),
             }
-            (after, max) = (Some(end), limit::PAGE_ITEMS_MAX);
         }
     }
 
@@ -308,17 +340,19 @@ impl StepMemory {
         at: Timestamp,
     ) -> Result<Vec<Entry>, Moved> {
         let expired = || self.expired.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = expired().get(prefix).cloned();
-        let known = known.and_then(|(since, key)| (since <= at).then_some(key));
-        let is_front = after <= known;
-        let wanted = StateSelection::Prefix {
+        let cached = expired().get(prefix).cloned();
+        let expired_up_to = cached.and_then(|(since, key)| (since <= at).then_some(key));
+        let starts_at_front = after <= expired_up_to;
+        let selection = StateSelection::Prefix {
             prefix: prefix.to_owned(),
-            after: after.max(known),
+            after: after.max(expired_up_to),
             limit,
         };
-        let page = self.read(wanted).await?;
-        let front = page.iter().take_while(|(_, value)| !value.is_there(at));
-        if let Some((key, _)) = front.last().filter(|_| is_front) {
+        let page = self.read(selection).await?;
+
+        // If no live value precedes the page, its leading expired values extend the known range.
+        let leading_expired = page.iter().take_while(|(_, value)| !value.is_there(at));
+        if starts_at_front && let Some((key, _)) = leading_expired.last() {
             let mut expired = expired();
             if expired.len() < EXPIRED_PREFIXES_MAX || expired.contains_key(prefix) {
                 expired.insert(prefix.to_owned(), (at, key.clone()));
@@ -332,19 +366,22 @@ impl StepMemory {
         if self.is_copy {
             return Ok(self.changes().bytes() < COPY_BYTES_MAX);
         }
+
         let size = self
             .committed
             .as_ref()
-            .map(|it| it.size)
+            .map(|committed| committed.size)
             .unwrap_or_default();
         if self.changes().values.has_capacity(size, key, value) {
             return Ok(true);
         }
+
         // At the limit, an existing value may still be replaced by one that is no larger.
-        let present = self.find(vec![key.to_owned()]).await?.pop().flatten();
-        Ok(present.is_some_and(|present| present.bytes.len() >= value.bytes.len()))
+        let existing = self.find(vec![key.to_owned()]).await?.pop().flatten();
+        Ok(existing.is_some_and(|existing| existing.bytes.len() >= value.bytes.len()))
     }
 
+    /// Checks a write against the limits of the state, and applies it to the step's changes.
     async fn change(&self, write: Write) -> Result<Result<(), Refusal>, Moved> {
         if !(1..=limit::STATE_KEY_BYTES_MAX).contains(&write.key.len()) {
             return Ok(Err(Refusal::BadKey));
@@ -385,8 +422,8 @@ impl Memory for StepMemory {
         self.changes().begin(at);
     }
 
-    fn end(&self, holds: bool) -> Writes {
-        self.changes().end(holds)
+    fn end(&self, succeeded: bool) -> Writes {
+        self.changes().end(succeeded)
     }
 
     fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>> {
@@ -425,18 +462,18 @@ impl Memory for StepMemory {
 
 /// Returns whether a version has a stateful stage.
 pub(crate) fn is_stateful(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
-    let mut found = stages
+    let mut versions = stages
         .iter()
-        .filter_map(|it| catalog.plugin(&it.name, &it.version));
-    found.any(|version| version.description.world == World::Stateful)
+        .filter_map(|stage| catalog.plugin(&stage.name, &stage.version));
+    versions.any(|version| version.description.world == World::Stateful)
 }
 
 /// Returns whether a version has a stage with timers.
 pub(crate) fn has_timers(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
-    let mut found = stages
+    let mut versions = stages
         .iter()
-        .filter_map(|it| catalog.plugin(&it.name, &it.version));
-    found.any(|version| version.description.has_timers())
+        .filter_map(|stage| catalog.plugin(&stage.name, &stage.version));
+    versions.any(|version| version.description.has_timers())
 }
 
 /// Refuses to change a plugin's state while the next plugin migrates it.

@@ -93,7 +93,7 @@ impl Published {
     /// Returns the id of each event, if it has one, with its result.
     pub fn events(&self) -> impl Iterator<Item = (Option<&str>, &EventResult)> {
         let ids = self.request.slots.iter().map(|slot| match slot {
-            Slot::Passed(at) => Some(self.request.passed.events[*at].id.as_str()),
+            Slot::Passed(index) => Some(self.request.passed.events[*index].id.as_str()),
             Slot::Refused(refused) => refused.id.as_deref(),
         });
         ids.zip(&self.results)
@@ -170,6 +170,7 @@ impl Request {
         let mut passed = Vec::with_capacity(events.len());
         let mut stored = Vec::with_capacity(events.len());
         let mut bytes = Vec::with_capacity(events.len());
+
         let slot = |event: Result<CheckedEvent, Refused>| match event {
             Err(refused) => Slot::Refused(refused),
             Ok(checked) => {
@@ -180,6 +181,7 @@ impl Request {
             }
         };
         let slots = events.into_iter().map(slot).collect();
+
         let passed = CheckedEvents {
             events: passed.into(),
             stored,
@@ -225,7 +227,7 @@ impl Messaging<'_> {
         let published = self
             .publish_events(topic, events, options, None, explain, permit)
             .await
-            .map(|it| it.for_client(options));
+            .map(|published| published.for_client(options));
         self.note_refused(topic, count, &published);
         published
     }
@@ -243,32 +245,41 @@ impl Messaging<'_> {
     ) -> Result<Published, ServiceError> {
         let options = self.with_masked_digest(topic, given);
         let key = options.deduplication;
-        let id = |event: &Result<Incoming, Refused>| match event {
-            Ok(incoming) => Some(incoming.event.id.clone()),
-            Err(refused) => refused.id.clone(),
+
+        // The response to a retry needs the ids, and an attempt consumes the events.
+        let ids: Vec<_> = if key.is_some() {
+            events.iter().map(event_id).collect()
+        } else {
+            Vec::new()
         };
-        let ids: Vec<_> = events.iter().filter(|_| key.is_some()).map(id).collect();
-        let early =
-            key.filter(|key| self.state.recent_keys.insert(*key) || self.needs_early_lookup(topic));
-        let earlier = match early {
-            Some(key) => Box::pin(self.find_earlier_publish(topic, key))
-                .await
-                .transpose(),
-            None => None,
+
+        // The command itself recognizes a retry. Look for one beforehand only if this node has
+        // seen the key recently, or if the topic requires it.
+        let earlier = match key {
+            Some(key) if self.state.recent_keys.insert(key) || self.needs_early_lookup(topic) => {
+                Box::pin(self.find_earlier_publish(topic, key))
+                    .await
+                    .transpose()
+            }
+            _ => None,
         };
+
         let earlier = if let Some(earlier) = earlier {
             earlier
         } else {
             let published = self.publish_anew(topic, events, options, origin, explain, permit);
             match (published.await, key) {
                 (Err(error), _) if mask::is_key_reused(&error) => Err(error),
+                // An earlier attempt may have succeeded before there was a cause for this error.
                 (Err(error), Some(key)) if may_hide_repeat(&error) => {
                     let results = Box::pin(self.find_earlier_before_refusal(topic, key)).await;
-                    results.and_then(|it| it.ok_or(error))
+                    results.and_then(|results| results.ok_or(error))
                 }
                 (published, _) => return published,
             }
         };
+
+        // A key also looks reused if the topic's mask has changed since the first attempt.
         let results = match earlier {
             Err(error) if mask::is_key_reused(&error) => {
                 let results = Box::pin(self.find_earlier_with_other_mask(topic, given)).await?;
@@ -279,6 +290,7 @@ impl Messaging<'_> {
         Published::new(Request::from_ids(ids), results)
     }
 
+    /// Charges the rate limits, checks the events, and commits those that pass.
     async fn publish_anew(
         self,
         topic: &Arc<Topic>,
@@ -305,13 +317,16 @@ impl Messaging<'_> {
         };
         let events = events.into_iter().map(|event| check(event?));
         let mut events: Vec<_> = events.collect();
+
         let catalog = self.context.log().catalog();
         if !checks_later && let Some(schema) = self.state.schemas.of(&catalog, topic).await? {
             events = self.check_schemas(topic, schema, events).await?;
         }
+
         if origin.is_some() || options.is_ordered {
             keep_order(&mut events);
         }
+
         let request = Request::from_checked(events);
         let publishing = commit::Publishing {
             origin,
@@ -322,6 +337,7 @@ impl Messaging<'_> {
             explain,
         };
         let results = publishing.commit_or_repeat(permit).await?;
+
         self.state
             .rates
             .refund(limited, ordered::unattempted(options, &results));
@@ -338,7 +354,9 @@ impl Messaging<'_> {
     ) -> Result<Option<Published>, ServiceError> {
         let request = || Request::from_ids(vec![Some(id.to_owned())]);
         let results = self.find_earlier_publish(topic, key).await?;
-        results.map(|it| Published::new(request(), it)).transpose()
+        results
+            .map(|results| Published::new(request(), results))
+            .transpose()
     }
 
     /// Counts the events that were tried and refused.
@@ -347,7 +365,7 @@ impl Messaging<'_> {
             Ok(published) => {
                 let results = published.results.iter();
                 let errors = results.filter_map(|event| event.result.as_ref().err());
-                let errors = errors.filter(|it| it.code() != ordered::NOT_ATTEMPTED);
+                let errors = errors.filter(|error| error.code() != ordered::NOT_ATTEMPTED);
                 errors.map(|error| (error, 1)).collect()
             }
             Err(error) => vec![(error, count)],
@@ -446,6 +464,7 @@ impl Messaging<'_> {
                 "the number of plans differs from the number of events",
             ));
         }
+
         self.complete_plans(&catalog, home, &mut plans);
         Ok(plans)
     }
@@ -465,6 +484,7 @@ impl Messaging<'_> {
         // The queue may belong to another account.
         let catalog = self.context.unscoped().log().catalog();
         let now = self.context.clock().now();
+
         for (index, due) in std::mem::take(&mut plan.rescheduled) {
             let delivery = &mut plan.deliveries[index];
             let delay_ms = due.map(|due| due.since(now)).or_else(|| {
@@ -474,5 +494,12 @@ impl Messaging<'_> {
             });
             delivery.delay_ms = delivery.delay_ms.or(delay_ms);
         }
+    }
+}
+
+fn event_id(event: &Result<Incoming, Refused>) -> Option<String> {
+    match event {
+        Ok(incoming) => Some(incoming.event.id.clone()),
+        Err(refused) => refused.id.clone(),
     }
 }

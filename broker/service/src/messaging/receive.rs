@@ -64,9 +64,12 @@ struct Leased {
 impl Drop for Leased {
     fn drop(&mut self) {
         // Without a runtime the node has stopped, and the leases end by themselves.
-        if let (false, Ok(runtime)) = (self.messages.is_empty(), Handle::try_current()) {
+        if !self.messages.is_empty()
+            && let Ok(runtime) = Handle::try_current()
+        {
             let messages = std::mem::take(&mut self.messages);
-            let (context, group, queue) = (self.context.clone(), self.group, self.queue);
+            let Self { group, queue, .. } = *self;
+            let context = self.context.clone();
             runtime.spawn(async move { return_leases(&context, group, queue, &messages).await });
         }
     }
@@ -121,6 +124,7 @@ impl<'a> Messaging<'a> {
             .authorize(*principal, Action::Receive, Resource::Queue(queue))
             .await?;
         self.check_receive(queue, request).await?;
+
         let nonce = self.context.recovery().mark(attempt.0);
         let leased = self.context.locate(queue, |_, queue| async move {
             let receive = request.command(&queue, nonce);
@@ -131,6 +135,7 @@ impl<'a> Messaging<'a> {
         if !leased.messages.is_empty() {
             return Box::pin(self.hand_out(leased, None)).await;
         }
+
         self.receive_with(nonce, Binding::First, principal, queue, request, left)
             .await
     }
@@ -162,6 +167,7 @@ impl<'a> Messaging<'a> {
         }
     }
 
+    /// Checks the request, leases messages in the queue's current group, and loads their events.
     async fn receive_unguarded<L: Future<Output = ()>>(
         self,
         nonce: u64,
@@ -176,6 +182,7 @@ impl<'a> Messaging<'a> {
             .await?;
         self.check_receive(queue, request).await?;
         self.context.responses().check()?;
+
         let begun = Instant::now();
         let leased = self.context.locate_as(queue, binding, |catalog, queue| {
             // A long poll must not keep an old catalog alive.
@@ -188,6 +195,7 @@ impl<'a> Messaging<'a> {
         if leased.messages.is_empty() {
             return Ok(Received::default());
         }
+
         // Boxed, to keep the future of a waiting long poll small.
         Box::pin(self.hand_out(leased, None)).await
     }
@@ -208,14 +216,14 @@ impl<'a> Messaging<'a> {
         max: u32,
     ) -> Result<(), ServiceError> {
         ServiceError::check_range(pointer, max.into(), 1, limit::RECEIVE_MESSAGES_MAX.into())?;
-        let is_fifo = |it: &Queue| it.settings.config.kind == QueueKind::Fifo;
-        // This node may not know yet that the queue was created anew.
-        if !self
+
+        // Consult a fresh catalog before refusing: the queue may have been created anew.
+        let is_fifo = |queue: &Queue| queue.settings.config.kind == QueueKind::Fifo;
+        let is_known_as_fifo = self
             .context
             .known_queue(queue)
-            .is_some_and(|it| is_fifo(&it))
-            && !is_fifo(lookup::queue(&*self.context.fresh().await?, queue)?)
-        {
+            .is_some_and(|queue| is_fifo(&queue));
+        if !is_known_as_fifo && !is_fifo(lookup::queue(&*self.context.fresh().await?, queue)?) {
             let detail = format!("`max_per_key` requires a FIFO queue, and {queue} is not one");
             return Err(ServiceError::problem(
                 pointer,
@@ -223,6 +231,7 @@ impl<'a> Messaging<'a> {
                 detail,
             ));
         }
+
         check_feature(
             &self.context.full_catalog(),
             Feature::FlowControl,
@@ -230,6 +239,9 @@ impl<'a> Messaging<'a> {
         )
     }
 
+    /// Leases messages, and waits up to `wait` for the first, unless the node stops or the client
+    /// disconnects. Returns `StalePlan` if the queue has changed so that the caller must retry.
+    ///
     /// Not an `async fn`, whose future would hold the command for the whole long poll.
     fn lease<L: Future<Output = ()> + 'a>(
         self,
@@ -244,6 +256,7 @@ impl<'a> Messaging<'a> {
         } else {
             self.receive_from(&queue, receive, wait)
         };
+
         let waits = !wait.is_zero();
         async move {
             let messages = tokio::select! {
@@ -251,7 +264,9 @@ impl<'a> Messaging<'a> {
                 () = self.context.stopped(), if waits => Ok(Vec::new()),
                 () = left(), if waits => Ok(Vec::new()),
             };
+
             if messages.as_ref().is_ok_and(Vec::is_empty) {
+                // New partitions may have messages.
                 if self.was_raised(&queue) {
                     return Ok(Err(Refusal::StalePlan(queue.settings.version)));
                 }
@@ -260,20 +275,22 @@ impl<'a> Messaging<'a> {
                 && let Ok(messages) = &messages
                 && self.must_follow_new_limit(&queue)
             {
+                // These leases ignored the new rate limit, which a retry follows.
                 Box::pin(self.give_back(self.leased(&queue, messages.clone()))).await;
-                // The caller retries with the current configuration.
                 return Ok(Err(Refusal::StalePlan(queue.settings.version)));
             }
             Ok(messages.map(|messages| self.leased(&queue, messages)))
         }
     }
 
+    /// Wraps messages, which come from one partition, so that they are returned if dropped.
     fn leased(self, queue: &Queue, messages: Vec<Message>) -> Leased {
+        let sequence = messages
+            .first()
+            .map_or(0, |first| first.lease.receipt.sequence);
         Leased {
             context: self.context.clone(),
-            group: queue
-                .partition_with(messages.first().map_or(0, |it| it.lease.receipt.sequence))
-                .group,
+            group: queue.partition_with(sequence).group,
             holder: Holder::of(queue, self.context.account()),
             queue: queue.id,
             messages,
@@ -289,18 +306,19 @@ impl<'a> Messaging<'a> {
         share: Option<Share>,
     ) -> Result<Received, ServiceError> {
         match self.fill(&mut leased, share).await {
-            Ok((charge, bytes)) => {
+            Ok((reservation, bytes)) => {
                 let mut messages = std::mem::take(&mut leased.messages);
                 // Clients see one queue, and the sequence identifies the partition.
                 for message in &mut messages {
                     message.lease.receipt.queue = leased.queue;
                 }
+
                 self.state.metrics.received.inc_by(messages.len() as u64);
                 spans::link(&messages);
                 Ok(Received {
                     messages,
                     bytes,
-                    charge: Some(charge),
+                    charge: Some(reservation),
                 })
             }
             Err(error) => {
@@ -318,16 +336,17 @@ impl<'a> Messaging<'a> {
         share: Option<Share>,
     ) -> Result<(Charge, usize), ServiceError> {
         let messages = &mut leased.messages;
-        let bytes = response_bytes(messages.iter().map(|one| one.lease.payload));
+        let bytes = response_bytes(messages.iter().map(|message| message.lease.payload));
         let budget = self.context.responses();
-        let charge = match share {
+        let reservation = match share {
             Some(share) => budget.take_shared(share, bytes).await?,
             None => budget.take(leased.holder, bytes).await?,
         };
+
         if messages.iter().any(|message| message.event.is_empty()) {
             self.context.log().fill(leased.group, messages).await?;
         }
-        Ok((charge, bytes))
+        Ok((reservation, bytes))
     }
 
     /// Returns messages that cannot be handed out, and waits until that is done. If the future is
@@ -342,15 +361,17 @@ impl<'a> Messaging<'a> {
         if queue.settings.config.idle_seconds.is_none() {
             return;
         }
-        let nothing = Receive {
+
+        let empty_receive = Receive {
             queue: queue.id,
             max: 0,
             visibility_ms: None,
             nonce: 0,
             max_per_key: None,
         };
-        if let Err(error) = self.context.commit_bare(queue.group, nothing).await {
-            let (queue, code) = (&queue.name, error.code());
+        if let Err(error) = self.context.commit_bare(queue.group, empty_receive).await {
+            let queue = &queue.name;
+            let code = error.code();
             tracing::debug!(%queue, code, "cannot mark the queue as in use");
         }
     }
@@ -358,10 +379,13 @@ impl<'a> Messaging<'a> {
 
 impl ReceiveRequest {
     fn check(&self) -> Result<(), ServiceError> {
-        let (max, wait) = (limit::RECEIVE_MESSAGES_MAX, limit::WAIT_SECONDS_MAX);
-        ServiceError::check_range("/max", self.max.into(), 1, max.into())?;
-        let wait_seconds = self.wait_seconds.unwrap_or(0);
-        ServiceError::check_range("/wait_seconds", wait_seconds.into(), 0, wait.into())?;
+        let messages_max = limit::RECEIVE_MESSAGES_MAX.into();
+        ServiceError::check_range("/max", self.max.into(), 1, messages_max)?;
+
+        let wait_seconds = self.wait_seconds.unwrap_or(0).into();
+        let wait_seconds_max = limit::WAIT_SECONDS_MAX.into();
+        ServiceError::check_range("/wait_seconds", wait_seconds, 0, wait_seconds_max)?;
+
         check_visibility(self.visibility_seconds.unwrap_or(0))
     }
 
@@ -390,8 +414,10 @@ pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
 
 /// Releases leases that no client has seen. If that fails, they expire by themselves.
 async fn return_leases(context: &Context, group: GroupId, queue: QueueId, messages: &[Message]) {
-    let receipts = messages.iter().map(|one| one.lease.receipt);
-    let queue = messages.first().map_or(queue, |it| it.lease.receipt.queue);
+    let receipts = messages.iter().map(|message| message.lease.receipt);
+    let queue = messages
+        .first()
+        .map_or(queue, |first| first.lease.receipt.queue);
     let settle = Settle::all(queue, receipts, SettleVerb::unseen(context.format()));
     if let Err(error) = context.commit_bare(group, settle).await {
         tracing::debug!(code = error.code(), "cannot release leases");

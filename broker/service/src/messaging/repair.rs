@@ -71,9 +71,9 @@ impl Messaging<'_> {
             .authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
         let queue = queue.to_owned();
-        self.in_scan_lane(async move |this| {
+        self.in_scan_lane(async move |messaging| {
             let mut count = LetterCount::default();
-            let progress = this
+            let progress = messaging
                 .each_match(&queue, &search, Some(&letters), false, &mut |entry, _| {
                     count.add(entry)
                 })
@@ -97,25 +97,9 @@ impl Messaging<'_> {
     ) -> Result<(Repaired, ScanProgress), ServiceError> {
         self.authorize_repair(principal, name, &repair).await?;
         self.context.fresh().await?;
-        let (queue, owned_name) = (self.context.queue(name).await?, name.to_owned());
-        let (sequences, mut progress) = self
-            .in_scan_lane(async move |this| {
-                let mut sequences = Vec::new();
-                let progress = this
-                    .each_match(
-                        &owned_name,
-                        &search,
-                        Some(&letters),
-                        false,
-                        &mut |entry, _| {
-                            sequences.push(entry.sequence);
-                            stop_if(sequences.len() >= limit::REDRIVE_MESSAGES_MAX as usize)
-                        },
-                    )
-                    .await?;
-                Ok((sequences, progress))
-            })
-            .await?;
+        let queue = self.context.queue(name).await?;
+        let (sequences, mut progress) = self.select_letters(name, search, letters).await?;
+
         let keeps_order =
             matches!(repair, Repair::Redrive(_)) && queue.settings.config.kind == QueueKind::Fifo;
         let processed = match repair {
@@ -131,21 +115,43 @@ impl Messaging<'_> {
                 }
                 moved
             }
-            Repair::Purge => join_all(
-                sequences
+            Repair::Purge => {
+                let deletions = sequences
                     .iter()
-                    .map(|it| self.delete_letter(name, queue.id, *it)),
-            )
-            .await
-            .into_iter()
-            .sum::<Result<u64, _>>()?,
+                    .map(|sequence| self.delete_letter(name, queue.id, *sequence));
+                let counts = join_all(deletions).await;
+                counts.into_iter().sum::<Result<u64, _>>()?
+            }
         };
+
         let skipped = sequences.len() as u64 - processed;
         if keeps_order && skipped > 0 {
             // Stop here, or the dead letters of a later request could overtake the skipped ones.
             progress.next = None;
         }
         Ok((Repaired { processed, skipped }, progress))
+    }
+
+    /// Returns the sequences of up to [`limit::REDRIVE_MESSAGES_MAX`] matching dead letters.
+    async fn select_letters(
+        self,
+        queue: &str,
+        search: Search,
+        letters: LetterSelection,
+    ) -> Result<(Vec<u64>, ScanProgress), ServiceError> {
+        let queue = queue.to_owned();
+        self.in_scan_lane(async move |messaging| {
+            let mut sequences = Vec::new();
+            let mut visit = |entry: Peeked, _: &[u8]| {
+                sequences.push(entry.sequence);
+                stop_if(sequences.len() >= limit::REDRIVE_MESSAGES_MAX as usize)
+            };
+            let progress = messaging
+                .each_match(&queue, &search, Some(&letters), false, &mut visit)
+                .await?;
+            Ok((sequences, progress))
+        })
+        .await
     }
 
     async fn authorize_repair(
@@ -159,6 +165,7 @@ impl Messaging<'_> {
         } else {
             Action::Redrive
         };
+
         // The number of matches of a filter reveals what the messages contain.
         for action in [action, Action::Peek] {
             self.auth()
@@ -168,6 +175,7 @@ impl Messaging<'_> {
         if let Repair::Redrive(Some(to)) = repair {
             self.authorize_moving(principal, queue, to).await?;
         }
+
         if action == Action::Redrive && !self.context.format().has(Feature::SelectiveRedrive) {
             let detail = format!(
                 "redriving a selection requires format {}: upgrade all nodes, or \
@@ -194,16 +202,11 @@ impl Messaging<'_> {
         };
         self.context
             .locate_as(name, Binding::Id(id), |catalog, queue| async move {
-                let redrive = dead_letters::command(&catalog, &queue, request)?;
-                self.context
-                    .commit_bare(
-                        queue.group,
-                        RedriveSelected {
-                            redrive,
-                            sequences: sequences.to_vec(),
-                        },
-                    )
-                    .await
+                let command = RedriveSelected {
+                    redrive: dead_letters::command(&catalog, &queue, request)?,
+                    sequences: sequences.to_vec(),
+                };
+                self.context.commit_bare(queue.group, command).await
             })
             .await
     }
@@ -217,23 +220,15 @@ impl Messaging<'_> {
     ) -> Result<u64, ServiceError> {
         self.context
             .locate_as(name, Binding::Id(id), |_, queue| async move {
-                let queue = queue.partition_with(sequence);
-                Ok(
-                    match self
-                        .context
-                        .commit_bare(
-                            queue.group,
-                            Purge {
-                                queue: queue.id,
-                                sequence: Some(sequence),
-                            },
-                        )
-                        .await?
-                    {
-                        Err(Refusal::MessageLeased(_)) => Ok(0),
-                        other => other,
-                    },
-                )
+                let partition = queue.partition_with(sequence);
+                let purge = Purge {
+                    queue: partition.id,
+                    sequence: Some(sequence),
+                };
+                match self.context.commit_bare(partition.group, purge).await? {
+                    Err(Refusal::MessageLeased(_)) => Ok(Ok(0)),
+                    deleted => Ok(deleted),
+                }
             })
             .await
     }

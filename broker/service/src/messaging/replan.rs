@@ -63,21 +63,29 @@ impl Messaging<'_> {
             subscription: stored,
             ..
         } = resolved;
-        // Parked events take the side in force, unless their subscription exists only on the other.
+
+        // Parked events take the current side, unless their subscription exists only on the other.
         let side = PlanSide {
-            other_side_of: stored.open_change().filter(|_| stored.is_dormant()),
+            other_side_of: if stored.is_dormant() {
+                stored.open_change()
+            } else {
+                None
+            },
             is_traced: false,
         };
         let on_side = stored.on_side(side.other_side_of);
         let subscription = on_side.as_ref().unwrap_or(stored);
 
+        // A slice has either timers or other events.
         let is_timer = |event: &Event| {
             subscription.is_follower()
                 && timer::is_event_of(event, &route.topic.name, &subscription.name)
         };
-        let runs = events.chunk_by(|one, next| is_timer(one) == is_timer(next));
+        let runs = events.chunk_by(|event, next| is_timer(event) == is_timer(next));
         let slices: Vec<_> = runs.flat_map(|run| run.chunks(SLICE_EVENTS)).collect();
-        let (mut all, mut bytes) = (Vec::new(), 0);
+
+        let mut planned = Vec::new();
+        let mut bytes = 0;
         for events in slices {
             let slice = Slice {
                 events: events.into(),
@@ -88,17 +96,18 @@ impl Messaging<'_> {
             let scope = Scope::Redrive(Arc::clone(subscription));
             let plans = self.replan(resolved.catalog, route, scope, slice, memory.clone());
             let plans = match plans.await {
-                Err(_) if !all.is_empty() => break,
+                Err(_) if !planned.is_empty() => break,
                 plans => plans?,
             };
+
             bytes += plans.iter().map(command_bytes).sum::<usize>();
             let must_stop = memory.is_some() && plans.iter().any(has_failed);
-            all.extend(plans);
+            planned.extend(plans);
             if must_stop || bytes >= limit::REQUEST_BYTES_MAX || Instant::now() >= until {
                 break;
             }
         }
-        Ok(all)
+        Ok(planned)
     }
 
     /// Returns one new plan for each stored event.
@@ -117,9 +126,15 @@ impl Messaging<'_> {
         if events.is_empty() {
             return Ok(Vec::new());
         }
-        let is_link = matches!(&scope, Scope::Follow(it) | Scope::Repeat(it) | Scope::Redrive(it)
-            if it.owner.is_some());
-        let inputs = is_link.then(|| Arc::clone(&events));
+
+        // The events of a link's subscription are needed again after planning.
+        let is_link = matches!(
+            &scope,
+            Scope::Follow(subscription) | Scope::Repeat(subscription) | Scope::Redrive(subscription)
+                if subscription.owner.is_some()
+        );
+        let link_inputs = is_link.then(|| Arc::clone(&events));
+
         let request = PlanRequest {
             catalog: Arc::clone(catalog),
             route: Arc::clone(route),
@@ -132,12 +147,17 @@ impl Messaging<'_> {
             side: slice.side,
             memory,
         };
+
         let mut plans = self.plan(request).await?;
-        for (plan, input) in plans.iter_mut().zip(inputs.as_deref().unwrap_or_default()) {
+        for (plan, input) in plans
+            .iter_mut()
+            .zip(link_inputs.as_deref().unwrap_or_default())
+        {
             keep_path(plan, input);
             // An expiry time applies only in the queues behind the link's target.
-            let marks = plan.deliveries.iter_mut().map(|it| &mut it.marks);
-            marks.for_each(|it| *it = it.without_expiry());
+            for delivery in &mut plan.deliveries {
+                delivery.marks = delivery.marks.without_expiry();
+            }
         }
         Ok(plans)
     }
@@ -176,11 +196,13 @@ pub(crate) struct ParsedEvents {
 
 /// Parses stored events. An unreadable event is parked, so that it does not block the others.
 pub(crate) fn parse_events(
-    found: impl Iterator<Item = (u64, Bytes)>,
+    stored: impl Iterator<Item = (u64, Bytes)>,
     subscription: SubscriptionId,
 ) -> ParsedEvents {
-    let (mut sequences, mut events, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
-    for (sequence, text) in found {
+    let mut sequences = Vec::new();
+    let mut events = Vec::new();
+    let mut unreadable = Vec::new();
+    for (sequence, text) in stored {
         match Event::from_json(text) {
             Ok(event) => {
                 sequences.push(sequence);
@@ -200,6 +222,7 @@ pub(crate) fn parse_events(
             }
         }
     }
+
     ParsedEvents {
         sequences,
         events,
@@ -220,12 +243,13 @@ pub(crate) fn delay_until(
     for delivery in &mut plan.deliveries {
         delivery.delay_ms = delivery.delay_ms.or(delay_ms);
     }
-    if let Some(error) =
-        late_delivery_error(catalog, plan, None).filter(|_| plan.rejection.is_none())
+
+    if plan.rejection.is_none()
+        && let Some(error) = late_delivery_error(catalog, plan, None)
     {
-        let (code, detail) = (error.code().to_owned(), error.to_string());
+        let code = error.code().to_owned();
         *plan = Plan {
-            parked: vec![Park::new(subscription, 0, code, detail, None)],
+            parked: vec![Park::new(subscription, 0, code, error.to_string(), None)],
             since: plan.since,
             has_failed: true,
             ..Plan::default()
@@ -250,11 +274,16 @@ pub(crate) fn to_replanned(
         None => {}
         Some(Rejection::PlansTooLarge) => return None,
         Some(rejection) => {
-            let (code, detail) = (rejection.code(), rejection.to_string());
-            let event = parked_plan(sequence, subscription, code, detail);
+            let event = parked_plan(
+                sequence,
+                subscription,
+                rejection.code(),
+                rejection.to_string(),
+            );
             return Some((event, Vec::new()));
         }
     }
+
     let event = Replanned {
         sequence,
         payloads: u32::try_from(plan.bodies.len()).expect("bounded by the deliveries"),

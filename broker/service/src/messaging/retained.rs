@@ -82,6 +82,7 @@ impl Messaging<'_> {
             .await?;
         let catalog = self.context.fresh_for_topic(topic).await?;
         let topic = &lookup::topic(&catalog, topic)?.topic;
+
         let wanted = match wanted {
             EventSelection::From(sequence) => EventsWanted::From(sequence),
             EventSelection::Since { at, from: 0 } => EventsWanted::Since(at),
@@ -101,16 +102,18 @@ impl Messaging<'_> {
         self.read_retained(topic, wanted, limit).await
     }
 
+    /// Returns the sequences of all retained events, on both sides of a move.
     pub(crate) async fn retained_range(self, topic: &Topic) -> Result<SequenceRange, ServiceError> {
-        let none = EventsWanted::From(u64::MAX);
-        let (group, old) = self.page_from_side(topic, none, 1, Side::Old).await?;
+        let no_events = EventsWanted::From(u64::MAX);
+        let (group, old) = self.page_from_side(topic, no_events, 1, Side::Old).await?;
         if group == topic.group && topic.moving.is_none() {
             return Ok(SequenceRange {
                 first: old.first,
                 last: old.last,
             });
         }
-        let (_, new) = self.page_from_side(topic, none, 1, Side::New).await?;
+
+        let (_, new) = self.page_from_side(topic, no_events, 1, Side::New).await?;
         Ok(SequenceRange {
             first: old.first.min(new.first),
             last: new.last,
@@ -129,7 +132,9 @@ impl Messaging<'_> {
         if !self.context.format().has(Feature::MoveQueries) {
             return self.located_page(topic, wanted, limit).await;
         }
-        let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
+
+        let until = Instant::now() + MOVE_MAX;
+        let mut attempt = 0;
         let mut group = self.group_of(topic, side).await?;
         loop {
             let query = Query::EventsSoFar {
@@ -141,6 +146,8 @@ impl Messaging<'_> {
                 Err(Refusal::TopicMoving) if Instant::now() < until => {}
                 page => return Ok((group, page?)),
             }
+
+            // The topic has left that group: wait, and look it up again.
             attempt += 1;
             wait(attempt).await;
             let catalog = self.context.fresh().await?;
@@ -191,6 +198,7 @@ impl Messaging<'_> {
                 page => return Ok((topic.group, page?)),
             }
         }
+
         let catalog = Box::pin(self.context.fresh_for_topic(topic.name.as_str())).await?;
         let group = lookup::topic(&catalog, topic.name.as_str())?.topic.group;
         Ok((group, self.context.read(group, query).await??))
@@ -203,8 +211,8 @@ impl Messaging<'_> {
         topic: &Topic,
         count: u32,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
-        let none = EventsWanted::From(u64::MAX);
-        let (_, end) = self.page_from_side(topic, none, 1, Side::Old).await?;
+        let no_events = EventsWanted::From(u64::MAX);
+        let (_, end) = self.page_from_side(topic, no_events, 1, Side::Old).await?;
         let wanted = EventsWanted::From((end.last + 1).saturating_sub(count.into()));
         let (group, page) = self.page_from_side(topic, wanted, count, Side::Old).await?;
         match self.with_events(group, wanted, page).await {
@@ -226,12 +234,13 @@ impl Messaging<'_> {
         name: &str,
         sequence: u64,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
-        let found = self.topic_events(principal, name, EventSelection::From(sequence), 1);
-        let found = found.await?;
-        let first = found.items.first().map(|(event, _)| event.sequence);
+        let page = self.topic_events(principal, name, EventSelection::From(sequence), 1);
+        let page = page.await?;
+        let first = page.items.first().map(|(event, _)| event.sequence);
         if first == Some(sequence) {
-            return Ok(found);
+            return Ok(page);
         }
+
         let detail = match first {
             Some(first) => format!("the oldest event that topic {name} retains is {first}"),
             None => format!("topic {name} retains no event at or after {sequence}"),
@@ -247,10 +256,12 @@ impl Messaging<'_> {
         mut before: u64,
         limit: u32,
     ) -> Result<Listed<KeptEvent>, ServiceError> {
-        let (until, id_crc) = (Instant::now() + SEARCH_MAX, id_crc(id));
+        let until = Instant::now() + SEARCH_MAX;
+        let id_crc = id_crc(id);
         loop {
             let wanted = EventsWanted::WithId { id_crc, before };
             let mut listed = self.read_retained(topic, wanted, limit).await?;
+            // Other ids can have the same checksum.
             listed.items.retain(|(_, event)| has_id(event, id));
             match listed.next {
                 Some(next) if listed.items.is_empty() && Instant::now() < until => before = next,
@@ -289,16 +300,16 @@ impl Messaging<'_> {
         let KeptEvents {
             mut events, next, ..
         } = page;
-        let is_cut = cut(&mut events, |event| event.payload);
+        let is_truncated = cut(&mut events, |event| event.payload);
         let last = events.last().map(|event| event.sequence);
         let next = match wanted {
-            _ if is_cut => last,
+            _ if is_truncated => last,
             EventsWanted::WithId { .. } => next,
             EventsWanted::From(_) | EventsWanted::Since(_) | EventsWanted::Following(_) => {
                 next.and(last)
             }
         };
-        let listed = self.listed(group, events, |it| it.payload, next);
+        let listed = self.listed(group, events, |event| event.payload, next);
         listed.await
     }
 
@@ -311,12 +322,12 @@ impl Messaging<'_> {
         let wanted = from
             .time
             .map_or(EventsWanted::From(u64::MAX), EventsWanted::Since);
-        let kept = self.retained_page(&route.topic, wanted, 1).await?;
-        let first = kept.events.first().map(|event| event.sequence);
-        let first = from.sequence.or(first).unwrap_or(kept.last + 1);
+        let page = self.retained_page(&route.topic, wanted, 1).await?;
+        let first = page.events.first().map(|event| event.sequence);
+        let first = from.sequence.or(first).unwrap_or(page.last + 1);
         Ok(SequenceRange {
             first,
-            last: kept.last,
+            last: page.last,
         })
     }
 }

@@ -41,6 +41,7 @@ impl Messaging<'_> {
         self.auth()
             .authorize_audited(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
+
         let count = self.partition_count(queue).await?;
         let (since, from, indexes) = match to {
             RewindTo::Time(since) => (since, 0, 0..count),
@@ -50,6 +51,7 @@ impl Messaging<'_> {
                 (Timestamp(0), from, index..index + 1)
             }
         };
+
         let mut rewound = 0;
         for index in indexes {
             let from = from.max(partition::first_sequence(index) - 1);
@@ -64,6 +66,7 @@ impl Messaging<'_> {
         Ok(rewound)
     }
 
+    /// Rewinds one partition in bounded steps. The first step fixes the end of the range.
     async fn rewind_partition(
         self,
         queue: &str,
@@ -72,7 +75,8 @@ impl Messaging<'_> {
         mut from: u64,
         key: Option<IdempotencyKey>,
     ) -> Result<PartitionRewind, ServiceError> {
-        let (mut rewound, mut until) = (0, None);
+        let mut rewound = 0;
+        let mut until = None;
         loop {
             self.check_storage()?;
             let key = key.map(|key| key.step(from));
@@ -91,11 +95,13 @@ impl Messaging<'_> {
                 };
                 self.context.commit_once(queue, key, rewind).await
             });
+
             let step = match step.await? {
                 Execution::First(step) => step,
                 Execution::Repeat(record) => recorded_step(&record)?,
             };
             rewound += step.moved;
+
             let Some((next, end)) = step.next else {
                 return Ok(PartitionRewind {
                     restored: rewound,
@@ -109,7 +115,8 @@ impl Messaging<'_> {
                     is_complete: false,
                 });
             }
-            (from, until) = (next, Some(end));
+            from = next;
+            until = Some(end);
         }
     }
 }

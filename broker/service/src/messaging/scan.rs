@@ -105,18 +105,20 @@ impl Messaging<'_> {
         account: Account,
         work: impl AsyncFnOnce(Messaging<'_>) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let (owned, runtime) = (self.owned(), tokio::runtime::Handle::current());
+        let owned = self.owned();
+        let runtime = tokio::runtime::Handle::current();
         let job = move || {
             runtime.block_on(async {
                 tokio::select! {
                     biased;
                     () = owned.part().context.stopped() => {
-                            Err(Unavailable::NotReady("the node is stopping".into()).into())
-                        }
+                        Err(Unavailable::NotReady("the node is stopping".into()).into())
+                    }
                     result = work(owned.part()) => result,
                 }
             })
         };
+
         self.state
             .scans
             .run(account, job)
@@ -130,68 +132,93 @@ impl Messaging<'_> {
         scan: &QueueScan<'_>,
         visit: Visitor<'_, Peeked>,
     ) -> Result<ScanProgress, ServiceError> {
-        let first = scan.from.map_or(*scan.sequences.start(), |it| it.sequence);
-        let mut parts = Vec::new();
-        for index in (partition::of_sequence(first)..self.partition_count(scan.queue).await?).rev()
-        {
-            let start = ScanPosition {
-                sequence: partition::first_sequence(index).max(first),
-                left: self.settled_length(scan.queue, index).await?,
-            };
-            parts.push(
-                scan.from
-                    .filter(|_| index == partition::of_sequence(first))
-                    .unwrap_or(start),
-            );
-        }
-        parts.retain(|it| it.left > 0);
-        let (mut scanned, mut is_over) = (0, false);
-        while !is_over && let Some(at) = parts.last_mut() {
-            let page = self.queue_page(scan, *at).await?;
+        let mut partitions = self.start_positions(scan).await?;
+        let mut scanned = 0;
+        let mut must_stop = false;
+        while !must_stop && let Some(position) = partitions.last_mut() {
+            let page = self.queue_page(scan, *position).await?;
             if page.is_empty() {
-                at.left = 0;
+                position.left = 0;
             }
+
             for (entry, event) in page {
-                (at.sequence, at.left, scanned) = (entry.sequence + 1, at.left - 1, scanned + 1);
-                is_over = event.is_some_and(|it| {
-                    visit(entry, it).is_break() || Instant::now() >= scan.deadline
-                });
-                if is_over {
+                position.sequence = entry.sequence + 1;
+                position.left -= 1;
+                scanned += 1;
+
+                let Some(event) = event else { continue };
+                if visit(entry, event).is_break() || Instant::now() >= scan.deadline {
+                    must_stop = true;
                     break;
                 }
             }
-            is_over |= Instant::now() >= scan.deadline;
-            parts.retain(|it| it.left > 0 && it.sequence <= *scan.sequences.end());
+
+            must_stop |= Instant::now() >= scan.deadline;
+            partitions
+                .retain(|position| position.left > 0 && position.sequence <= *scan.sequences.end());
         }
-        let remaining = parts.iter().map(|it| it.left).fold(0, u64::saturating_add);
+
+        let remaining = partitions
+            .iter()
+            .map(|position| position.left)
+            .fold(0, u64::saturating_add);
         Ok(ScanProgress {
             scanned,
             undecided: 0,
             exhausted_pushes: 0,
             remaining,
-            next: parts.pop(),
+            next: partitions.pop(),
         })
+    }
+
+    /// Returns where the scan starts in each partition that has messages left for it. The partition
+    /// to scan first comes last.
+    async fn start_positions(
+        self,
+        scan: &QueueScan<'_>,
+    ) -> Result<Vec<ScanPosition>, ServiceError> {
+        let first_sequence = scan
+            .from
+            .map_or(*scan.sequences.start(), |from| from.sequence);
+        let first_partition = partition::of_sequence(first_sequence);
+        let partition_count = self.partition_count(scan.queue).await?;
+
+        let mut positions = Vec::new();
+        for index in (first_partition..partition_count).rev() {
+            let length = self.settled_length(scan.queue, index).await?;
+            let position = match scan.from {
+                Some(resumed) if index == first_partition => resumed,
+                _ => ScanPosition {
+                    sequence: partition::first_sequence(index).max(first_sequence),
+                    left: length,
+                },
+            };
+            if position.left > 0 {
+                positions.push(position);
+            }
+        }
+        Ok(positions)
     }
 
     /// Counts the messages of a partition. Waits while some are in transit, and so invisible.
     async fn settled_length(self, queue: &str, index: u32) -> Result<u64, ServiceError> {
         self.context
             .locate(queue, |_, queue| async move {
-                let queue = queue.partition(index);
-                if queue.moving.is_some()
-                    && self
-                        .context
-                        .read(queue.group, Query::Moving(queue.id))
-                        .await?
-                        != Ok(0_u64)
-                {
-                    return Ok(Err(Refusal::QueueMoving(queue.id.into())));
+                let partition = queue.partition(index);
+                if partition.moving.is_some() {
+                    let query = Query::Moving(partition.id);
+                    let in_transit = self.context.read::<u64>(partition.group, query).await?;
+                    if in_transit != Ok(0) {
+                        return Ok(Err(Refusal::QueueMoving(partition.id.into())));
+                    }
                 }
-                Ok(self
+
+                let query = Query::Counters(partition.id);
+                let counters = self
                     .context
-                    .read::<QueueCounters>(queue.group, Query::Counters(queue.id))
-                    .await?
-                    .map(|it| it.entries()))
+                    .read::<QueueCounters>(partition.group, query)
+                    .await?;
+                Ok(counters.map(|counters| counters.entries()))
             })
             .await
     }
@@ -200,47 +227,52 @@ impl Messaging<'_> {
     async fn queue_page(
         self,
         scan: &QueueScan<'_>,
-        at: ScanPosition,
+        position: ScanPosition,
     ) -> Result<Vec<(Peeked, Option<Bytes>)>, ServiceError> {
-        let index = partition::of_sequence(at.sequence);
+        let index = partition::of_sequence(position.sequence);
         let request = PeekRequest {
-            limit: at.left.min(PAGE_ENTRIES.into()) as u32,
-            ..PeekRequest::at(at.sequence)
+            limit: position.left.min(PAGE_ENTRIES.into()) as u32,
+            ..PeekRequest::at(position.sequence)
         };
+
         let mut retries = 0;
         loop {
-            let before = self.context.queue(scan.queue).await?;
-            if before.partition(index).moving.is_some() {
+            // A page misses messages that are in transit, so wait for a move, and read again if the
+            // partition has changed groups meanwhile.
+            let queue = self.context.queue(scan.queue).await?;
+            if queue.partition(index).moving.is_some() {
                 self.settled_length(scan.queue, index).await?;
             }
             let (group, mut entries) = self.entries(scan.queue, index, request).await?;
-            if group != before.partition(index).group {
+            if group != queue.partition(index).group {
                 continue;
             }
-            entries.retain(|it| it.sequence <= *scan.sequences.end());
-            let mut events = Vec::new().into_iter();
+            entries.retain(|entry| entry.sequence <= *scan.sequences.end());
+
+            let mut events = Vec::new();
             if scan.reads_events {
-                cut(&mut entries, |it| it.payload);
-                let places = entries
+                cut(&mut entries, |entry| entry.payload);
+                let payloads = entries
                     .iter()
-                    .filter(|it| (scan.selects)(it))
-                    .map(|it| it.payload)
+                    .filter(|entry| (scan.selects)(entry))
+                    .map(|entry| entry.payload)
                     .collect();
-                match self.context.log().payloads(group, places).await {
+                match self.context.log().payloads(group, payloads).await {
+                    // A message may have been deleted since the page was read.
                     Err(Unavailable::Fault(_)) if retries < RETRIES_MAX => {
                         retries += 1;
                         continue;
                     }
-                    read => events = read?.into_iter(),
+                    read => events = read?,
                 }
             }
-            return Ok(entries
-                .into_iter()
-                .map(|entry| {
-                    let event = (scan.selects)(&entry).then(|| events.next().unwrap_or_default());
-                    (entry, event)
-                })
-                .collect());
+
+            let mut events = events.into_iter();
+            let page = entries.into_iter().map(|entry| {
+                let event = (scan.selects)(&entry).then(|| events.next().unwrap_or_default());
+                (entry, event)
+            });
+            return Ok(page.collect());
         }
     }
 
@@ -251,17 +283,27 @@ impl Messaging<'_> {
         from: Timestamp,
         to: Timestamp,
     ) -> Result<ScanPosition, ServiceError> {
-        let first_since = async |time| {
-            let page = self
-                .retained_page(topic, EventsWanted::Since(time), 1)
-                .await?;
-            Ok::<_, ServiceError>(page.events.first().map_or(page.last + 1, |it| it.sequence))
-        };
-        let sequence = first_since(from).await?;
+        let sequence = self.first_sequence_since(topic, from).await?;
+        let end = self.first_sequence_since(topic, to).await?;
         Ok(ScanPosition {
             sequence,
-            left: first_since(to).await?.saturating_sub(sequence),
+            left: end.saturating_sub(sequence),
         })
+    }
+
+    /// Returns the sequence of the first retained event from `time` on, or else the next sequence.
+    async fn first_sequence_since(
+        self,
+        topic: &Topic,
+        time: Timestamp,
+    ) -> Result<u64, ServiceError> {
+        let page = self
+            .retained_page(topic, EventsWanted::Since(time), 1)
+            .await?;
+        Ok(page
+            .events
+            .first()
+            .map_or(page.last + 1, |event| event.sequence))
     }
 
     /// Visits retained events, oldest first.
@@ -271,24 +313,30 @@ impl Messaging<'_> {
         from: ScanPosition,
         visit: Visitor<'_, KeptEvent>,
     ) -> Result<ScanProgress, ServiceError> {
-        let (mut sequence, end) = (from.sequence, from.sequence.saturating_add(from.left));
-        let (mut scanned, deadline) = (0, Instant::now() + SCAN_TIME);
+        let end = from.sequence.saturating_add(from.left);
+        let deadline = Instant::now() + SCAN_TIME;
+
+        let mut sequence = from.sequence;
+        let mut scanned = 0;
         'scan: while sequence < end {
             let limit = (end - sequence).min(limit::PAGE_ITEMS_MAX.into()) as u32;
             let mut page = self
                 .read_retained(topic, EventsWanted::From(sequence), limit)
                 .await?;
-            page.items.retain(|(kept, _)| kept.sequence < end);
+            page.items.retain(|(retained, _)| retained.sequence < end);
             if page.items.is_empty() {
                 sequence = end;
             }
-            for (kept, event) in page.items {
-                (sequence, scanned) = (kept.sequence + 1, scanned + 1);
-                if visit(kept, event).is_break() || Instant::now() >= deadline {
+
+            for (retained, event) in page.items {
+                sequence = retained.sequence + 1;
+                scanned += 1;
+                if visit(retained, event).is_break() || Instant::now() >= deadline {
                     break 'scan;
                 }
             }
         }
+
         let left = end - sequence;
         Ok(ScanProgress {
             scanned,

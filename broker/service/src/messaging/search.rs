@@ -13,7 +13,6 @@ use millrace_model::{Event, Filter, PayloadRef, Timestamp, limit};
 use tokio::time::Instant;
 
 use super::Messaging;
-
 use super::scan::{QueueScan, SCAN_TIME, ScanPosition, ScanProgress};
 use crate::base::lookup;
 use crate::limits::memory::response_bytes;
@@ -88,17 +87,22 @@ impl LetterSelection {
         let Some(letter) = &entry.dead_letter else {
             return false;
         };
+
+        let has_source = self
+            .source
+            .as_ref()
+            .is_none_or(|source| *source == letter.name);
         let has_reason = self.reason.is_none_or(|reason| reason == letter.death);
-        self.source.as_ref().is_none_or(|it| *it == letter.name)
+        let letter_detail = letter.reason.as_deref().unwrap_or_default();
+        let has_detail = self
+            .detail
+            .as_ref()
+            .is_none_or(|detail| detail == letter_detail);
+        let sequences = self.sequences.as_ref();
+        has_source
             && (has_reason || self.misses_exhausted_push(catalog, entry))
-            && self
-                .detail
-                .as_ref()
-                .is_none_or(|it| it == letter.reason.as_deref().unwrap_or_default())
-            && self
-                .sequences
-                .as_ref()
-                .is_none_or(|it| it.contains(&entry.sequence))
+            && has_detail
+            && sequences.is_none_or(|sequences| sequences.contains(&entry.sequence))
     }
 }
 
@@ -106,6 +110,7 @@ impl LetterSelection {
 struct Matcher {
     times: Range<Timestamp>,
     filter: Option<(Places, Filter)>,
+    /// The number of events that could not be parsed, or exceeded the filter's work limit.
     undecided: u64,
 }
 
@@ -119,6 +124,7 @@ impl Matcher {
                 "must not be before `from_time`",
             ));
         }
+
         ServiceError::check(
             search
                 .filter
@@ -132,25 +138,29 @@ impl Matcher {
             .map(Filter::compile)
             .transpose()
             .map_err(ServiceError::Problems)?;
+
         Ok(Self {
             times,
-            filter: filter.map(|it| (Places::of([&it]), it)),
+            filter: filter.map(|filter| (Places::of([&filter]), filter)),
             undecided: 0,
         })
     }
 
     fn matches(&mut self, stored: &Bytes) -> bool {
-        let Some((places, filter)) = &self.filter else {
+        let Some((paths, filter)) = &self.filter else {
             return true;
         };
+
         let mut budget = Budget::new(limit::EVENT_FILTER_STEPS_MAX);
         let event = Event::from_stored(stored.clone()).ok();
-        let result = event.and_then(|it| {
+        let result = event.and_then(|event| {
             filter
-                .takes_with(&it, || places.read(&it), &mut budget)
+                .takes_with(&event, || paths.read(&event), &mut budget)
                 .ok()
         });
-        self.undecided += u64::from(result.is_none());
+        if result.is_none() {
+            self.undecided += 1;
+        }
         result == Some(true)
     }
 }
@@ -172,6 +182,7 @@ impl<T> Matches<T> {
         })
     }
 
+    /// Adds a match, and breaks when the response is full.
     fn add(&mut self, item: T, event: &[u8]) -> ControlFlow<()> {
         // A slice would keep the buffer of its whole page alive.
         self.items.push((item, Bytes::copy_from_slice(event)));
@@ -179,12 +190,13 @@ impl<T> Matches<T> {
         stop_if(self.items.len() >= self.limit || self.bytes >= limit::RECEIVE_BYTES_MAX)
     }
 
-    async fn charged(
+    /// Reserves memory for the response, and returns it as a page.
+    async fn into_page(
         self,
         messaging: Messaging<'_>,
-        place: fn(&T) -> PayloadRef,
+        payload_of: fn(&T) -> PayloadRef,
     ) -> Result<Listed<T>, ServiceError> {
-        let bytes = response_bytes(self.items.iter().map(|(item, _)| place(item)));
+        let bytes = response_bytes(self.items.iter().map(|(item, _)| payload_of(item)));
         let charge = messaging.context.charge(bytes).await?;
         Ok(Listed {
             items: self.items,
@@ -219,31 +231,33 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        let mut found = Matches::new(limit)?;
+        let mut matches = Matches::new(limit)?;
         let topic = lookup::topic(&*self.context.fresh_for_topic(topic).await?, topic)?
             .topic
             .clone();
-        self.in_scan_lane(async move |this| {
+
+        self.in_scan_lane(async move |messaging| {
             let mut matcher = Matcher::new(&search)?;
+            let Range { start, end } = matcher.times;
             let from = match search.after {
                 Some(position) => position,
-                None => {
-                    this.topic_span(&topic, matcher.times.start, matcher.times.end)
-                        .await?
+                None => messaging.topic_span(&topic, start, end).await?,
+            };
+
+            let mut visit = |retained: KeptEvent, event| {
+                if matcher.times.contains(&retained.accepted_at) && matcher.matches(&event) {
+                    matches.add(retained, &event)
+                } else {
+                    ControlFlow::Continue(())
                 }
             };
-            let mut visit = |kept: KeptEvent, event| {
-                let is_in_time = matcher.times.contains(&kept.accepted_at);
-                stop_if(is_in_time && matcher.matches(&event) && found.add(kept, &event).is_break())
-            };
-            let progress = this.scan_topic(&topic, from, &mut visit).await?;
-            Ok((
-                found.charged(this, |it| it.payload).await?,
-                ScanProgress {
-                    undecided: matcher.undecided,
-                    ..progress
-                },
-            ))
+            let mut progress = messaging.scan_topic(&topic, from, &mut visit).await?;
+            progress.undecided = matcher.undecided;
+
+            let page = matches
+                .into_page(messaging, |retained| retained.payload)
+                .await?;
+            Ok((page, progress))
         })
         .await
     }
@@ -264,18 +278,16 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
-        let (mut found, queue) = (Matches::new(limit)?, queue.to_owned());
-        self.in_scan_lane(async move |this| {
-            let progress = this
-                .each_match(
-                    &queue,
-                    &search,
-                    letters.as_ref(),
-                    true,
-                    &mut |entry, event| found.add(entry, event),
-                )
+        let mut matches = Matches::new(limit)?;
+        let queue = queue.to_owned();
+
+        self.in_scan_lane(async move |messaging| {
+            let mut visit = |entry, event: &[u8]| matches.add(entry, event);
+            let progress = messaging
+                .each_match(&queue, &search, letters.as_ref(), true, &mut visit)
                 .await?;
-            Ok((found.charged(this, |it| it.payload).await?, progress))
+            let page = matches.into_page(messaging, |entry| entry.payload).await?;
+            Ok((page, progress))
         })
         .await
     }

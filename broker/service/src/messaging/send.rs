@@ -90,33 +90,39 @@ impl Messaging<'_> {
         let bytes = events.iter().flatten().map(Incoming::charged).sum();
         let config = &queue.settings.config;
         let now = self.context.clock().now();
+
         let check_event = |event: Incoming| {
             let event = event
                 .check_kind(config.kind)?
                 .check_delay(queue, now, options.delay_ms)?;
             event.check_size(config.event_bytes_max())
         };
-        let mut stored = BTreeSet::new();
+
+        // A retry must get its earlier results, even for events that the queue's limits now refuse.
+        let mut already_stored = BTreeSet::new();
         if origin.is_none() && repeat::may_meet_new_limits(queue, options, now) {
             let is_refused = |event: &Incoming| check_event(event.clone()).is_err();
-            let found = repeat::find_stored_events(self, queue, &events, options, &is_refused);
-            stored = Box::pin(found).await.map_err(to_outcome_unknown)?;
+            let lookup = repeat::find_stored_events(self, queue, &events, options, &is_refused);
+            already_stored = Box::pin(lookup).await.map_err(to_outcome_unknown)?;
         }
+
+        // A link's dead letters are exempt from the checks, and pulled messages have no delay.
         let events = events.into_iter().enumerate();
-        let events = events.map(|(at, event)| match Origin::pulls(origin) {
+        let events = events.map(|(index, event)| match Origin::pulls(origin) {
             Some(pulls) if pulls.kind == PullKind::Rejected || pulls.is_redrive => {
                 event?.check_size(usize::MAX)
             }
             Some(_) => event?
                 .check_kind(config.kind)?
                 .check_size(config.event_bytes_max()),
-            None if stored.contains(&at) => event?.check_size(usize::MAX),
+            None if already_stored.contains(&index) => event?.check_size(usize::MAX),
             None => check_event(event?),
         });
         let mut events: Vec<_> = events.collect();
         if origin.is_some() || options.is_ordered {
             keep_order(&mut events);
         }
+
         let request = Request::from_checked(events);
         let sending = Sending {
             origin,
@@ -125,19 +131,25 @@ impl Messaging<'_> {
             check,
             options,
         };
+
         let find_earlier_send = |key, refusal: Option<ServiceError>| {
             Box::pin(async move {
                 let find = |_, queue| sending.find_earlier_send(queue, key, refusal.as_ref());
                 self.context.locate(queue.name.as_str(), find).await
             })
         };
+
+        // The command itself recognizes a retry. Look for one beforehand only if this node has
+        // seen the key recently.
         if let Some(key) = options.deduplication
             && self.state.recent_keys.insert(key)
             && let Some(results) = find_earlier_send(key, None).await?
         {
             return Ok(Published::new(request, results)?.for_client(options));
         }
+
         let results = match (sending.send_anew(queue, bytes).await, options.deduplication) {
+            // An earlier attempt may have succeeded before there was a cause for this error.
             (Err(error), Some(key)) if may_hide_repeat(&error) => {
                 find_earlier_send(key, Some(error.clone()))
                     .await
@@ -164,6 +176,7 @@ impl Sending<'_> {
         );
         self.messaging
             .charge_limits(rate, self.options, self.request.slots.len(), bytes)?;
+
         let results = context.locate(queue.name.as_str(), |_, queue| self.commit(queue));
         let results = results.await?;
         let unattempted = ordered::unattempted(self.options, &results);
@@ -178,10 +191,15 @@ impl Sending<'_> {
         if queue.is_partitioned() {
             return Box::pin(self.commit_partitioned(queue)).await;
         }
+
         let config = &queue.settings.config;
         let window_ms = config.deduplication_seconds * 1_000;
         let key_ms = self.options.window_ms.unwrap_or(window_ms);
-        let key = self.options.deduplication.filter(|_| key_ms > 0);
+        let key = if key_ms > 0 {
+            self.options.deduplication
+        } else {
+            None
+        };
         if let Some(key) = key {
             match self.find_earlier_results(&queue, key).await? {
                 Ok(None) => {}
@@ -189,34 +207,33 @@ impl Sending<'_> {
                 Err(refusal) => return Ok(Err(refusal)),
             }
         }
+
         (self.check)(&queue)?;
         let pending = pending(self.request);
         let payloads = self.request.passed.stored.clone();
         if payloads.is_empty() {
             return Ok(Ok(refused(pending)?));
         }
-        let rules = DeduplicationRules::for_queue(config);
-        let passed = &self.request.passed.events;
-        let events: Vec<_> = passed
-            .iter()
-            .enumerate()
-            .map(|(at, it)| Origin::options(self.origin, at, self.options.of(it, rules)))
-            .collect();
+
+        let events = self.event_options(DeduplicationRules::for_queue(config));
         if queue.moving.is_some() && !Box::pin(self.ids_have_arrived(&queue, &events)).await? {
             return Ok(Err(moving(queue.name.as_str())));
         }
+
         let command = Send {
             queue: queue.id,
             deduplication: key
                 .map(|key| deduplication(key, key_ms, &pending, self.options.is_ordered)),
             events,
-            marks: self.marks(config.kind),
+            marks: self.entry_metadata(config.kind),
             partitions: None,
         };
+
         let context = self.messaging.context;
         let outcome = match self.origin {
             Some(origin) => {
-                let (events, indexes) = (Transferred::Send(command), 0..passed.len());
+                let events = Transferred::Send(command);
+                let indexes = 0..payloads.len();
                 Box::pin(origin.commit(context, queue.group, events, indexes, payloads)).await?
             }
             None if let Some(step) = self.options.split => {
@@ -240,6 +257,16 @@ impl Sending<'_> {
         }
     }
 
+    /// Returns the options of each event that passed the checks.
+    fn event_options(self, rules: DeduplicationRules) -> Vec<EventOptions> {
+        let events = self.request.passed.events.iter().enumerate();
+        events
+            .map(|(index, event)| {
+                Origin::options(self.origin, index, self.options.of(event, rules))
+            })
+            .collect()
+    }
+
     /// Returns whether none of the events has a deduplication id that is still in transit to the
     /// queue.
     async fn ids_have_arrived(
@@ -247,10 +274,13 @@ impl Sending<'_> {
         queue: &Queue,
         events: &[EventOptions],
     ) -> Result<bool, ServiceError> {
-        let Some(moving) = queue.moving.filter(|it| it.leaves) else {
+        let Some(moving) = queue.moving.filter(|moving| moving.leaves) else {
             return Ok(true);
         };
-        let keys = events.iter().filter_map(|it| Some(it.once?.key)).collect();
+        let keys = events
+            .iter()
+            .filter_map(|event| Some(event.once?.key))
+            .collect();
         self.messaging
             .context
             .keys_have_arrived(moving.from, moving.to, KeyScope::Queue(queue.id), keys)
@@ -265,36 +295,37 @@ impl Sending<'_> {
         queue: &Queue,
         key: DeduplicationKey,
     ) -> GroupResult<Option<Vec<EventResult>>> {
-        match queue.moving.filter(|it| it.leaves) {
-            _ if self.request.passed.stored.is_empty() => {
-                self.find_earlier_in_queue(queue, key).await
-            }
-            Some(moving) => {
-                let scope = KeyScope::Queue(queue.id);
-                self.messaging
-                    .find_earlier_results(moving.from, scope, key, true)
-                    .await
-            }
-            None => Ok(Ok(None)),
+        if self.request.passed.stored.is_empty() {
+            return self.find_earlier_in_queue(queue, key).await;
         }
+
+        let Some(moving) = queue.moving.filter(|moving| moving.leaves) else {
+            return Ok(Ok(None));
+        };
+        let scope = KeyScope::Queue(queue.id);
+        self.messaging
+            .find_earlier_results(moving.from, scope, key, true)
+            .await
     }
 
-    /// Returns the marks that the queue needs for each event. Empty if no event has any.
-    fn marks(self, kind: QueueKind) -> Vec<Marks> {
-        let (seed, pulls) = (self.messaging.stamp_seed(), Origin::pulls(self.origin));
+    /// Returns the metadata that the queue needs for each event. Empty if no event has any.
+    fn entry_metadata(self, kind: QueueKind) -> Vec<Marks> {
+        let seed = self.messaging.stamp_seed();
+        let pulls = Origin::pulls(self.origin);
         let events = self.request.passed.events.iter().enumerate();
-        let marks = events.map(|(at, event)| {
-            let mut marks = Marks {
-                stamp: seed.map_or(Stamp::None, |seed| Stamp::Random(seed + at as u64)),
+        let entries = events.map(|(index, event)| {
+            let mut metadata = Marks {
+                stamp: seed.map_or(Stamp::None, |seed| Stamp::Random(seed + index as u64)),
                 ..kind.marks(event, "")
             };
             if let Some(pulls) = pulls {
-                pulls.adapt(at, &mut marks);
+                pulls.adapt(index, &mut metadata);
             }
-            marks
+            metadata
         });
-        let marks: Vec<_> = marks.collect();
-        let has_any = marks.iter().any(|marks| *marks != Marks::default());
-        if has_any { marks } else { Vec::new() }
+        let entries: Vec<_> = entries.collect();
+
+        let has_any = entries.iter().any(|metadata| *metadata != Marks::default());
+        if has_any { entries } else { Vec::new() }
     }
 }

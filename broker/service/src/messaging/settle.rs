@@ -88,15 +88,14 @@ impl SettleAction {
     }
 
     fn check(&self) -> Result<(), ServiceError> {
-        let (bytes, max) = (
-            self.reason().map_or(0, String::len),
-            limit::REJECT_REASON_BYTES_MAX,
-        );
+        let bytes = self.reason().map_or(0, String::len);
+        let max = limit::REJECT_REASON_BYTES_MAX;
         if bytes > max {
             let detail = format!("must have at most {max} bytes, got {bytes}");
             // A list, so that the response has `errors`, as those of other range checks do.
             return ServiceError::check(vec![Problem::new("/reason", "out_of_range", detail)]);
         }
+
         match self {
             Self::Ack { .. }
             | Self::Return
@@ -157,48 +156,33 @@ impl Messaging<'_> {
             .authorize(principal, settling.action(), Resource::Queue(queue))
             .await?;
         settling.check()?;
-        if matches!(settling, SettleAction::Release) && !self.has_uncounted_return() {
-            let detail = "a release requires format 2: finish the cluster's upgrade, or nack";
-            return Err(ServiceError::problem("", "upgrade_first", detail));
-        }
-        if let SettleAction::Nack {
-            reason: Some(_), ..
-        } = settling
-        {
-            let catalog = self.context.full_catalog();
-            check_feature(&catalog, Feature::FlowControl, "the `reason` of a nack")?;
-        }
-        let max = limit::RECEIVE_MESSAGES_MAX;
-        if receipts.len() > max as usize {
-            let detail =
-                format!("a request may have at most {max} receipts: send several requests");
-            return Err(ServiceError::problem(
-                "/receipts",
-                "batch_too_large",
-                detail,
-            ));
-        }
-        let (mut open, mut settled) = (Vec::with_capacity(receipts.len()), Settled::default());
-        for (place, receipt) in (0..).zip(receipts) {
+        self.check_settle(&settling, receipts.len())?;
+
+        // Each receipt keeps its index in the request. The malformed ones fail at once.
+        let mut open = Vec::with_capacity(receipts.len());
+        let mut settled = Settled::default();
+        for (index, receipt) in (0..).zip(receipts) {
             match receipt {
-                Some(receipt) => open.push((place, receipt)),
-                None => settled.failed.push((place, Refusal::ReceiptInvalid)),
+                Some(receipt) => open.push((index, receipt)),
+                None => settled.failed.push((index, Refusal::ReceiptInvalid)),
             }
         }
+
         let last_attempts = self.last_attempts(queue, &settling, &open);
+        let has_partitions = open
+            .iter()
+            .any(|(_, receipt)| partition::of_sequence(receipt.sequence) > 0);
         if open.is_empty() {
             // An unknown queue is reported even without a valid receipt.
             self.context.queue(queue).await?;
-        } else if open
-            .iter()
-            .any(|(_, it)| partition::of_sequence(it.sequence) > 0)
-        {
+        } else if has_partitions {
             Box::pin(self.settle_partitions(queue, open, &settling, &mut settled)).await?;
         } else {
             self.settle_all(queue, open, &settling, &mut settled)
                 .await?;
         }
-        settled.failed.sort_unstable_by_key(|(place, _)| *place);
+        settled.failed.sort_unstable_by_key(|(index, _)| *index);
+
         let Metrics {
             acked, rejected, ..
         } = &*self.state.metrics;
@@ -212,15 +196,44 @@ impl Messaging<'_> {
         Ok(settled)
     }
 
+    /// Refuses an action that the cluster's format lacks, and too many receipts.
+    fn check_settle(self, settling: &SettleAction, count: usize) -> Result<(), ServiceError> {
+        if matches!(settling, SettleAction::Release) && !self.has_uncounted_return() {
+            let detail = "a release requires format 2: finish the cluster's upgrade, or nack";
+            return Err(ServiceError::problem("", "upgrade_first", detail));
+        }
+        if let SettleAction::Nack {
+            reason: Some(_), ..
+        } = settling
+        {
+            let catalog = self.context.full_catalog();
+            check_feature(&catalog, Feature::FlowControl, "the `reason` of a nack")?;
+        }
+
+        let max = limit::RECEIVE_MESSAGES_MAX;
+        if count > max as usize {
+            let detail =
+                format!("a request may have at most {max} receipts: send several requests");
+            return Err(ServiceError::problem(
+                "/receipts",
+                "batch_too_large",
+                detail,
+            ));
+        }
+        Ok(())
+    }
+
     /// Estimates how many failed pushes become dead letters. Only the metrics use this.
     fn last_attempts(self, queue: &str, settling: &SettleAction, open: &[(u32, Receipt)]) -> u32 {
         if !matches!(settling, SettleAction::Fail { .. }) {
             return 0;
         }
+
         let queue = self.context.known_queue(queue);
-        let max = queue.and_then(|it| Some(it.settings.config.dead_letter.as_ref()?.max_receives));
+        let max =
+            queue.and_then(|queue| Some(queue.settings.config.dead_letter.as_ref()?.max_receives));
         let is_last = |receipt: &Receipt| max.is_some_and(|max| receipt.receive_count >= max);
-        open.iter().map(|(_, it)| u32::from(is_last(it))).sum()
+        open.iter().filter(|(_, receipt)| is_last(receipt)).count() as u32
     }
 
     fn keeps_transactions(self, queue: &str) -> bool {
@@ -234,26 +247,24 @@ impl Messaging<'_> {
         name: &str,
         open: Vec<(u32, Receipt)>,
         settling: &SettleAction,
-        all: &mut Settled,
+        total: &mut Settled,
     ) -> Result<(), ServiceError> {
-        let last = open.iter().map(|(_, it)| it.sequence).max();
+        let last = open.iter().map(|(_, receipt)| receipt.sequence).max();
         self.context
             .learn_partition(name, last.unwrap_or(0))
             .await?;
-        let (queue, mut batches) = (
-            self.context.queue(name).await?,
-            BTreeMap::<_, Vec<_>>::new(),
-        );
+        let queue = self.context.queue(name).await?;
+
+        // Receipts from before a restore get batches of their own, which cannot be settled late.
         let recovery = self.context.recovery();
-        for item in open {
-            batches
-                .entry((
-                    queue.partition_with(item.1.sequence).id,
-                    recovery.predates(item.1.nonce),
-                ))
-                .or_default()
-                .push(item);
+        let mut batches = BTreeMap::<_, Vec<_>>::new();
+        for (index, receipt) in open {
+            let partition = queue.partition_with(receipt.sequence).id;
+            let predates_restore = recovery.predates(receipt.nonce);
+            let batch = batches.entry((partition, predates_restore)).or_default();
+            batch.push((index, receipt));
         }
+
         let results = join_all(batches.values().cloned().map(|batch| async move {
             let mut settled = Settled::default();
             self.settle_all(name, batch, settling, &mut settled)
@@ -261,18 +272,20 @@ impl Messaging<'_> {
                 .map(|()| settled)
         }))
         .await;
-        let has_failed = results.iter().all(Result::is_err);
+
+        let have_all_failed = results.iter().all(Result::is_err);
         for (batch, result) in batches.values().zip(results) {
             match result {
                 Ok(settled) => {
-                    all.done += settled.done;
-                    all.failed.extend(settled.failed);
+                    total.done += settled.done;
+                    total.failed.extend(settled.failed);
                 }
-                Err(error) if has_failed => return Err(error),
+                Err(error) if have_all_failed => return Err(error),
                 Err(error) => {
                     let refusal = || Refusal::Declined(Box::new(error.to_declined()));
-                    all.failed
-                        .extend(batch.iter().map(|(place, _)| (*place, refusal())));
+                    total
+                        .failed
+                        .extend(batch.iter().map(|(index, _)| (*index, refusal())));
                 }
             }
         }
@@ -286,7 +299,7 @@ impl Messaging<'_> {
         queue: &str,
         mut open: Vec<(u32, Receipt)>,
         settling: &SettleAction,
-        all: &mut Settled,
+        total: &mut Settled,
     ) -> Result<(), ServiceError> {
         let until = Instant::now() + MOVE_MAX;
         let mut attempt = 0;
@@ -296,29 +309,37 @@ impl Messaging<'_> {
                 // An earlier attempt may have settled some receipts, and the caller must learn
                 // that.
                 Err(_) if attempt > 0 => {
-                    all.failed
-                        .extend(open.iter().map(|(place, _)| (*place, moving(queue))));
+                    total
+                        .failed
+                        .extend(open.iter().map(|(index, _)| (*index, moving(queue))));
                     return Ok(());
                 }
                 Err(error) => return Err(error),
             };
-            all.done += settled.done;
+
+            total.done += settled.done;
             let refused = settled.failed.into_iter();
-            let refused = refused.map(|(at, refusal)| (open[at as usize], refusal));
-            let is_last = Instant::now() >= until;
-            let (again, over): (Vec<_>, Vec<_>) = refused
-                .partition(|(_, refusal)| matches!(refusal, Refusal::QueueMoving(_)) && !is_last);
-            all.failed
-                .extend(over.into_iter().map(|((place, _), why)| (place, why)));
-            if again.is_empty() {
+            let refused = refused.map(|(position, refusal)| (open[position as usize], refusal));
+            let is_last_attempt = Instant::now() >= until;
+            let (to_retry, failed): (Vec<_>, Vec<_>) = refused.partition(|(_, refusal)| {
+                matches!(refusal, Refusal::QueueMoving(_)) && !is_last_attempt
+            });
+            total.failed.extend(
+                failed
+                    .into_iter()
+                    .map(|((index, _), refusal)| (index, refusal)),
+            );
+
+            if to_retry.is_empty() {
                 return Ok(());
             }
-            open = again.into_iter().map(|(receipt, _)| receipt).collect();
+            open = to_retry.into_iter().map(|(receipt, _)| receipt).collect();
             attempt += 1;
             wait(attempt).await;
         }
     }
 
+    /// Commits one command for `open`, which is not empty and belongs to one partition.
     async fn settle_once(
         self,
         queue: &str,
@@ -326,14 +347,18 @@ impl Messaging<'_> {
         settling: &SettleAction,
     ) -> Result<Settled, ServiceError> {
         let settled = self.context.locate(queue, |catalog, queue| async move {
-            let receipts = open.iter().map(|(_, it)| queue.partition_receipt(*it));
+            let receipts = open
+                .iter()
+                .map(|(_, receipt)| queue.partition_receipt(*receipt));
             let queue = queue.partition_with(open[0].1.sequence);
             let mut settle = Settle::all(queue.id, receipts, settling.verb(catalog.version));
+
             // A late settlement trusts the sequence, which a restore may have given to another
             // message.
             settle.is_late =
                 settling.is_late() && !self.context.recovery().predates(open[0].1.nonce);
             settle.reason = settling.reason().cloned();
+
             if !catalog.has(Feature::UncountedReturn) {
                 // Never a reject, which deletes the message if the dead-letter queue has just been
                 // removed. A nack makes a dead letter too, though without the reason.

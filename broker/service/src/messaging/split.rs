@@ -244,7 +244,8 @@ impl Split<'_> {
     }
 
     fn parts(&self) -> impl Iterator<Item = Range<usize>> + use<> {
-        let (count, size) = (self.records.count(), limit::REQUEST_EVENTS_MAX);
+        let count = self.records.count();
+        let size = limit::REQUEST_EVENTS_MAX;
         (0..count)
             .step_by(size)
             .map(move |start| start..count.min(start + size))

@@ -58,7 +58,7 @@ impl Messaging<'_> {
         Err(ServiceError::problem("", ACCOUNT_FULL, detail))
     }
 
-    /// Returns the obstacle for a job that delivers events of `topic` (a full name), if the account
+    /// Returns why a job that delivers events of `topic` (a full name) is blocked, if the account
     /// is full.
     ///
     /// Only queues count for the first delivery of an event, since their consumers can drain them.
@@ -87,7 +87,8 @@ impl Messaging<'_> {
         let counts = &self.state.storage.0;
         // Each update is a single insertion or removal, so a poisoned lock is harmless.
         let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.retain(|_, (at, _)| at.elapsed() < COUNT_INTERVAL);
+        counts.retain(|_, (counted_at, _)| counted_at.elapsed() < COUNT_INTERVAL);
+
         let count = || {
             (
                 Instant::now(),
@@ -101,14 +102,16 @@ impl Messaging<'_> {
     fn stored_bytes(self) -> Usage {
         let catalog = self.context.log().catalog();
         let queues = catalog.queues.values();
-        let queues =
-            queues.filter_map(|it| self.current_stats::<QueueFigures>(StatsKey::Queue(it.id)));
+        let queues = queues
+            .filter_map(|queue| self.current_stats::<QueueFigures>(StatsKey::Queue(queue.id)));
+
         let topics = catalog.topics.values();
-        let topics = topics
-            .filter_map(|it| self.current_stats::<TopicFigures>(StatsKey::Topic(it.topic.id)));
-        let queued: u64 = queues.map(|it| it.state.bytes).sum();
-        let kept: u64 = topics.map(|it| it.state.retained_bytes).sum();
-        let total = queued + kept;
+        let topics = topics.filter_map(|route| {
+            self.current_stats::<TopicFigures>(StatsKey::Topic(route.topic.id))
+        });
+        let queued: u64 = queues.map(|stats| stats.state.bytes).sum();
+        let retained: u64 = topics.map(|stats| stats.state.retained_bytes).sum();
+        let total = queued + retained;
         Usage { queued, total }
     }
 

@@ -83,10 +83,11 @@ impl Messaging<'_> {
         if let Some(max) = request.max_per_key {
             self.check_max_per_key(queue, "max_per_key", max).await?;
         }
-        let own = self.context.fresh().await?;
-        let own = Arc::clone(lookup::queue(&own, queue)?);
+
+        let resolved = self.context.fresh().await?;
+        let resolved = Arc::clone(lookup::queue(&resolved, queue)?);
         let lease_seconds = request.visibility_seconds;
-        let lease_seconds = lease_seconds.unwrap_or(own.settings.config.visibility_seconds);
+        let lease_seconds = lease_seconds.unwrap_or(resolved.settings.config.visibility_seconds);
         if lease_seconds == 0 {
             // The stream would send the same message without end.
             let detail =
@@ -97,16 +98,18 @@ impl Messaging<'_> {
                 detail,
             ));
         }
+
         let permit = self.state.streams.clone().try_acquire_owned();
         let permit = permit.map_err(|_| {
             let detail = "this node has reached its limit of open streams: try another node";
             ServiceError::problem("", "too_many_streams", detail)
         })?;
+
         let mut stream = MessageStream {
             messaging: self.owned(),
             principal,
             queue: queue.to_owned(),
-            id: own.id,
+            id: resolved.id,
             lease_seconds,
             request,
             in_flight: Vec::new(),
@@ -141,10 +144,13 @@ impl MessageStream {
         if let Some(first) = self.first.take() {
             return Ok(Some(first));
         }
+
         if self.request.acks {
             // The caller asks for more only after it has passed on the previous messages.
             self.ack().await?;
         }
+
+        // While the client holds its maximum, poll for messages that it has settled.
         let until = Instant::now() + Duration::from_secs(SILENT_SECONDS_MAX.into());
         let mut pause = PAUSE_MIN;
         while self.capacity() == 0 {
@@ -155,6 +161,7 @@ impl MessageStream {
                 .auth()
                 .authorize(self.principal, Action::Receive, queue)
                 .await?;
+
             self.forget_settled().await?;
             if self.capacity() > 0 || Instant::now() >= until {
                 break;
@@ -165,6 +172,7 @@ impl MessageStream {
                 () = left() => return Ok(None),
             }
         }
+
         // The time spent waiting for capacity counts as silence too.
         let seconds = until.saturating_duration_since(Instant::now()).as_secs();
         let seconds = u32::try_from(seconds).unwrap_or(SILENT_SECONDS_MAX);
@@ -191,11 +199,16 @@ impl MessageStream {
             wait_seconds: Some(wait_seconds),
             visibility_seconds: Some(self.next_lease_seconds()),
         };
-        let (messaging, binding) = (self.messaging.part(), Binding::Id(self.id));
+        let messaging = self.messaging.part();
+        let binding = Binding::Id(self.id);
         let received =
             messaging.receive_bound(binding, &self.principal, &self.queue, request, left);
         let received = received.await?;
-        let receipts = received.messages.iter().map(|one| one.lease.receipt);
+
+        let receipts = received
+            .messages
+            .iter()
+            .map(|message| message.lease.receipt);
         self.in_flight.extend(receipts);
         Ok(received)
     }
@@ -204,9 +217,11 @@ impl MessageStream {
     /// 0. The command always includes it, because the queue's may become 0 during the wait.
     fn next_lease_seconds(&mut self) -> u32 {
         let queue = self.messaging.part().context.known_queue(&self.queue);
-        let own = queue.map(|queue| queue.settings.config.visibility_seconds);
-        let seconds = self.request.visibility_seconds.or(own);
-        self.lease_seconds = seconds.filter(|it| *it > 0).unwrap_or(self.lease_seconds);
+        let default = queue.map(|queue| queue.settings.config.visibility_seconds);
+        let seconds = self.request.visibility_seconds.or(default);
+        self.lease_seconds = seconds
+            .filter(|seconds| *seconds > 0)
+            .unwrap_or(self.lease_seconds);
         self.lease_seconds
     }
 
@@ -216,35 +231,35 @@ impl MessageStream {
         let context = self.messaging.part().context;
         let in_flight = &self.in_flight;
         let leased = context.locate_as(&self.queue, Binding::Id(self.id), |_, queue| async move {
-            let mut all = Vec::new();
+            let mut still_leased = Vec::new();
             for index in 0..queue.partition_count() {
                 let partition = queue.partition(index);
                 let receipts: Vec<_> = in_flight
                     .iter()
-                    .map(|it| queue.partition_receipt(*it))
-                    .filter(|it| it.queue == partition.id)
+                    .map(|receipt| queue.partition_receipt(*receipt))
+                    .filter(|receipt| receipt.queue == partition.id)
                     .collect();
                 if receipts.is_empty() {
                     continue;
                 }
-                match context
-                    .read::<Vec<Receipt>>(
-                        partition.group,
-                        Query::Leased {
-                            queue: partition.id,
-                            receipts,
-                        },
-                    )
-                    .await?
-                {
-                    Ok(leased) => all.extend(leased.into_iter().map(|it| Receipt {
-                        queue: queue.id,
-                        ..it
-                    })),
+
+                let query = Query::Leased {
+                    queue: partition.id,
+                    receipts,
+                };
+                let leased = match context.read::<Vec<Receipt>>(partition.group, query).await? {
+                    Ok(leased) => leased,
                     Err(refusal) => return Ok(Err(refusal)),
-                }
+                };
+
+                // A client's receipts name the queue, not the partition.
+                let leased = leased.into_iter().map(|receipt| Receipt {
+                    queue: queue.id,
+                    ..receipt
+                });
+                still_leased.extend(leased);
             }
-            Ok(Ok(all))
+            Ok(Ok(still_leased))
         });
         self.in_flight = leased.await?;
         Ok(())

@@ -79,33 +79,37 @@ impl Messaging<'_> {
         let Some((id, holder)) = self.find_open_transaction(queue, sequence).await? else {
             return self.ended_transaction(queue, sequence, true).await;
         };
-        let data = holder.data.bytes();
-        let held: Option<TransactionData<'_>> = serde_json::from_slice(&data).ok();
+
         // Any sender to the queue can forge an event that looks like a transaction.
-        let is_own = |held: &TransactionData<'_>| {
-            let counts = 1..=limit::TRANSACTION_EVENTS_MAX;
-            holder.kind == KIND && counts.contains(&held.messages.len())
+        let data = holder.data.bytes();
+        let counts = 1..=limit::TRANSACTION_EVENTS_MAX;
+        let transaction = match serde_json::from_slice::<TransactionData<'_>>(&data) {
+            Ok(parsed) if holder.kind == KIND && counts.contains(&parsed.messages.len()) => parsed,
+            _ => return Err(Refusal::TransactionNotFound(sequence).into()),
         };
-        let held = held.filter(is_own);
-        let held = held.ok_or(Refusal::TransactionNotFound(sequence))?;
-        let accepted = self.context.locate(queue, |catalog, queue| {
-            let held = &held;
-            async move {
-                check_same_queue(&queue, id, sequence)?;
-                let ready = match self.plan_events(principal, &catalog, &queue, held).await {
-                    Err(ServiceError::Refused(
-                        it @ (Refusal::TopicMoving | Refusal::QueueMoving(_)),
-                    )) => {
-                        return Ok(Err(it));
-                    }
-                    ready => ready?,
-                };
-                let proposal = conclude_proposal(&catalog, &queue, sequence, ready);
-                let outcome = self.context.commit(queue.group, proposal).await?;
-                Ok(outcome.map_err(|refusal| unless_arriving(&queue, refusal)))
-            }
+
+        let transaction = &transaction;
+        let accepted = self.context.locate(queue, |catalog, queue| async move {
+            check_same_queue(&queue, id, sequence)?;
+            let planned = match self
+                .plan_events(principal, &catalog, &queue, transaction)
+                .await
+            {
+                // As a refusal, a move makes `locate` wait and retry.
+                Err(ServiceError::Refused(
+                    refusal @ (Refusal::TopicMoving | Refusal::QueueMoving(_)),
+                )) => {
+                    return Ok(Err(refusal));
+                }
+                planned => planned?,
+            };
+
+            let proposal = conclude_proposal(&catalog, &queue, sequence, planned);
+            let outcome = self.context.commit(queue.group, proposal).await?;
+            Ok(outcome.map_err(|refusal| unless_arriving(&queue, refusal)))
         });
         let accepted = accepted.await?;
+
         self.state.metrics.committed.inc();
         Ok(accepted.into_iter().collect::<Result<_, _>>()?)
     }
@@ -123,6 +127,7 @@ impl Messaging<'_> {
         self.auth()
             .authorize(principal, Action::Send, Resource::Queue(queue))
             .await?;
+
         // Without an entry nothing is proposed: another message may have its sequence by then.
         let Some((id, holder)) = self.find_open_transaction(queue, sequence).await? else {
             return self
@@ -133,6 +138,7 @@ impl Messaging<'_> {
         if holder.kind != KIND {
             return Err(Refusal::TransactionNotFound(sequence).into());
         }
+
         let ended = self.context.locate(queue, |catalog, queue| async move {
             check_same_queue(&queue, id, sequence)?;
             let proposal = conclude_proposal(&catalog, &queue, sequence, Vec::new());
@@ -151,13 +157,13 @@ impl Messaging<'_> {
         name: &str,
         sequence: u64,
     ) -> Result<Option<(QueueId, Event)>, ServiceError> {
-        let held = self.context.locate(name, |_, before| async move {
+        let lookup = self.context.locate(name, |_, before| async move {
             match Box::pin(self.peek_event(name, sequence)).await? {
                 Some(holder) => Ok(Ok(Some((before.id, holder)))),
                 None => self.confirm_absent(name, &before).await,
             }
         });
-        held.await
+        lookup.await
     }
 
     /// Confirms that an entry which a peek did not find is absent. A peek misses entries that are
@@ -175,10 +181,12 @@ impl Messaging<'_> {
     /// Reads the event of an entry, if the queue's group has the entry.
     async fn peek_event(self, queue: &str, sequence: u64) -> Result<Option<Event>, ServiceError> {
         let request = PeekRequest::at(sequence);
-        let found = self.peek(Principal::BROKER, queue, request).await?;
-        let mut found = found.items.into_iter();
-        let found = found.find(|(entry, _)| entry.sequence == sequence);
-        let event = found.map(|(_, stored)| Event::from_json(stored));
+        let page = self.peek(Principal::BROKER, queue, request).await?;
+        let item = page
+            .items
+            .into_iter()
+            .find(|(entry, _)| entry.sequence == sequence);
+        let event = item.map(|(_, stored)| Event::from_json(stored));
         event.transpose().map_err(ServiceError::Problems)
     }
 
@@ -206,6 +214,8 @@ impl Messaging<'_> {
                 outcome => Ok(outcome),
             }
         });
+
+        // A commit and a rollback share a key, so this error means that the other one happened.
         let results = results.await.map_err(|error| match error.code() {
             "idempotency_key_reused" => Refusal::TransactionClosed(sequence).into(),
             _ => error,
@@ -220,24 +230,30 @@ impl Messaging<'_> {
         principal: Principal,
         catalog: &Arc<Catalog>,
         home: &Queue,
-        held: &TransactionData<'_>,
+        transaction: &TransactionData<'_>,
     ) -> Result<Vec<PlannedEvent>, ServiceError> {
-        let (mut all, mut bytes) = (Vec::with_capacity(held.messages.len()), 0);
-        for message in &held.messages {
+        let mut planned = Vec::with_capacity(transaction.messages.len());
+        let mut bytes = 0;
+        for message in &transaction.messages {
             self.auth()
                 .authorize_for(principal, message.to.as_ref())
                 .await?;
-            let ready = self.plan_event(catalog, home, message).await?;
-            bytes += memory_bytes(&ready);
+            let event = self.plan_event(catalog, home, message).await?;
+            bytes += memory_bytes(&event);
             if bytes > limit::COMMAND_BYTES_MAX {
                 return Err(Rejection::PlansTooLarge.into());
             }
-            all.push(ready);
+            planned.push(event);
         }
-        self.admit_commit(catalog, held.messages.iter().map(|it| &it.to))?;
-        Ok(all)
+
+        self.admit_commit(
+            catalog,
+            transaction.messages.iter().map(|message| &message.to),
+        )?;
+        Ok(planned)
     }
 
+    /// Plans one event of a transaction whose queue is `home`.
     async fn plan_event(
         self,
         catalog: &Arc<Catalog>,
@@ -246,6 +262,7 @@ impl Messaging<'_> {
     ) -> Result<PlannedEvent, ServiceError> {
         let text = Bytes::copy_from_slice(message.event.get().as_bytes());
         let event = Event::from_json(text).map_err(ServiceError::Problems)?;
+
         match &message.to {
             Destination::Queue(name) => {
                 let queue = lookup::queue(catalog, name.as_str())?;
@@ -254,23 +271,27 @@ impl Messaging<'_> {
                 let incoming = incoming.map_err(|refused| refused.error)?;
                 let checked = check_for_destination(catalog, &message.to, incoming)?;
                 let stamp = self.stamp_seed().map_or(Stamp::None, Stamp::Random);
-                let ready = plan_for_queue(catalog, queue, checked, stamp);
+                let planned = plan_for_queue(catalog, queue, checked, stamp);
+
                 // Only the queue's own group, with all its keys, recognizes a repeated event.
-                let is_apart = queue.group != home.group || queue.moving.is_some();
-                if is_apart && self.is_balanced() && ready.concluded.event.options.once.is_some() {
+                let is_elsewhere = queue.group != home.group || queue.moving.is_some();
+                if is_elsewhere
+                    && self.is_balanced()
+                    && planned.concluded.event.options.once.is_some()
+                {
                     return Err(moving(name.as_str()).into());
                 }
-                Ok(ready)
+                Ok(planned)
             }
             Destination::Topic(name) => {
                 let topic = &lookup::topic(catalog, name.as_str())?.topic;
-                if topic.group != home.group && self.is_balanced() {
-                    return Err(Refusal::TopicMoving.into());
+                if topic.group == home.group {
+                    self.plan_for_topic(catalog, name, event).await
+                } else if self.is_balanced() {
+                    Err(Refusal::TopicMoving.into())
+                } else {
+                    Err(groups_differ(topic, home, home.group))
                 }
-                if topic.group != home.group {
-                    return Err(groups_differ(topic, home, home.group));
-                }
-                self.plan_for_topic(catalog, name, event).await
             }
         }
     }
@@ -302,6 +323,7 @@ impl Messaging<'_> {
         Ok((checked, self.plan(request).await?.remove(0)))
     }
 
+    /// Plans an event for a topic. Fails with the error that a publish would give it.
     async fn plan_for_topic(
         self,
         catalog: &Arc<Catalog>,
@@ -314,6 +336,7 @@ impl Messaging<'_> {
         let (checked, plan) = self
             .route_event(catalog, route, Incoming::new(event))
             .await?;
+
         let rules = DeduplicationRules::for_topic(config);
         let options = Options::default().of(&checked.event, rules);
         let id_crc = id_crc(&checked.event.id);
@@ -324,7 +347,9 @@ impl Messaging<'_> {
         if let Some(error) = late_delivery_error(catalog, &plan, delay_ms) {
             return Err(error);
         }
-        let (since, mut payloads) = (plan.since, vec![checked.stored]);
+
+        let since = plan.since;
+        let mut payloads = vec![checked.stored];
         let event = to_routed(plan, EventHeader { options, id_crc }, &mut payloads);
         let topic = Some(topic.id);
         Ok(PlannedEvent {
@@ -347,7 +372,7 @@ fn check_same_queue(queue: &Queue, found_in: QueueId, sequence: u64) -> Result<(
 /// Returns whether the group of a queue may still lack entries and keys, which come from another
 /// group.
 fn is_arriving(queue: &Queue) -> bool {
-    queue.moving.is_some_and(|it| it.leaves)
+    queue.moving.is_some_and(|moving| moving.leaves)
 }
 
 /// Turns `transaction_not_found` into `queue_moving` while the queue's keys are in transit. The
@@ -361,7 +386,10 @@ fn unless_arriving(queue: &Queue, refusal: Refusal) -> Refusal {
 
 /// Builds the error for a topic outside `group`, which is the group of the transaction's queue.
 fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> ServiceError {
-    if topic.moving.is_some_and(|it| it.to == home.target()) {
+    if topic
+        .moving
+        .is_some_and(|moving| moving.to == home.target())
+    {
         return Refusal::TopicMoving.into();
     }
     let detail = format!(
@@ -372,7 +400,7 @@ fn groups_differ(topic: &Topic, home: &Queue, group: GroupId) -> ServiceError {
     ServiceError::problem("", "groups_differ", detail)
 }
 
-/// Checks that the destination exists, and accepts an event of this form and size.
+/// Checks that the destination exists, and accepts an event of this kind and size.
 pub(crate) fn check_for_destination(
     catalog: &Catalog,
     to: &Destination,
@@ -390,8 +418,9 @@ pub(crate) fn check_for_destination(
                 ))
                 .into());
             }
+
             let fitting = incoming.check_kind(config.kind);
-            fitting.and_then(|it| it.check_size(config.event_bytes_max()))
+            fitting.and_then(|incoming| incoming.check_size(config.event_bytes_max()))
         }
         Destination::Topic(name) => {
             let config = &lookup::live_topic(catalog, name.as_str())?
@@ -405,8 +434,9 @@ pub(crate) fn check_for_destination(
 }
 
 /// Estimates the memory of an event and its plan.
-fn memory_bytes(ready: &PlannedEvent) -> usize {
-    let (event, payloads) = (&ready.concluded.event, &ready.payloads);
+fn memory_bytes(planned: &PlannedEvent) -> usize {
+    let event = &planned.concluded.event;
+    let payloads = &planned.payloads;
     let rows = event.deliveries.len() + event.parked.len() + event.decisions.len();
     rows * limit::ROW_BYTES + payloads.iter().map(Bytes::len).sum::<usize>()
 }
@@ -418,7 +448,8 @@ fn plan_for_queue(
     checked: CheckedEvent,
     stamp: Stamp,
 ) -> PlannedEvent {
-    let (config, event) = (&queue.settings.config, &checked.event);
+    let config = &queue.settings.config;
+    let event = &checked.event;
     let rules = DeduplicationRules::for_queue(config);
     let delivery = Delivery {
         partition: None,
@@ -430,6 +461,7 @@ fn plan_for_queue(
             ..config.kind.marks(event, "")
         },
     };
+
     let routed = Routed {
         payloads: 1,
         deliveries: vec![delivery],
@@ -439,6 +471,7 @@ fn plan_for_queue(
         decisions: Vec::new(),
         is_tried: false,
     };
+
     let concluded = Concluded {
         topic: None,
         event: routed,
@@ -456,18 +489,21 @@ fn conclude_proposal(
     catalog: &Catalog,
     queue: &Queue,
     sequence: u64,
-    ready: Vec<PlannedEvent>,
+    planned: Vec<PlannedEvent>,
 ) -> Proposal<Conclude> {
-    let is_commit = !ready.is_empty();
-    let (mut events, mut payloads, mut since) = (Vec::new(), Vec::new(), Revision::default());
-    for event in ready {
+    let is_commit = !planned.is_empty();
+    let mut events = Vec::new();
+    let mut payloads = Vec::new();
+    let mut since = Revision::default();
+    for event in planned {
         events.push(event.concluded);
         payloads.extend(event.payloads);
         since = since.max(event.since);
     }
+
     let plans = events
         .iter()
-        .map(|it| (&it.event.deliveries, &it.event.parked));
+        .map(|concluded| (&concluded.event.deliveries, &concluded.event.parked));
     let command = Conclude {
         queue: queue.id,
         sequence,
@@ -487,7 +523,7 @@ fn conclude_proposal(
 fn conclusion_key(sequence: u64, is_commit: bool) -> DeduplicationKey {
     let digest = digest::of(format!("transaction\n{sequence}").as_bytes());
     DeduplicationKey {
-        key: std::array::from_fn(|at| digest.0[at]),
+        key: std::array::from_fn(|index| digest.0[index]),
         request: u64::from(is_commit),
     }
 }

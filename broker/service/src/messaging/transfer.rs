@@ -51,8 +51,12 @@ impl Origin {
         }
     }
 
-    /// Returns the options of the event at index `at`.
-    pub(crate) fn options(origin: Option<&Self>, at: usize, usual: EventOptions) -> EventOptions {
+    /// Adapts the `usual` options of the event with this index to its origin.
+    pub(crate) fn options(
+        origin: Option<&Self>,
+        index: usize,
+        usual: EventOptions,
+    ) -> EventOptions {
         match origin {
             None => usual,
             Some(Self::Stream(_)) => EventOptions {
@@ -60,7 +64,7 @@ impl Origin {
                 ..usual
             },
             Some(Self::Pulled(pulls)) => EventOptions {
-                once: Some(pulls.items[at].once),
+                once: Some(pulls.items[index].once),
                 deliver_at: None,
                 ..usual
             },
@@ -83,7 +87,9 @@ impl Origin {
                 Command::Pull(Box::new(Pull {
                     link: pulls.link,
                     kind: pulls.kind,
-                    origins: indexes.map(|at| pulls.items[at].origin.clone()).collect(),
+                    origins: indexes
+                        .map(|index| pulls.items[index].origin.clone())
+                        .collect(),
                     events,
                 }))
             }
@@ -98,14 +104,17 @@ impl Origin {
 }
 
 impl Pulls {
-    /// Adapts the marks of the message at index `at`. An expiry time in the past is dropped: the
-    /// source still held the message, so it had cleared that time. Dead letters never expire.
-    pub(crate) fn adapt(&self, at: usize, marks: &mut Marks) {
-        let item = &self.items[at];
-        let counts = |it: &Timestamp| *it > self.now && item.origin.letter.is_none();
-        marks.expires_at = marks.expires_at.or(item.ttl_ends).filter(counts);
-        if let (Stamp::Random(value), count @ 1..) = (marks.stamp, item.receives) {
-            marks.stamp = Stamp::Received(value, count);
+    /// Adapts the metadata of the message with this index. An expiry time in the past is dropped:
+    /// the source still held the message, so it had cleared that time. Dead letters never expire.
+    pub(crate) fn adapt(&self, index: usize, metadata: &mut Marks) {
+        let item = &self.items[index];
+        let applies = |expiry: &Timestamp| *expiry > self.now && item.origin.letter.is_none();
+        metadata.expires_at = metadata.expires_at.or(item.ttl_ends).filter(applies);
+
+        if let Stamp::Random(value) = metadata.stamp
+            && item.receives > 0
+        {
+            metadata.stamp = Stamp::Received(value, item.receives);
         }
     }
 }

@@ -34,28 +34,23 @@ impl Messaging<'_> {
         after: u64,
         limit: u32,
     ) -> Result<Vec<(Peeked, Bytes)>, ServiceError> {
-        let mut entries: Vec<Peeked> = self
-            .context
-            .read(
-                buffer.group,
-                Query::LinkBuffer {
-                    queue: buffer.id,
-                    after,
-                    limit,
-                },
-            )
-            .await??;
+        let query = Query::LinkBuffer {
+            queue: buffer.id,
+            after,
+            limit,
+        };
+        let mut entries: Vec<Peeked> = self.context.read(buffer.group, query).await??;
+
+        // The first entry is kept even if it exceeds the size of a batch.
         let mut bytes = 0;
-        let fitting = entries.iter().take_while(|it| {
-            bytes += it.payload.len as usize;
+        let fitting = entries.iter().take_while(|entry| {
+            bytes += entry.payload.len as usize;
             bytes <= limit::LINK_BATCH_BYTES
         });
         entries.truncate(fitting.count().max(1));
-        let events = self
-            .context
-            .log()
-            .payloads(buffer.group, entries.iter().map(|it| it.payload).collect())
-            .await?;
+
+        let payloads = entries.iter().map(|entry| entry.payload).collect();
+        let events = self.context.log().payloads(buffer.group, payloads).await?;
         Ok(entries.into_iter().zip(events).collect())
     }
 
@@ -88,6 +83,7 @@ impl Messaging<'_> {
             upto,
             progress,
         };
+
         let command = if self.context.format().has(Feature::AccountableLinks) {
             Command::ConfirmWithTally(Box::new(ConfirmWithTally { confirm, tally }))
         } else {

@@ -28,14 +28,17 @@ impl Messaging<'_> {
         selection: Option<&[u64]>,
         max: u64,
     ) -> Result<u64, ServiceError> {
-        let (catalog, mut moved) = (self.context.full_catalog(), 0);
+        let catalog = self.context.full_catalog();
         let Some(queue) = catalog.queues.get(&*self.context.account().full(queue)) else {
             return Ok(0);
         };
+
         let context = self.context.unscoped();
+        let mut moved = 0;
         for link in links_of(&catalog, &queue.name) {
             if source_queue(&catalog, link).is_none() {
-                // An import can give a letter any source that is not a queue here.
+                // An import can give a dead letter any source that is not a queue here, so a
+                // redrive to a topic needs the right to publish.
                 let (DestinationRef::Topic(topic) | DestinationRef::Queue(topic)) =
                     link.settings.config.local.as_ref();
                 let topic = self.context.account().short(topic.as_str());
@@ -43,9 +46,11 @@ impl Messaging<'_> {
                     .authorize(principal, Action::Publish, Resource::Topic(&topic))
                     .await?;
             }
+
             for partition in queue.partitions() {
-                let this = self.with(&context);
-                let redrive = this.redrive_to(&catalog, link, partition, selection, max - moved);
+                let unscoped = self.with(&context);
+                let redrive =
+                    unscoped.redrive_to(&catalog, link, partition, selection, max - moved);
                 moved += redrive.await?;
             }
         }
@@ -58,21 +63,29 @@ impl Messaging<'_> {
         let Some(queue) = catalog.queues.get(&*self.context.account().full(queue)) else {
             return Ok(());
         };
-        let is_near = |home: &Arc<Queue>| {
-            home.group == queue.group && home.settings.config.kind == queue.settings.config.kind
+
+        // The state machine can only move a dead letter to a queue of the same group and kind.
+        let is_movable_to = |source: &Arc<Queue>| {
+            source.group == queue.group && source.settings.config.kind == queue.settings.config.kind
         };
-        let mut far = links_of(&catalog, &queue.name);
-        let far = far.find(|it| !source_queue(&catalog, it).is_some_and(is_near));
-        match far.filter(|_| catalog.uses.sources_of(&queue.name).next().is_none()) {
-            Some(link) => Err(Refusal::CannotRedrive(format!(
-                "the dead letters of link {:?} cannot go back in the background: omit `per_second`",
-                link.name
-            ))
-            .into()),
-            None => Ok(()),
+        let unmovable = links_of(&catalog, &queue.name)
+            .find(|link| !source_queue(&catalog, link).is_some_and(is_movable_to));
+        let Some(link) = unmovable else {
+            return Ok(());
+        };
+
+        // The redrive can still move the dead letters that came from queues.
+        if catalog.uses.sources_of(&queue.name).next().is_some() {
+            return Ok(());
         }
+        Err(Refusal::CannotRedrive(format!(
+            "the dead letters of link {:?} cannot go back in the background: omit `per_second`",
+            link.name
+        ))
+        .into())
     }
 
+    /// Sends up to `max` dead letters of one partition back to one link, and returns their number.
     async fn redrive_to(
         self,
         catalog: &Catalog,
@@ -81,23 +94,36 @@ impl Messaging<'_> {
         selection: Option<&[u64]>,
         max: u64,
     ) -> Result<u64, ServiceError> {
-        let (home, name) = (source_queue(catalog, link), letter_name(link));
+        let source = source_queue(catalog, link);
         let local = link.settings.config.local.as_ref();
-        let to = home.map_or(local, |it| DestinationRef::Queue(&it.name));
-        let is_far = home.is_some_and(|it| it.group != queue.group);
+        let to = source.map_or(local, |source| DestinationRef::Queue(&source.name));
+
+        // Take the link's dead letters that the state machine cannot move back by itself.
+        let source_name = letter_name(link);
+        let is_in_other_group = source.is_some_and(|source| source.group != queue.group);
         let is_wanted = |entry: &Peeked| {
-            let letter = entry.dead_letter.as_ref();
+            let Some(origin) = &entry.dead_letter else {
+                return false;
+            };
             entry.state == EntryState::Ready
-                && letter.is_some_and(|it| it.name == name && (is_far || it.queue == NO_QUEUE))
-                && selection.is_none_or(|it| it.contains(&entry.sequence))
+                && origin.name == source_name
+                && (is_in_other_group || origin.queue == NO_QUEUE)
+                && selection.is_none_or(|sequences| sequences.contains(&entry.sequence))
         };
-        let (mut moved, mut after) = (0, selection.and_then(|it| it.first()?.checked_sub(1)));
+
         // Bound the scan, since dead letters that are rejected again join the end of the queue.
         let counters = self
             .context
             .read::<QueueCounters>(queue.group, Query::Counters(queue.id));
         let mut unseen = counters.await??.entries();
-        while moved < max && unseen > 0 && selection.is_none_or(|it| it.last().copied() > after) {
+
+        // A selection is sorted, so the scan runs from its first to its last sequence.
+        let mut after = selection.and_then(|sequences| sequences.first()?.checked_sub(1));
+        let mut moved = 0;
+        while moved < max
+            && unseen > 0
+            && selection.is_none_or(|sequences| sequences.last().copied() > after)
+        {
             let query = Query::Peek {
                 queue: queue.id,
                 states: States::ALL,
@@ -105,11 +131,12 @@ impl Messaging<'_> {
                 limit: limit::PAGE_ITEMS_MAX,
             };
             let mut entries: Vec<Peeked> = self.context.read(queue.group, query).await??;
-            cut(&mut entries, |it| it.payload);
+            cut(&mut entries, |entry| entry.payload);
             entries.truncate(usize::try_from(unseen).unwrap_or(usize::MAX));
             unseen -= entries.len() as u64;
             let Some(last) = entries.last() else { break };
             after = Some(last.sequence);
+
             for entry in entries.into_iter().filter(is_wanted) {
                 if moved == max {
                     break;
@@ -137,10 +164,13 @@ impl Messaging<'_> {
             .log()
             .payloads(queue.group, vec![entry.payload]);
         let text = read.await?.pop().unwrap_or_default();
-        let (sequence, at) = (entry.sequence, entry.enqueued_at.0);
+
+        // The id keeps a repeated redrive from storing the event twice.
+        let sequence = entry.sequence;
         let message = Pulled {
-            id: &format!("redrive {} {sequence} {at}", queue.id),
-            event: Event::from_json(text).map_err(|it| ServiceError::Problems(it).into()),
+            id: &format!("redrive {} {sequence} {}", queue.id, entry.enqueued_at.0),
+            event: Event::from_json(text)
+                .map_err(|problems| ServiceError::Problems(problems).into()),
             past: SourceHistory::default(),
         };
         let stored = self
@@ -149,6 +179,7 @@ impl Messaging<'_> {
         if let Some(stopped) = stored.stopped {
             return Ok(stopped.is_permanent().then_some(0));
         }
+
         let purge = Purge {
             queue: queue.id,
             sequence: Some(sequence),
@@ -162,5 +193,5 @@ impl Messaging<'_> {
 /// Returns the links that have this dead-letter queue.
 fn links_of<'c>(catalog: &'c Catalog, queue: &'c Name) -> impl Iterator<Item = &'c Arc<Link>> {
     let links = catalog.links.values();
-    links.filter(move |it| it.settings.config.dead_letter.as_ref() == Some(queue))
+    links.filter(move |link| link.settings.config.dead_letter.as_ref() == Some(queue))
 }

@@ -93,12 +93,17 @@ impl Messaging<'_> {
         cause: &Cause,
     ) -> Result<BatchResult, ServiceError> {
         let catalog = self.context.full_catalog();
-        let kind = catalog.queues.get(queue).map(|it| it.settings.config.kind);
-        let is_alike = |it: &&Arc<Queue>| Some(it.settings.config.kind) == kind;
-        let home = source_queue(&catalog, link).filter(is_alike);
+
+        // A redrive can move the dead letter straight back only between queues of the same kind.
+        let kind = catalog
+            .queues
+            .get(queue)
+            .map(|queue| queue.settings.config.kind);
+        let source =
+            source_queue(&catalog, link).filter(|source| Some(source.settings.config.kind) == kind);
         let reason = format!("{}: {}", cause.code, cause.quote);
         let letter = DeadLetterOrigin {
-            queue: home.map_or(NO_QUEUE, |it| it.id),
+            queue: source.map_or(NO_QUEUE, |source| source.id),
             name: letter_name(link),
             sequence,
             receive_count: 0,
@@ -107,6 +112,7 @@ impl Messaging<'_> {
             death: DeadLetterReason::Rejected,
             reason: Some(reason),
         };
+
         let past = SourceHistory {
             letter: Some(letter),
             ..SourceHistory::default()
@@ -123,6 +129,8 @@ impl Messaging<'_> {
         .await
     }
 
+    /// Stores messages at `to`, each once. They count for the link with the id `counted_for`, which
+    /// is `None` in a redrive.
     pub(super) async fn store_for(
         self,
         link: &Link,
@@ -133,39 +141,49 @@ impl Messaging<'_> {
     ) -> Result<BatchResult, ServiceError> {
         let (DestinationRef::Queue(name) | DestinationRef::Topic(name)) = to;
         self.check_storage_in(name.account().unwrap_or_default())?;
-        let (catalog, now) = (self.context.full_catalog(), self.context.clock().now());
-        let queue = catalog.queues.get(name);
-        let queue = queue.filter(|_| matches!(to, DestinationRef::Queue(_)));
+
+        // An on-demand link shares one queue between two clusters, so a message keeps its age and
+        // its receive count when it changes sides.
+        let catalog = self.context.full_catalog();
+        let now = self.context.clock().now();
         let config = &link.settings.config;
-        let shared = queue.filter(|_| config.on_demand && catalog.has(Feature::AccountableLinks));
-        let item = |Pulled { id, event, past }| {
-            let id: &str = id;
-            let sent_at = shared
-                .zip(past.sent_at)
-                .map(|(it, at)| retention_start(it.settings.config.retention_seconds, at, now));
-            let ttl = shared.and_then(|it| it.settings.config.ttl_seconds);
-            let letter = past.letter.map(|letter| match kind {
+        let is_shared = config.on_demand && catalog.has(Feature::AccountableLinks);
+        let shared_queue = match to {
+            DestinationRef::Queue(name) if is_shared => catalog.queues.get(name),
+            _ => None,
+        };
+
+        let mut items = Vec::with_capacity(messages.len());
+        let mut events = Vec::with_capacity(messages.len());
+        for Pulled {
+            id,
+            event,
+            mut past,
+        } in messages
+        {
+            let letter = past.letter.take().map(|letter| match kind {
                 PullKind::Rejected => letter,
                 PullKind::Waiting | PullKind::Dropping => adopt_letter(&catalog, name, letter),
             });
-            let item = PulledItem {
+            let mut item = PulledItem {
                 once: EventDeduplication {
                     key: key_of("link", id.as_bytes()),
                     window_ms: config.window_ms(),
                 },
                 origin: PullOrigin {
-                    accepted_at: sent_at,
-                    letter: letter.map(|it| Box::new(storable(it, catalog.version))),
+                    accepted_at: None,
+                    letter: letter.map(|letter| Box::new(storable(letter, catalog.version))),
                 },
-                receives: shared.map_or(0, |_| past.receives),
-                ttl_ends: past
-                    .sent_at
-                    .zip(ttl)
-                    .map(|(at, it)| at.plus_ms(it * 1_000).max(now.plus_ms(TTL_LEFT_MS_MIN))),
+                receives: 0,
+                ttl_ends: None,
             };
-            (item, event)
-        };
-        let (items, events) = messages.into_iter().map(item).unzip();
+            if let Some(queue) = shared_queue {
+                keep_history(&mut item, queue, &past, now);
+            }
+            items.push(item);
+            events.push(event);
+        }
+
         let origin = Origin::Pulled(Pulls {
             link: counted_for,
             kind,
@@ -173,6 +191,7 @@ impl Messaging<'_> {
             items,
             now,
         });
+
         let account = name.account().unwrap_or(self.context.account());
         self.store_linked(to, events, &origin, &mut self.context.admit(account)?)
             .await
@@ -183,9 +202,12 @@ impl Messaging<'_> {
     /// # Errors
     /// The reason why the destination can accept no message now.
     pub async fn capacity(self, link: &Link, bytes: u64) -> Result<Capacity, ServiceError> {
-        let (catalog, local) = (self.context.full_catalog(), &link.settings.config.local);
+        let catalog = self.context.full_catalog();
+        let local = &link.settings.config.local;
         let (Destination::Queue(name) | Destination::Topic(name)) = local;
         self.check_storage_in(name.account().unwrap_or_default())?;
+
+        // Only the queues that refuse a message when they are full limit the capacity.
         let queues = match local {
             Destination::Queue(name) => {
                 let may_drop = current_config(&catalog, link).drops_oldest(catalog.version);
@@ -197,17 +219,16 @@ impl Messaging<'_> {
             }
             Destination::Topic(name) => refusing_queues(&catalog, name),
         };
+
         let mut max = self.within_rates(&catalog, local, bytes)?;
-        for queue in queues.into_iter().flat_map(|it| it.partitions()) {
-            let read = self.context.read(queue.group, Query::Vacancy(queue.id));
-            let vacancy: Vacancy = read.await??;
-            let by_size = if vacancy.drops_oldest {
-                (vacancy.bytes / bytes.max(1)).max(vacancy.is_empty.into())
-            } else {
-                vacancy.bytes.div_ceil(bytes.max(1))
-            };
-            max = max.min(vacancy.entries).min(by_size);
+        for partition in queues.into_iter().flat_map(|queue| queue.partitions()) {
+            let read = self
+                .context
+                .read(partition.group, Query::Vacancy(partition.id));
+            let free: Vacancy = read.await??;
+            max = max.min(count_fitting(&free, bytes));
         }
+
         match (max, local) {
             (0, Destination::Queue(name)) => Err(Refusal::QueueFull(name.to_string()).into()),
             (0, Destination::Topic(_)) => Ok(Capacity::Doubtful),
@@ -223,25 +244,30 @@ impl Messaging<'_> {
         bytes: u64,
     ) -> Result<u64, ServiceError> {
         let (Destination::Queue(name) | Destination::Topic(name)) = local;
-        let limit = match local {
-            Destination::Queue(_) => (catalog.queues.get(name))
-                .map(|it| (Limited::Sent(it.id), it.settings.config.max_sent_per_second)),
-            Destination::Topic(_) => catalog.topics.get(name).map(|it| {
-                let rate = it.topic.settings.config.max_published_per_second;
-                (Limited::Published(it.topic.id), rate)
+        let rate_limit = match local {
+            Destination::Queue(_) => catalog.queues.get(name).map(|queue| {
+                let rate = queue.settings.config.max_sent_per_second;
+                (Limited::Sent(queue.id), rate)
+            }),
+            Destination::Topic(_) => catalog.topics.get(name).map(|route| {
+                let rate = route.topic.settings.config.max_published_per_second;
+                (Limited::Published(route.topic.id), rate)
             }),
         };
+
         // Taking zero fails while earlier messages have overdrawn the rate limit.
         self.context.take_bytes([0].into_iter())?;
-        if let Some((limited, rate)) = limit {
+        if let Some((limited, rate)) = rate_limit {
             self.state.rates.take(limited, rate, 0)?;
         }
+
+        // The lower rate applies: the account's for bytes, or the destination's for messages.
         let account = catalog.account(name.account().unwrap_or_default());
-        let by_size = account.and_then(|it| it.limits.of_requests().bytes_per_second);
-        let by_size = by_size.map(|it| u64::from(it).div_ceil(bytes.max(1)));
-        let by_count = limit.and_then(|(_, rate)| rate).map(u64::from);
-        let rate = by_size.into_iter().chain(by_count).min();
-        Ok(rate.map_or(u64::MAX, |it| 2 * it))
+        let byte_rate = account.and_then(|account| account.limits.of_requests().bytes_per_second);
+        let by_size = byte_rate.map(|rate| u64::from(rate).div_ceil(bytes.max(1)));
+        let by_count = rate_limit.and_then(|(_, rate)| rate).map(u64::from);
+        let per_second = by_size.into_iter().chain(by_count).min();
+        Ok(per_second.map_or(u64::MAX, |rate| 2 * rate))
     }
 
     /// Returns how many messages the waiting consumers of a queue that this node leads have
@@ -251,24 +277,56 @@ impl Messaging<'_> {
         let Some(queue) = self.context.known_queue(queue) else {
             return 0;
         };
+
         let demand = self.context.unscoped().log().demand(queue.group, queue.id);
         // Messages beyond `max_leased` would wait here, while consumers at the source are idle.
         let demand = demand.min(queue.settings.config.max_leased.unwrap_or(u32::MAX));
         if demand == 0 || !queue.settings.config.kind.has_lanes() {
             return demand;
         }
+
         for partition in queue.partitions() {
             let query = Query::Counters(partition.id);
             let counters = self
                 .context
                 .read::<QueueCounters>(partition.group, query)
                 .await;
-            if !matches!(counters, Ok(Ok(it)) if it.ready == 0) {
+            if !matches!(counters, Ok(Ok(counters)) if counters.ready == 0) {
                 return 0;
             }
         }
         demand
     }
+}
+
+/// Lets a message of a shared `queue` keep the age and the receive count that it had at its source.
+fn keep_history(item: &mut PulledItem, queue: &Queue, history: &SourceHistory, now: Timestamp) {
+    item.receives = history.receives;
+
+    let Some(sent_at) = history.sent_at else {
+        return;
+    };
+    let config = &queue.settings.config;
+    item.origin.accepted_at = Some(retention_start(config.retention_seconds, sent_at, now));
+    if let Some(ttl_seconds) = config.ttl_seconds {
+        let expires_at = sent_at.plus_ms(ttl_seconds * 1_000);
+        item.ttl_ends = Some(expires_at.max(now.plus_ms(TTL_LEFT_MS_MIN)));
+    }
+}
+
+/// Returns how many messages of `message_bytes` fit into the `free` capacity of a queue.
+fn count_fitting(free: &Vacancy, message_bytes: u64) -> u64 {
+    let message_bytes = message_bytes.max(1);
+    let by_size = if !free.drops_oldest {
+        // The last message may exceed the limit.
+        free.bytes.div_ceil(message_bytes)
+    } else if free.is_empty {
+        // Exceeding the limit would drop older messages, but there are none.
+        (free.bytes / message_bytes).max(1)
+    } else {
+        free.bytes / message_bytes
+    };
+    free.entries.min(by_size)
 }
 
 /// Returns the configuration that `catalog` has for a running link. A new format can add a setting
@@ -302,51 +360,66 @@ fn adopt_letter(
     destination: &Name,
     letter: DeadLetterOrigin,
 ) -> DeadLetterOrigin {
-    let own = Account::split(&letter.name).1;
-    let own = Parts::link_name(own).map_or(own, |_| "link");
+    // Translate the source's name into the destination's account. The buffer of a remote link
+    // must not be taken for that of a local one.
+    let mut short_name = Account::split(&letter.name).1;
+    if Parts::link_name(short_name).is_some() {
+        short_name = "link";
+    }
     let account = destination.account().unwrap_or_default();
-    let name = account.full(&cut(own, limit::NAME_BYTES_MAX)).into_owned();
-    let leads_here = |it: &&Arc<Queue>| {
-        let rule = it.settings.config.dead_letter.as_ref();
-        rule.is_some_and(|it| it.queue == *destination)
+    let name = account
+        .full(&cut(short_name, limit::NAME_BYTES_MAX))
+        .into_owned();
+    let leads_here = |queue: &&Arc<Queue>| {
+        let rule = queue.settings.config.dead_letter.as_ref();
+        rule.is_some_and(|rule| rule.queue == *destination)
     };
     let source = catalog.queues.get(&*name).filter(leads_here);
+
     DeadLetterOrigin {
-        queue: source.map_or(NO_QUEUE, |it| it.id),
+        queue: source.map_or(NO_QUEUE, |source| source.id),
         name,
         ..letter
     }
 }
 
+/// Adapts a dead letter's origin to the cluster's format and to the size limit of its reason.
 fn storable(mut letter: DeadLetterOrigin, format: FormatVersion) -> DeadLetterOrigin {
     letter.death = letter.death.stored_at(format);
-    letter.reason = (letter.reason).map(|it| cut(&it, limit::REJECT_REASON_BYTES_MAX));
+    letter.reason = letter
+        .reason
+        .map(|reason| cut(&reason, limit::REJECT_REASON_BYTES_MAX));
     letter
 }
 
 /// Returns the time from which a shared queue's retention counts. At least half of the retention is
 /// left, since the source may retain messages for longer.
 fn retention_start(retention: Option<u64>, sent_at: Timestamp, now: Timestamp) -> Timestamp {
-    let oldest = retention.map_or(u64::MAX, |it| {
-        (it * 1_000)
+    let age_ms_max = retention.map_or(u64::MAX, |seconds| {
+        let retention_ms = seconds * 1_000;
+        retention_ms
             .saturating_sub(RETENTION_LEFT_MS_MIN)
-            .min(it * 500)
+            .min(retention_ms / 2)
     });
-    sent_at.max(Timestamp(now.0.saturating_sub(oldest)))
+    sent_at.max(Timestamp(now.0.saturating_sub(age_ms_max)))
 }
 
 /// Returns the queues that refuse a publish to `topic` when they are full.
 fn refusing_queues<'c>(catalog: &'c Catalog, topic: &Name) -> Vec<&'c Arc<Queue>> {
-    let routes = catalog.topics.get(topic).into_iter();
-    let configs = routes.flat_map(|it| it.subscriptions.values().map(|it| &it.settings.config));
-    let direct = configs.filter(|it| it.run.is_at_publish() && !it.paused);
-    let queues = direct
-        .flat_map(|it| it.to.iter())
-        .flat_map(|(_, to)| match to {
+    // Only the subscriptions that deliver during the publish can make it fail.
+    let route = catalog.topics.get(topic).into_iter();
+    let synchronous = route
+        .flat_map(|route| route.subscriptions.values())
+        .map(|subscription| &subscription.settings.config)
+        .filter(|config| config.run.is_at_publish() && !config.paused);
+
+    let queues = synchronous
+        .flat_map(|config| config.to.iter())
+        .flat_map(|(_, destination)| match destination {
             DestinationRef::Queue(name) => Vec::from_iter(catalog.queues.get(name)),
             DestinationRef::Topic(name) => catalog.reachable(name),
         });
-    queues.filter(|it| it.is_limited()).collect()
+    queues.filter(|queue| queue.is_limited()).collect()
 }
 
 #[cfg(test)]

@@ -58,50 +58,60 @@ impl Messaging<'_> {
     ) -> Result<BatchReceipt, ServiceError> {
         self.context.check_other_cluster(head.cluster)?;
         ServiceError::check_range("/head/stream", head.stream, 1, u64::MAX)?;
-        if head.sequences.len() != events.len()
-            || ![head.after]
-                .iter()
-                .chain(&head.sequences)
-                .is_sorted_by(|a, b| a < b)
-        {
+        let positions = std::iter::once(&head.after).chain(&head.sequences);
+        let is_ascending = positions.is_sorted_by(|earlier, later| earlier < later);
+        if head.sequences.len() != events.len() || !is_ascending {
             return Err(ServiceError::problem(
                 "/head/sequences",
                 "invalid_value",
                 "must have one sequence for each event, ascending from `after`",
             ));
         }
+
+        // A batch that is empty or out of turn only gets the mark.
         let mut refusal = None;
         if !events.is_empty() && self.await_turn(to, &head, has_left).await? {
-            let stamped = |event: Result<Event, Refused>| {
-                let mut event = event?;
-                Path::extend(&mut event, head.cluster).map_err(ServiceError::Problem)?;
-                Ok(event)
-            };
-            let events = events.into_iter().map(stamped).collect();
-            match self
-                .store_linked(to, events, &Origin::Stream(head.clone()), permit)
-                .await
-                .map(|it| it.stopped)
-            {
-                Ok(None) => drop(
-                    self.state
-                        .link_positions
-                        .send((head.stream, head.sequences[head.sequences.len() - 1])),
-                ),
-                Ok(Some(stopped)) => {
-                    let cause = stopped.error.to_declined();
-                    refusal = Some(BatchRefusal {
-                        sequence: head.sequences[stopped.at],
-                        code: cause.code,
-                        detail: cause.detail,
-                        permanent: stopped.is_permanent(),
-                    });
-                }
-                Err(ServiceError::Refused(Refusal::LinkMoved)) => {}
-                Err(error) => return Err(error),
-            }
+            refusal = self.store_batch(to, &head, events, permit).await?;
         }
         self.receipt(to, head.stream, refusal).await
+    }
+
+    /// Adds the source to each event's path, and stores the events. Returns the first refusal.
+    async fn store_batch(
+        self,
+        to: DestinationRef<'_>,
+        head: &BatchHead,
+        events: Vec<Result<Event, Refused>>,
+        permit: &mut Permit,
+    ) -> Result<Option<BatchRefusal>, ServiceError> {
+        let extend_path = |event: Result<Event, Refused>| {
+            let mut event = event?;
+            Path::extend(&mut event, head.cluster).map_err(ServiceError::Problem)?;
+            Ok(event)
+        };
+        let events = events.into_iter().map(extend_path).collect();
+
+        let origin = Origin::Stream(head.clone());
+        let stopped = match self.store_linked(to, events, &origin, permit).await {
+            Ok(stored) => stored.stopped,
+            // The mark has moved meanwhile, which the source learns from the receipt.
+            Err(ServiceError::Refused(Refusal::LinkMoved)) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+
+        let Some(stopped) = stopped else {
+            // Wake the next batch of the stream, if it is waiting.
+            let position = head.sequences[head.sequences.len() - 1];
+            drop(self.state.link_positions.send((head.stream, position)));
+            return Ok(None);
+        };
+        let cause = stopped.error.to_declined();
+        Ok(Some(BatchRefusal {
+            sequence: head.sequences[stopped.at],
+            code: cause.code,
+            detail: cause.detail,
+            permanent: stopped.is_permanent(),
+        }))
     }
 
     async fn receipt(
@@ -110,11 +120,13 @@ impl Messaging<'_> {
         stream: u64,
         refusal: Option<BatchRefusal>,
     ) -> Result<BatchReceipt, ServiceError> {
-        let (mark, context) = (self.mark(to, stream).await?, self.context);
+        let mark = self.mark(to, stream).await?;
+        let context = self.context;
         let created_at = match to {
             DestinationRef::Topic(name) => context.topic(name.as_str()).await?.settings.created_at,
             DestinationRef::Queue(name) => context.queue(name.as_str()).await?.settings.created_at,
         };
+
         Ok(BatchReceipt {
             cluster: context.cluster_tag()?,
             position: mark.position,
@@ -122,7 +134,7 @@ impl Messaging<'_> {
             time: mark.time,
             refusal,
             created_at: Some(created_at.0),
-            backup_at: context.full_catalog().recovery.backup_at.map(|it| it.0),
+            backup_at: context.full_catalog().recovery.backup_at.map(|time| time.0),
         })
     }
 
@@ -133,10 +145,8 @@ impl Messaging<'_> {
         head: &BatchHead,
         has_left: &(dyn Fn() -> bool + Sync),
     ) -> Result<bool, ServiceError> {
-        let (mut positions, until) = (
-            self.state.link_positions.subscribe(),
-            Instant::now() + TURN_MAX,
-        );
+        let mut positions = self.state.link_positions.subscribe();
+        let until = Instant::now() + TURN_MAX;
         loop {
             let position = self.mark(to, head.stream).await?.position;
             if position >= head.after
@@ -146,6 +156,7 @@ impl Messaging<'_> {
             {
                 return Ok(position == head.after);
             }
+
             let announced =
                 async { while positions.recv().await != Ok((head.stream, head.after)) {} };
             if timeout(POLL_INTERVAL, announced).await.is_ok() {

@@ -66,6 +66,7 @@ impl Messaging<'_> {
             .audit(principal, Action::Redrive, list.resource())
             .await?;
         ServiceError::check_range("/max", max.into(), 1, limit::REDRIVE_MESSAGES_MAX.into())?;
+
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -76,6 +77,7 @@ impl Messaging<'_> {
             if let Some(record) = self.context.find_earlier_record(target).await? {
                 return ParkedRedrive::from_record(&record);
             }
+
             let resolved = ResolvedSubscription {
                 catalog: &catalog,
                 route,
@@ -93,6 +95,7 @@ impl Messaging<'_> {
                     next,
                 });
             };
+
             let context = [passed_over, encode_next(next)];
             match self
                 .context
@@ -100,10 +103,10 @@ impl Messaging<'_> {
                 .await?
             {
                 Ok(Execution::Repeat(record)) => return ParkedRedrive::from_record(&record),
-                Ok(Execution::First(done)) => {
+                Ok(Execution::First(counts)) => {
                     return Ok(ParkedRedrive {
-                        redriven: done.redriven,
-                        parked: done.parked + passed_over,
+                        redriven: counts.redriven,
+                        parked: counts.parked + passed_over,
                         next,
                     });
                 }
@@ -124,53 +127,67 @@ impl Messaging<'_> {
         selection: &ParkedSelection,
         max: u32,
     ) -> Result<PlannedRedrive, ServiceError> {
-        let (catalog, subscription) = (resolved.catalog, resolved.subscription);
+        let ResolvedSubscription {
+            catalog,
+            subscription,
+            ..
+        } = resolved;
         let group = resolved.group();
-        let found = self
+        let page = self
             .read_parked(group, subscription.id, selection, max)
             .await?;
         let memory = self.memory(resolved, None).await?;
         if memory.is_some() {
             check_not_migrating(&subscription.settings.config)?;
         }
-        let texts = found.items.into_iter();
+
+        let texts = page.items.into_iter();
         let texts = texts.map(|(parked, text)| (parked.sequence, text));
         let ParsedEvents {
             sequences,
             events,
             unreadable: mut redriven,
         } = parse_events(texts, subscription.id);
+
         let now = self.context.clock().now();
         let due: Vec<_> = events.iter().map(Event::deliver_at).collect();
         let lent = memory.as_ref().map(StepMemory::lend);
         let plans = self.replan_first(resolved, events, now, lent).await?;
         let since = plans.iter().map(|plan| plan.since).max();
-        let (mut payloads, mut full_at) = (Vec::new(), sequences.get(plans.len()).copied());
-        let (next, mut is_last) = (found.next, false);
+
+        // Take the plans up to the first event that has none, or whose plan cannot be used.
+        let mut payloads = Vec::new();
+        let mut first_omitted = sequences.get(plans.len()).copied();
+        let mut follows_failure = false;
         for ((sequence, mut plan), due) in sequences.into_iter().zip(plans).zip(due) {
-            if is_last {
+            if follows_failure {
                 // The plugin is stateful: its plans for events after a failure are discarded.
-                full_at = Some(sequence);
+                first_omitted = Some(sequence);
                 break;
             }
+
             delay_until(catalog, subscription.id, &mut plan, due, now);
-            is_last = memory.is_some() && has_failed(&plan);
+            follows_failure = memory.is_some() && has_failed(&plan);
             let Some((event, bodies)) = to_replanned(sequence, plan, subscription.id) else {
-                full_at = Some(sequence);
+                first_omitted = Some(sequence);
                 break;
             };
             redriven.push(event);
             payloads.extend(bodies);
         }
+
         // The next request begins with the event that did not fit, unless that event was the first
         // of this request: then it is skipped.
-        redriven.retain(|event| full_at.is_none_or(|at| event.sequence < at));
-        let (passed_over, next) = match full_at {
-            None => (0, next),
-            Some(at) if redriven.is_empty() => (1, Some(at)),
-            Some(at) => (0, Some(at - 1)),
+        redriven.retain(|event| first_omitted.is_none_or(|omitted| event.sequence < omitted));
+        let (passed_over, next) = match first_omitted {
+            None => (0, page.next),
+            Some(omitted) if redriven.is_empty() => (1, Some(omitted)),
+            Some(omitted) => (0, Some(omitted - 1)),
         };
-        let plans = redriven.iter().map(|it| (&it.deliveries, &it.parked));
+
+        let plans = redriven
+            .iter()
+            .map(|event| (&event.deliveries, &event.parked));
         let command = RedriveParked {
             subscription: subscription.id,
             revision: catalog.revision,

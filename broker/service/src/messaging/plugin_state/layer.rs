@@ -1,4 +1,7 @@
 //! [`Layer`]: the uncommitted writes to a plugin's values, or to its timers.
+//!
+//! Writes can be undone at two levels. Those of the current event are undone unless it ends
+//! successfully. Those of finished events are undone by returning to a savepoint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -7,8 +10,12 @@ use millrace_model::messaging::state::{Refusal, Size, Value, Write};
 use millrace_model::messaging::timer::{Timer, TimerId};
 use millrace_model::{Timestamp, limit};
 
-/// The entries that keys had in [`Layer::written`] before a write; `None` if a key had none.
-type PreviousValues = BTreeMap<String, Option<Option<Value>>>;
+/// What [`Layer::written`] has for a key: `None` if the key was not written, `Some(None)` if it was
+/// deleted, and otherwise its new value.
+type LayerEntry = Option<Option<Value>>;
+
+/// The entry that each key had before it was first overwritten.
+type UndoLog = BTreeMap<String, LayerEntry>;
 
 /// Uncommitted writes, layered over the committed state.
 #[derive(Default)]
@@ -17,73 +24,81 @@ pub(crate) struct Layer {
     pub(crate) at: Timestamp,
     /// The values that the events have written, by key. `None` is a deletion.
     pub(crate) written: BTreeMap<String, Option<Value>>,
-    /// The bytes written so far.
+    /// The bytes written so far, including those that were overwritten.
     pub(crate) bytes: usize,
-    /// The entries that the current event has overwritten.
-    before: PreviousValues,
+    /// Undoes the writes of the current event.
+    event_undo: UndoLog,
     /// The bytes that the current event has written.
-    changed: usize,
-    /// The events that can still be undone, oldest first.
+    event_bytes: usize,
+    /// The points that the layer can still return to, oldest first.
     savepoints: Vec<Savepoint>,
     /// In a layer of timers: the timers in `written`, in the order of firing.
-    due: Option<BTreeSet<TimerId>>,
+    timer_index: Option<BTreeSet<TimerId>>,
 }
 
-/// Undoes the writes of one event.
+/// The state of the layer before an event or timer.
 struct Savepoint {
+    /// The position of that event or timer.
     position: u64,
+    /// The value of [`Layer::bytes`] at this point.
     bytes: usize,
-    before: PreviousValues,
+    /// Undoes the writes between this savepoint and the next.
+    undo: UndoLog,
 }
 
 impl Layer {
     pub(crate) fn for_timers() -> Self {
         Self {
-            due: Some(BTreeSet::new()),
+            timer_index: Some(BTreeSet::new()),
             ..Self::default()
         }
     }
 
     /// Returns the timer that is due first.
     pub(crate) fn next_timer(&self) -> Option<Timer> {
-        let key = &self.due.as_ref()?.first()?.key;
+        let key = &self.timer_index.as_ref()?.first()?.key;
         Some(Timer::from_entry((key.clone(), self.written[key].clone()?)))
     }
 
     /// Deletes a key between two events.
     pub(crate) fn remove(&mut self, key: &str) {
-        self.end(false);
-        let before = self.replace(key, Some(None));
+        self.discard_event();
+        let previous = self.replace(key, Some(None));
         if let Some(savepoint) = self.savepoints.last_mut() {
-            savepoint.before.entry(key.to_owned()).or_insert(before);
+            savepoint.undo.entry(key.to_owned()).or_insert(previous);
         }
     }
 
     /// Sets or removes an entry of `written`, and returns the previous one.
-    fn replace(&mut self, key: &str, entry: Option<Option<Value>>) -> Option<Option<Value>> {
-        let due = |entry: &Option<Option<Value>>| entry.as_ref()?.as_ref()?.expires_at;
-        let new = due(&entry);
-        let before = match entry {
+    fn replace(&mut self, key: &str, entry: LayerEntry) -> LayerEntry {
+        let new_due = due_time(&entry);
+        let previous = match entry {
             Some(value) => self.written.insert(key.to_owned(), value),
             None => self.written.remove(key),
         };
-        if let Some(index) = &mut self.due {
-            let id = |due| TimerId {
-                due,
-                key: key.to_owned(),
-            };
-            if let Some(old) = due(&before) {
-                index.remove(&id(old));
+
+        if let Some(index) = &mut self.timer_index {
+            if let Some(due) = due_time(&previous) {
+                index.remove(&TimerId {
+                    due,
+                    key: key.to_owned(),
+                });
             }
-            index.extend(new.map(id));
+            if let Some(due) = new_due {
+                index.insert(TimerId {
+                    due,
+                    key: key.to_owned(),
+                });
+            }
         }
-        before
+        previous
     }
 
-    /// Begins an event that was accepted at `at`.
+    /// Begins an event that was accepted at `at`, and undoes one that was not ended.
     pub(crate) fn begin(&mut self, at: Timestamp) {
-        self.end(false);
-        (self.at, self.changed) = (at, 0);
+        self.discard_event();
+        self.at = at;
+        self.event_bytes = 0;
     }
 
     /// Returns whether a new key fits, in addition to these writes and the `committed` state.
@@ -96,37 +111,48 @@ impl Layer {
     /// Writes a key for the current event, within the limits of one event.
     pub(crate) fn write(&mut self, Write { key, value }: Write) -> Result<(), Refusal> {
         let bytes = key.len() + value.as_ref().map_or(0, |value| value.bytes.len());
-        self.changed += bytes;
-        let is_new = !self.before.contains_key(&key);
-        if is_new && self.before.len() >= limit::STATE_EVENT_KEYS_MAX
-            || self.changed > limit::STATE_EVENT_BYTES_MAX
-        {
+        self.event_bytes += bytes;
+
+        let is_new_key = !self.event_undo.contains_key(&key);
+        let has_too_many_keys = is_new_key && self.event_undo.len() >= limit::STATE_EVENT_KEYS_MAX;
+        if has_too_many_keys || self.event_bytes > limit::STATE_EVENT_BYTES_MAX {
             return Err(Refusal::TooLarge);
         }
+
         self.bytes += bytes;
-        let before = self.replace(&key, Some(value));
-        self.before.entry(key).or_insert(before);
+        let previous = self.replace(&key, Some(value));
+        self.event_undo.entry(key).or_insert(previous);
         Ok(())
     }
 
-    /// Ends the current event. Returns its writes if `holds` is set, and otherwise undoes them.
-    pub(crate) fn end(&mut self, holds: bool) -> Vec<Write> {
-        let before = std::mem::take(&mut self.before);
-        if !holds {
-            self.restore(before);
+    /// Ends the current event. Returns its writes if it has `succeeded`, and otherwise undoes them.
+    pub(crate) fn end(&mut self, succeeded: bool) -> Vec<Write> {
+        if !succeeded {
+            self.discard_event();
             return Vec::new();
         }
-        let writes = before.keys().map(|key| Write {
+
+        // The keys of the undo log are those that the event has written.
+        let undo = std::mem::take(&mut self.event_undo);
+        let writes = undo.keys().map(|key| Write {
             key: key.clone(),
             value: self.written[key].clone(),
         });
         let writes = writes.collect();
+
+        // From here on, the last savepoint undoes these writes. It keeps its own, older entries.
         if let Some(savepoint) = self.savepoints.last_mut() {
-            for (key, value) in before {
-                savepoint.before.entry(key).or_insert(value);
+            for (key, previous) in undo {
+                savepoint.undo.entry(key).or_insert(previous);
             }
         }
         writes
+    }
+
+    /// Undoes the writes of the current event, if it has any.
+    fn discard_event(&mut self) {
+        let undo = std::mem::take(&mut self.event_undo);
+        self.restore(undo);
     }
 
     /// Starts a savepoint for the event or timer at this position.
@@ -134,17 +160,15 @@ impl Layer {
         self.savepoints.push(Savepoint {
             position,
             bytes: self.bytes,
-            before: PreviousValues::new(),
+            undo: UndoLog::new(),
         });
     }
 
     /// Undoes the events from `position` on.
     pub(crate) fn roll_back(&mut self, position: u64) {
-        self.end(false);
-        while self
-            .savepoints
-            .last()
-            .is_some_and(|it| it.position >= position)
+        self.discard_event();
+        while let Some(last) = self.savepoints.last()
+            && last.position >= position
         {
             self.undo_failed();
         }
@@ -152,17 +176,18 @@ impl Layer {
 
     /// Exempts the changes so far from [`Self::undo_failed`], but not from [`Self::roll_back`].
     pub(crate) fn keep(&mut self) {
+        // `undo_failed` returns only to this second savepoint at the same position.
         if let Some(last) = self.savepoints.last() {
             self.save(last.position);
         }
     }
 
-    /// Undoes the writes of the last event or timer.
+    /// Returns to the last savepoint, which undoes the writes of the last event or timer.
     pub(crate) fn undo_failed(&mut self) {
-        self.end(false);
+        self.discard_event();
         if let Some(savepoint) = self.savepoints.pop() {
             self.bytes = savepoint.bytes;
-            self.restore(savepoint.before);
+            self.restore(savepoint.undo);
         }
     }
 
@@ -174,17 +199,21 @@ impl Layer {
     /// Makes all events final, and drops the deletions and the values that had expired for the last
     /// one. Returns the size of the rest.
     pub(crate) fn compact(&mut self) -> Size {
-        self.end(false);
+        self.discard_event();
         self.release_savepoints();
-        let (at, mut bytes, are_timers) = (self.at, 0, self.due.is_some());
-        self.written.retain(|key, value| {
-            let live = value
-                .as_ref()
-                .filter(|value| are_timers || value.is_there(at));
-            bytes += live.map_or(0, |value| key.len() + value.bytes.len());
-            live.is_some()
+
+        // A timer's expiry time is its due time, and an overdue timer must still fire.
+        let are_timers = self.timer_index.is_some();
+        let mut bytes = 0;
+        self.written.retain(|key, value| match value {
+            Some(value) if are_timers || value.is_there(self.at) => {
+                bytes += key.len() + value.bytes.len();
+                true
+            }
+            _ => false,
         });
         self.bytes = bytes;
+
         Size {
             space: 0,
             keys: self.written.len() as u64,
@@ -192,37 +221,48 @@ impl Layer {
         }
     }
 
-    fn restore(&mut self, before: PreviousValues) {
-        for (key, value) in before {
-            self.replace(&key, value);
+    fn restore(&mut self, undo: UndoLog) {
+        for (key, previous) in undo {
+            self.replace(&key, previous);
         }
     }
 
     /// Returns the writes to keys with `prefix` in the range `after < key <= end`, up to `limit`
-    /// live values. If a full page of writes is reached first, also returns the last key of that
-    /// page.
+    /// live values. Deletions and expired values are included, since they hide committed values. If
+    /// a full page of writes is reached first, also returns the last key of that page.
     pub(crate) fn scan_writes(
         &self,
         prefix: &str,
         after: Option<&str>,
         end: Option<&str>,
-        mut limit: u32,
+        limit: u32,
     ) -> (Vec<(String, Option<Value>)>, Option<String>) {
-        let from = match after.filter(|after| *after >= prefix) {
-            Some(after) => Bound::Excluded(after),
-            None => Bound::Included(prefix),
+        let from = match after {
+            Some(after) if after >= prefix => Bound::Excluded(after),
+            _ => Bound::Included(prefix),
         };
-        let mut part = Vec::new();
+
+        let mut writes = Vec::new();
+        let mut live_count = 0;
         for (key, value) in self.written.range::<str, _>((from, Bound::Unbounded)) {
-            if limit == 0 || !key.starts_with(prefix) || end.is_some_and(|end| key.as_str() > end) {
+            let is_past_end = end.is_some_and(|end| key.as_str() > end);
+            if live_count == limit || !key.starts_with(prefix) || is_past_end {
                 break;
             }
-            limit -= u32::from(value.as_ref().is_some_and(|it| it.is_there(self.at)));
-            part.push((key.clone(), value.clone()));
-            if part.len() == limit::PAGE_ITEMS_MAX as usize {
-                return (part, Some(key.clone()));
+
+            if value.as_ref().is_some_and(|value| value.is_there(self.at)) {
+                live_count += 1;
+            }
+            writes.push((key.clone(), value.clone()));
+            if writes.len() == limit::PAGE_ITEMS_MAX as usize {
+                return (writes, Some(key.clone()));
             }
         }
-        (part, None)
+        (writes, None)
     }
+}
+
+/// Returns when the timer of an entry is due. A timer is stored as a value that expires then.
+fn due_time(entry: &LayerEntry) -> Option<Timestamp> {
+    entry.as_ref()?.as_ref()?.expires_at
 }

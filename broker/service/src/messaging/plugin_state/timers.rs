@@ -36,6 +36,7 @@ impl DueTimers<'_> {
     /// Returns the first timer that is due by `until`. Returns the same one until it is removed
     /// from the state.
     pub(crate) fn next(&mut self, until: Timestamp) -> NextItem {
+        // A committed timer that the step has replaced or deleted no longer counts.
         {
             let changed = &self.memory.changes().timers.written;
             let is_changed = |timer: &mut Timer| changed.contains_key(&timer.id.key);
@@ -44,10 +45,14 @@ impl DueTimers<'_> {
         if self.committed.is_empty() && self.is_cut {
             return NextItem::Unknown;
         }
-        let both = [self.committed.front().cloned(), self.memory.next_timer()];
-        let first = both.into_iter().flatten().min_by(|a, b| a.id.cmp(&b.id));
+
+        let candidates = [self.committed.front().cloned(), self.memory.next_timer()];
+        let first = candidates
+            .into_iter()
+            .flatten()
+            .min_by(|left, right| left.id.cmp(&right.id));
         first
-            .filter(|it| it.id.due <= until)
+            .filter(|timer| timer.id.due <= until)
             .map_or(NextItem::Event, NextItem::Timer)
     }
 }
@@ -143,8 +148,8 @@ impl StepMemory {
             return Ok(value.map(|value| Timer::from_entry((key, value))));
         }
         let wanted = TimerSelection::ByKey(StateSelection::Keys(vec![key]));
-        let found = self.read_timers(wanted).await?.entries.pop();
-        Ok(found.map(Timer::from_entry))
+        let entry = self.read_timers(wanted).await?.entries.pop();
+        Ok(entry.map(Timer::from_entry))
     }
 
     pub(super) async fn change_timer(&self, write: Write) -> Result<Result<(), Refusal>, Moved> {
@@ -160,17 +165,19 @@ impl StepMemory {
         if self.is_copy {
             return Ok(self.changes().bytes() < COPY_BYTES_MAX);
         }
-        let none = TimerSelection::ByKey(StateSelection::Keys(Vec::new()));
+
+        let size_only = TimerSelection::ByKey(StateSelection::Keys(Vec::new()));
         let size = match self.timers_size.get() {
             Some(size) => *size,
-            None => self.read_timers(none).await?.size,
+            None => self.read_timers(size_only).await?.size,
         };
         if self.changes().timers.has_capacity(size, key, value) {
             return Ok(true);
         }
+
         // At the limit, a timer may still replace a pending one that is no smaller.
-        let present = self.find_timer(key.to_owned()).await?;
-        let present = present.and_then(|timer| timer.into_write().value);
-        Ok(present.is_some_and(|present| present.bytes.len() >= value.bytes.len()))
+        let pending = self.find_timer(key.to_owned()).await?;
+        let pending = pending.and_then(|timer| timer.into_write().value);
+        Ok(pending.is_some_and(|pending| pending.bytes.len() >= value.bytes.len()))
     }
 }

@@ -43,6 +43,7 @@ impl Messaging<'_> {
         if config.has_admission() {
             self.run_admission(request, &topic, &mut events).await?;
         }
+
         let checked = events
             .into_iter()
             .map(|event| event?.check_for_topic(config));
@@ -60,7 +61,11 @@ impl Messaging<'_> {
         topic: &Arc<Topic>,
         events: &mut [Result<Incoming, Refused>],
     ) -> Result<(), ServiceError> {
-        request.events = events.iter().flatten().map(|it| it.event.clone()).collect();
+        request.events = events
+            .iter()
+            .flatten()
+            .map(|incoming| incoming.event.clone())
+            .collect();
         let count = request.events.len();
         let on_trial = topic.settings.config.admission_canary.is_some();
         let rules = on_trial.then(|| self.topic_rules(&request.catalog, topic));
@@ -70,6 +75,7 @@ impl Messaging<'_> {
                 "the number of admission results differs from the number of events",
             ));
         }
+
         let mut results = results.into_iter();
         for slot in events {
             let Ok(incoming) = slot else { continue };
@@ -103,8 +109,8 @@ impl Messaging<'_> {
         schema: Arc<Schema>,
         mut events: Vec<Result<CheckedEvent, Refused>>,
     ) -> Result<Vec<Result<CheckedEvent, Refused>>, ServiceError> {
-        let data = |checked: &CheckedEvent| checked.event.data.bytes().len();
-        let bytes: usize = events.iter().flatten().map(data).sum();
+        let data_bytes = |checked: &CheckedEvent| checked.event.data.bytes().len();
+        let bytes: usize = events.iter().flatten().map(data_bytes).sum();
         if schema.is_quick(bytes) {
             let mut budget = Budget::new(bytes);
             for slot in &mut events {
@@ -112,11 +118,13 @@ impl Messaging<'_> {
             }
             return Ok(events);
         }
-        let (messaging, of) = (self.owned(), Arc::clone(topic));
+
+        let messaging = self.owned();
+        let owned_topic = Arc::clone(topic);
         let check = move |mut slot, budget: &mut Budget| {
             messaging
                 .part()
-                .check_schema(&of, &schema, &mut slot, budget);
+                .check_schema(&owned_topic, &schema, &mut slot, budget);
             slot
         };
         self.in_turns(topic, events, bytes, check).await
@@ -129,26 +137,28 @@ impl Messaging<'_> {
         topic: &Topic,
         items: Vec<T>,
         bytes: usize,
-        check: impl Fn(T, &mut Budget) -> R + Send + 'static,
+        mut check: impl Fn(T, &mut Budget) -> R + Send + 'static,
     ) -> Result<Vec<R>, ServiceError> {
         let account = schema::owner(topic, self.context.account());
-        let mut done = Vec::with_capacity(items.len());
+        let mut results = Vec::with_capacity(items.len());
         let mut items = items.into_iter();
-        let (mut budget, mut check) = (Budget::new(bytes), check);
+        let mut budget = Budget::new(bytes);
+
         while items.len() > 0 {
+            // A turn runs on another thread, so it takes the loop's state and hands it back.
             let turn = move || {
                 let began = Instant::now();
                 for item in &mut items {
-                    done.push(check(item, &mut budget));
+                    results.push(check(item, &mut budget));
                     if began.elapsed() >= TURN {
                         break;
                     }
                 }
-                (items, budget, check, done)
+                (items, budget, check, results)
             };
-            (items, budget, check, done) = schema::in_lane(account, turn).await?;
+            (items, budget, check, results) = schema::in_lane(account, turn).await?;
         }
-        Ok(done)
+        Ok(results)
     }
 
     /// Refuses an event whose data breaks the topic's schema.
@@ -180,7 +190,8 @@ impl Messaging<'_> {
             pointer, detail, ..
         } = problems.first()?;
         if topic.settings.config.schema_mode == SchemaMode::Warn {
-            let (topic, event) = (&topic.name, problem::excerpt(event.id.as_str()));
+            let topic = &topic.name;
+            let event = problem::excerpt(event.id.as_str());
             tracing::warn!(%topic, event, pointer, detail, "data violates the schema");
             self.state.metrics.warned.inc();
             return None;
@@ -196,28 +207,29 @@ impl Messaging<'_> {
         passed: &CheckedEvents,
     ) -> Result<Vec<Option<ServiceError>>, ServiceError> {
         let schema = self.state.schemas.of(catalog, topic).await?;
-        let (max, key_required) = {
-            let config = &topic.settings.config;
-            (config.event_bytes_max(), config.key_required)
-        };
-        let (messaging, of) = (self.owned(), Arc::clone(topic));
-        let (events, sizes) = (Arc::clone(&passed.events), Arc::clone(&passed.bytes));
-        let refusal = move |at: usize, budget: &mut Budget| {
-            let (event, bytes) = (&events[at], sizes[at]);
-            if bytes > max {
-                return Some(too_large(bytes, max));
+        let bytes_max = topic.settings.config.event_bytes_max();
+        let key_required = topic.settings.config.key_required;
+
+        // The check runs on another thread, and so must own what it uses.
+        let messaging = self.owned();
+        let owned_topic = Arc::clone(topic);
+        let events = Arc::clone(&passed.events);
+        let sizes = Arc::clone(&passed.bytes);
+        let check = move |index: usize, budget: &mut Budget| {
+            let event = &events[index];
+            if sizes[index] > bytes_max {
+                return Some(too_large(sizes[index], bytes_max));
             }
             if key_required && event.partition_key().is_none() {
                 return Some(missing_key());
             }
             messaging
                 .part()
-                .schema_violation(&of, schema.as_ref()?, event, budget)
+                .schema_violation(&owned_topic, schema.as_ref()?, event, budget)
         };
-        let (all, bytes) = (
-            (0..passed.events.len()).collect(),
-            passed.bytes.iter().sum(),
-        );
-        self.in_turns(topic, all, bytes, refusal).await
+
+        let indexes = (0..passed.events.len()).collect();
+        let total_bytes = passed.bytes.iter().sum();
+        self.in_turns(topic, indexes, total_bytes, check).await
     }
 }

@@ -67,11 +67,18 @@ impl<'a> Publishing<'a> {
         } else {
             self.commit(permit).await?
         };
-        let is_duplicate = |it: &EventResult| it.result.as_ref().is_ok_and(|it| it.is_duplicate);
+
+        let is_duplicate = |event: &EventResult| {
+            event
+                .result
+                .as_ref()
+                .is_ok_and(|accepted| accepted.is_duplicate)
+        };
         if !self.topic.left.is_empty() && results.iter().any(is_duplicate) {
             // The first attempt's deliveries may still wait in a group that the topic has left.
             Box::pin(self.messaging.context.await_repeated_publish(self.topic)).await?;
         }
+
         if results.iter().any(|event| event.result.is_ok()) {
             return Ok(results);
         }
@@ -84,7 +91,8 @@ impl<'a> Publishing<'a> {
 
     /// Admits, plans and commits the events. Starts over if the plan is stale or the topic moves.
     async fn commit(&self, permit: &mut Permit) -> Result<Vec<EventResult>, ServiceError> {
-        let (context, name) = (self.messaging.context, self.topic.name.as_str());
+        let context = self.messaging.context;
+        let name = self.topic.name.as_str();
         let body_bytes = permit.bytes();
         let mut retries = Retries::default();
         loop {
@@ -98,6 +106,7 @@ impl<'a> Publishing<'a> {
                 is_repeat: retries.begin(route),
             };
 
+            // A trial admits and plans in one step, since both depend on the event's side.
             let (admitted, planned) = match Trial::at(&catalog, route) {
                 // Boxed, so that only publishes during a trial pay for it.
                 Some(trial) => match Box::pin(self.route_in_trial(trial, snapshot)).await {
@@ -107,6 +116,7 @@ impl<'a> Publishing<'a> {
                 None => (self.admit(snapshot).await?, None),
             };
             let is_trial = planned.is_some();
+
             let current = self.with_admitted(route, admitted.as_ref());
             let refusals = current.recheck(snapshot).await?;
             let plans = match planned {
@@ -117,6 +127,7 @@ impl<'a> Publishing<'a> {
                 Err(error) if retries.allows_replanning(&error) => continue,
                 plans => plans?,
             };
+
             permit.grow_to(body_bytes + size::attempt_bytes(admitted.as_ref(), &plans))?;
             let Draft {
                 proposal,
@@ -207,7 +218,7 @@ impl<'a> Publishing<'a> {
         Ok((admitted, plans))
     }
 
-    /// Tells the guard of the events that a full queue has refused.
+    /// Reports the events that a full queue has refused to the trial's guard.
     async fn score_refusals(&self, snapshot: Snapshot<'_>, results: &[EventResult]) {
         let events = self.request.incoming();
         let mut refused = Vec::new();
@@ -266,12 +277,14 @@ impl<'a> Publishing<'a> {
         to: GroupId,
         proposal: Proposal<Publish>,
     ) -> PublishResult {
-        let (context, publish) = (self.messaging.context, &proposal.command);
+        let context = self.messaging.context;
+        let publish = &proposal.command;
         let ids = publish
             .events
             .iter()
-            .filter_map(|it| Some(it.options.once?.key));
+            .filter_map(|event| Some(event.options.once?.key));
         let keys = ids.chain(self.options.deduplication).collect();
+
         if !context
             .keys_have_arrived(from, to, KeyScope::Topic(publish.topic), keys)
             .await?
@@ -281,6 +294,7 @@ impl<'a> Publishing<'a> {
         self.propose(to, proposal).await
     }
 
+    /// Commits the events with the command that fits the kind of request.
     async fn propose(&self, group: GroupId, proposal: Proposal<Publish>) -> PublishResult {
         let context = self.messaging.context;
         match self.origin {
@@ -318,11 +332,13 @@ impl<'a> Publishing<'a> {
         if !route.topic.settings.config.has_admission() && !route.topic.is_on_trial() {
             return Ok(None);
         }
+
         let events = self
             .request
             .merge(self.request.incoming().into_iter().map(Ok));
         let mut request = self.messaging.plan_request(catalog, route, Arc::default());
         request.is_repeat = is_repeat;
+
         // Boxed, so that publishes without an admission plugin have a small future.
         let admitting = self.messaging.admit_attempt(request, events);
         let mut checked = Box::pin(admitting).await?;
@@ -356,53 +372,61 @@ impl<'a> Publishing<'a> {
     ) -> Draft {
         let Snapshot { catalog, route, .. } = snapshot;
         let Request { slots, passed } = self.request;
+        let config = &route.topic.settings.config;
+        let rules = DeduplicationRules::for_topic(config);
+        let since = plans.iter().map(|plan| plan.since).max();
+        let now = self.messaging.context.clock().now();
+
         let mut events = Vec::with_capacity(plans.len());
         let mut payloads = Vec::with_capacity(plans.len());
-        let config = &route.topic.settings.config;
-        let window_ms = config.deduplication_seconds * 1_000;
-        let rules = DeduplicationRules::for_topic(config);
-        let headers = passed
-            .events
-            .iter()
-            .enumerate()
-            .map(|(at, event)| EventHeader {
-                options: Origin::options(self.origin, at, self.options.of(event, rules)),
-                id_crc: id_crc(&event.id),
-            });
-        let since = plans.iter().map(|plan| plan.since).max();
-        let mut plans = plans.into_iter().zip(headers).zip(&passed.stored);
-        let (mut refusals, mut stopped) = (refusals.into_iter(), None);
-        let now = self.messaging.context.clock().now();
-        let entry = |slot: &Slot| match slot {
-            Slot::Refused(refused) => PendingResult {
-                refused: Some(refused.error.clone()),
-                ..PendingResult::default()
-            },
-            Slot::Passed(at) => {
-                let ((mut plan, header), stored) =
-                    plans.next().expect("each checked event has a plan");
-                if let Some(pulls) = Origin::pulls(self.origin) {
-                    let deliveries = plan.deliveries.iter_mut();
-                    deliveries.for_each(|it| pulls.adapt(*at, &mut it.marks));
+        let mut pending = Vec::with_capacity(slots.len());
+        let mut plans = plans.into_iter();
+        let mut refusals = refusals.into_iter();
+        // In an ordered request, the first refusal applies to all later events too.
+        let mut first_refusal = None;
+        for slot in slots {
+            let index = match slot {
+                Slot::Passed(index) => *index,
+                Slot::Refused(refused) => {
+                    pending.push(PendingResult {
+                        refused: Some(refused.error.clone()),
+                        ..PendingResult::default()
+                    });
+                    continue;
                 }
-                let refused = refusals.next().flatten().or_else(|| stopped.clone());
-                let refused = refused.or_else(|| {
-                    late_delivery_error(catalog, &plan, header.options.delay_ms_at(now))
-                });
-                let entry = pending_result(&mut plan, refused);
-                if entry.refused.is_none() {
-                    payloads.push(stored.clone());
-                    events.push(to_routed(plan, header, &mut payloads));
-                } else if self.is_ordered() {
-                    stopped.clone_from(&entry.refused);
+            };
+
+            let mut plan = plans.next().expect("each checked event has a plan");
+            let header = self.header(index, rules);
+            if let Some(pulls) = Origin::pulls(self.origin) {
+                for delivery in &mut plan.deliveries {
+                    pulls.adapt(index, &mut delivery.marks);
                 }
-                entry
             }
-        };
-        let pending: Vec<_> = slots.iter().map(entry).collect();
+
+            let refusal = refusals
+                .next()
+                .flatten()
+                .or_else(|| first_refusal.clone())
+                .or_else(|| late_delivery_error(catalog, &plan, header.options.delay_ms_at(now)));
+            let result = pending_result(&mut plan, refusal);
+            if result.refused.is_none() {
+                payloads.push(passed.stored[index].clone());
+                events.push(to_routed(plan, header, &mut payloads));
+            } else if self.is_ordered() {
+                first_refusal.clone_from(&result.refused);
+            }
+            pending.push(result);
+        }
+
         let key = self.options.deduplication;
-        let window_ms = self.options.window_ms.unwrap_or(window_ms);
-        let plans = events.iter().map(|it| (&it.deliveries, &it.parked));
+        let window_ms = self
+            .options
+            .window_ms
+            .unwrap_or(config.deduplication_seconds * 1_000);
+        let plans = events
+            .iter()
+            .map(|event| (&event.deliveries, &event.parked));
         let command = Publish {
             topic: route.topic.id,
             revision: catalog.revision,
@@ -414,6 +438,15 @@ impl<'a> Publishing<'a> {
         };
         let proposal = Proposal { command, payloads };
         Draft { proposal, pending }
+    }
+
+    /// Builds the header of the checked event with this index.
+    fn header(&self, index: usize, rules: DeduplicationRules) -> EventHeader {
+        let event = &self.request.passed.events[index];
+        EventHeader {
+            options: Origin::options(self.origin, index, self.options.of(event, rules)),
+            id_crc: id_crc(&event.id),
+        }
     }
 }
 

@@ -240,13 +240,17 @@ fn count_event(score: &mut ChangeScore, trial: &Trial, old: &EventOutcome, new: 
         new_failures.extend(refusing_admission(trial, new));
     }
     count_path(score, &new.reached, &new_failures);
-    score.newly_failed += u64::from(!new_failures.is_empty());
+    if !new_failures.is_empty() {
+        score.newly_failed += 1;
+    }
 
     let old_fails = !old.failed.is_empty();
     let new_fails = !new.failed.is_empty() || !new_failures.is_empty();
     let published = &mut score.published;
     published.events += 1;
-    published.drifted += u64::from(!old_fails && !new_fails && !old.has_same_messages(new));
+    if !old_fails && !new_fails && !old.has_same_messages(new) {
+        published.drifted += 1;
+    }
 
     // A subscription that fails on both sides must not make all events prove nothing.
     let fails_in_member = |outcome: &EventOutcome| {

@@ -33,13 +33,15 @@ impl Messaging<'_> {
         let Some((key, secret)) = options.deduplication.zip(options.key_secret) else {
             return Ok(None);
         };
+
         let shared = self.auth().sealing_keys().into_iter().chain([[0; 32]]);
-        let mut forms = Vec::from_iter(shared.map(|it| masked(key, secret, &it)));
-        forms.push(key);
-        for form in forms {
-            match self.find_earlier_publish(topic, form).await {
+        let mut candidates =
+            Vec::from_iter(shared.map(|sealing_key| masked(key, secret, &sealing_key)));
+        candidates.push(key);
+        for candidate in candidates {
+            match self.find_earlier_publish(topic, candidate).await {
                 Err(error) if is_key_reused(&error) => {}
-                found => return found,
+                earlier => return earlier,
             }
         }
         Ok(None)
@@ -53,7 +55,7 @@ pub(super) fn is_key_reused(error: &ServiceError) -> bool {
 fn masked(key: DeduplicationKey, secret: [u8; 16], shared: &[u8; 32]) -> DeduplicationKey {
     let input = [&secret[..], &key.request.to_le_bytes()].concat();
     let digest = digest::keyed(shared, &input).0;
-    let request = u64::from_le_bytes(std::array::from_fn(|at| digest[at]));
+    let request = u64::from_le_bytes(std::array::from_fn(|index| digest[index]));
     DeduplicationKey { request, ..key }
 }
 

@@ -22,10 +22,10 @@ impl Messaging<'_> {
             return published;
         }
         for event in &mut published.results {
-            event.explained.retain(|it| {
-                let topic = it.topic.as_deref().unwrap_or(topic.name.as_str());
+            event.explained.retain(|subscription| {
+                let topic = subscription.topic.as_deref().unwrap_or(topic.name.as_str());
                 self.auth()
-                    .may_get(principal, Resource::Subscription(topic, &it.name))
+                    .may_get(principal, Resource::Subscription(topic, &subscription.name))
             });
             if let Err(error) = &mut event.result {
                 self.redact_refusal(principal, topic, error);
@@ -48,8 +48,8 @@ impl Messaging<'_> {
                 }
             }
             ServiceError::Rejected(Rejection::ByPlugin { subscription, .. }) => {
-                let all = Resource::Subscription(topic.name.as_str(), "*");
-                if !self.auth().may_get(principal, all) {
+                let any_subscription = Resource::Subscription(topic.name.as_str(), "*");
+                if !self.auth().may_get(principal, any_subscription) {
                     HIDDEN.clone_into(subscription);
                 }
             }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use millrace_model::catalog::{Catalog, Topic, TopicRoute};
+use millrace_model::catalog::{Catalog, Queue, Topic, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::{DeduplicationKey, KeyScope, QueueKind, Revision, TopicId};
+use millrace_model::{DeduplicationKey, GroupId, KeyScope, QueueKind, Revision, TopicId};
 
 use crate::messaging::retries::to_outcome_unknown;
 use crate::{EventResult, Messaging, ServiceError};
@@ -22,12 +22,12 @@ struct LookupCache {
 
 impl EarlyLookups {
     fn get(&self, revision: Revision, topic: TopicId, compute: impl FnOnce() -> bool) -> bool {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.revision != revision {
-            known.revision = revision;
-            known.topics.clear();
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.revision != revision {
+            cache.revision = revision;
+            cache.topics.clear();
         }
-        *known.topics.entry(topic).or_insert_with(compute)
+        *cache.topics.entry(topic).or_insert_with(compute)
     }
 }
 
@@ -39,14 +39,15 @@ impl Messaging<'_> {
         if topic.moving.is_some() || !topic.left.is_empty() {
             return true;
         }
+
         let catalog = self.context.full_catalog();
         let compute = || {
             let name = topic.name.full(self.context.account());
             let route = catalog.topics.get(&name);
-            route.is_some_and(|it| has_trial_or_remote_fifo(&catalog, it))
+            route.is_some_and(|route| has_trial_or_remote_fifo(&catalog, route))
         };
-        let known = &self.state.early_lookups;
-        known.get(catalog.revision, topic.id, compute)
+        let cache = &self.state.early_lookups;
+        cache.get(catalog.revision, topic.id, compute)
     }
 
     /// Returns the results of an earlier request with this key, if there was one.
@@ -64,6 +65,7 @@ impl Messaging<'_> {
         {
             results = self.find_earlier_results(from, scope, key, false).await??;
         }
+
         if results.is_some() {
             Box::pin(self.context.await_repeated_publish(topic)).await?;
         }
@@ -81,7 +83,7 @@ impl Messaging<'_> {
         let topic = catalog
             .topics
             .get(&topic.name)
-            .map_or(topic, |it| &it.topic);
+            .map_or(topic, |route| &route.topic);
         self.find_earlier_publish(topic, key)
             .await
             .map_err(to_outcome_unknown)
@@ -93,31 +95,30 @@ fn has_trial_or_remote_fifo(catalog: &Catalog, first: &Arc<TopicRoute>) -> bool 
     if catalog.changes.open_at(first.topic.id).is_some() {
         return true;
     }
-    let is_spread = catalog.placement.groups().nth(1).is_some();
-    let (mut next, mut seen) = (vec![first], BTreeSet::new());
-    while let Some(route) = next.pop() {
-        let configs = route.subscriptions.values().map(|it| &it.settings.config);
+
+    // Visit every topic that the events can reach, once.
+    let has_several_groups = catalog.placement.groups().nth(1).is_some();
+    let mut unvisited = vec![first];
+    let mut seen = BTreeSet::new();
+    while let Some(route) = unvisited.pop() {
         if route.topic.settings.config.admission_canary.is_some() {
             return true;
         }
-        for config in configs {
+
+        for subscription in route.subscriptions.values() {
+            let config = &subscription.settings.config;
             if config.canary.is_some() {
                 return true;
             }
-            for to in config.all_destinations() {
-                match to {
+
+            for destination in config.all_destinations() {
+                match destination {
                     DestinationRef::Topic(name) if seen.insert(name) => {
-                        next.extend(catalog.topics.get(name));
+                        unvisited.extend(catalog.topics.get(name));
                     }
-                    DestinationRef::Queue(name) if is_spread => {
-                        let queue = catalog.queues.get(name).into_iter();
-                        let fifo = queue.filter(|it| it.settings.config.kind == QueueKind::Fifo);
-                        let mut parts = fifo.flat_map(|it| it.partitions());
-                        if parts.any(|it| {
-                            it.group != first.topic.group
-                                || it.moving.is_some()
-                                || !it.left.is_empty()
-                        }) {
+                    DestinationRef::Queue(name) if has_several_groups => {
+                        let queue = catalog.queues.get(name);
+                        if queue.is_some_and(|queue| is_remote_fifo(queue, first.topic.group)) {
                             return true;
                         }
                     }
@@ -127,6 +128,15 @@ fn has_trial_or_remote_fifo(catalog: &Catalog, first: &Arc<TopicRoute>) -> bool 
         }
     }
     false
+}
+
+/// Returns whether `queue` is a FIFO queue with a partition that is outside the group `home`, is
+/// moving, or has moved.
+fn is_remote_fifo(queue: &Queue, home: GroupId) -> bool {
+    queue.settings.config.kind == QueueKind::Fifo
+        && queue.partitions().any(|partition| {
+            partition.group != home || partition.moving.is_some() || !partition.left.is_empty()
+        })
 }
 
 #[cfg(test)]

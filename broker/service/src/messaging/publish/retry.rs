@@ -28,7 +28,7 @@ impl Retries {
     pub(super) fn begin(&mut self, route: &Arc<TopicRoute>) -> bool {
         self.attempt += 1;
         let previous = self.last_route.replace(Arc::clone(route));
-        previous.is_some_and(|it| has_same_versions(&it, route))
+        previous.is_some_and(|previous| has_same_versions(&previous, route))
     }
 
     /// Returns whether to retry at once after a planning error. On a later attempt, the request's
@@ -67,11 +67,11 @@ impl Retries {
 }
 
 /// Returns whether two routes have the same topic and subscription versions, in whichever group.
-fn has_same_versions(one: &TopicRoute, other: &TopicRoute) -> bool {
+fn has_same_versions(previous: &TopicRoute, current: &TopicRoute) -> bool {
     let is_same_version = |[old, new]: [Option<&Arc<Subscription>>; 2]| {
         old.zip(new)
             .is_some_and(|(old, new)| old.settings.version == new.settings.version)
     };
-    one.topic.settings.version == other.topic.settings.version
-        && one.changed_subscriptions(other).all(is_same_version)
+    previous.topic.settings.version == current.topic.settings.version
+        && previous.changed_subscriptions(current).all(is_same_version)
 }

@@ -50,14 +50,16 @@ impl TopicRules for Rules {
     /// An event passes if the schema cannot be checked now, since the plugin is not at fault.
     fn refusal(&self, event: Event) -> BoxFuture<'_, Option<Problem>> {
         Box::pin(async move {
-            let (messaging, config) = (self.messaging.part(), &self.topic.settings.config);
+            let messaging = self.messaging.part();
+            let config = &self.topic.settings.config;
             let mut checked = Incoming::new(event).check_for_topic(config);
             if checked.is_ok() && config.schema_mode == SchemaMode::Reject {
                 let schema = self.schemas.of(&self.catalog, &self.topic);
                 let schema = schema.await.ok()??;
-                let all = messaging.check_schemas(&self.topic, schema, vec![checked]);
-                checked = all.await.ok()?.pop()?;
+                let results = messaging.check_schemas(&self.topic, schema, vec![checked]);
+                checked = results.await.ok()?.pop()?;
             }
+
             let refusal = checked.err()?.error.to_declined();
             let pointer = refusal.pointer.unwrap_or_default();
             Some(Problem::new(pointer, &refusal.code, refusal.detail))

@@ -82,13 +82,22 @@ impl Messaging<'_> {
                 .await?;
         }
 
-        let mut by_side = [old_results.into_iter(), new_results.into_iter()];
-        let in_order = draws
-            .iter()
-            .filter_map(|is_new| by_side[usize::from(*is_new)].next());
+        // Restore the order of the request.
+        let mut old_results = old_results.into_iter();
+        let mut new_results = new_results.into_iter();
+        let in_order = draws.iter().filter_map(|is_new| {
+            if *is_new {
+                new_results.next()
+            } else {
+                old_results.next()
+            }
+        });
         let mut results = Vec::from_iter(in_order);
+
         for (_, plan) in results.iter_mut().flatten() {
-            if let Some(trace) = plan.trace.take().filter(|_| !pass.is_repeat) {
+            if let Some(trace) = plan.trace.take()
+                && !pass.is_repeat
+            {
                 self.context.router().count(&trace);
             }
         }
@@ -117,10 +126,9 @@ impl Messaging<'_> {
         for ((index, failed), old_result) in failures.into_iter().zip(old_results) {
             if !failed.is_subset(&trial.outcome(&old_result).failed) {
                 results[index] = old_result;
-                self.state
-                    .metrics
-                    .fallbacks
-                    .inc_by(u64::from(!pass.is_repeat));
+                if !pass.is_repeat {
+                    self.state.metrics.fallbacks.inc();
+                }
             }
         }
         Ok(())

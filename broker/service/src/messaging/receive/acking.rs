@@ -42,37 +42,43 @@ impl Messaging<'_> {
                 format!("must have at most {max} receipts"),
             ));
         }
-        let valid: Option<Vec<_>> = receipts.iter().copied().collect();
-        if let Some(valid) = valid.filter(|_| may_lease && self.context.responses().check().is_ok())
+
+        // Try to do both in one commit.
+        if may_lease
+            && let Some(valid) = receipts.iter().copied().collect::<Option<Vec<_>>>()
+            && self.context.responses().check().is_ok()
             && let Some(queue) = self.context.known_queue(name)
         {
+            // A disconnect is only noted, since the acknowledgements must still be committed.
             let mut has_left = false;
-            let watch = async {
+            let watch_client = async {
                 left.await;
                 has_left = true;
                 pending().await
             };
+            let ack = &SettleAction::ACK;
             let exchanged = tokio::select! {
                 biased;
-                it = self.settle_and_lease(&queue, &valid, &SettleAction::ACK, request) => it?,
-                never = watch, if !request.wait(&queue).is_zero() => never,
+                exchanged = self.settle_and_lease(&queue, &valid, ack, request) => exchanged?,
+                never = watch_client, if !request.wait(&queue).is_zero() => never,
             };
-            match exchanged {
-                None => {}
-                Some((settled, leased)) if has_left || leased.messages.is_empty() => {
+
+            if let Some((settled, leased)) = exchanged {
+                if has_left || leased.messages.is_empty() {
                     return Ok((settled, Received::default()));
                 }
-                Some((settled, leased)) => {
-                    let received = self.hand_out_unless_withdrawn(principal, name, leased);
-                    return Ok((settled, received.await));
-                }
+                let received = self.load_unless_withdrawn(principal, name, leased);
+                return Ok((settled, received.await));
             }
         }
+
         let settled = self.settle(principal, name, receipts, SettleAction::ACK);
         Ok((Box::pin(settled).await?, Received::default()))
     }
 
-    async fn hand_out_unless_withdrawn(
+    /// Loads the leased messages. Returns none if that fails, or if the principal loses the right
+    /// to receive meanwhile.
+    async fn load_unless_withdrawn(
         self,
         principal: Principal,
         name: &str,
@@ -92,27 +98,32 @@ impl Messaging<'_> {
         self,
         queue: &Queue,
         receipts: &[Receipt],
-        how: &SettleAction,
+        action: &SettleAction,
         request: ReceiveRequest,
     ) -> Result<Option<(Settled, Leased)>, ServiceError> {
-        let (config, format) = (&queue.settings.config, self.context.format());
+        let config = &queue.settings.config;
+        let format = self.context.format();
+
         // The local catalog may predate the first partitions.
         let is_partitioned = config.partitions_max() > 1
             || receipts
                 .iter()
-                .any(|it| partition::of_sequence(it.sequence) > 0);
+                .any(|receipt| partition::of_sequence(receipt.sequence) > 0);
         let recovery = self.context.recovery();
-        let is_simple = format.has(Feature::SettleAndReceive)
+        let can_combine = format.has(Feature::SettleAndReceive)
             && !is_partitioned
             && queue.moving.is_none()
             && config.max_received_per_second.is_none()
             && config.transactions.is_none()
-            && !receipts.iter().any(|it| recovery.predates(it.nonce));
-        if !is_simple {
+            && !receipts
+                .iter()
+                .any(|receipt| recovery.predates(receipt.nonce));
+        if !can_combine {
             return Ok(None);
         }
-        let mut settle = Settle::all(queue.id, receipts.iter().copied(), how.verb(format));
-        settle.is_late = how.is_late();
+
+        let mut settle = Settle::all(queue.id, receipts.iter().copied(), action.verb(format));
+        settle.is_late = action.is_late();
         let receive = request.command(queue, self.context.nonce());
         let wait = request.wait(queue);
         let (outcome, messages) = self
@@ -120,6 +131,7 @@ impl Messaging<'_> {
             .log()
             .settle_and_receive(queue.group, settle, receive, !wait.is_zero())
             .await?;
+
         let leased = self.leased(queue, messages);
         let Outcome::Settled(settled) = outcome else {
             return Ok(None);

@@ -24,14 +24,19 @@ impl Messaging<'_> {
         if reservation.count == 0 {
             return Ok(Ok(Vec::new()));
         }
-        let (max, has_waited) = (reservation.count, reservation.has_waited);
-        let left = until.saturating_duration_since(Instant::now());
-        let receive = Receive { max, ..receive };
-        let messages = self.receive_from(&queue, receive, left).await?;
+
+        let has_waited = reservation.has_waited;
+        let remaining = until.saturating_duration_since(Instant::now());
+        let receive = Receive {
+            max: reservation.count,
+            ..receive
+        };
+        let messages = self.receive_from(&queue, receive, remaining).await?;
         reservation.spend(messages.as_ref().map_or(0, Vec::len));
+
         Ok(messages.map_err(|refusal| match refusal {
             // A receive that waited in the group would get the same error.
-            Refusal::QueueNotFound(which) if has_waited => Refusal::QueueMoving(which),
+            Refusal::QueueNotFound(name) if has_waited => Refusal::QueueMoving(name),
             refusal => refusal,
         }))
     }
@@ -40,9 +45,9 @@ impl Messaging<'_> {
     /// ignored the new limit can be returned without counting as a receive.
     pub(super) fn must_follow_new_limit(self, queue: &Queue) -> bool {
         let rate = |queue: &Queue| queue.settings.config.max_received_per_second;
-        let present = self.context.known_queue(queue.name.as_str());
-        let present = present.and_then(|present| rate(&present));
-        present.is_some_and(|present| rate(queue).is_none_or(|before| present < before))
+        let current = self.context.known_queue(queue.name.as_str());
+        let current = current.and_then(|current| rate(&current));
+        current.is_some_and(|current| rate(queue).is_none_or(|before| current < before))
             && self.has_uncounted_return()
     }
 }

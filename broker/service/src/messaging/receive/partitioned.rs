@@ -41,6 +41,7 @@ impl<'a> Messaging<'a> {
         self.context.log().receive(queue.group, receive, wait)
     }
 
+    /// Tries one partition at once, and then whichever reports ready entries, up to `until`.
     async fn receive_partitioned(
         self,
         queue: Arc<Queue>,
@@ -57,6 +58,7 @@ impl<'a> Messaging<'a> {
                 Duration::ZERO,
             )
         };
+
         // A random first choice keeps a busy partition from starving the others.
         let first = self
             .any_partition(&queue, &BTreeSet::new())
@@ -66,6 +68,7 @@ impl<'a> Messaging<'a> {
             Ok(_) => {}
             Err(_) => self.state.partitions.note_failure(first.group),
         }
+
         // Other consumers may win every race, so the attempts after the deadline are limited.
         let mut late_tries = 0;
         while late_tries <= 2 * queue.partition_count() {
@@ -77,7 +80,9 @@ impl<'a> Messaging<'a> {
             if !leased.as_ref().is_ok_and(Vec::is_empty) {
                 return Ok(leased);
             }
-            late_tries += u32::from(Instant::now() >= until);
+            if Instant::now() >= until {
+                late_tries += 1;
+            }
         }
         Ok(Ok(Vec::new()))
     }
@@ -92,6 +97,8 @@ impl<'a> Messaging<'a> {
         for partition in queue.partitions() {
             watches.push(self.watch(partition, until));
         }
+
+        // A ready partition or a refusal ends the wait. Fail only if all partitions have failed.
         let mut result = Err(Unavailable::NoQuorum);
         while let Some(watched) = watches.next().await {
             if matches!(watched, Ok(Ok(Some(_)) | Err(_))) {
@@ -102,20 +109,23 @@ impl<'a> Messaging<'a> {
         result
     }
 
+    /// Returns `partition` as soon as it has ready entries, or `None` at `until`. Retries while its
+    /// group is unavailable.
     async fn watch(self, partition: &Queue, until: Instant) -> Reply<Option<&Queue>> {
         loop {
-            let left = until.saturating_duration_since(Instant::now());
+            let remaining = until.saturating_duration_since(Instant::now());
             let ready = self
                 .context
                 .log()
-                .ready(partition.group, partition.id, left);
+                .ready(partition.group, partition.id, remaining);
             let ready = if self.state.partitions.has_failed(partition.group) {
-                timeout(left + FAILED_GRACE, ready)
+                timeout(remaining + FAILED_GRACE, ready)
                     .await
                     .unwrap_or(Err(Unavailable::NoQuorum))
             } else {
                 ready.await
             };
+
             match ready {
                 Ok(Ok(is_ready)) => {
                     self.state.partitions.note_success(partition.group);
@@ -143,6 +153,6 @@ impl<'a> Messaging<'a> {
             .placement
             .partitions
             .get(&queue.id)
-            .is_some_and(|it| it.len() > queue.partitioning.others.len())
+            .is_some_and(|others| others.len() > queue.partitioning.others.len())
     }
 }

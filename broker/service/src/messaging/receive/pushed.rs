@@ -39,18 +39,19 @@ impl Messaging<'_> {
         request: ReceiveRequest,
         after: Option<u64>,
     ) -> Result<Received, ServiceError> {
-        let (holder, shares) = (
-            Holder::of(queue, self.context.account()),
-            self.context.responses().shares(),
-        );
-        let mut needed = 1;
+        let holder = Holder::of(queue, self.context.account());
+        let shares = self.context.responses().shares();
+
+        let mut needed_bytes = 1;
         loop {
-            drop(shares.take(holder, needed).await);
+            // Wait until the share has capacity for the first message of the last attempt.
+            drop(shares.take(holder, needed_bytes).await);
             let mut leased = self.lease_to_push(queue, request, after).await?;
             let Some(first) = leased.messages.first() else {
                 return Ok(Received::default());
             };
-            needed = bytes(first);
+
+            needed_bytes = bytes(first);
             let share = self.fit_share(&mut leased).await;
             if !leased.messages.is_empty() {
                 return self.hand_out(leased, Some(share)).await;
@@ -69,11 +70,12 @@ impl Messaging<'_> {
         let queue = self
             .context
             .known_queue(queue.name.as_str())
-            .filter(|it| it.id == queue.id)?;
+            .filter(|current| current.id == queue.id)?;
         let (_, mut leased) = self
             .settle_and_lease(&queue, accepted, &SettleAction::Succeed, request)
             .await
             .ok()??;
+
         let share = self.fit_share(&mut leased).await;
         if leased.messages.is_empty() {
             return Some(Received::default());
@@ -85,7 +87,10 @@ impl Messaging<'_> {
     async fn fit_share(self, leased: &mut Leased) -> Share {
         let mut share = self.context.responses().shares().open(leased.holder);
         let messages = leased.messages.iter();
-        let fitting = messages.take_while(|it| share.try_grow(bytes(it))).count();
+        let fitting = messages
+            .take_while(|message| share.try_grow(bytes(message)))
+            .count();
+
         if !self.has_uncounted_return() {
             // Giving the rest back would use up their attempts.
             share.grow(leased.messages[fitting..].iter().map(bytes).sum());
@@ -107,8 +112,9 @@ impl Messaging<'_> {
         after: Option<u64>,
     ) -> Result<Leased, ServiceError> {
         let nonce = self.context.nonce();
-        let (id, stays) = (queue.id, std::future::pending::<()>);
-        let stays = &stays;
+        let id = queue.id;
+        // There is no client that could disconnect.
+        let never_leaves = &std::future::pending::<()>;
         let leased = self
             .context
             .locate(queue.name.as_str(), |_, queue| async move {
@@ -118,12 +124,13 @@ impl Messaging<'_> {
                     // The queue was recreated, and the new queue has its own push task.
                     _ if queue.id != id => Ok(Ok(self.leased(&queue, Vec::new()))),
                     Some(after) => self.lease_after(&queue, receive, after, wait).await,
-                    None => self.lease(queue, receive, wait, stays).await,
+                    None => self.lease(queue, receive, wait, never_leaves).await,
                 }
             });
         leased.await
     }
 
+    /// Leases messages with a sequence larger than `after`, from the first partition that has any.
     /// `wait` bounds the wait for the queue's `max_received_per_second`.
     async fn lease_after(
         self,
@@ -135,12 +142,11 @@ impl Messaging<'_> {
         let until = Instant::now() + wait;
         let reservation = self.state.rates.reserve(queue, receive.max, until).await;
         let max = reservation.count;
+
         let mut leases = Ok(Vec::new());
         for index in queue.partition_with(after).partitioning.index..queue.partition_count() {
-            let (partition, after) = (
-                queue.partition(index),
-                after.max(partition::first_sequence(index) - 1),
-            );
+            let partition = queue.partition(index);
+            let after = after.max(partition::first_sequence(index) - 1);
             let receive = Receive {
                 queue: partition.id,
                 max,
@@ -158,6 +164,7 @@ impl Messaging<'_> {
                 break;
             }
         }
+
         Ok(leases.map(|leases| {
             reservation.spend(leases.len());
             self.leased(queue, to_unread_messages(leases))

@@ -19,22 +19,25 @@ use crate::messaging::event::DeduplicationRules;
 use crate::messaging::publish::{EventResult, Slot};
 use crate::messaging::transfer::Origin;
 
-/// An event that has passed the checks.
+/// An event that has passed the checks, with the state of its delivery.
 pub(super) struct Item {
     /// The event's index in the request's checked events.
-    at: usize,
+    index: usize,
     pub(super) options: EventOptions,
-    marks: Marks,
-    /// `None` if any partition will do.
-    key: Option<u64>,
+    metadata: Marks,
+    /// Selects the partition; `None` if any will do.
+    routing_key: Option<u64>,
     /// Whether its deduplication key is derived from the request's idempotency key.
     pub(super) has_request_key: bool,
     /// The partition to try next; `None` when the result is final.
-    pub(super) next: Option<u32>,
+    pub(super) next_partition: Option<u32>,
+    /// The result of the last attempt.
     result: Result<Accepted, ServiceError>,
 }
 
 impl Sending<'_> {
+    /// Commits the checked events in their partitions. Returns one result for each event of the
+    /// request.
     pub(super) async fn commit_partitioned(
         self,
         queue: Arc<Queue>,
@@ -44,33 +47,27 @@ impl Sending<'_> {
             Ok(Some(results)) => return Ok(Ok(results)),
             Err(refusal) => return Ok(Err(refusal)),
         }
+
         (self.check)(&queue)?;
-        let (mut items, name) = (self.items(&queue), queue.name.clone());
+        let mut items = self.items(&queue);
+        let name = queue.name.clone();
         self.check_split_capacity(&queue, &items).await?;
         self.send_items(queue, &mut items).await;
-        let errors: Vec<_> = items
-            .iter()
-            .filter_map(|it| it.result.as_ref().err())
-            .collect();
-        // A client must not take an event with an unknown outcome for a rejected one.
-        let unknown = errors.iter().find(|it| {
-            matches!(
-                it,
-                ServiceError::Unavailable(Unavailable::OutcomeUnknown | Unavailable::Fault(_))
-            )
-        });
-        match unknown.or(errors.first().filter(|_| errors.len() == items.len())) {
+
+        match request_error(&items) {
+            // A full queue is reported for each event, as it is without partitions.
             None | Some(ServiceError::Refused(Refusal::QueueFull(_))) => {}
             // The queue may have been deleted and created again.
             Some(ServiceError::Refused(Refusal::QueueNotFound(_))) => {
                 return Ok(Err(moving(name.as_str())));
             }
-            Some(error) => return Err(ServiceError::clone(error)),
+            Some(error) => return Err(error.clone()),
         }
+
         let result = |slot: &Slot| EventResult {
             result: match slot {
                 Slot::Refused(refused) => Err(refused.error.clone()),
-                Slot::Passed(at) => items[*at].result.clone(),
+                Slot::Passed(index) => items[*index].result.clone(),
             },
             explained: Vec::new(),
             parked: 0,
@@ -88,7 +85,7 @@ impl Sending<'_> {
             return Ok(());
         }
 
-        let used = BTreeSet::from_iter(items.iter().filter_map(|item| item.next));
+        let used = BTreeSet::from_iter(items.iter().filter_map(|item| item.next_partition));
         let partitions = queue
             .partitions()
             .filter(|partition| rest.records > 0 || used.contains(&partition.partitioning.index));
@@ -108,101 +105,134 @@ impl Sending<'_> {
         self,
         queue: &Queue,
     ) -> GroupResult<Option<Vec<EventResult>>> {
-        let (context, count) = (self.messaging.context, self.request.slots.len());
-        let Some(key) = self
-            .options
-            .deduplication
-            .filter(|_| count > 1 && queue.partitioning.raised_from == Some(1))
-        else {
+        let Some(key) = self.options.deduplication else {
             return Ok(Ok(None));
         };
+        // A single event has the request's key in either case, so its command finds the record.
+        let count = self.request.slots.len();
+        if count <= 1 || queue.partitioning.raised_from != Some(1) {
+            return Ok(Ok(None));
+        }
+
+        // Until the group has adopted the raise, it may still record the batch as a whole.
+        let context = self.messaging.context;
         context
             .log()
             .adopted(queue.group, context.revision())
             .await?;
-        let mut results = self.find_earlier_results(queue, key).await?;
-        if matches!(results, Ok(None)) {
-            results = self
+
+        let mut earlier = self.find_earlier_results(queue, key).await?;
+        if matches!(earlier, Ok(None)) {
+            earlier = self
                 .messaging
                 .find_earlier_results(queue.group, KeyScope::Queue(queue.id), key, false)
                 .await?;
         }
-        Ok(results.map(|it| it.filter(|it| it.len() == count)))
+
+        // A record of another length belongs to the first event alone.
+        Ok(earlier.map(|results| results.filter(|results| results.len() == count)))
     }
 
+    /// Prepares each checked event for sending, and chooses the partition to try first.
     pub(super) fn items(self, queue: &Queue) -> Vec<Item> {
-        let (config, events) = (&queue.settings.config, &self.request.passed.events);
+        let config = &queue.settings.config;
+        let events = &self.request.passed.events;
         let rules = DeduplicationRules::for_queue(config);
         let window_ms = self.options.window_ms.unwrap_or(rules.window_ms);
-        let marks = self.marks(config.kind);
-        let any = self.messaging.any_partition(queue, &BTreeSet::new());
-        let item = |(position, slot): (u128, &Slot)| {
-            let &Slot::Passed(at) = slot else { return None };
-            let (mut options, marks) = (
-                Origin::options(self.origin, at, self.options.of(&events[at], rules)),
-                marks.get(at).copied().unwrap_or_default(),
-            );
+        let entry_metadata = self.entry_metadata(config.kind);
+        // All events without a key go to the same partition, and so need only one command.
+        let default_partition = self.messaging.any_partition(queue, &BTreeSet::new());
+
+        let mut items = Vec::with_capacity(events.len());
+        for (position, slot) in (0_u128..).zip(&self.request.slots) {
+            let &Slot::Passed(index) = slot else { continue };
+            let mut options =
+                Origin::options(self.origin, index, self.options.of(&events[index], rules));
+            let metadata = entry_metadata.get(index).copied().unwrap_or_default();
+
             // Each event gets its own idempotency key: new partitions split a retry differently.
-            let request_key = self
-                .options
-                .deduplication
-                .filter(|_| window_ms > 0 && options.once.is_none());
-            if let Some(mut key) = request_key {
+            let mut has_request_key = false;
+            if let Some(mut key) = self.options.deduplication
+                && window_ms > 0
+                && options.once.is_none()
+            {
                 key.key = (u128::from_be_bytes(key.key) ^ position).to_be_bytes();
                 options.once = Some(EventDeduplication { key, window_ms });
+                has_request_key = true;
             }
-            let key = partition::routing_key(config.kind, marks, options.once.map(|it| it.key));
-            let first = key.map(|it| queue.partition_for(it)).or(any);
-            Some(Item {
-                at,
+
+            let deduplication_key = options.once.map(|once| once.key);
+            let routing_key = partition::routing_key(config.kind, metadata, deduplication_key);
+            let partition = routing_key
+                .map(|key| queue.partition_for(key))
+                .or(default_partition);
+            items.push(Item {
+                index,
                 options,
-                marks,
-                key,
-                has_request_key: request_key.is_some(),
-                next: first.map(|it| it.partitioning.index),
+                metadata,
+                routing_key,
+                has_request_key,
+                next_partition: partition.map(|partition| partition.partitioning.index),
                 result: Err(Unavailable::NoQuorum.into()),
-            })
-        };
-        (0..).zip(&self.request.slots).filter_map(item).collect()
+            });
+        }
+        items
     }
 
     /// Sends in rounds, and repeats only the events that certainly had no effect.
     async fn send_items(self, mut queue: Arc<Queue>, items: &mut [Item]) {
-        let (until, mut tried) = (Instant::now() + MOVE_MAX, BTreeSet::new());
+        let deadline = Instant::now() + MOVE_MAX;
+        let mut failed_partitions = BTreeSet::new();
         for attempt in 1.. {
             let mut batches = BTreeMap::<u32, Vec<&mut Item>>::new();
             for item in &mut *items {
-                if let Some(index) = item.next {
+                if let Some(index) = item.next_partition {
                     batches.entry(index).or_default().push(item);
                 }
             }
             if batches.is_empty() {
                 break;
             }
+
             let sends = batches
                 .iter_mut()
                 .map(|(index, batch)| self.send_batch(&queue, *index, batch));
             join_all(sends).await;
-            if !self.reroute(&queue, items, &mut tried) {
+
+            let is_outdated = self.reroute(&queue, items, &mut failed_partitions);
+            if !is_outdated {
                 continue;
             }
+
+            // A partition is moving or new: wait, and look the queue up again.
             wait(attempt).await;
             let catalog = self.messaging.context.fresh().await.ok();
-            match catalog.as_ref().and_then(|it| it.queue(queue.id)) {
-                Some(now) if Instant::now() < until => queue = Arc::clone(now),
+            match catalog.as_ref().and_then(|catalog| catalog.queue(queue.id)) {
+                Some(current) if Instant::now() < deadline => queue = Arc::clone(current),
                 _ => break,
             }
         }
     }
 
-    /// Decides where each event goes next. Returns whether the catalog may be outdated.
-    fn reroute(self, queue: &Queue, items: &mut [Item], tried: &mut BTreeSet<u32>) -> bool {
-        let (mut is_outdated, mut other) = (false, None);
+    /// Decides from its result where each event goes next, if anywhere. Returns whether the catalog
+    /// may be outdated.
+    fn reroute(
+        self,
+        queue: &Queue,
+        items: &mut [Item],
+        failed_partitions: &mut BTreeSet<u32>,
+    ) -> bool {
+        let mut is_outdated = false;
+        // Chosen once, so that the rerouted events of a round share a command.
+        let mut alternative = None;
+
         for item in items {
-            let (Some(index), Err(error)) = (item.next.take(), &item.result) else {
+            let Some(index) = item.next_partition.take() else {
                 continue;
             };
-            item.next = match error {
+            let Err(error) = &item.result else { continue };
+
+            item.next_partition = match error {
                 ServiceError::Refused(Refusal::OtherPartition(next)) => Some(*next),
                 ServiceError::Refused(
                     Refusal::QueueMoving(_) | Refusal::QueueNotFound(_) | Refusal::StalePlan(_),
@@ -210,14 +240,17 @@ impl Sending<'_> {
                     is_outdated = true;
                     Some(index)
                 }
+                // An event without a key can avoid a partition that is full or unavailable.
                 ServiceError::Refused(Refusal::QueueFull(_))
                 | ServiceError::Unavailable(
                     Unavailable::NoQuorum | Unavailable::StorageFull | Unavailable::Overloaded,
-                ) if item.key.is_none() => {
-                    tried.insert(index);
-                    other
-                        .get_or_insert_with(|| self.messaging.any_partition(queue, tried))
-                        .map(|it| it.partitioning.index)
+                ) if item.routing_key.is_none() => {
+                    failed_partitions.insert(index);
+                    alternative
+                        .get_or_insert_with(|| {
+                            self.messaging.any_partition(queue, failed_partitions)
+                        })
+                        .map(|partition| partition.partitioning.index)
                 }
                 _ => None,
             };
@@ -225,44 +258,16 @@ impl Sending<'_> {
         is_outdated
     }
 
+    /// Sends a batch to the partition with this index, and stores the result in each item.
     async fn send_batch(self, queue: &Queue, index: u32, batch: &mut [&mut Item]) {
-        let (partition, stored) = (queue.partition(index), &self.request.passed.stored);
-        let command = Send {
-            queue: partition.id,
-            deduplication: None,
-            events: batch.iter().map(|it| it.options.clone()).collect(),
-            marks: batch.iter().map(|it| it.marks).collect(),
-            partitions: Some(queue.partition_count()),
-        };
-        let payloads = batch.iter().map(|it| stored[it.at].clone()).collect();
-        let indexes = Vec::from_iter(batch.iter().map(|it| it.at));
-        let sent = async {
-            if !self.ids_have_arrived(partition, &command.events).await? {
-                return Err(moving(queue.name.as_str()).into());
-            }
-            let (context, group) = (self.messaging.context, partition.group);
-            Ok::<_, ServiceError>(match self.origin {
-                Some(origin) => {
-                    let (events, indexes) = (Transferred::Send(command), indexes.into_iter());
-                    Box::pin(origin.commit(context, group, events, indexes, payloads)).await??
-                }
-                None if let Some(step) = self.options.split => {
-                    let (step, events) = (step.without_limits(), Transferred::Send(command));
-                    Box::pin(step.commit(context, group, events, payloads)).await??
-                }
-                None => {
-                    context
-                        .commit(group, Proposal { command, payloads })
-                        .await??
-                }
-            })
-        };
-        match sent.await {
+        let partition = queue.partition(index);
+        match self.commit_batch(queue, partition, batch).await {
             Ok(results) => {
                 for (item, result) in batch.iter_mut().zip(results) {
-                    item.result = result.map_err(ServiceError::from).map(|it| Accepted {
-                        is_duplicate: it.is_duplicate && !item.has_request_key,
-                        ..it
+                    // A repeated request gets its original response, which reported no duplicate.
+                    item.result = result.map_err(ServiceError::from).map(|accepted| Accepted {
+                        is_duplicate: accepted.is_duplicate && !item.has_request_key,
+                        ..accepted
                     });
                 }
             }
@@ -279,4 +284,71 @@ impl Sending<'_> {
             }
         }
     }
+
+    /// Commits one command with the events of `batch` in a `partition` of `queue`.
+    async fn commit_batch(
+        self,
+        queue: &Queue,
+        partition: &Queue,
+        batch: &[&mut Item],
+    ) -> Result<Vec<Result<Accepted, Refusal>>, ServiceError> {
+        let command = Send {
+            queue: partition.id,
+            deduplication: None,
+            events: batch.iter().map(|item| item.options.clone()).collect(),
+            marks: batch.iter().map(|item| item.metadata).collect(),
+            partitions: Some(queue.partition_count()),
+        };
+        let stored = &self.request.passed.stored;
+        let payloads = batch
+            .iter()
+            .map(|item| stored[item.index].clone())
+            .collect();
+        let indexes = Vec::from_iter(batch.iter().map(|item| item.index));
+
+        if !self.ids_have_arrived(partition, &command.events).await? {
+            return Err(moving(queue.name.as_str()).into());
+        }
+
+        let context = self.messaging.context;
+        let group = partition.group;
+        let outcome = match self.origin {
+            Some(origin) => {
+                let events = Transferred::Send(command);
+                Box::pin(origin.commit(context, group, events, indexes.into_iter(), payloads))
+                    .await?
+            }
+            None if let Some(step) = self.options.split => {
+                let step = step.without_limits();
+                let events = Transferred::Send(command);
+                Box::pin(step.commit(context, group, events, payloads)).await?
+            }
+            None => {
+                context
+                    .commit(group, Proposal { command, payloads })
+                    .await?
+            }
+        };
+        Ok(outcome?)
+    }
+}
+
+/// Returns the error that fails the whole request: an unknown outcome of any event, or else the
+/// first error if all events have failed.
+fn request_error(items: &[Item]) -> Option<&ServiceError> {
+    let mut errors = items.iter().filter_map(|item| item.result.as_ref().err());
+
+    // A client must not take an event with an unknown outcome for a rejected one.
+    let unknown = errors.clone().find(|error| {
+        matches!(
+            error,
+            ServiceError::Unavailable(Unavailable::OutcomeUnknown | Unavailable::Fault(_))
+        )
+    });
+    if unknown.is_some() {
+        return unknown;
+    }
+
+    let have_all_failed = items.iter().all(|item| item.result.is_err());
+    if have_all_failed { errors.next() } else { None }
 }

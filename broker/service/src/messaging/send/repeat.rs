@@ -19,11 +19,14 @@ use crate::{EventResult, Incoming, Messaging, Options, Refused, ServiceError};
 /// the request counts as new, so that a refusal stays cheap.
 const PROBED_EVENTS: usize = 4;
 
+/// How many events are looked up concurrently.
+const CONCURRENT_LOOKUPS: usize = 64;
+
 /// Returns whether the request may be a retry to a partitioned queue whose limits have changed
 /// since the first attempt. Other queues record a request as a whole.
 pub(super) fn may_meet_new_limits(queue: &Queue, options: Options, now: Timestamp) -> bool {
-    let own_ms = queue.settings.config.deduplication_seconds * 1_000;
-    let window_ms = options.window_ms.unwrap_or(own_ms);
+    let queue_window_ms = queue.settings.config.deduplication_seconds * 1_000;
+    let window_ms = options.window_ms.unwrap_or(queue_window_ms);
     queue.is_partitioned()
         && options.deduplication.is_some()
         && now < queue.settings.updated_at.plus_ms(window_ms)
@@ -38,12 +41,17 @@ pub(super) async fn find_stored_events(
     options: Options,
     is_refused: &(dyn Fn(&Incoming) -> bool + Sync),
 ) -> Result<BTreeSet<usize>, ServiceError> {
-    let refused = (0..events.len()).filter(|at| events[*at].as_ref().is_ok_and(is_refused));
-    let (refused, mut stored) = (Vec::from_iter(refused), BTreeSet::new());
+    let refused: Vec<_> = (0..events.len())
+        .filter(|position| events[*position].as_ref().is_ok_and(is_refused))
+        .collect();
     if refused.is_empty() {
-        return Ok(stored);
+        return Ok(BTreeSet::new());
     }
-    let unlimited = events.iter().map(|it| it.clone()?.check_size(usize::MAX));
+
+    // Derive each event's key and partition as the earlier attempt did, without the limits.
+    let unlimited = events
+        .iter()
+        .map(|event| event.clone()?.check_size(usize::MAX));
     let request = Request::from_checked(unlimited.collect());
     let sending = Sending {
         messaging,
@@ -53,23 +61,25 @@ pub(super) async fn find_stored_events(
         options,
     };
     let items = sending.items(queue);
-    let item = |at: &usize| match request.slots[*at] {
-        Slot::Passed(index) => Some((*at, &items[index])),
-        Slot::Refused(_) => None,
-    };
-    for chunk in Vec::from_iter(refused.iter().filter_map(item)).chunks(64) {
-        let found = try_join_all(
-            chunk
-                .iter()
-                .map(|(_, it)| sending.find_earlier_event(queue, it)),
-        )
-        .await?;
-        stored.extend(
-            chunk
-                .iter()
-                .zip(found)
-                .filter_map(|((at, _), found)| found.map(|_| *at)),
-        );
+    let refused_items: Vec<_> = refused
+        .iter()
+        .filter_map(|position| match request.slots[*position] {
+            Slot::Passed(index) => Some((*position, &items[index])),
+            Slot::Refused(_) => None,
+        })
+        .collect();
+
+    let mut stored = BTreeSet::new();
+    for chunk in refused_items.chunks(CONCURRENT_LOOKUPS) {
+        let lookups = chunk
+            .iter()
+            .map(|(_, item)| sending.find_earlier_event(queue, item));
+        let results = try_join_all(lookups).await?;
+        for ((position, _), earlier) in chunk.iter().zip(results) {
+            if earlier.is_some() {
+                stored.insert(*position);
+            }
+        }
     }
     Ok(stored)
 }
@@ -107,39 +117,45 @@ impl Sending<'_> {
         queue: &Queue,
         key: DeduplicationKey,
     ) -> GroupResult<Option<Vec<EventResult>>> {
-        let (messaging, scope) = (self.messaging, KeyScope::Queue(queue.id));
-        if let Some(moving) = queue.moving.filter(|it| it.leaves) {
-            let left = messaging
+        let messaging = self.messaging;
+        let scope = KeyScope::Queue(queue.id);
+        if let Some(moving) = queue.moving.filter(|moving| moving.leaves) {
+            let in_old_group = messaging
                 .find_earlier_results(moving.from, scope, key, true)
                 .await?;
-            if !matches!(left, Ok(None)) {
-                return Ok(left);
+            if !matches!(in_old_group, Ok(None)) {
+                return Ok(in_old_group);
             }
         }
+
         messaging
             .find_earlier_results(queue.group, scope, key, false)
             .await
     }
 
+    /// Looks up each event in its partition. Returns `None` if none of the first few is recorded.
     async fn find_earlier_events(
         self,
         queue: &Queue,
         refusal: &ServiceError,
     ) -> Result<Option<Vec<EventResult>>, ServiceError> {
-        let (items, mut found) = (self.items(queue), Vec::new());
-        let (first, rest) = items.split_at(items.len().min(PROBED_EVENTS));
-        for items in [first].into_iter().chain(rest.chunks(64)) {
-            found.extend(
-                try_join_all(items.iter().map(|it| self.find_earlier_event(queue, it))).await?,
-            );
-            if found.iter().all(Option::is_none) {
+        let items = self.items(queue);
+        let (probed, rest) = items.split_at(items.len().min(PROBED_EVENTS));
+        let mut earlier = Vec::new();
+        for chunk in [probed].into_iter().chain(rest.chunks(CONCURRENT_LOOKUPS)) {
+            let lookups = chunk
+                .iter()
+                .map(|item| self.find_earlier_event(queue, item));
+            earlier.extend(try_join_all(lookups).await?);
+            if earlier.iter().all(Option::is_none) {
                 return Ok(None);
             }
         }
+
         let result = |slot: &Slot| EventResult {
             result: match slot {
                 Slot::Refused(refused) => Err(refused.error.clone()),
-                Slot::Passed(at) => found[*at].ok_or_else(|| refusal.clone()),
+                Slot::Passed(index) => earlier[*index].ok_or_else(|| refusal.clone()),
             },
             explained: Vec::new(),
             parked: 0,
@@ -147,27 +163,33 @@ impl Sending<'_> {
         Ok(Some(self.request.slots.iter().map(result).collect()))
     }
 
+    /// Returns the result that a partition has recorded for the event's deduplication key.
     async fn find_earlier_event(
         self,
         queue: &Queue,
         item: &Item,
     ) -> Result<Option<Accepted>, ServiceError> {
-        let Some((once, first)) = item.options.once.zip(item.next) else {
+        let Some((once, first)) = item.options.once.zip(item.next_partition) else {
             return Ok(None);
         };
+
         // During a raise, a later partition may have taken the key.
-        let end = queue
-            .partitioning
-            .raised_from
-            .map_or(first + 1, |_| queue.partition_count());
+        let end = if queue.partitioning.raised_from.is_some() {
+            queue.partition_count()
+        } else {
+            first + 1
+        };
         for index in first..end {
             if let Some(results) = self
                 .find_earlier_in_queue(queue.partition(index), once.key)
                 .await??
             {
-                let accepted = results.into_iter().find_map(|it| it.result.ok());
+                let accepted = results.into_iter().find_map(|event| event.result.ok());
                 let is_duplicate = !item.has_request_key;
-                return Ok(accepted.map(|it| Accepted { is_duplicate, ..it }));
+                return Ok(accepted.map(|accepted| Accepted {
+                    is_duplicate,
+                    ..accepted
+                }));
             }
         }
         Ok(None)

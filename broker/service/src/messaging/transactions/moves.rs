@@ -25,6 +25,7 @@ impl Messaging<'_> {
             after: None,
             limit: limit::PAGE_ITEMS_MAX,
         };
+
         loop {
             let page = self.peek(Principal::BROKER, queue.name.as_str(), request);
             let page = page.await?;
@@ -40,6 +41,7 @@ impl Messaging<'_> {
                     return Err(ServiceError::problem("", "groups_differ", detail));
                 }
             }
+
             if page.next.is_none() {
                 return Ok(());
             }
@@ -67,17 +69,18 @@ fn is_bound_to(catalog: &Catalog, queue: &Queue, holder: &Event, group: GroupId)
         return false;
     }
     let data = holder.data.bytes();
-    let Ok(held) = serde_json::from_slice::<TransactionData<'_>>(&data) else {
+    let Ok(transaction) = serde_json::from_slice::<TransactionData<'_>>(&data) else {
         return false;
     };
+
     let account = queue.name.account().unwrap_or_default();
-    let topics = held
+    let topics = transaction
         .messages
         .iter()
         .filter_map(|message| match &message.to {
             Destination::Topic(name) => Some(catalog.topics.get(&name.full(account))),
             Destination::Queue(_) => None,
         });
-    let groups: Vec<_> = topics.map(|it| it.map(|it| it.topic.group)).collect();
-    !groups.is_empty() && groups.iter().all(|it| *it == Some(group))
+    let groups: Vec<_> = topics.map(|route| Some(route?.topic.group)).collect();
+    !groups.is_empty() && groups.iter().all(|topic_group| *topic_group == Some(group))
 }

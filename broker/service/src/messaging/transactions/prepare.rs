@@ -5,17 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Topic, TopicRoute};
-use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::config::plugin::World;
 use millrace_model::config::queue::Overflow;
 use millrace_model::config::subscription::{Canary, Destination};
-use millrace_model::config::topic::SchemaMode;
+use millrace_model::config::topic::{SchemaMode, TopicConfig};
 use millrace_model::{Data, Event, Refusal, Timestamp, limit};
 use serde_json::value::RawValue;
 
 use super::{KIND, TransactionData, TransactionEvent, check_for_destination, groups_differ};
 use crate::base::lookup;
-
 use crate::messaging::event::expiry_error;
 use crate::{IdempotencyKey, Incoming, Messaging, Options, Principal, ServiceError};
 
@@ -60,21 +58,25 @@ impl Messaging<'_> {
         for (to, _) in &messages {
             self.auth().authorize_for(principal, to.as_ref()).await?;
         }
+
         let delay_ms = u64::from(rules.first_query_seconds) * 1_000;
         let draft = self.draft(&queue, messages).await;
-        let prepared = |sequence, at: Timestamp| Prepared {
+        let prepared = |sequence, prepared_at: Timestamp| Prepared {
             sequence,
-            first_query_at: at.plus_ms(delay_ms),
+            first_query_at: prepared_at.plus_ms(delay_ms),
         };
+
+        // After a rollback, the key leads to the closed transaction, so try keys derived from it.
         let keys = key.into_iter();
-        for key in keys.flat_map(|key| (0..PREPARES_PER_KEY_MAX).map(move |it| key.step(it))) {
+        for key in keys.flat_map(|key| (0..PREPARES_PER_KEY_MAX).map(move |step| key.step(step))) {
             // Try even if the checks failed, since an earlier attempt may have passed them.
             let sequence = self.store(&queue, draft.clone(), delay_ms, Some(key));
             let sequence = sequence.await?;
-            if let Some(at) = self.prepared_at(queue.name.as_str(), sequence).await {
-                return Ok(prepared(sequence, at));
+            if let Some(prepared_at) = self.prepared_at(queue.name.as_str(), sequence).await {
+                return Ok(prepared(sequence, prepared_at));
             }
         }
+
         let sequence = self.store(&queue, Ok(draft?), delay_ms, None).await?;
         Ok(prepared(sequence, self.context.clock().now()))
     }
@@ -87,23 +89,28 @@ impl Messaging<'_> {
     ) -> Result<Draft, ServiceError> {
         let catalog = self.context.fresh().await?;
         let home = lookup::queue(&catalog, queue.name.as_str())?;
-        let (mut held, mut topics) = (Vec::with_capacity(messages.len()), Vec::new());
-        for (at, (to, incoming)) in messages.into_iter().enumerate() {
+
+        let mut events = Vec::with_capacity(messages.len());
+        let mut topics = Vec::new();
+        for (index, (to, incoming)) in messages.into_iter().enumerate() {
             if let Destination::Topic(name) = &to {
                 topics.push(Arc::clone(lookup::topic(&catalog, name.as_str())?));
             }
+
             let stored = self.check_event(&catalog, &to, incoming).await;
-            let stored = stored.map_err(|it| it.below(&format!("/messages/{at}/event")))?;
+            let stored =
+                stored.map_err(|error| error.below(&format!("/messages/{index}/event")))?;
             let text = String::from_utf8(stored.to_vec()).ok();
             let event = text.and_then(|text| RawValue::from_string(text).ok());
             let event = event.ok_or_else(|| ServiceError::bug("an event is stored as JSON"))?;
-            held.push((to, event));
+            events.push((to, event));
         }
+
         if !self.is_balanced() {
             check_groups(&topics, home)?;
         }
-        check_capacity(&catalog, home, &held)?;
-        let holder = holder_event(queue, &held)?;
+        check_capacity(&catalog, home, &events)?;
+        let holder = holder_event(queue, &events)?;
         Ok(Draft { holder, topics })
     }
 
@@ -117,6 +124,7 @@ impl Messaging<'_> {
         let checked = check_for_destination(catalog, to, incoming)?;
         let delay_ms = checked.event.deliver_at();
         let delay_ms = delay_ms.map(|at| at.since(self.context.clock().now()));
+
         let name = match to {
             Destination::Topic(name) => name,
             Destination::Queue(name) => {
@@ -124,18 +132,10 @@ impl Messaging<'_> {
                 return late.map_or(Ok(checked.stored), Err);
             }
         };
+
         let route = lookup::topic(catalog, name.as_str())?;
         let config = &route.topic.settings.config;
-        let is_stage = |it: &PluginBinding| {
-            let version = catalog.plugin(&it.name, &it.version);
-            version.is_some_and(|it| it.description.world != World::Admission)
-        };
-        let canary = config.admission_canary.iter().filter(|it| !it.is_shadow());
-        let mut deciding = config
-            .stages()
-            .iter()
-            .chain(canary.flat_map(Canary::stages));
-        if deciding.any(is_stage) {
+        if has_deciding_stage(catalog, config) {
             let detail = format!(
                 "topic {name} filters or transforms events before they are stored, but a \
                  transaction would store the original: use a subscription's plugin instead"
@@ -146,9 +146,10 @@ impl Messaging<'_> {
             // The rules of the topic apply to the event that the plugin returns.
             return Ok(checked.stored);
         }
+
         let may_be_late = delay_ms.is_some_and(|delay_ms| {
-            let whole = self.context.full_catalog();
-            let queues = whole.reachable(&name.full(self.context.account()));
+            let full_catalog = self.context.full_catalog();
+            let queues = full_catalog.reachable(&name.full(self.context.account()));
             queues.iter().any(|queue| queue.drops_before(delay_ms))
         });
         if may_be_late {
@@ -179,6 +180,7 @@ impl Messaging<'_> {
             Ok(Draft { holder, topics }) => (Ok(Incoming::new(holder)), topics),
             Err(error) => (Err(error.into()), Vec::new()),
         };
+
         let options = Options {
             deduplication: key.map(IdempotencyKey::digests),
             delay_ms: Some(delay_ms),
@@ -189,6 +191,7 @@ impl Messaging<'_> {
         let sent = self
             .send_if(queue, vec![event], options, None, &check)
             .await?;
+
         let result = sent.events().next().map(|(_, event)| event.result.clone());
         let accepted = result.ok_or_else(|| ServiceError::bug("a send has a result"))??;
         Ok(accepted.sequence)
@@ -207,13 +210,31 @@ impl Messaging<'_> {
     }
 }
 
+/// Returns whether a filter or transform plugin decides what the topic stores, in the current
+/// version or in a canary that is no shadow.
+fn has_deciding_stage(catalog: &Catalog, config: &TopicConfig) -> bool {
+    let canary = config
+        .admission_canary
+        .iter()
+        .filter(|canary| !canary.is_shadow());
+    let mut stages = config
+        .stages()
+        .iter()
+        .chain(canary.flat_map(Canary::stages));
+    stages.any(|stage| {
+        let version = catalog.plugin(&stage.name, &stage.version);
+        version.is_some_and(|version| version.description.world != World::Admission)
+    })
+}
+
 /// Refuses topics outside the group in which the queue is, or will be after its move.
 fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), ServiceError> {
-    let target = |it: &Topic| it.moving.map_or(it.group, |moving| moving.to);
+    let target = |topic: &Topic| topic.moving.map_or(topic.group, |moving| moving.to);
     let mut topics = topics.iter().map(|route| &route.topic);
     let Some(first) = topics.next() else {
         return Ok(());
     };
+
     if let Some(other) = topics.find(|topic| target(topic) != target(first)) {
         let detail = format!(
             "topic {} is in group {}, and topic {} in group {}: all topics of a transaction must \
@@ -225,6 +246,7 @@ fn check_groups(topics: &[Arc<TopicRoute>], home: &Queue) -> Result<(), ServiceE
         );
         return Err(ServiceError::problem("", "groups_differ", detail));
     }
+
     if target(first) != home.target() {
         return Err(groups_differ(first, home, home.target()));
     }
@@ -245,20 +267,26 @@ fn check_capacity(
         let queue = lookup::queue(catalog, name.as_str())?;
         let config = &queue.settings.config;
         let refuses = config.overflow != Overflow::DropOldest
-            && queue.partitions().any(|it| it.target() == home.target());
+            && queue
+                .partitions()
+                .any(|partition| partition.target() == home.target());
+
         // All of them may go to one partition.
         let max = config
             .max_entries
-            .map(|it| it.div_ceil(queue.partition_count().into()));
+            .map(|entries| entries.div_ceil(queue.partition_count().into()));
         let count = messages.iter().filter(|(other, _)| other == to).count() as u64;
-        if let Some(max) = max.filter(|max| refuses && count > *max) {
-            let each = if queue.is_partitioned() {
+        if refuses
+            && let Some(max) = max
+            && count > max
+        {
+            let scope = if queue.is_partitioned() {
                 " per partition"
             } else {
                 ""
             };
             let detail = format!(
-                "{count} events are routed to queue {name}, which holds at most {max}{each}: \
+                "{count} events are routed to queue {name}, which holds at most {max}{scope}: \
                  raise its `max_entries`"
             );
             return Err(ServiceError::problem("/messages", "out_of_range", detail));
@@ -282,10 +310,10 @@ fn holder_event(
         to: to.clone(),
         event,
     });
-    let held = TransactionData {
+    let transaction = TransactionData {
         messages: messages.collect(),
     };
-    let data = serde_json::to_vec(&held);
+    let data = serde_json::to_vec(&transaction);
     let data = data.map_err(|_| ServiceError::bug("a transaction is written as JSON"))?;
     Ok(Event {
         id: uuid::Uuid::now_v7().to_string(),
