@@ -61,23 +61,26 @@ impl Schemas {
         if topic.settings.config.schema.is_none() {
             return Ok(None);
         }
-        if let Some(known) = self.known(topic) {
-            return Ok(Some(known));
+        if let Some(schema) = self.cached(topic) {
+            return Ok(Some(schema));
         }
+
         // The whole catalog has full names, and the topics of all accounts.
         let whole = catalog.whole.as_ref();
         let account = owner(topic, whole.map_or(Account::DEFAULT, |whole| whole.account));
         self.evict_deleted(whole.map_or(catalog, |whole| &whole.catalog));
-        let (own, topic) = (self.clone(), Arc::clone(topic));
-        // Boxed: the first event after a change pays for it, and not every one.
-        let compiled = Box::pin(COMPILATIONS.run(account, move || own.compile(&topic))).await;
+
+        // Boxed, so that only the first event after a change pays for this future.
+        let schemas = self.clone();
+        let topic = Arc::clone(topic);
+        let compiled = Box::pin(COMPILATIONS.run(account, move || schemas.compile(&topic))).await;
         let compiled = compiled.ok().flatten();
         compiled
             .map(Some)
             .ok_or_else(|| ServiceError::bug("a stored schema does not compile"))
     }
 
-    fn known(&self, topic: &Topic) -> Option<Arc<Schema>> {
+    fn cached(&self, topic: &Topic) -> Option<Arc<Schema>> {
         let cache = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let (version, schema) = cache.compiled.get(&cache_key(topic))?;
         (*version == topic.settings.version).then(|| Arc::clone(schema))
@@ -85,11 +88,13 @@ impl Schemas {
 
     fn compile(&self, topic: &Topic) -> Option<Arc<Schema>> {
         // A request that was ahead in the lane may have compiled it.
-        if let Some(known) = self.known(topic) {
-            return Some(known);
+        if let Some(schema) = self.cached(topic) {
+            return Some(schema);
         }
         let text = topic.settings.config.schema.as_ref()?.0.clone();
         let schema = Arc::new(Schema::compile(text, Origin::Stored).ok()?);
+
+        // Freeing a large schema takes a while, so it happens outside of the lock.
         let mut cache = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let evicted = cache.insert(topic, Arc::clone(&schema));
         drop(cache);
@@ -103,7 +108,11 @@ impl Schemas {
             let topics = catalog.topics.values();
             let live: BTreeSet<_> = topics.map(|route| route.topic.id).collect();
             cache.compiled.retain(|(id, _), _| live.contains(id));
-            cache.memory = cache.compiled.values().map(|(_, it)| it.memory).sum();
+            cache.memory = cache
+                .compiled
+                .values()
+                .map(|(_, schema)| schema.memory)
+                .sum();
         }
     }
 }
@@ -115,7 +124,10 @@ impl Cache {
         let mut evicted: Vec<_> = self.remove(cache_key(topic)).into_iter().collect();
         self.memory += schema.memory;
         while self.memory > limit::SCHEMA_CACHE_BYTES_MAX {
-            let largest = self.compiled.iter().max_by_key(|(_, (_, it))| it.memory);
+            let largest = self
+                .compiled
+                .iter()
+                .max_by_key(|(_, (_, schema))| schema.memory);
             let Some((&id, _)) = largest else { break };
             evicted.extend(self.remove(id));
         }
@@ -174,7 +186,8 @@ pub(crate) async fn config_problems(
     let check = move || {
         let text = version.description.config_schema.0.clone();
         let schema = Schema::compile(text, Origin::Stored).map_err(|problem| {
-            let (plugin, detail) = (&version.name, problem.detail);
+            let plugin = &version.name;
+            let detail = problem.detail;
             tracing::warn!(%plugin, detail, "a stored config_schema does not compile");
             ServiceError::bug("a stored config_schema does not compile")
         })?;

@@ -19,7 +19,7 @@ const ADDRESS_BYTES_MAX: usize = 260;
 pub const NODE_MAX: u64 = i32::MAX as u64;
 
 impl Admin<'_> {
-    /// Why the node cannot serve: a sentence for each reason; none when it can.
+    /// Returns a sentence for each reason why the node cannot serve; empty if it can.
     #[must_use]
     pub fn unready(self) -> Vec<String> {
         let mut reasons = self.context.log().status().reasons;
@@ -81,6 +81,7 @@ impl Admin<'_> {
         self.auth()
             .authorize(principal, action, Resource::Cluster)
             .await?;
+
         ServiceError::check_range("/node", node, 1, NODE_MAX)?;
         if let MemberChange::Add { address, .. } = &change {
             check_address(address)?;
@@ -95,6 +96,7 @@ impl Admin<'_> {
             );
             return Err(ChangeError::Conflict(detail).into());
         }
+
         self.auth()
             .audit(principal, action, Resource::Cluster)
             .await?;
@@ -119,15 +121,18 @@ impl Admin<'_> {
             Some(LayoutChange::Drain(_)) => &[Action::RemoveMember],
             Some(LayoutChange::CancelDrain(_)) => &[Action::AddMember],
         };
+
         for action in actions.iter().chain(&[Action::Get]) {
             self.auth()
                 .authorize(principal, *action, Resource::Cluster)
                 .await?;
         }
+
         if let Some(LayoutChange::Balance(update)) = &change {
             check_balancing(update)?;
         }
         check_feature(&self.context.log().catalog(), Feature::Layout, "placement")?;
+
         for action in actions {
             self.auth()
                 .audit(principal, *action, Resource::Cluster)
@@ -148,6 +153,7 @@ impl Admin<'_> {
         if context.fresh().await?.recovery.hold.is_none() {
             return Ok(());
         }
+
         let note = CatalogCommand::Note {
             actor: self.auth().actor(principal),
             action: "cluster:end_hold".to_owned(),
@@ -204,8 +210,8 @@ fn check_balancing(update: &BalancingUpdate) -> Result<(), ServiceError> {
     ];
     for (field, value, range) in ranges {
         if let Some(value) = value {
-            let (least, most) = range.into_inner();
-            ServiceError::check_range(field, u64::from(value), u64::from(least), u64::from(most))?;
+            let (min, max) = range.into_inner();
+            ServiceError::check_range(field, u64::from(value), u64::from(min), u64::from(max))?;
         }
     }
     Ok(())

@@ -61,8 +61,7 @@ impl ServiceError {
         Self::Bug
     }
 
-    /// The result of work that the broker does by itself. A panic is an error like any other, so
-    /// that whoever began the work hears of its end.
+    /// Runs background work, and turns a panic into an error, so that its caller gets a result.
     pub(crate) async fn caught<T>(work: impl Future<Output = Result<T, Self>>) -> Result<T, Self> {
         let done = AssertUnwindSafe(work).catch_unwind().await;
         done.unwrap_or_else(|_| Err(Self::bug("a background task panicked")))
@@ -75,10 +74,10 @@ impl ServiceError {
             Self::Problem(problem) => Self::Problems(problem::below(pointer, vec![problem])),
             Self::Problems(problems) => Self::Problems(problem::below(pointer, problems)),
             Self::Configuration(_) => {
-                let mut told = self.to_declined();
-                told.pointer = told.pointer.map(|own| format!("{pointer}{own}"));
-                told.errors = problem::below(pointer, told.errors);
-                Refusal::Declined(Box::new(told)).into()
+                let mut declined = self.to_declined();
+                declined.pointer = declined.pointer.map(|inner| format!("{pointer}{inner}"));
+                declined.errors = problem::below(pointer, declined.errors);
+                Refusal::Declined(Box::new(declined)).into()
             }
             other => other,
         }
@@ -106,11 +105,11 @@ impl ServiceError {
     ///
     /// # Errors
     /// `out_of_range`.
-    pub fn check_range(pointer: &str, value: u64, least: u64, most: u64) -> Result<(), Self> {
-        if (least..=most).contains(&value) {
+    pub fn check_range(pointer: &str, value: u64, min: u64, max: u64) -> Result<(), Self> {
+        if (min..=max).contains(&value) {
             return Ok(());
         }
-        let detail = format!("must be {least} to {most}, got {value}");
+        let detail = format!("must be {min} to {max}, got {value}");
         Err(Self::Problems(vec![Problem::new(
             pointer,
             "out_of_range",
@@ -144,37 +143,41 @@ impl ServiceError {
         }
     }
 
-    /// The whole of it in words: what a client is told, and what is remembered under a key.
+    /// Returns the error as a client gets it, and as it is recorded under an idempotency key.
     #[must_use]
     pub fn to_declined(&self) -> Declined {
-        let mut told = Declined {
+        let mut declined = Declined {
             code: self.code().to_owned(),
             detail: problem::excerpt(self.to_string()),
             pointer: None,
             errors: Vec::new(),
         };
+
         match self {
             Self::Refused(Refusal::Declined(declined)) => return (**declined).clone(),
             Self::Problem(problem) | Self::Later(problem, _) => {
-                told.pointer = Some(problem.pointer.clone());
+                declined.pointer = Some(problem.pointer.clone());
             }
-            Self::Problems(problems) => told.errors.clone_from(problems),
-            Self::Rejected(Rejection::ByAdmission(problem)) => told.errors.push(problem.clone()),
+            Self::Problems(problems) => declined.errors.clone_from(problems),
+            Self::Rejected(Rejection::ByAdmission(problem)) => {
+                declined.errors.push(problem.clone());
+            }
             Self::Configuration(ConfigureError::Refused(problems)) if !problems.is_empty() => {
-                told.errors = in_plugin_config(problems.clone());
-                told.detail.clone_from(&told.errors[0].detail);
+                declined.errors = in_plugin_config(problems.clone());
+                declined.detail.clone_from(&declined.errors[0].detail);
             }
             Self::Configuration(ConfigureError::Refused(_) | ConfigureError::Failed(_)) => {
-                told.pointer = Some(PLUGIN_CONFIG.to_owned());
+                declined.pointer = Some(PLUGIN_CONFIG.to_owned());
             }
             _ => {}
         }
-        told.errors.truncate(limit::PROBLEMS_MAX);
-        if let Some(first) = told.errors.first() {
-            told.pointer = Some(first.pointer.clone());
+
+        declined.errors.truncate(limit::PROBLEMS_MAX);
+        if let Some(first) = declined.errors.first() {
+            declined.pointer = Some(first.pointer.clone());
         }
-        told.pointer = told.pointer.filter(|pointer| !pointer.is_empty());
-        told
+        declined.pointer = declined.pointer.filter(|pointer| !pointer.is_empty());
+        declined
     }
 
     /// Moves the pointers of an error about a plugin from `/plugin` to `place`, where the request
@@ -187,15 +190,16 @@ impl ServiceError {
         if !has_pointers || place == "/plugin" {
             return self;
         }
-        let mut told = self.to_declined();
-        let errors = told.errors.iter_mut().map(|error| &mut error.pointer);
-        for pointer in told.pointer.iter_mut().chain(errors) {
+
+        let mut declined = self.to_declined();
+        let errors = declined.errors.iter_mut().map(|error| &mut error.pointer);
+        for pointer in declined.pointer.iter_mut().chain(errors) {
             let rest = pointer.strip_prefix("/plugin");
             if let Some(rest) = rest.filter(|rest| rest.is_empty() || rest.starts_with('/')) {
                 *pointer = format!("{place}{rest}");
             }
         }
-        Refusal::Declined(Box::new(told)).into()
+        Refusal::Declined(Box::new(declined)).into()
     }
 }
 

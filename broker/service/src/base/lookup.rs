@@ -58,11 +58,11 @@ impl Span<'_> {
             Bound::Included(self.prefix)
         };
         let rest = map.range::<_, str>((start, Bound::Unbounded));
-        let found = rest.take_while(|(name, _)| name.as_str().starts_with(self.prefix));
-        let found = found
+        rest.take_while(|(name, _)| name.as_str().starts_with(self.prefix))
             .filter(|(_, value)| !is_hidden(value))
-            .take(self.limit as usize + 1);
-        found.map(|(_, value)| value.clone()).collect()
+            .take(self.limit as usize + 1)
+            .map(|(_, value)| value.clone())
+            .collect()
     }
 }
 
@@ -70,8 +70,8 @@ pub(crate) fn topic<'a>(
     catalog: &'a Catalog,
     name: &str,
 ) -> Result<&'a Arc<TopicRoute>, ServiceError> {
-    let found = catalog.topics.get(name);
-    found.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
+    let route = catalog.topics.get(name);
+    route.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
 }
 
 /// Looks up a topic that accepts events, which a dormant one does not.
@@ -79,16 +79,16 @@ pub(crate) fn live_topic<'a>(
     catalog: &'a Catalog,
     name: &str,
 ) -> Result<&'a Arc<TopicRoute>, ServiceError> {
-    let found = catalog
+    let route = catalog
         .topics
         .get(name)
         .filter(|route| !route.topic.is_dormant());
-    found.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
+    route.ok_or_else(|| missing("topic", name, Refusal::TopicNotFound))
 }
 
 pub(crate) fn queue<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Arc<Queue>, ServiceError> {
-    let found = catalog.queues.get(name);
-    found.ok_or_else(|| missing("queue", name, |name| Refusal::QueueNotFound(name.into())))
+    let queue = catalog.queues.get(name);
+    queue.ok_or_else(|| missing("queue", name, |name| Refusal::QueueNotFound(name.into())))
 }
 
 /// The name of a subscription, which is unique only within its topic.

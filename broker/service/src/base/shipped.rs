@@ -59,10 +59,13 @@ impl ShippedPlugin {
 
     /// Whether someone who wrote `name` may have meant this plugin.
     pub(crate) fn resembles(&self, name: &str) -> bool {
-        let (own, name) = (self.version.name.as_str(), name.to_ascii_lowercase());
+        let shipped = self.version.name.as_str();
+        let name = name.to_ascii_lowercase();
+
         // Every short name is within two edits of `jq`.
-        let typos = TYPOS_MAX.min(own.len() / 4);
-        strsim::damerau_levenshtein(own, &name) <= typos || own.split('-').any(|word| word == name)
+        let typos = TYPOS_MAX.min(shipped.len() / 4);
+        strsim::damerau_levenshtein(shipped, &name) <= typos
+            || shipped.split('-').any(|word| word == name)
     }
 }
 

@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// What was not used of a rate may be made up for within this time, unless somebody says otherwise.
+/// By default, the unused rate of this much time may be spent in a burst.
 const BURST: Duration = Duration::from_millis(100);
 
-/// A limit of events a second, or none.
+/// An optional limit of events per second.
 #[derive(Debug)]
 pub struct Pace {
     /// The time between two events.
     interval: Option<Duration>,
-    /// When the next one may go.
+    /// The time up to which the rate is used up.
     next: Instant,
     /// How much unused time may be saved up for a burst.
     burst: Duration,
 }
 
 impl Pace {
-    /// At most so many a second.
+    /// Creates a limit of `per_second` events; `None` is no limit.
     #[must_use]
     pub fn new(per_second: Option<f64>) -> Self {
         Self {
@@ -29,9 +29,10 @@ impl Pace {
         }
     }
 
-    /// At most so many a second, with a burst of the same number.
+    /// Creates a limit of `per_second` events, with a burst of the same number.
     pub(crate) fn of_seconds(per_second: u32) -> Self {
-        let (now, burst) = (Instant::now(), Duration::from_secs(1));
+        let now = Instant::now();
+        let burst = Duration::from_secs(1);
         Self {
             next: now.checked_sub(burst).unwrap_or(now),
             burst,
@@ -39,30 +40,30 @@ impl Pace {
         }
     }
 
-    /// When one may go.
+    /// Returns when the rate has accumulated one whole event.
     pub(crate) fn next(&self) -> Instant {
         self.next + self.interval.unwrap_or_default()
     }
 
-    /// Ready when one may go.
+    /// Waits until the earlier events are paid for, so that one more may pass in advance.
     pub async fn ready(&self) {
         if self.interval.is_some() {
             sleep_until(self.next).await;
         }
     }
 
-    /// How many may go now, at least one: asked when [`Pace::ready`].
+    /// Returns how many events may pass now, which is at least one. Call it after [`Pace::ready`].
     #[must_use]
     pub fn allowance(&self) -> u32 {
         let Some(interval) = self.interval else {
             return u32::MAX;
         };
         let unused = self.next.elapsed().min(self.burst);
-        let more = unused.as_nanos() / interval.as_nanos().max(1);
-        u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1)
+        let saved = unused.as_nanos() / interval.as_nanos().max(1);
+        u32::try_from(saved).unwrap_or(u32::MAX).saturating_add(1)
     }
 
-    /// So many went. They may be more than there was room for: then the next ones wait longer.
+    /// Counts events that have passed. If they exceed the allowance, the next ones wait longer.
     pub fn spend(&mut self, count: u32) {
         if let Some(interval) = self.interval {
             let now = Instant::now();
@@ -71,7 +72,7 @@ impl Pace {
         }
     }
 
-    /// Undoes `spend` for so many that did not go after all.
+    /// Undoes `spend` for events that did not pass after all.
     pub(crate) fn refund(&mut self, count: u32) {
         let unused = self.interval.unwrap_or_default() * count;
         self.next = self.next.checked_sub(unused).unwrap_or(self.next);

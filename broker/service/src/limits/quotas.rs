@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::{Pace, ServiceError};
 
-/// Each time the node counts so many more holders, it forgets the idle ones.
+/// The node forgets idle holders each time their number reaches a multiple of this.
 const SWEEP_EVERY: usize = 1_024;
 
 /// Whose limits a request counts against.
@@ -24,7 +24,8 @@ pub(crate) enum Holder {
     User(Name),
     /// A user who works in this other account.
     Collaborator(Name, Account),
-    /// All users of an account, wherever they ask: nobody can use up the limits of another account.
+    /// All users of an account, in whichever account they work. So nobody can use up the limits of
+    /// another account.
     Account(Account),
 }
 
@@ -32,7 +33,9 @@ impl fmt::Display for Holder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::User(name) => write!(f, "user {name}"),
-            Self::Collaborator(name, there) => write!(f, "collaborator {name} of account {there}"),
+            Self::Collaborator(name, account) => {
+                write!(f, "collaborator {name} of account {account}")
+            }
             Self::Account(account) => write!(f, "account {account}"),
         }
     }
@@ -41,20 +44,30 @@ impl fmt::Display for Holder {
 /// The limits that count for a request, each with its holder.
 pub(crate) type Limited = Vec<(Holder, RequestLimits)>;
 
-/// The limits of a user who asks in the account `there`. Allocates nothing if there are none.
-pub(crate) fn of(catalog: &Catalog, user: &Name, there: Account) -> Limited {
+/// Returns the limits of a user who makes a request in `account`: the user's own, those as a
+/// collaborator there, and those of the user's home account. Allocates nothing if there are none.
+pub(crate) fn of(catalog: &Catalog, user: &Name, account: Account) -> Limited {
     let home = user.account().unwrap_or_default();
-    let own = catalog.users.get(user).map(|it| it.settings.config.limits);
-    let guest = (there != home).then(|| {
+    let mut limited = Vec::new();
+
+    if let Some(entry) = catalog.users.get(user)
+        && !entry.settings.config.limits.is_unlimited()
+    {
+        limited.push((Holder::User(user.clone()), entry.settings.config.limits));
+    }
+
+    if account != home {
         let name = CollaboratorConfig::name_of(home, Account::split(user.as_str()).1);
-        let entry = catalog.collaborators.get(&*there.full(&name))?;
-        Some(entry.settings.config.0.limits)
-    });
-    let set = |limits: Option<RequestLimits>| limits.filter(|it| !it.is_unlimited());
-    let own = set(own).map(|it| (Holder::User(user.clone()), it));
-    let guest = set(guest.flatten()).map(|it| (Holder::Collaborator(user.clone(), there), it));
-    let shared = of_account(catalog, home);
-    [own, guest, shared].into_iter().flatten().collect()
+        if let Some(entry) = catalog.collaborators.get(&*account.full(&name))
+            && !entry.settings.config.0.limits.is_unlimited()
+        {
+            let holder = Holder::Collaborator(user.clone(), account);
+            limited.push((holder, entry.settings.config.0.limits));
+        }
+    }
+
+    limited.extend(of_account(catalog, home));
+    limited
 }
 
 /// The limits that all requests of an account share, if it has any.
@@ -78,7 +91,7 @@ struct Usage {
     connections: u32,
 }
 
-/// A limit a second with its pace, from the first use on.
+/// A limit per second and its pace; `None` until the limit is first checked.
 #[derive(Debug, Default)]
 struct Rate(Option<(u32, Pace)>);
 
@@ -89,7 +102,7 @@ pub(crate) struct InFlightRequest {
     limited: Limited,
 }
 
-/// A connection of a client. It counts for each holder who has asked over it, until it is dropped.
+/// A client's connection. Until it is dropped, it counts for each holder that has used it.
 #[derive(Debug, Default)]
 pub struct ClientConnection {
     counted: Mutex<Vec<(Arc<Quotas>, Holder)>>,
@@ -98,8 +111,8 @@ pub struct ClientConnection {
 }
 
 impl Quotas {
-    /// Counts a request against all of its limits, or against none: a user who is past the own
-    /// limit takes nothing from the other users of the account.
+    /// Counts a request against all of its limits, or against none, so that a user who is over the
+    /// user's limit takes nothing from the other users of the account.
     ///
     /// # Errors
     /// `rate_limited`, `quota_exceeded`.
@@ -108,19 +121,25 @@ impl Quotas {
         limited: Limited,
         connection: &ClientConnection,
     ) -> Result<InFlightRequest, ServiceError> {
+        // The connection counts once for each holder, at that holder's first request.
         let mut counted = lock(&connection.counted);
-        let is_new = |holder: &Holder| counted.iter().all(|(_, known)| known != holder);
-        let new: Vec<_> = limited.iter().filter(|it| is_new(&it.0)).collect();
+        let is_new = |holder: &Holder| counted.iter().all(|(_, other)| other != holder);
+        let new_holders: Vec<_> = limited
+            .iter()
+            .filter(|(holder, _)| is_new(holder))
+            .collect();
+
         let mut used = lock(&self.0);
-        for (holder, limits) in &new {
+        for (holder, limits) in &new_holders {
             let open = used.of(holder).connections;
             let checked = check_quota(holder, "connections", open, limits.connections);
             checked.inspect_err(|_| connection.refuse())?;
         }
-        for (holder, _) in new {
+        for (holder, _) in new_holders {
             used.of(holder).connections += 1;
             counted.push((Arc::clone(self), holder.clone()));
         }
+
         used.begin(&limited)?;
         let quotas = Arc::clone(self);
         Ok(InFlightRequest { quotas, limited })
@@ -132,9 +151,12 @@ impl Quotas {
         catalog: &Catalog,
         account: Account,
     ) -> InFlightRequest {
-        let limits = catalog.account(account).map(|it| it.limits.of_requests());
-        let limits = limits.filter(|it| it.bytes_per_second.is_some());
-        let limited = Vec::from_iter(limits.map(|it| (Holder::Account(account), it)));
+        let limits = catalog
+            .account(account)
+            .map(|account| account.limits.of_requests());
+        let limits = limits.filter(|limits| limits.bytes_per_second.is_some());
+        let limited = Vec::from_iter(limits.map(|limits| (Holder::Account(account), limits)));
+
         for (holder, _) in &limited {
             lock(&self.0).of(holder).in_flight += 1;
         }
@@ -151,14 +173,16 @@ impl UsageByHolder {
         self.0.entry(holder.clone()).or_default()
     }
 
+    /// Counts the start of a request for all its holders, unless one of them is at a limit.
     fn begin(&mut self, limited: &Limited) -> Result<(), ServiceError> {
         for (holder, limits) in limited {
             let usage = self.of(holder);
-            let most = limits.requests_in_flight;
-            check_quota(holder, "requests_in_flight", usage.in_flight, most)?;
-            let most = limits.requests_per_second;
-            usage.requests.check(holder, "requests_per_second", most)?;
+            let max = limits.requests_in_flight;
+            check_quota(holder, "requests_in_flight", usage.in_flight, max)?;
+            let max = limits.requests_per_second;
+            usage.requests.check(holder, "requests_per_second", max)?;
         }
+
         for (holder, _) in limited {
             let usage = self.of(holder);
             usage.in_flight += 1;
@@ -183,24 +207,26 @@ impl Usage {
 impl Rate {
     fn wait(&self) -> Duration {
         let next = self.0.as_ref().map(|(_, pace)| pace.next());
-        next.map_or(Duration::ZERO, |it| it.duration_since(Instant::now()))
+        next.map_or(Duration::ZERO, |next| next.duration_since(Instant::now()))
     }
 
-    /// Refuses whoever is ahead of the limit. A changed limit counts from now on.
+    /// Refuses a holder that has exceeded the rate. A changed limit starts with a new pace.
     fn check(
         &mut self,
         holder: &Holder,
         field: &str,
-        most: Option<u32>,
+        max: Option<u32>,
     ) -> Result<(), ServiceError> {
-        if self.0.as_ref().map(|(known, _)| *known) != most {
-            self.0 = most.map(|most| (most, Pace::of_seconds(most)));
+        if self.0.as_ref().map(|(current, _)| *current) != max {
+            self.0 = max.map(|max| (max, Pace::of_seconds(max)));
         }
+
         let wait = self.wait();
-        let Some(most) = most.filter(|_| !wait.is_zero()) else {
+        let Some(max) = max else { return Ok(()) };
+        if wait.is_zero() {
             return Ok(());
-        };
-        let detail = format!("`{field}` of {holder} is {most} per node: reduce the rate");
+        }
+        let detail = format!("`{field}` of {holder} is {max} per node: reduce the rate");
         let problem = Problem::new("", "rate_limited", detail);
         Err(ServiceError::Later(problem, wait))
     }
@@ -216,12 +242,12 @@ fn check_quota(
     holder: &Holder,
     field: &str,
     used: u32,
-    most: Option<u32>,
+    max: Option<u32>,
 ) -> Result<(), ServiceError> {
-    let Some(most) = most.filter(|most| used >= *most) else {
+    let Some(max) = max.filter(|max| used >= *max) else {
         return Ok(());
     };
-    let detail = format!("`{field}` of {holder} is {most} per node, and all are in use");
+    let detail = format!("`{field}` of {holder} is {max} per node, and all are in use");
     Err(ServiceError::problem("", "quota_exceeded", detail))
 }
 
@@ -236,6 +262,7 @@ impl InFlightRequest {
             let rate = &mut used.of(holder).bytes;
             rate.check(holder, "bytes_per_second", limits.bytes_per_second)?;
         }
+
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         for (holder, _) in &self.limited {
             used.of(holder).bytes.spend(bytes);
@@ -254,13 +281,13 @@ impl Drop for InFlightRequest {
 }
 
 impl ClientConnection {
-    /// Whether the connection was one too many. Its protocol closes it behind the refusal.
+    /// Whether the connection exceeded a quota. Its protocol closes it after the error response.
     #[must_use]
     pub fn is_refused(&self) -> bool {
         self.is_refused.load(Ordering::Relaxed)
     }
 
-    /// Ready when the connection was one too many. One task may wait for this.
+    /// Completes when the connection exceeds a quota. Only one task may wait for this.
     pub async fn refused(&self) {
         self.refusal.notified().await;
     }

@@ -15,7 +15,7 @@ use receives::{ReceiveLimit, Reservation};
 /// With more limits than this in use, the node forgets those that delay nobody at the moment.
 const PACES_MAX: usize = 10_000;
 
-/// A thing with a rate limit.
+/// A resource with a rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Limited {
     /// Events that are published to a topic.
@@ -32,8 +32,8 @@ pub(crate) struct Rates {
 }
 
 impl Rates {
-    /// Counts events that come in, if there is a limit. One request may go past it; the next ones
-    /// wait for that much longer.
+    /// Counts incoming events, if there is a limit. One request may exceed it; the next ones wait
+    /// correspondingly longer.
     ///
     /// # Errors
     /// `rate_limited`.
@@ -46,17 +46,21 @@ impl Rates {
         let Some(per_second) = per_second else {
             return Ok(());
         };
+
         let mut paces = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
         if paces.len() >= PACES_MAX {
             let now = Instant::now();
             paces.retain(|_, (_, pace)| pace.next() > now);
         }
-        let fresh = || (per_second, Pace::of_seconds(per_second));
-        let known = paces.entry(limited).or_insert_with(fresh);
-        if known.0 != per_second {
-            *known = fresh();
+
+        // A changed limit starts with a new pace.
+        let new_entry = || (per_second, Pace::of_seconds(per_second));
+        let entry = paces.entry(limited).or_insert_with(new_entry);
+        if entry.0 != per_second {
+            *entry = new_entry();
         }
-        let pace = &mut known.1;
+        let (_, pace) = entry;
+
         let wait = pace.next().saturating_duration_since(Instant::now());
         if !wait.is_zero() {
             let detail =
@@ -93,12 +97,13 @@ impl Rates {
         if limits.len() >= PACES_MAX {
             limits.retain(|_, limit| Arc::strong_count(limit) > 1 || limit.is_exhausted());
         }
-        let fresh = || Arc::new(ReceiveLimit::new(per_second));
-        let known = limits.entry(queue).or_insert_with(fresh);
-        if known.per_second != per_second {
-            *known = fresh();
+
+        let new_limit = || Arc::new(ReceiveLimit::new(per_second));
+        let limit = limits.entry(queue).or_insert_with(new_limit);
+        if limit.per_second != per_second {
+            *limit = new_limit();
         }
-        Arc::clone(known)
+        Arc::clone(limit)
     }
 }
 

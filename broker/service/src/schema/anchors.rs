@@ -22,42 +22,55 @@ struct Declarations {
     bases: BTreeMap<String, String>,
     /// The subschema of each id, and of each anchor as `BASE#NAME`; `None` if there are two.
     targets: BTreeMap<String, Option<String>>,
-    /// Each `$ref`, with its base.
-    references: Vec<(String, String, String)>,
+    references: Vec<Reference>,
+}
+
+/// A `$ref`.
+struct Reference {
+    /// The subschema that contains it.
+    pointer: String,
+    /// The base URI of that subschema.
+    base: String,
+    /// Its value.
+    to: String,
 }
 
 /// Rewrites the references that lead into `schema` itself, and removes the embedded ids. Others
 /// stay, so that the next check refuses them.
 pub(super) fn rewrite(schema: &mut Value) {
     let draft = schema["$schema"].as_str().map(str::to_owned);
-    let id = match draft.as_deref().map(Draft::from_schema_uri) {
+    let id_keyword = match draft.as_deref().map(Draft::from_schema_uri) {
         Some(Draft::Draft4) => "id",
         _ => "$id",
     };
-    let mut found = Declarations::default();
+
+    let mut declarations = Declarations::default();
     find(schema, "", false, &mut |keywords, pointer| {
-        found.add(keywords, pointer, id);
+        declarations.add(keywords, pointer, id_keyword);
         None
     });
-    let resolved = found
-        .references
-        .iter()
-        .map(|(pointer, base, to)| (pointer, found.resolve(base, to), to));
-    let exists = |target: &String| schema.pointer(target).is_some();
-    let resolved =
-        Vec::from_iter(resolved.map(|(pointer, target, to)| (pointer, target.filter(exists), to)));
-    if let Some((pointer, _, to)) = resolved.iter().find(|it| it.1.is_none()) {
-        // Only this one is left wrong, so that the error names it.
-        let others = resolved.iter().filter(|it| it.0 != *pointer);
-        others.for_each(|it| set_reference(schema, it.0, "#"));
-        return set_reference(schema, pointer, to.trim_start_matches("#/"));
+
+    // Resolve all references before changing any.
+    let references = &declarations.references;
+    let mut targets = Vec::new();
+    for reference in references {
+        match declarations.resolve(&reference.base, &reference.to) {
+            Some(target) if schema.pointer(&target).is_some() => targets.push(target),
+            _ => return isolate_invalid(schema, references, reference),
+        }
     }
-    for (pointer, target, _) in resolved {
-        set_reference(schema, pointer, &fragment(&target.unwrap_or_default()));
+    for (reference, target) in references.iter().zip(targets) {
+        set_reference(schema, &reference.pointer, &fragment(&target));
     }
-    for pointer in found.bases.keys().filter(|it| !it.is_empty()) {
+
+    // The pointers start at the root, so no subschema may change the base.
+    for pointer in declarations
+        .bases
+        .keys()
+        .filter(|pointer| !pointer.is_empty())
+    {
         if let Some(Value::Object(keywords)) = schema.pointer_mut(pointer) {
-            keywords.remove(id);
+            keywords.remove(id_keyword);
             if keywords.get("$schema").and_then(Value::as_str) == draft.as_deref() {
                 keywords.remove("$schema");
             }
@@ -65,34 +78,62 @@ pub(super) fn rewrite(schema: &mut Value) {
     }
 }
 
+/// Leaves `invalid` as the only reference that the next check refuses, so that the error names it.
+fn isolate_invalid(schema: &mut Value, references: &[Reference], invalid: &Reference) {
+    for other in references {
+        if other.pointer != invalid.pointer {
+            set_reference(schema, &other.pointer, "#");
+        }
+    }
+    set_reference(
+        schema,
+        &invalid.pointer,
+        invalid.to.trim_start_matches("#/"),
+    );
+}
+
 impl Declarations {
-    fn add(&mut self, keywords: &Map<String, Value>, pointer: &str, id: &str) {
+    /// Records the id, the anchors and the reference of the subschema at `pointer`.
+    fn add(&mut self, keywords: &Map<String, Value>, pointer: &str, id_keyword: &str) {
         let text = |keyword: &str| keywords.get(keyword).and_then(Value::as_str);
-        let mut parents = pointer.rmatch_indices('/').map(|(at, _)| &pointer[..at]);
-        let inherited = parents.find_map(|it| self.bases.get(it));
+
+        // The base is that of the nearest ancestor with an id, changed by the subschema's own id.
+        let mut ancestors = pointer.rmatch_indices('/').map(|(end, _)| &pointer[..end]);
+        let inherited = ancestors.find_map(|ancestor| self.bases.get(ancestor));
         let mut base = inherited.map_or(ROOT, String::as_str).to_owned();
-        let (own, old_anchor) = split(text(id).unwrap_or(""));
-        if !own.is_empty() || pointer.is_empty() {
-            base = join(&base, own).unwrap_or(base);
+        let (id, id_fragment) = split(text(id_keyword).unwrap_or(""));
+        if !id.is_empty() || pointer.is_empty() {
+            base = join(&base, id).unwrap_or(base);
             self.bases.insert(pointer.to_owned(), base.clone());
             self.declare(base.clone(), pointer);
         }
-        let anchors = [text("$anchor"), text("$dynamicAnchor"), Some(old_anchor)];
-        for anchor in anchors.into_iter().flatten().filter(|it| !it.is_empty()) {
+
+        // Older drafts declare an anchor as the fragment of an id.
+        let anchors = [text("$anchor"), text("$dynamicAnchor"), Some(id_fragment)];
+        for anchor in anchors
+            .into_iter()
+            .flatten()
+            .filter(|anchor| !anchor.is_empty())
+        {
             self.declare(format!("{base}#{anchor}"), pointer);
         }
+
         if let Some(to) = text("$ref") {
-            self.references
-                .push((pointer.to_owned(), base, to.to_owned()));
+            self.references.push(Reference {
+                pointer: pointer.to_owned(),
+                base,
+                to: to.to_owned(),
+            });
         }
     }
 
+    /// Records that `uri` names the subschema at `pointer`. A URI that names two names none.
     fn declare(&mut self, uri: String, pointer: &str) {
         let target = self
             .targets
             .entry(uri)
             .or_insert_with(|| Some(pointer.to_owned()));
-        target.take_if(|it| it != pointer);
+        target.take_if(|earlier| earlier != pointer);
     }
 
     /// The JSON Pointer that a reference leads to.
@@ -115,7 +156,7 @@ fn join(base: &str, relative: &str) -> Option<String> {
         return Some(base.to_owned());
     }
     let joined = uri::resolve_against(&uri::from_str(base).ok()?.borrow(), relative).ok()?;
-    Some(joined.into_string()).filter(|it| it.len() <= URI_BYTES_MAX)
+    Some(joined.into_string()).filter(|uri| uri.len() <= URI_BYTES_MAX)
 }
 
 fn set_reference(schema: &mut Value, pointer: &str, to: &str) {

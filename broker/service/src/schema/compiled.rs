@@ -25,11 +25,11 @@ const PROBLEMS_BYTES_MAX: usize = 8 * 1024;
 
 /// Data of one request up to this size, in bytes, is checked inline. More is checked off the
 /// threads that serve connections.
-const HERE_BYTES_MAX: usize = 32 * 1024;
+const INLINE_BYTES_MAX: usize = 32 * 1024;
 
 /// The same limit for the product of data bytes and schema weight, which bounds the work of a
 /// check.
-const HERE_WORK_MAX: usize = 1 << 23;
+const INLINE_WORK_MAX: usize = 1 << 23;
 
 /// Up to this product for a whole request, a schema cannot look at data too often, and its looks
 /// are not counted.
@@ -108,6 +108,47 @@ impl Budget {
     }
 }
 
+/// What the keywords of a schema reveal about the cost of a check.
+#[derive(Default)]
+struct KeywordStats {
+    /// Whether a few bytes of data can take long.
+    is_slow: bool,
+    has_unique_items: bool,
+    /// The number of [`READING_KEYWORDS`].
+    readers: usize,
+    /// The number of places at which a pattern is matched.
+    pattern_uses: usize,
+}
+
+impl KeywordStats {
+    /// Adds the keywords of one subschema.
+    fn add(&mut self, keywords: &Map<String, Value>) {
+        self.is_slow |= may_take_long(keywords);
+        self.has_unique_items |= keywords.contains_key("uniqueItems");
+        self.readers += READING_KEYWORDS
+            .iter()
+            .filter(|keyword| keywords.contains_key(**keyword))
+            .count();
+
+        if keywords.contains_key("pattern") {
+            self.pattern_uses += 1;
+        }
+        let name_patterns = keywords.get("patternProperties").and_then(Value::as_object);
+        self.pattern_uses += name_patterns.map_or(0, Map::len);
+    }
+
+    /// Returns [`Schema::weight`] for a schema without references; `None` if a pattern backtracks.
+    fn weight(&self, schema: &Value, patterns: &BTreeMap<String, Pattern>) -> Option<usize> {
+        let mut heaviest = 0;
+        for pattern in patterns.values() {
+            heaviest = pattern.weight()?.max(heaviest);
+        }
+
+        let pattern_weight = heaviest.saturating_mul(self.pattern_uses);
+        Some(pattern_weight.saturating_add(schema.to_string().len() + 128 * self.readers))
+    }
+}
+
 impl Schema {
     /// Checks that a new schema compiles on every node of a cluster with this format.
     ///
@@ -115,6 +156,7 @@ impl Schema {
     /// Those of [`Schema::compile`].
     pub(super) fn check_new(schema: &Value, format: FormatVersion) -> Result<(), Problem> {
         let compiled = Self::compile(schema.clone(), Origin::New)?;
+
         if !format.has(Feature::SchemaAnchors) {
             references::check(schema).map_err(|mut problem| {
                 let needed = Feature::SchemaAnchors.since();
@@ -125,6 +167,8 @@ impl Schema {
                 problem
             })?;
         }
+
+        // Nodes of an older format compile the patterns without rewriting them.
         if format.has(Feature::EcmaPatterns) || compiled.originals.is_empty() {
             return Ok(());
         }
@@ -146,40 +190,40 @@ impl Schema {
     /// What is wrong with it, with a pointer into the schema.
     pub(super) fn compile(mut schema: Value, origin: Origin) -> Result<Self, Problem> {
         let originals = ecma::rewrite(&mut schema);
-        let (mut is_slow, mut has_unique_items, mut readers, mut pattern_uses) =
-            (false, false, 0, 0);
-        let mut look = |keywords: &Map<String, Value>, pointer: &str| {
-            is_slow |= may_take_long(keywords);
-            has_unique_items |= keywords.contains_key("uniqueItems");
-            readers += READING_KEYWORDS
-                .iter()
-                .filter(|it| keywords.contains_key(**it))
-                .count();
-            let named = keywords.get("patternProperties").and_then(Value::as_object);
-            pattern_uses +=
-                usize::from(keywords.contains_key("pattern")) + named.map_or(0, Map::len);
+
+        let mut stats = KeywordStats::default();
+        let mut visit = |keywords: &Map<String, Value>, pointer: &str| {
+            stats.add(keywords);
             unknown_draft(keywords, pointer)
         };
-        if let Some(problem) = find(&schema, "", false, &mut look) {
+        if let Some(problem) = find(&schema, "", false, &mut visit) {
             return Err(problem);
         }
+
+        // The estimates follow only JSON Pointers, so other references are rewritten as such.
         let has_references = references::check(&schema).or_else(|_| {
             super::anchors::rewrite(&mut schema);
             references::check(&schema)
         })?;
+
+        // Refuse an expensive schema before the validator compiles it.
         let Footprint {
             memory,
             mut patterns,
             excess,
         } = Footprint::of(&schema);
-        if let Some(detail) = excess.as_ref().filter(|_| origin == Origin::New) {
+        if origin == Origin::New
+            && let Some(detail) = &excess
+        {
             return Err(Problem::new("", INVALID, detail));
         }
+
         let validator = pattern::validator(&schema, BACKTRACKS_MAX).map_err(|error| {
-            let why = pattern::explain(&error).unwrap_or_else(|| error.masked().to_string());
-            let detail = format!("the schema cannot be used: {why}");
+            let reason = pattern::explain(&error).unwrap_or_else(|| error.masked().to_string());
+            let detail = format!("the schema cannot be used: {reason}");
             Problem::new(error.instance_path().as_str(), INVALID, detail)
         })?;
+
         // `null` has no children to descend into, so a reference cycle shows up as too many looks.
         let counter = Counter::new(&schema, &patterns, DOCUMENT_LOOKS_MAX);
         if has_references && origin == Origin::New && counter.looks(&Value::Null).is_none() {
@@ -187,18 +231,15 @@ impl Schema {
                           in the data";
             return Err(Problem::new("", INVALID, detail));
         }
+
         for (source, pattern) in &mut patterns {
             pattern.prepare(source);
         }
-        let heaviest = patterns
-            .values()
-            .try_fold(0, |most, it| Some(it.weight()?.max(most)));
-        let weight = heaviest
-            .filter(|_| !has_references && excess.is_none())
-            .map(|heaviest: usize| {
-                let patterns = heaviest.saturating_mul(pattern_uses);
-                patterns.saturating_add(schema.to_string().len() + 128 * readers)
-            });
+        let weight = if has_references || excess.is_some() {
+            None
+        } else {
+            stats.weight(&schema, &patterns)
+        };
         Ok(Self {
             validator,
             memory: memory.min(limit::SCHEMA_MEMORY_BYTES_MAX) + keywords::memory(&schema),
@@ -206,19 +247,19 @@ impl Schema {
             originals,
             patterns,
             weight,
-            has_unique_items,
-            is_slow,
+            has_unique_items: stats.has_unique_items,
+            is_slow: stats.is_slow,
         })
     }
 
     /// Whether data of this size is checked fast enough for a thread that serves connections.
     pub(crate) fn is_quick(&self, bytes: usize) -> bool {
-        let most = if self.has_unique_items {
+        let bytes_max = if self.has_unique_items {
             SURE_UNIQUE_BYTES_MAX
         } else {
-            HERE_BYTES_MAX
+            INLINE_BYTES_MAX
         };
-        !self.is_slow && bytes <= most && self.work(bytes) <= HERE_WORK_MAX
+        !self.is_slow && bytes <= bytes_max && self.work(bytes) <= INLINE_WORK_MAX
     }
 
     /// What is wrong with the data of an event; pointers are from `/data` on.
@@ -229,64 +270,68 @@ impl Schema {
             return vec![Problem::new("/data", VIOLATION, detail)];
         };
         let bytes = event.data.bytes().len();
-        let all = bytes <= DATA_WITH_ALL_ERRORS_BYTES_MAX;
-        problem::below("/data", self.violations(&data, bytes, all, budget))
+        let report_all = bytes <= DATA_WITH_ALL_ERRORS_BYTES_MAX;
+        problem::below("/data", self.violations(&data, bytes, report_all, budget))
     }
 
-    /// What is wrong with `value`, which has so many bytes; pointers are into it. `all` asks for
-    /// more than the first problem.
+    /// Returns the problems of `value`, whose text has `bytes`, with pointers into it. Without
+    /// `report_all`, returns only the first.
     pub(crate) fn violations(
         &self,
         value: &Value,
         bytes: usize,
-        all: bool,
+        report_all: bool,
         budget: &mut Budget,
     ) -> Vec<Problem> {
-        let whole = |detail: &str| vec![Problem::new("", VIOLATION, detail)];
-        // The share of its own bytes is never taken from a document by the others of its request.
-        let (own, shared) = (BYTE_LOOKS_MAX * bytes, budget.left.min(DOCUMENT_LOOKS_MAX));
-        let counter = || Counter::new(&self.text, &self.patterns, own + shared);
+        let at_root = |detail: &str| vec![Problem::new("", VIOLATION, detail)];
+
+        // A document always gets the looks for its own bytes, whatever the others have used.
+        let own_looks = BYTE_LOOKS_MAX * bytes;
+        let shared_looks = budget.left.min(DOCUMENT_LOOKS_MAX);
+        let counter = || Counter::new(&self.text, &self.patterns, own_looks + shared_looks);
         if !self.is_sure(bytes, budget.request_bytes) {
             let looks = counter().looks(value);
-            budget.left -= looks.map_or(shared, |looks| looks.saturating_sub(own));
+            budget.left -= looks.map_or(shared_looks, |looks| looks.saturating_sub(own_looks));
             if looks.is_none() {
-                return whole(
+                return at_root(
                     "validating this data takes too many steps, or the schema's references nest \
                      too deeply: use less data, fewer levels, fewer events per request, or a \
                      simpler schema",
                 );
             }
         }
+
         if self.validator.is_valid(value) {
             return Vec::new();
         }
         match counter().affordable(value) {
             ErrorDetail::None => {
-                whole("violates the schema; finding the exact location would take too many steps")
+                at_root("violates the schema; finding the exact location would take too many steps")
             }
-            affordable => self.errors(value, all && affordable == ErrorDetail::All),
+            affordable => self.errors(value, report_all && affordable == ErrorDetail::All),
         }
     }
 
     /// Whether the size of a document alone shows that its check is within the budget.
     fn is_sure(&self, bytes: usize, request_bytes: usize) -> bool {
         let is_light = self.work(1) <= SURE_WEIGHT_MAX;
-        self.work(if is_light { bytes } else { request_bytes }) <= SURE_WORK_MAX
+        let counted_bytes = if is_light { bytes } else { request_bytes };
+        self.work(counted_bytes) <= SURE_WORK_MAX
             && (!self.has_unique_items || bytes <= SURE_UNIQUE_BYTES_MAX)
     }
 
-    /// The most that the schema can do with data of so many bytes.
+    /// Returns an upper bound for the work of checking `bytes` of data.
     fn work(&self, bytes: usize) -> usize {
         self.weight
             .map_or(usize::MAX, |weight| weight.saturating_mul(bytes))
     }
 
-    fn errors(&self, value: &Value, all: bool) -> Vec<Problem> {
+    fn errors(&self, value: &Value, report_all: bool) -> Vec<Problem> {
         let problem = |error: &jsonschema::ValidationError<'_>| {
             let pointer = error.instance_path().as_str();
             Problem::new(pointer, VIOLATION, self.detail(error))
         };
-        if !all {
+        if !report_all {
             return self
                 .validator
                 .validate(value)
@@ -295,7 +340,9 @@ impl Schema {
                 .map(problem)
                 .collect();
         }
-        let (mut problems, mut bytes) = (Vec::new(), 0);
+
+        let mut problems = Vec::new();
+        let mut bytes = 0;
         for error in self.validator.iter_errors(value).take(limit::PROBLEMS_MAX) {
             let problem = problem(&error);
             bytes += problem.pointer.len() + problem.detail.len();
@@ -316,10 +363,11 @@ impl Schema {
         {
             detail = detail.replace(pattern.as_str(), original);
         }
-        let place = error.schema_path().as_str().strip_suffix("/pattern");
-        let keywords = place.and_then(|place| self.text.pointer(place));
-        let description = keywords.and_then(|it| it.get("description")?.as_str());
-        match description.filter(|it| it.len() <= DESCRIPTION_BYTES_MAX) {
+
+        let location = error.schema_path().as_str().strip_suffix("/pattern");
+        let keywords = location.and_then(|location| self.text.pointer(location));
+        let description = keywords.and_then(|keywords| keywords.get("description")?.as_str());
+        match description.filter(|text| text.len() <= DESCRIPTION_BYTES_MAX) {
             Some(description) => format!("{detail}: {description}"),
             None => detail,
         }
@@ -329,11 +377,13 @@ impl Schema {
 /// Whether keywords can take long over a few bytes: references multiply, and patterns backtrack.
 fn may_take_long(keywords: &Map<String, Value>) -> bool {
     let mut slow = ["$ref", "pattern", "patternProperties"].iter();
-    let has_pattern = keywords.get("format").is_some_and(|it| it == "regex");
-    has_pattern || slow.any(|it| keywords.contains_key(*it))
+    let has_pattern = keywords
+        .get("format")
+        .is_some_and(|format| format == "regex");
+    has_pattern || slow.any(|keyword| keywords.contains_key(*keyword))
 }
 
-/// A `$schema` that names no draft that is known: rules that are read by another draft would be
+/// Refuses a `$schema` that names an unknown draft. Under another draft, some of its rules would be
 /// ignored.
 fn unknown_draft(keywords: &Map<String, Value>, pointer: &str) -> Option<Problem> {
     let uri = keywords.get("$schema")?.as_str()?;

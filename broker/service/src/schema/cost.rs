@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::keywords::{memory, target};
 use super::pattern::Pattern;
 
-/// The deepest nesting of subschemas during a check. A stack has room for twice as many.
+/// The deepest nesting of subschemas during a check. A stack can hold twice as many.
 const DEPTH_MAX: usize = 500;
 
 /// How many property names or `enum` values count as one look.
@@ -75,16 +75,16 @@ impl Position {
 }
 
 impl<'s> Counter<'s> {
-    /// A counter that gives up after `most` looks.
+    /// Creates a counter that gives up after `looks_max` looks.
     pub(super) fn new(
         schema: &'s Value,
         patterns: &'s BTreeMap<String, Pattern>,
-        most: usize,
+        looks_max: usize,
     ) -> Self {
         Self {
             schema,
             patterns,
-            left: most,
+            left: looks_max,
             errors: None,
             unique: BTreeMap::new(),
         }
@@ -92,9 +92,9 @@ impl<'s> Counter<'s> {
 
     /// The looks at `data`; `None` if there are too many, or they are nested too deeply.
     pub(super) fn looks(mut self, data: &Value) -> Option<usize> {
-        let most = self.left;
+        let looks_max = self.left;
         self.look(self.schema, data, Position::default())?;
-        Some(most - self.left)
+        Some(looks_max - self.left)
     }
 
     /// Which errors can be collected for `data`.
@@ -110,24 +110,29 @@ impl<'s> Counter<'s> {
         }
     }
 
-    fn look(&mut self, schema: &'s Value, data: &Value, mut at: Position) -> Option<()> {
-        at.depth += 1;
-        if at.depth > DEPTH_MAX {
+    /// Counts the application of a subschema to `data`. Like the other counting methods, returns
+    /// `None` when a limit is exceeded.
+    fn look(&mut self, schema: &'s Value, data: &Value, mut position: Position) -> Option<()> {
+        position.depth += 1;
+        if position.depth > DEPTH_MAX {
             return None;
         }
+
         self.spend(1 + len(schema) / NAMES)?;
         let Value::Object(keywords) = schema else {
-            return self.error(data, at, || 0);
+            return self.error(data, position, || 0);
         };
+
+        // The `unevaluated…` keywords repeat the work of their neighbours.
         let mut unevaluated = ["unevaluatedItems", "unevaluatedProperties"].iter();
-        // These look again at what others have looked at.
-        let looks_twice = unevaluated.any(|it| keywords.contains_key(*it));
-        for _ in 0..=usize::from(looks_twice) {
-            for (keyword, part) in keywords {
-                self.assertion(keyword, part, data)?;
-                self.applicator(keyword, part, data, at)?;
+        let looks_twice = unevaluated.any(|keyword| keywords.contains_key(*keyword));
+        let passes = if looks_twice { 2 } else { 1 };
+        for _ in 0..passes {
+            for (keyword, operand) in keywords {
+                self.assertion(keyword, operand, data)?;
+                self.applicator(keyword, operand, data, position)?;
                 if self.errors.is_some() {
-                    self.errors_of(keyword, part, data, at)?;
+                    self.errors_of(keyword, operand, data, position)?;
                 }
             }
         }
@@ -135,24 +140,24 @@ impl<'s> Counter<'s> {
     }
 
     /// Counts a keyword whose own work grows with the data or with its operand.
-    fn assertion(&mut self, keyword: &str, part: &Value, data: &Value) -> Option<()> {
+    fn assertion(&mut self, keyword: &str, operand: &Value, data: &Value) -> Option<()> {
         let looks = match (keyword, data) {
-            ("pattern", Value::String(text)) => self.matching(part.as_str().unwrap_or(""), text),
+            ("pattern", Value::String(text)) => self.matching(operand.as_str().unwrap_or(""), text),
             ("minLength" | "maxLength", Value::String(text)) => text.len() / LOOK_BYTES,
             ("format" | "contentEncoding" | "contentMediaType", Value::String(text)) => {
                 text.len() / 4
             }
-            ("const" | "enum", Value::Array(_) | Value::Object(_)) => memory(part) / LOOK_BYTES,
+            ("const" | "enum", Value::Array(_) | Value::Object(_)) => memory(operand) / LOOK_BYTES,
             ("const", Value::String(text)) => text.len() / LOOK_BYTES,
             ("enum", Value::String(text)) => {
-                len(part) / NAMES + len(part) * (text.len() / LOOK_BYTES)
+                len(operand) / NAMES + len(operand) * (text.len() / LOOK_BYTES)
             }
-            ("enum", _) => len(part) / NAMES,
-            ("uniqueItems", Value::Array(items)) if *part == true => self.unique(items)?,
+            ("enum", _) => len(operand) / NAMES,
+            ("uniqueItems", Value::Array(items)) if *operand == true => self.unique(items)?,
             // The remainder is exact, so its digits grow with the exponents.
-            ("multipleOf", Value::Number(_)) => exponent(part) + exponent(data),
+            ("multipleOf", Value::Number(_)) => exponent(operand) + exponent(data),
             ("required" | "dependentRequired" | "dependencies", Value::Object(_)) => {
-                memory(part) / (LOOK_BYTES / 2)
+                memory(operand) / (LOOK_BYTES / 2)
             }
             _ => return Some(()),
         };
@@ -163,27 +168,26 @@ impl<'s> Counter<'s> {
     fn applicator(
         &mut self,
         keyword: &str,
-        part: &'s Value,
+        operand: &'s Value,
         data: &Value,
-        at: Position,
+        position: Position,
     ) -> Option<()> {
         match (keyword, data) {
             ("$ref", _) => {
-                let reference = part.as_str()?;
+                let reference = operand.as_str()?;
                 self.spend(reference.len() / 64)?;
-                self.look(target(self.schema, reference)?, data, at)
+                self.look(target(self.schema, reference)?, data, position)
             }
-            ("anyOf" | "oneOf", _) => self.each(
-                part,
-                data,
-                Position {
+            ("anyOf" | "oneOf", _) => {
+                let nested = Position {
                     is_nested: true,
-                    ..at
-                },
-            ),
-            ("allOf" | "if" | "then" | "else" | "not", _) => self.each(part, data, at),
+                    ..position
+                };
+                self.each(operand, data, nested)
+            }
+            ("allOf" | "if" | "then" | "else" | "not", _) => self.each(operand, data, position),
             ("dependentSchemas" | "dependencies", Value::Object(_)) => {
-                members(part).try_for_each(|(_, part)| self.each(part, data, at))
+                members(operand).try_for_each(|(_, subschema)| self.each(subschema, data, position))
             }
             (
                 "properties"
@@ -192,19 +196,21 @@ impl<'s> Counter<'s> {
                 | "propertyNames"
                 | "unevaluatedProperties",
                 Value::Object(object),
-            ) => self.object(keyword, part, object, at),
+            ) => self.object(keyword, operand, object, position),
             (
                 "items" | "prefixItems" | "additionalItems" | "unevaluatedItems" | "contains",
                 Value::Array(items),
             ) => {
-                let at = at.child("index");
-                match part {
-                    // One for each place.
-                    Value::Array(parts) => {
-                        let mut pairs = parts.iter().zip(items);
-                        pairs.try_for_each(|(part, item)| self.look(part, item, at))
+                let position = position.child("index");
+                match operand {
+                    // A list has one subschema for each index.
+                    Value::Array(subschemas) => {
+                        let mut pairs = subschemas.iter().zip(items);
+                        pairs.try_for_each(|(subschema, item)| self.look(subschema, item, position))
                     }
-                    part => items.iter().try_for_each(|item| self.look(part, item, at)),
+                    subschema => items
+                        .iter()
+                        .try_for_each(|item| self.look(subschema, item, position)),
                 }
             }
             _ => Some(()),
@@ -215,41 +221,46 @@ impl<'s> Counter<'s> {
     fn object(
         &mut self,
         keyword: &str,
-        part: &'s Value,
+        operand: &'s Value,
         object: &Map<String, Value>,
-        at: Position,
+        position: Position,
     ) -> Option<()> {
-        self.spend(len(part) / NAMES + object.len() / 4)?;
+        self.spend(len(operand) / NAMES + object.len() / 4)?;
         for (name, value) in object {
             self.spend(name.len() / LOOK_BYTES)?;
-            let at = at.child(name);
+            let position = position.child(name);
             match keyword {
-                "properties" => part
-                    .get(name)
-                    .map_or(Some(()), |it| self.look(it, value, at))?,
-                "patternProperties" => {
-                    for (source, part) in members(part) {
-                        self.spend(self.matching(source, name))?;
-                        self.look(part, value, at)?;
+                "properties" => {
+                    if let Some(subschema) = operand.get(name) {
+                        self.look(subschema, value, position)?;
                     }
                 }
-                "propertyNames" => self.look(part, &Value::from(name.as_str()), at)?,
+                "patternProperties" => {
+                    for (source, subschema) in members(operand) {
+                        self.spend(self.matching(source, name))?;
+                        self.look(subschema, value, position)?;
+                    }
+                }
+                "propertyNames" => self.look(operand, &Value::from(name.as_str()), position)?,
                 // `false` gives one error for all members, which `errors_of` counts.
-                _ if part.is_boolean() => self.spend(1)?,
-                _ => self.look(part, value, at)?,
+                _ if operand.is_boolean() => self.spend(1)?,
+                _ => self.look(operand, value, position)?,
             }
         }
         Some(())
     }
 
     /// Counts one subschema, or a list of them.
-    fn each(&mut self, part: &'s Value, data: &Value, at: Position) -> Option<()> {
-        match part {
-            Value::Array(parts) => parts.iter().try_for_each(|part| self.look(part, data, at)),
-            part => self.look(part, data, at),
+    fn each(&mut self, operand: &'s Value, data: &Value, position: Position) -> Option<()> {
+        match operand {
+            Value::Array(subschemas) => subschemas
+                .iter()
+                .try_for_each(|subschema| self.look(subschema, data, position)),
+            subschema => self.look(subschema, data, position),
         }
     }
 
+    /// Returns the looks of matching the pattern `source` against `text`.
     fn matching(&self, source: &str, text: &str) -> usize {
         // The estimate of a stored schema over the limits can lack patterns.
         let pattern = self.patterns.get(source);
@@ -262,10 +273,12 @@ impl<'s> Counter<'s> {
         if let Some(looks) = self.unique.get(&items.as_ptr()) {
             return Some(*looks);
         }
+
         let mut looks = 0;
         let mut buckets = BTreeMap::<u64, Vec<&Value>>::new();
         for item in items {
-            let (mut hasher, size) = (DefaultHasher::new(), 1 + memory(item) / 64);
+            let size = 1 + memory(item) / 64;
+            let mut hasher = DefaultHasher::new();
             hash_leaves(item, &mut hasher);
             let bucket = buckets.entry(hasher.finish()).or_default();
             looks += size * (1 + bucket.len());
@@ -277,6 +290,7 @@ impl<'s> Counter<'s> {
             }
             bucket.push(item);
         }
+
         if !items.is_empty() {
             self.unique.insert(items.as_ptr(), looks);
         }
@@ -284,22 +298,29 @@ impl<'s> Counter<'s> {
     }
 
     /// Counts the errors that a keyword could give.
-    fn errors_of(&mut self, keyword: &str, part: &Value, data: &Value, at: Position) -> Option<()> {
+    fn errors_of(
+        &mut self,
+        keyword: &str,
+        operand: &Value,
+        data: &Value,
+        position: Position,
+    ) -> Option<()> {
         match (keyword, data) {
             ("required" | "dependentRequired" | "dependencies", Value::Object(object)) => {
-                let lists = members(part).map(|(_, names)| names).chain([part]);
+                let lists = members(operand).map(|(_, names)| names).chain([operand]);
                 let names = lists.filter_map(Value::as_array).flatten();
                 let mut missing = names
                     .filter_map(Value::as_str)
-                    .filter(|it| !object.contains_key(*it));
-                missing.try_for_each(|name| self.error(data, at, || name.len()))
+                    .filter(|name| !object.contains_key(*name));
+                missing.try_for_each(|name| self.error(data, position, || name.len()))
             }
-            ("type", _) if *part == type_of(data) => Some(()),
-            ("const" | "not" | "pattern", _) => self.error(data, at, || memory(part)),
-            ("additionalProperties" | "unevaluatedProperties", Value::Object(object)) => {
-                self.error(data, at, || object.keys().map(|name| 32 + name.len()).sum())
-            }
-            ("unevaluatedItems", Value::Array(_)) => self.error(data, at, || memory(data)),
+            ("type", _) if *operand == type_of(data) => Some(()),
+            ("const" | "not" | "pattern", _) => self.error(data, position, || memory(operand)),
+            ("additionalProperties" | "unevaluatedProperties", Value::Object(object)) => self
+                .error(data, position, || {
+                    object.keys().map(|name| 32 + name.len()).sum()
+                }),
+            ("unevaluatedItems", Value::Array(_)) => self.error(data, position, || memory(data)),
             ("minProperties" | "maxProperties", Value::Object(_))
             | (
                 "minItems" | "maxItems" | "uniqueItems" | "contains" | "additionalItems",
@@ -313,21 +334,27 @@ impl<'s> Counter<'s> {
                 "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf",
                 Value::Number(_),
             )
-            | ("type" | "enum" | "anyOf" | "oneOf", _) => self.error(data, at, || 0),
+            | ("type" | "enum" | "anyOf" | "oneOf", _) => self.error(data, position, || 0),
             _ => Some(()),
         }
     }
 
-    /// Counts one error that has so many more bytes.
-    fn error(&mut self, data: &Value, at: Position, more: impl FnOnce() -> usize) -> Option<()> {
+    /// Counts the memory of one error, if errors are counted. `extra_bytes` sizes what it copies.
+    fn error(
+        &mut self,
+        data: &Value,
+        position: Position,
+        extra_bytes: impl FnOnce() -> usize,
+    ) -> Option<()> {
         let Some(errors) = &mut self.errors else {
             return Some(());
         };
-        let bytes = ERROR_BYTES + at.pointer_bytes + 16 * at.depth;
-        if at.is_nested {
-            errors.nested += bytes + more() + memory(data);
+
+        let bytes = ERROR_BYTES + position.pointer_bytes + 16 * position.depth;
+        if position.is_nested {
+            errors.nested += bytes + extra_bytes() + memory(data);
         } else if errors.plain <= ERRORS_BYTES_MAX {
-            errors.plain += bytes + more();
+            errors.plain += bytes + extra_bytes();
         }
         (errors.nested <= ERRORS_BYTES_MAX).then_some(())
     }
@@ -343,7 +370,10 @@ fn hash_leaves(value: &Value, hasher: &mut DefaultHasher) {
         Value::Null => 0_u8.hash(hasher),
         Value::Bool(value) => value.hash(hasher),
         // Adding zero turns -0 into 0.
-        Value::Number(number) => number.as_f64().map(|it| (it + 0.0).to_bits()).hash(hasher),
+        Value::Number(number) => number
+            .as_f64()
+            .map(|real| (real + 0.0).to_bits())
+            .hash(hasher),
         Value::String(text) => text.hash(hasher),
         Value::Array(items) => items.iter().for_each(|item| hash_leaves(item, hasher)),
         Value::Object(members) => {
@@ -357,7 +387,9 @@ fn hash_leaves(value: &Value, hasher: &mut DefaultHasher) {
 
 /// The magnitude of a number's decimal exponent; 0 for an integer of 64 bits.
 fn exponent(number: &Value) -> usize {
-    let real = number.as_f64().filter(|it| number.is_f64() && *it != 0.0);
+    let real = number
+        .as_f64()
+        .filter(|real| number.is_f64() && *real != 0.0);
     real.map_or(0, |real| 1 + real.abs().log10().abs() as usize)
 }
 

@@ -19,23 +19,31 @@ pub(super) fn rewrite(schema: &mut Value) -> Originals {
 fn walk(schema: &mut Value, is_map: bool, originals: &mut Originals) {
     let members = match schema {
         Value::Object(members) => members,
-        Value::Array(items) => return items.iter_mut().for_each(|it| walk(it, false, originals)),
+        Value::Array(items) => {
+            return items
+                .iter_mut()
+                .for_each(|item| walk(item, false, originals));
+        }
         _ => return,
     };
+
     for (name, value) in members {
-        let is = |keywords: &[&str]| !is_map && keywords.contains(&name.as_str());
-        if is(&DATA_KEYWORDS) {
+        let is_one_of = |keywords: &[&str]| !is_map && keywords.contains(&name.as_str());
+        if is_one_of(&DATA_KEYWORDS) {
             continue;
         }
-        walk(value, is(&MAPS), originals);
+        walk(value, is_one_of(&MAPS), originals);
         match value {
-            Value::String(source) if is(&["pattern"]) => *source = recorded(source, originals),
-            Value::Object(named) if is(&["patternProperties"]) => rename(named, originals),
+            Value::String(source) if is_one_of(&["pattern"]) => {
+                *source = recorded(source, originals);
+            }
+            Value::Object(named) if is_one_of(&["patternProperties"]) => rename(named, originals),
             _ => {}
         }
     }
 }
 
+/// Rewrites the patterns that are the names of `patternProperties`.
 fn rename(named: &mut Map<String, Value>, originals: &mut Originals) {
     // Two spellings of one pattern become one name, and both subschemas apply.
     let mut renamed: BTreeMap<String, Vec<Value>> = BTreeMap::new();
@@ -43,16 +51,17 @@ fn rename(named: &mut Map<String, Value>, originals: &mut Originals) {
         let name = recorded(&source, originals);
         renamed.entry(name).or_default().push(subschema);
     }
-    for (name, mut all) in renamed {
-        let subschema = if all.len() == 1 {
-            all.remove(0)
+    for (name, mut subschemas) in renamed {
+        let subschema = if subschemas.len() == 1 {
+            subschemas.remove(0)
         } else {
-            json!({ "allOf": all })
+            json!({ "allOf": subschemas })
         };
         named.insert(name, subschema);
     }
 }
 
+/// Returns the rewritten pattern, and records its original if they differ.
 fn recorded(source: &str, originals: &mut Originals) -> String {
     let rewritten = pattern(source);
     if rewritten != source {
@@ -64,13 +73,15 @@ fn recorded(source: &str, originals: &mut Originals) -> String {
 /// The pattern without `[^]`, `[]`, `[\b]`, `\0` and escaped surrogate pairs.
 fn pattern(source: &str) -> String {
     let mut rewritten = String::with_capacity(source.len());
-    let (mut rest, mut in_class) = (source, false);
+    let mut rest = source;
+    let mut in_class = false;
     while let Some(first) = rest.chars().next() {
         if let Some((replacement, after)) = construct(rest, in_class) {
             rewritten.push_str(&replacement);
             rest = after;
             continue;
         }
+
         match first {
             // Other dialects write `[^]]` for "not a bracket". The validator reads it so, and
             // ECMA-262 forbids the stray bracket.
@@ -78,6 +89,7 @@ fn pattern(source: &str) -> String {
             '[' | ']' => in_class = first == '[',
             _ => {}
         }
+
         let mut characters = rest.chars();
         let length = if first == '\\' { 2 } else { 1 };
         rewritten.extend(characters.by_ref().take(length));
@@ -98,10 +110,12 @@ fn construct(rest: &str, in_class: bool) -> Option<(String, &str)> {
             return Some(((*replacement).to_owned(), after));
         }
     }
+
     if let Some(after) = rest.strip_prefix(r"\0") {
-        let is_octal = after.starts_with(|it: char| it.is_ascii_digit());
+        let is_octal = after.starts_with(|next: char| next.is_ascii_digit());
         return (!is_octal).then(|| (r"\x00".to_owned(), after));
     }
+
     let (high, after) = code_unit(rest).filter(|(unit, _)| (0xd800..0xdc00).contains(unit))?;
     let (low, after) = code_unit(after)?;
     Some((String::from_utf16(&[high, low]).ok()?, after))

@@ -42,7 +42,7 @@ impl Footprint {
             pending: Vec::new(),
             expanding: Vec::new(),
         };
-        let excess = walk.all().err();
+        let excess = walk.count_all().err();
         Self {
             excess,
             ..walk.footprint
@@ -78,10 +78,14 @@ struct Walk<'s> {
 }
 
 impl<'s> Walk<'s> {
-    fn all(&mut self) -> Result<(), String> {
+    /// Counts the root, and then the target of each distinct reference.
+    fn count_all(&mut self) -> Result<(), String> {
         let root = Location { bytes: 0, depth: 0 };
         self.subschema(self.root, root)?;
-        let id = ["$id", "id"].iter().find_map(|it| self.root[it].as_str());
+
+        let id = ["$id", "id"]
+            .iter()
+            .find_map(|keyword| self.root[keyword].as_str());
         let base = root.child(id.unwrap_or_default());
         while let Some(reference) = self.pending.pop() {
             if let Some(target) = target(self.root, reference) {
@@ -92,34 +96,41 @@ impl<'s> Walk<'s> {
     }
 
     /// Counts a subschema, or a list of them.
-    fn subschema(&mut self, schema: &'s Value, mut at: Location) -> Result<(), String> {
-        self.node(at)?;
+    fn subschema(&mut self, schema: &'s Value, mut location: Location) -> Result<(), String> {
+        self.node(location)?;
         let keywords = match schema {
             Value::Object(keywords) => keywords,
             Value::Array(items) => {
                 return items
                     .iter()
-                    .try_for_each(|it| self.subschema(it, at.child("0")));
+                    .try_for_each(|item| self.subschema(item, location.child("0")));
             }
             Value::String(text) => return self.add(text.len()),
             _ => return Ok(()),
         };
+
         let ids = ["$id", "id"]
             .iter()
-            .filter_map(|it| keywords.get(*it)?.as_str());
-        at.bytes += ids.map(str::len).sum::<usize>();
+            .filter_map(|keyword| keywords.get(*keyword)?.as_str());
+        location.bytes += ids.map(str::len).sum::<usize>();
+
         for (keyword, value) in keywords {
-            self.keyword(keyword, value, at.child(keyword))?;
+            self.keyword(keyword, value, location.child(keyword))?;
         }
         for keyword in ["unevaluatedItems", "unevaluatedProperties"] {
             if keywords.contains_key(keyword) {
-                self.expand(keywords, at)?;
+                self.expand(keywords, location)?;
             }
         }
         Ok(())
     }
 
-    fn keyword(&mut self, keyword: &str, value: &'s Value, at: Location) -> Result<(), String> {
+    fn keyword(
+        &mut self,
+        keyword: &str,
+        value: &'s Value,
+        location: Location,
+    ) -> Result<(), String> {
         match (keyword, value) {
             // Definitions are compiled only through references.
             ("$defs" | "definitions", _) => Ok(()),
@@ -127,37 +138,44 @@ impl<'s> Walk<'s> {
                 if self.references.insert(reference) {
                     self.pending.push(reference);
                 }
-                self.node(at.child(reference))
+                self.node(location.child(reference))
             }
             ("pattern", Value::String(source)) => {
                 self.pattern(source)?;
-                self.node(at.child(source))
+                self.node(location.child(source))
             }
             (_, Value::Object(members)) if MAPS.contains(&keyword) => {
                 members.iter().try_for_each(|(name, member)| {
                     if keyword == "patternProperties" {
                         self.pattern(name)?;
                     }
-                    self.subschema(member, at.child(name))
+                    self.subschema(member, location.child(name))
                 })
             }
             _ if DATA_KEYWORDS.contains(&keyword) => {
-                self.node(at)?;
+                self.node(location)?;
                 self.add(super::keywords::memory(value))
             }
-            _ => self.subschema(value, at),
+            _ => self.subschema(value, location),
         }
     }
 
     /// Counts the copies that the validator compiles to learn which members or items the
     /// neighbours of an `unevaluated…` keyword cover.
-    fn expand(&mut self, keywords: &'s Map<String, Value>, at: Location) -> Result<(), String> {
-        self.node(at)?;
+    fn expand(
+        &mut self,
+        keywords: &'s Map<String, Value>,
+        location: Location,
+    ) -> Result<(), String> {
+        self.node(location)?;
         for (keyword, value) in keywords {
-            let (keyword, at) = (keyword.as_str(), at.child(keyword));
+            let keyword = keyword.as_str();
+            let location = location.child(keyword);
+
+            // Count what the keyword itself adds, or else find its subschemas for the same value.
             let branches: Vec<&Value> = match (keyword, value) {
                 ("$ref", Value::String(reference)) => {
-                    self.expand_reference(reference, at)?;
+                    self.expand_reference(reference, location)?;
                     continue;
                 }
                 ("properties", Value::Object(members)) => {
@@ -175,7 +193,7 @@ impl<'s> Walk<'s> {
                     | "unevaluatedProperties",
                     _,
                 ) => {
-                    self.keyword(keyword, value, at)?;
+                    self.keyword(keyword, value, location)?;
                     continue;
                 }
                 _ => {
@@ -183,44 +201,53 @@ impl<'s> Walk<'s> {
                     continue;
                 }
             };
+
             for branch in branches {
-                self.subschema(branch, at)?;
+                self.subschema(branch, location)?;
                 if let Value::Object(keywords) = branch {
-                    self.expand(keywords, at)?;
+                    self.expand(keywords, location)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn expand_reference(&mut self, reference: &'s str, at: Location) -> Result<(), String> {
+    fn expand_reference(&mut self, reference: &'s str, location: Location) -> Result<(), String> {
         self.add(reference.len())?;
         let keywords = target(self.root, reference).and_then(Value::as_object);
-        let Some(keywords) = keywords.filter(|_| !self.expanding.contains(&reference)) else {
+        let Some(keywords) = keywords else {
             return Ok(());
         };
+        // A cycle is not followed again.
+        if self.expanding.contains(&reference) {
+            return Ok(());
+        }
+
         self.expanding.push(reference);
-        self.expand(keywords, at)?;
+        self.expand(keywords, location)?;
         self.expanding.pop();
         Ok(())
     }
 
     fn pattern(&mut self, source: &str) -> Result<(), String> {
-        let (most, bytes) = (limit::SCHEMA_PATTERN_BYTES_MAX, source.len());
-        if bytes > most {
+        let max = limit::SCHEMA_PATTERN_BYTES_MAX;
+        let bytes = source.len();
+        if bytes > max {
             return Err(format!(
-                "a pattern must have at most {most} bytes, got {bytes}"
+                "a pattern must have at most {max} bytes, got {bytes}"
             ));
         }
         if self.footprint.patterns.contains_key(source) {
             return Ok(());
         }
-        let most = limit::SCHEMA_PATTERNS_MAX;
-        if self.footprint.patterns.len() == most {
+
+        let max = limit::SCHEMA_PATTERNS_MAX;
+        if self.footprint.patterns.len() == max {
             return Err(format!(
-                "a schema must have at most {most} distinct patterns"
+                "a schema must have at most {max} distinct patterns"
             ));
         }
+
         // The pattern is parsed again for each control escape.
         self.add(source.matches("\\c").count() * bytes * 16)?;
         let pattern = Pattern::estimate(source);
@@ -229,22 +256,22 @@ impl<'s> Walk<'s> {
         Ok(())
     }
 
-    fn node(&mut self, at: Location) -> Result<(), String> {
-        if at.depth > DEPTH_MAX {
+    fn node(&mut self, location: Location) -> Result<(), String> {
+        if location.depth > DEPTH_MAX {
             return Err(format!(
                 "references beside `unevaluatedProperties` or `unevaluatedItems` must nest at \
-                 most {DEPTH_MAX} levels deep"
+                 max {DEPTH_MAX} levels deep"
             ));
         }
-        self.add(NODE_BYTES + 2 * at.bytes)
+        self.add(NODE_BYTES + 2 * location.bytes)
     }
 
     fn add(&mut self, bytes: usize) -> Result<(), String> {
-        let most = limit::SCHEMA_MEMORY_BYTES_MAX;
+        let max = limit::SCHEMA_MEMORY_BYTES_MAX;
         self.footprint.memory = self.footprint.memory.saturating_add(bytes);
-        if self.footprint.memory > most {
+        if self.footprint.memory > max {
             return Err(format!(
-                "the compiled schema would take more than {most} bytes: use shorter names, fewer \
+                "the compiled schema would take more than {max} bytes: use shorter names, fewer \
                  subschemas, or patterns with smaller repetition counts"
             ));
         }

@@ -20,36 +20,37 @@ pub(super) const MAPS: [&str; 6] = [
     "properties",
 ];
 
-/// Finds a problem in the keywords of a subschema, which stands at a pointer.
+/// Checks the keywords of the subschema at a JSON Pointer.
 pub(super) type Look<'l> = dyn FnMut(&Map<String, Value>, &str) -> Option<Problem> + 'l;
 
-/// The first problem that `look` finds. The schema stands at `pointer`, and may be a map of
-/// subschemas.
+/// Calls `visit` for each subschema, and returns the first problem that it finds. `schema` is at
+/// `pointer`. With `is_map`, it is a map of subschemas, whose names are no keywords.
 pub(super) fn find(
     schema: &Value,
     pointer: &str,
     is_map: bool,
-    look: &mut Look<'_>,
+    visit: &mut Look<'_>,
 ) -> Option<Problem> {
     match schema {
         Value::Object(members) => {
-            if !is_map && let Some(problem) = look(members, pointer) {
+            if !is_map && let Some(problem) = visit(members, pointer) {
                 return Some(problem);
             }
+
             members.iter().find_map(|(name, value)| {
-                let is = |keywords: &[&str]| !is_map && keywords.contains(&name.as_str());
-                if is(&DATA_KEYWORDS) {
+                let is_one_of = |keywords: &[&str]| !is_map && keywords.contains(&name.as_str());
+                if is_one_of(&DATA_KEYWORDS) {
                     return None;
                 }
                 let pointer = problem::child(pointer, name);
-                find(value, &pointer, is(&MAPS), look)
+                find(value, &pointer, is_one_of(&MAPS), visit)
             })
         }
         Value::Array(items) => {
             let mut items = items.iter().enumerate();
-            items.find_map(|(at, value)| {
-                let pointer = problem::child(pointer, &at.to_string());
-                find(value, &pointer, false, look)
+            items.find_map(|(index, value)| {
+                let pointer = problem::child(pointer, &index.to_string());
+                find(value, &pointer, false, visit)
             })
         }
         _ => None,
@@ -81,7 +82,7 @@ pub(super) fn memory(value: &Value) -> usize {
         Value::Object(members) => {
             let members = members
                 .iter()
-                .map(|(name, it)| 32 + name.len() + memory(it));
+                .map(|(name, member)| 32 + name.len() + memory(member));
             OBJECT_BYTES + members.sum::<usize>()
         }
         _ => 0,

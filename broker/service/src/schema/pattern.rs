@@ -51,12 +51,17 @@ pub(super) fn explain(error: &ValidationError<'_>) -> Option<String> {
     let error = cause(error);
     let is_pattern =
         matches!(error.kind(), ValidationErrorKind::Format { format } if format == "regex");
-    let source = error.instance().as_str().filter(|_| is_pattern)?;
+    if !is_pattern {
+        return None;
+    }
+
+    // Parse the pattern again, to find the position of the error.
+    let source = error.instance().as_str()?;
     let regex = match jsonschema_regex::to_rust_regex(source) {
         Ok(translated) => without_backtracking(&translated),
         Err(()) => source.to_owned(),
     };
-    let (span, why) = match regex_syntax::parse(&regex) {
+    let (span, reason) = match regex_syntax::parse(&regex) {
         Err(regex_syntax::Error::Parse(error)) => (*error.span(), error.kind().to_string()),
         Err(regex_syntax::Error::Translate(error)) => (*error.span(), error.kind().to_string()),
         _ => {
@@ -66,12 +71,13 @@ pub(super) fn explain(error: &ValidationError<'_>) -> Option<String> {
             ));
         }
     };
+
     // The span of a bad code point leaves out the `\u` in front of it.
     let before = &regex[..span.start.offset];
     let start = before.strip_suffix(r"\u").unwrap_or(before).len();
     let construct: String = regex[start..].chars().take(QUOTED_CHARS_MAX).collect();
     Some(format!(
-        "a pattern cannot be compiled at `{construct}`: {why}"
+        "a pattern cannot be compiled at `{construct}`: {reason}"
     ))
 }
 
@@ -94,6 +100,7 @@ impl Pattern {
         let Ok(translated) = jsonschema_regex::to_rust_regex(source) else {
             return Self::default();
         };
+
         let search = jsonschema_regex::search_form(source, &translated);
         let regex = match &search {
             // The validator only counts characters.
@@ -101,6 +108,7 @@ impl Pattern {
             Some(Search::Collapsed(regex)) => regex.as_str(),
             None => &translated,
         };
+
         if let Ok(hir) = regex_syntax::parse(regex) {
             let PatternSize { positions, ranges } = size(&hir);
             return Self {
@@ -111,6 +119,7 @@ impl Pattern {
                 ..Self::default()
             };
         }
+
         // The engine compiles the parts between look-arounds and back-references one by one.
         let parts = 1 + regex.matches(['(', '\\']).count();
         let PatternSize { positions, ranges } =
@@ -148,6 +157,7 @@ impl Pattern {
         let Some(probe) = &self.probe else {
             return linear;
         };
+
         let is_cut_off = probe.validate(&Value::from(text)).is_err_and(|error| {
             matches!(
                 error.kind(),
@@ -169,15 +179,24 @@ fn without_backtracking(regex: &str) -> String {
     let mut plain = String::with_capacity(regex.len());
     let mut rest = regex;
     while let Some(first) = rest.chars().next() {
-        if let Some(after) = LOOK_AROUNDS.iter().find_map(|it| rest.strip_prefix(it)) {
+        if let Some(after) = LOOK_AROUNDS
+            .iter()
+            .find_map(|opening| rest.strip_prefix(opening))
+        {
             plain.push_str("(?:");
             rest = after;
             continue;
         }
+
         let mut characters = rest[first.len_utf8()..].chars();
-        match (first == '\\').then(|| characters.next()).flatten() {
+        let escaped = if first == '\\' {
+            characters.next()
+        } else {
+            None
+        };
+        match escaped {
             Some('1'..='9' | 'k') => plain.push('x'),
-            escaped => plain.extend([first].into_iter().chain(escaped)),
+            _ => plain.extend([first].into_iter().chain(escaped)),
         }
         rest = characters.as_str();
     }
@@ -185,6 +204,7 @@ fn without_backtracking(regex: &str) -> String {
 }
 
 /// The positions of a pattern, and the byte ranges of its automaton.
+#[derive(Clone, Copy)]
 struct PatternSize {
     positions: usize,
     ranges: usize,
@@ -193,6 +213,13 @@ struct PatternSize {
 impl PatternSize {
     fn new(positions: usize, ranges: usize) -> Self {
         Self { positions, ranges }
+    }
+
+    fn plus(self, other: Self) -> Self {
+        Self {
+            positions: self.positions.saturating_add(other.positions),
+            ranges: self.ranges.saturating_add(other.ranges),
+        }
     }
 }
 
@@ -203,9 +230,10 @@ fn size(hir: &Hir) -> PatternSize {
         HirKind::Class(Class::Bytes(class)) => PatternSize::new(1, class.ranges().len()),
         HirKind::Class(Class::Unicode(class)) => {
             let ranges = class.ranges().iter();
-            let sequences = ranges.flat_map(|it| Utf8Sequences::new(it.start(), it.end()));
+            let sequences = ranges.flat_map(|range| Utf8Sequences::new(range.start(), range.end()));
+
             // In a large class, such as all letters, most sequences share their states.
-            let ranges: usize = sequences.map(|it| it.len()).sum();
+            let ranges: usize = sequences.map(|sequence| sequence.len()).sum();
             PatternSize::new(1, ranges.min(32 + ranges / 4))
         }
         HirKind::Capture(capture) => size(&capture.sub),
@@ -217,16 +245,9 @@ fn size(hir: &Hir) -> PatternSize {
                 ranges.saturating_mul(times),
             )
         }
-        HirKind::Concat(parts) | HirKind::Alternation(parts) => {
-            parts
-                .iter()
-                .map(size)
-                .fold(PatternSize::new(0, 0), |sum, part| {
-                    PatternSize::new(
-                        sum.positions.saturating_add(part.positions),
-                        sum.ranges.saturating_add(part.ranges),
-                    )
-                })
-        }
+        HirKind::Concat(parts) | HirKind::Alternation(parts) => parts
+            .iter()
+            .map(size)
+            .fold(PatternSize::new(0, 0), PatternSize::plus),
     }
 }

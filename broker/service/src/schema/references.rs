@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 
 use super::keywords::{DATA_KEYWORDS, INVALID, MAPS, find, place};
 
-/// Whether a schema has references. Those that are there lead to places of the schema itself, so
-/// that estimates can follow them.
+/// Checks that all references are JSON Pointers into the schema itself, so that estimates can
+/// follow them. Returns whether there are any.
 ///
 /// # Errors
 /// What is wrong with them.
@@ -17,33 +17,44 @@ pub(super) fn check(schema: &Value) -> Result<bool, Problem> {
         Some(Draft::Draft4) => "id",
         _ => "$id",
     };
-    let (mut has_any, mut base) = (false, None);
-    let mut look = |keywords: &Map<String, Value>, pointer: &str| {
-        has_any |= text(keywords, "$ref").is_some();
-        if base.is_none() && !pointer.is_empty() {
-            base = other_base(keywords, id, pointer);
+
+    let mut has_references = false;
+    let mut base_problem = None;
+    let mut visit = |keywords: &Map<String, Value>, pointer: &str| {
+        has_references |= text(keywords, "$ref").is_some();
+        if base_problem.is_none() && !pointer.is_empty() {
+            base_problem = other_base(keywords, id, pointer);
         }
-        unknown(keywords, pointer)
+        unsupported_reference(keywords, pointer)
     };
-    let wrong = find(schema, "", false, &mut look);
-    match wrong.or(base.filter(|_| has_any)) {
-        Some(problem) => Err(problem),
-        None => Ok(has_any),
+    if let Some(problem) = find(schema, "", false, &mut visit) {
+        return Err(problem);
+    }
+
+    // Another base does no harm in a schema without references.
+    match base_problem {
+        Some(problem) if has_references => Err(problem),
+        _ => Ok(has_references),
     }
 }
 
-/// A reference that depends on more than the schema.
-fn unknown(keywords: &Map<String, Value>, pointer: &str) -> Option<Problem> {
+/// Refuses a reference that is dynamic, or that is no JSON Pointer to a subschema.
+fn unsupported_reference(keywords: &Map<String, Value>, pointer: &str) -> Option<Problem> {
     let dynamic = ["$dynamicRef", "$recursiveRef"];
-    if let Some(keyword) = dynamic.iter().find(|it| text(keywords, it).is_some()) {
+    if let Some(keyword) = dynamic
+        .iter()
+        .find(|keyword| text(keywords, keyword).is_some())
+    {
         let detail = "is not supported: use `$ref`";
         return Some(invalid(pointer, keyword, detail));
     }
+
     let to = text(keywords, "$ref")?;
     let detail = "must point to a location, or a unique anchor or id, in the same schema, as in `#/$defs/name`";
     if to != "#" && !to.starts_with("#/") {
         return Some(invalid(pointer, "$ref", detail));
     }
+
     let detail = "must point to a subschema: not into `const`, `default`, `enum` or `examples`, \
                   and not to all of `$defs` or `properties`";
     let is_checked = place(to).is_some_and(|place| is_subschema(&place));
@@ -65,7 +76,8 @@ fn is_subschema(place: &str) -> bool {
 
 /// Finds an id or `$schema` in a subschema: it would change how references below it resolve.
 fn other_base(keywords: &Map<String, Value>, id: &str, pointer: &str) -> Option<Problem> {
-    let is_base = |it: &&str| text(keywords, it).is_some_and(|text| !text.starts_with('#'));
+    let is_base =
+        |keyword: &&str| text(keywords, keyword).is_some_and(|text| !text.starts_with('#'));
     let keyword = [id, "$schema"].into_iter().find(is_base)?;
     let detail = "is allowed only at the root of a schema that uses references";
     Some(invalid(pointer, keyword, detail))

@@ -108,7 +108,11 @@ impl Claim {
         let Ok(units) = Arc::clone(&self.budget).try_acquire_many_owned(count) else {
             return false;
         };
-        if self.share.as_mut().is_some_and(|it| !it.try_grow(more)) {
+        if self
+            .share
+            .as_mut()
+            .is_some_and(|share| !share.try_grow(more))
+        {
             return false;
         }
         match &mut self.units {

@@ -78,6 +78,7 @@ impl ReceiveLimit {
             if count > 0 {
                 return count;
             }
+
             let (reserved, next) = {
                 let allowance = self.allowance();
                 (allowance.reserved, allowance.pace.next())
@@ -118,7 +119,9 @@ impl Reservation {
 
     /// Counts the messages that were received, and releases the rest.
     pub(crate) fn spend(self, messages: usize) {
-        if let Some(limit) = self.limit.as_ref().filter(|_| messages > 0) {
+        if messages > 0
+            && let Some(limit) = &self.limit
+        {
             let messages = u32::try_from(messages).unwrap_or(u32::MAX);
             limit.allowance().pace.spend(messages);
         }
@@ -127,7 +130,9 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        if let Some(limit) = self.limit.as_ref().filter(|_| self.count > 0) {
+        if self.count > 0
+            && let Some(limit) = &self.limit
+        {
             limit.allowance().reserved -= self.count;
             limit.released.notify_waiters();
         }
