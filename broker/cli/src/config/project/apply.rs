@@ -138,9 +138,10 @@ impl<'r> Run<'r> {
                 failure::note(&format!("not applied yet: {}", abridged(&self.remaining)));
             }
             failure::note(
-                "nothing is undone, and rollouts go on in the broker: repeat the command to finish",
+                "nothing is undone, and rollouts continue in the broker: repeat the command to \
+                 finish",
             );
-            let advice = "Somebody has changed it since the plan was made.";
+            let advice = "The resource changed after the plan was made.";
             return Err(if failure::has_code(&error, "precondition_failed") {
                 anyhow!("{error:#}\n  {advice}")
             } else {
@@ -384,7 +385,7 @@ impl<'r> Run<'r> {
                 ),
                 State::Running => (
                     Exit::Running,
-                    "the rollout goes on in the broker; repeat the command to follow it",
+                    "the rollout continues in the broker; repeat the command to follow it",
                 ),
                 State::AwaitsPromotion => {
                     (Exit::Running, "the trial stays open until it is promoted")

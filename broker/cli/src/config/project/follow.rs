@@ -258,8 +258,8 @@ impl<'i> TrackedRollout<'i> {
             self.target
         );
         format!(
-            "the new version handles all events\n  To correct the earlier ones that still \
-             wait:\n    {}",
+            "the new version handles all events\n  To reroute earlier events that are still \
+             queued:\n    {}",
             self.command(client, &redo, &[])
         )
     }

@@ -261,8 +261,8 @@ impl Planner<'_> {
         secrets.add_to(&mut body, before, &settings, &redirected_fields);
         item.notes.extend(redirected_fields.iter().map(|field| {
             format!(
-                "its secrets are NOT written while `{field}` has drift: take that into the file, \
-                 or use `--overwrite {}`",
+                "its secrets are NOT written while `{field}` has drift: copy its value into the \
+                 file, or use `--overwrite {}`",
                 item.key.id()
             )
         }));
@@ -330,9 +330,8 @@ pub(super) fn derive_result(item: &mut Item, current: &StoredResource) {
     }
     if !item.merge.conflicting.is_empty() {
         let detail = format!(
-            "the file has changed, and the broker has a value that it did not get from the \
-             project: take that into the file, or let the file win with `millrace apply \
-             --overwrite {}`",
+            "the field was also changed on the broker: copy its value into the file, or let the \
+             file win with `millrace apply --overwrite {}`",
             item.key.id()
         );
         item.block(Exit::Unsafe, "conflict", detail);

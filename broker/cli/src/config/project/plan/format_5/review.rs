@@ -32,6 +32,9 @@ use crate::input::values::Subscription;
 /// The settings of a topic, beside its admission, that decide which events it accepts.
 const ACCEPTANCE: [&str; 4] = ["schema", "schema_mode", "key_required", "max_message_bytes"];
 
+/// Completes the words "together with".
+const NEW_READERS: &str = "the change of a downstream subscription or link";
+
 impl Planner<'_> {
     /// Backtests each changed version alone, and chooses its rollout.
     pub(in crate::config::project::plan) async fn review_each(
@@ -101,7 +104,7 @@ impl Planner<'_> {
     fn coupled(item: &Item, has_new_readers: bool) -> Option<String> {
         match COUPLED.into_iter().find(|field| item.merge.writes(field)) {
             Some(field) => Some(format!("`{field}`")),
-            None => has_new_readers.then(|| "the subscriptions or links after it".to_owned()),
+            None => has_new_readers.then(|| NEW_READERS.to_owned()),
         }
     }
 

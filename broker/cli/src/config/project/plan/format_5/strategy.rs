@@ -54,9 +54,9 @@ impl Situation<'_> {
         } else if let Some(related) = self.related {
             Some(format!("the same events can meet the change of {related}"))
         } else if events < TRIAL_EVENTS_MIN {
+            let events = count(events, "event");
             Some(format!(
-                "a guard needs {TRIAL_EVENTS_MIN} matching events an hour, and the last had \
-                 {events}"
+                "only {events} matched in the last hour; a canary needs {TRIAL_EVENTS_MIN}"
             ))
         } else {
             None
