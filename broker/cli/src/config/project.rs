@@ -22,6 +22,7 @@ mod plan;
 mod push;
 mod record;
 mod report;
+mod rollout_options;
 pub(super) mod schema;
 mod strategy;
 mod table_change;

@@ -16,10 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::pins::{self, LOOKUPS};
 use super::record::digest;
+use super::rollout_options::RolloutOptions;
 use super::yaml::{self, Content, Entry, Invalid, Node, Position};
 use crate::config::document::{self, SECTIONS};
 use crate::config::fields::{Fields, trial_field};
@@ -131,7 +132,30 @@ pub(super) enum Rollout {
     /// Switches at once, whatever the backtest finds.
     Switch,
     /// Options of a deployment; empty for the default rollout.
-    Options(Map<String, Value>),
+    Options(RolloutOptions),
+}
+
+impl Default for Rollout {
+    fn default() -> Self {
+        Self::Options(RolloutOptions::default())
+    }
+}
+
+impl Rollout {
+    /// Returns the options, unless the file asks for a plain switch.
+    pub(super) fn options(&self) -> Option<&RolloutOptions> {
+        match self {
+            Self::Switch => None,
+            Self::Options(options) => Some(options),
+        }
+    }
+
+    /// Returns the permissions and objections in `rollout.accept`.
+    pub(super) fn accepted(&self) -> impl Iterator<Item = &str> {
+        self.options()
+            .into_iter()
+            .flat_map(RolloutOptions::accepted)
+    }
 }
 
 impl Project {
@@ -167,7 +191,7 @@ impl Project {
 
     /// Adds a user of the pushed lookup, with the default rollout.
     pub(super) fn add_pushed(&mut self, key: &Key, body: Value) {
-        let resource = Resource::plain(body, Rollout::Options(Map::new()));
+        let resource = Resource::plain(body, Rollout::default());
         self.resources.insert(key.clone(), resource);
     }
 
@@ -277,7 +301,7 @@ impl Project {
         let mut reader = Reader {
             expander: Expander::new(directory, root.get(JQ_VERSION_KEY))?,
             lookups: &lookups,
-            default_rollout: Rollout::Options(Map::new()),
+            default_rollout: Rollout::default(),
             resources: BTreeMap::new(),
             rollout_mistakes: Vec::new(),
         };
@@ -430,25 +454,6 @@ pub(in crate::config) fn check_name(name: &str) -> Result<String, String> {
     Ok(name.to_owned())
 }
 
-fn parse_rollout(node: &Node, directory: &Directory) -> Result<Rollout, Invalid> {
-    let expected = format!(
-        "`rollout` is `switch`, or has {}",
-        ROLLOUT_OPTIONS.join(", ")
-    );
-    match directory.value("", node)? {
-        Value::String(word) if word == "switch" => Ok(Rollout::Switch),
-        Value::Object(options) => {
-            let is_option = |key: &str| ROLLOUT_OPTIONS.contains(&key);
-            let Some(other) = options.keys().find(|it| !is_option(it)) else {
-                return Ok(Rollout::Options(options));
-            };
-            let at = node.entry(other).map_or(node.at, |it| it.at);
-            Err(at.error(format!("unknown key {other:?}; {expected}")))
-        }
-        _ => Err(node.at.error(expected)),
-    }
-}
-
 /// Collects the resources of the file's sections.
 struct Reader<'d> {
     expander: Expander<'d>,
@@ -460,13 +465,29 @@ struct Reader<'d> {
 }
 
 impl Reader<'_> {
+    /// Reads a `rollout`. An unknown key is an error, but an invalid value is only recorded.
     fn rollout(&mut self, node: &Node) -> Result<Rollout, Invalid> {
-        let rollout = parse_rollout(node, self.expander.directory)?;
-        if let Rollout::Options(options) = &rollout {
-            self.rollout_mistakes
-                .extend(rollout::mistakes(node, options));
+        let expected = format!(
+            "`rollout` is `switch`, or has {}",
+            ROLLOUT_OPTIONS.join(", ")
+        );
+        let options = match self.expander.directory.value("", node)? {
+            Value::String(word) if word == "switch" => return Ok(Rollout::Switch),
+            Value::Object(options) => options,
+            _ => return Err(node.at.error(expected)),
+        };
+
+        let mut keys = options.keys();
+        if let Some(unknown) = keys.find(|key| !ROLLOUT_OPTIONS.contains(&key.as_str())) {
+            let at = node.entry(unknown).map_or(node.at, |entry| entry.at);
+            return Err(at.error(format!("unknown key {unknown:?}; {expected}")));
         }
-        Ok(rollout)
+        self.rollout_mistakes
+            .extend(rollout::mistakes(node, &options));
+
+        serde_json::from_value(options.into())
+            .map(Rollout::Options)
+            .map_err(|error| node.at.error(error.to_string()))
     }
 
     /// Reads the sections of other accounts, and returns their numbers.

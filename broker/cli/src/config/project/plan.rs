@@ -31,8 +31,8 @@ use serde_json::Value;
 
 use super::file::{Project, Resource};
 use super::item::{Action, Blocker, Exit, Item, Phase, Plan, sequence};
+use super::pins;
 use super::upload::Content;
-use super::{pins, strategy};
 use crate::client::Client;
 use crate::config::change::{Change, Verb};
 use crate::config::dry_run::{self, Checked, DryRun, Rights};
@@ -170,7 +170,7 @@ impl Planner<'_> {
         let resource = self.project.resources.get(key);
         let in_file = resource
             .into_iter()
-            .flat_map(|resource| strategy::accepted(&resource.rollout));
+            .flat_map(|resource| resource.rollout.accepted());
         let named = format!("{objection}:{}", key.full_name());
 
         let mut accepted = self

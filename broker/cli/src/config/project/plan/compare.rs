@@ -1,7 +1,7 @@
 //! Decides what to write to one resource. Its *record* holds the digests of the fields that the
 //! project last applied. *Drift* is a change that was made in the broker since then.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Planner, earlier};
 use crate::config::change::SECRETS_CHANGE;
@@ -226,7 +226,7 @@ impl Planner<'_> {
             && let Some(current) = &item.current
         {
             let mut body = item.result.get(VERSION).clone();
-            if let Some(fields) = body.as_object_mut() {
+            if let (Value::Object(fields), Value::Object(options)) = (&mut body, json!(options)) {
                 fields.extend(options);
             }
             self.state.fill_pins(&item.key, &mut body);

@@ -17,7 +17,7 @@ use crate::config::project::file::{Resource, Rollout};
 use crate::config::project::impact::{Impact, Vocabulary};
 use crate::config::project::item::{Action, Exit, Item};
 use crate::config::project::loss;
-use crate::config::project::strategy::{Strategy, changes_state};
+use crate::config::project::strategy::Strategy;
 use crate::config::project::verdict::Warning;
 use crate::input::stages::{self, timers};
 use crate::input::values::Subscription;
@@ -64,7 +64,7 @@ pub(super) fn planned_body(item: &Item, resource: &Resource) -> Value {
 
 /// Blocks `rollout.state` for a version that one `PUT` must write together with `field`.
 pub(super) fn refuse_state_with(item: &mut Item, rollout: &Rollout, field: &str) {
-    if matches!(rollout, Rollout::Options(options) if changes_state(options)) {
+    if matches!(rollout, Rollout::Options(options) if options.changes_state()) {
         let detail = format!(
             "`rollout.state` cannot apply together with {field}: apply one after the other"
         );

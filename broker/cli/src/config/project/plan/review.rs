@@ -24,7 +24,7 @@ use crate::config::project::file::Rollout;
 use crate::config::project::impact::{Impact, Vocabulary};
 use crate::config::project::item::{Action, Exit, Item};
 use crate::config::project::report::abridged;
-use crate::config::project::strategy::{self, Strategy};
+use crate::config::project::strategy::Strategy;
 use crate::config::project::unit::{self, Role, Unit};
 use crate::config::project::upload::Content;
 use crate::config::project::verdict::Verdict;
@@ -244,8 +244,7 @@ impl Planner<'_> {
                 }
                 // An invalid option that has no effect does not stop an apply.
                 Some(rollout) => {
-                    member["rollout"] =
-                        json!({"accept": Vec::from_iter(strategy::accepted(rollout))});
+                    member["rollout"] = json!({"accept": Vec::from_iter(rollout.accepted())});
                 }
             }
             member

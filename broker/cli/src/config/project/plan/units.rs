@@ -10,9 +10,8 @@ use super::{Planner, compare, lookups};
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
-use crate::config::project::file::Rollout;
 use crate::config::project::item::{Action, Item};
-use crate::config::project::strategy;
+use crate::config::project::rollout_options::RolloutOptions;
 use crate::config::project::unit::{ChangeState, Role, Unit};
 
 /// Returns the topic of a subscription, or the topic itself.
@@ -167,15 +166,9 @@ impl Planner<'_> {
 
     /// Returns whether an item's write could not be part of a trial, since it cannot be undone.
     fn waits_for_promotion(&self, item: &Item) -> bool {
-        let rollout = self
-            .project
-            .resources
-            .get(&item.key)
-            .map(|resource| &resource.rollout);
-        let takes_over_state = match rollout {
-            Some(Rollout::Options(options)) => strategy::takes_over_state(options),
-            _ => false,
-        };
+        let resource = self.project.resources.get(&item.key);
+        let options = resource.and_then(|resource| resource.rollout.options());
+        let takes_over_state = options.is_some_and(RolloutOptions::takes_over_state);
         item.membership.is_none()
             && (item.starts_cursor() || (takes_over_state && item.merge.writes(VERSION)))
     }

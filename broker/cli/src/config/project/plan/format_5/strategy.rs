@@ -1,12 +1,11 @@
 //! Chooses how a changed version replaces the one in force. A *switch* does so at once, and a
 //! *canary* for a growing share of the events. A *guard* rolls the version back if too many fail.
 
-use serde_json::{Map, Value, json};
-
 use crate::config::key::Key;
 use crate::config::project::file::Rollout;
 use crate::config::project::impact::{Counts, VersionFacts};
-use crate::config::project::strategy::{Strategy, accepted, asks_for_trial, takes_over_state};
+use crate::config::project::rollout_options::{Guard, Mode, RolloutOptions, Setting};
+use crate::config::project::strategy::Strategy;
 use crate::output::count;
 
 /// With fewer matching events in the last hour, a guard would wait for days.
@@ -38,14 +37,15 @@ impl Situation<'_> {
     /// Estimates from the backtest how many events of the last hour pass either filter.
     fn matching_events(&self) -> u64 {
         let recent = self.facts.events_last_hour;
-        self.counts
-            .map_or(recent, |it| recent * (it.events - it.filtered) / it.events)
+        self.counts.map_or(recent, |counts| {
+            recent * (counts.events - counts.filtered) / counts.events
+        })
     }
 
     /// Returns why the version should switch at once, without the default trial.
-    fn reason_to_switch(&self, options: &Map<String, Value>) -> Option<String> {
+    fn reason_to_switch(&self, options: &RolloutOptions) -> Option<String> {
         let events = self.matching_events();
-        if takes_over_state(options) {
+        if options.takes_over_state() {
             Some("the version takes over the state or the timers".to_owned())
         } else if self.is_revert {
             Some("it restores the previous version".to_owned())
@@ -65,66 +65,57 @@ impl Situation<'_> {
 }
 
 impl Strategy {
+    /// Completes the file's `rollout` to the options of a deployment.
     pub(super) fn choose(rollout: &Rollout, situation: &Situation<'_>) -> Self {
-        let switch = |text: String, options| Self { text, options };
-        let mut options = match (rollout, situation.coupled) {
-            (_, Some(field)) => return switch(format!("switch, together with {field}"), None),
-            (Rollout::Switch, _) => return switch("switch".to_owned(), Some(Map::new())),
-            (Rollout::Options(options), _) => options.clone(),
+        if let Some(coupled) = situation.coupled {
+            return Self {
+                text: format!("switch, together with {coupled}"),
+                options: None,
+            };
+        }
+        let Some(mut options) = rollout.options().cloned() else {
+            return Self::switch("switch");
         };
-        let has_any = |names: &[&str]| names.iter().any(|it| options.contains_key(*it));
-        let file_sets_mode = has_any(&["mode", "steps", "share_percent"]);
-        if !asks_for_trial(rollout)
+        if !options.describe_trial()
             && let Some(why) = situation.reason_to_switch(&options)
         {
-            return switch(format!("switch, because {why}"), Some(options));
+            return Self {
+                text: format!("switch, because {why}"),
+                options: Some(options),
+            };
         }
+
         let is_stateful = situation.facts.stateful;
         let mut remark = String::new();
-        if !file_sets_mode {
+        if !options.has_mode() {
             // The default is a guarded canary, or a guarded switch where a canary cannot work.
-            options.entry("guard").or_insert_with(|| json!({}));
+            options.guard.default_to(Guard::default());
             if !is_stateful && let Some(keys) = situation.facts.few_keys {
                 let keys = count(keys as u64, "partition key");
                 remark = format!("; a canary could miss all {keys} of the latest events");
             } else if !is_stateful {
-                options.insert("steps".to_owned(), json!(STEPS));
+                options.steps = Setting::Typed(STEPS.map(Into::into).into());
             }
-        } else if options.contains_key("share_percent") {
-            options.entry("mode").or_insert_with(|| json!("canary"));
+        } else if options.share_percent.is_present() {
+            options.mode.default_to(Mode::Canary);
         }
-        let is_canary = options.get("mode").is_some_and(|it| it == "canary");
-        let is_switch = options.get("mode").is_none_or(|it| it == "switch");
-        let has_steps = options.contains_key("steps");
-        let has_guard = has_steps || options.contains_key("guard");
-        let is_guarded_switch = is_switch && has_guard;
-        // A guard with `seconds` promotes the version by itself.
-        if (has_steps || is_guarded_switch)
-            && let Value::Object(guard) = options.entry("guard").or_insert_with(|| json!({}))
-        {
-            guard.entry("seconds").or_insert(STEP_SECONDS.into());
-        }
-        if is_stateful {
-            // The broker refuses `fallback` for a stateful plugin, but a file may set it for all.
-            options.remove("fallback");
-        } else if is_canary || is_guarded_switch {
-            options.entry("fallback").or_insert(true.into());
-        }
+        add_trial_defaults(&mut options, is_stateful);
+
         Self {
-            text: describe(&Value::Object(options.clone())) + &remark,
+            text: describe(&options) + &remark,
             options: Some(options),
         }
     }
 
     /// Returns a warning if the file asks for a guard that gets too few events.
     pub(super) fn long_wait(&self, situation: &Situation<'_>) -> Option<String> {
-        if !situation.facts.is_known {
+        let options = self.options.as_ref()?;
+        let guard = options.guard.get()?;
+        if !situation.facts.is_known || !guard.seconds.has_value() {
             return None;
         }
-        let options = self.options.as_ref()?;
-        let guard = options.get("guard").filter(|it| !it["seconds"].is_null())?;
-        let needed = guard["min_events"].as_u64().unwrap_or(STEP_EVENTS);
-        if options.contains_key("steps")
+
+        if options.steps.is_present()
             && let Some(keys) = situation.facts.few_keys
         {
             let keys = count(keys as u64, "partition key");
@@ -132,9 +123,11 @@ impl Strategy {
                 "a step can miss all {keys} of the latest events, and never end"
             ));
         }
-        let events = situation.matching_events();
+
         // Scale the hourly minimum for the default guard to this guard's `min_events`.
+        let needed = guard.min_events.get().copied().unwrap_or(STEP_EVENTS);
         let hourly_minimum = needed.saturating_mul(TRIAL_EVENTS_MIN / STEP_EVENTS);
+        let events = situation.matching_events();
         (events < hourly_minimum).then(|| {
             let needed = count(needed, "event");
             format!("each step waits for {needed}, and the last hour had {events} in all")
@@ -142,29 +135,52 @@ impl Strategy {
     }
 }
 
-fn describe(options: &Value) -> String {
-    let guard = &options["guard"];
-    let mut text = match (options["steps"].as_array(), options["mode"].as_str()) {
-        (Some(steps), _) => format!(
-            "canary {}",
-            Vec::from_iter(steps.iter().map(|it| format!("{it} %"))).join(", ")
-        ),
-        (_, Some("canary")) => format!(
-            "canary {} %",
-            options["share_percent"].as_u64().unwrap_or(10)
-        ),
-        (_, Some("shadow")) => "shadow".to_owned(),
-        _ if guard.is_object() => "guarded switch".to_owned(),
+/// Sets the length of a step and the fallback, where they apply and the file omits them.
+fn add_trial_defaults(options: &mut RolloutOptions, is_stateful: bool) {
+    let has_steps = options.steps.is_present();
+    let has_guard = has_steps || options.guard.is_present();
+    let is_guarded_switch = has_guard && !options.mode.differs_from(&Mode::Switch);
+
+    // A guard with `seconds` promotes the version by itself.
+    if has_steps || is_guarded_switch {
+        options.guard.default_to(Guard::default());
+        if let Setting::Typed(guard) = &mut options.guard {
+            guard.seconds.default_to(STEP_SECONDS);
+        }
+    }
+
+    if is_stateful {
+        // The broker refuses `fallback` for a stateful plugin, but a file may set it for all.
+        options.fallback = Setting::Absent;
+    } else if options.mode.is(&Mode::Canary) || is_guarded_switch {
+        options.fallback.default_to(true);
+    }
+}
+
+/// Describes a rollout for the plan, with the conditions of its rollback.
+fn describe(options: &RolloutOptions) -> String {
+    let guard = options.guard.get();
+    let mut text = match (options.steps.get(), options.mode.get()) {
+        (Some(steps), _) => {
+            let shares = Vec::from_iter(steps.iter().map(|share| format!("{share} %")));
+            format!("canary {}", shares.join(", "))
+        }
+        (_, Some(Mode::Canary)) => {
+            format!("canary {} %", options.share_percent.get().unwrap_or(&10))
+        }
+        (_, Some(Mode::Shadow)) => "shadow".to_owned(),
+        _ if guard.is_some() => "guarded switch".to_owned(),
         _ => return "switch".to_owned(),
     };
-    if guard["seconds"].is_null() {
+    if !guard.is_some_and(|guard| guard.seconds.has_value()) {
         text += ", until it is promoted by hand";
     }
-    let failures = guard["failures_percent"]
-        .as_f64()
+
+    let failures = guard
+        .and_then(Guard::failures_limit)
         .unwrap_or(FAILURES_PERCENT);
     text += &format!("; rolls back if over {failures} % fail");
-    if let Some(drift) = guard["drift_percent"].as_f64() {
+    if let Some(drift) = guard.and_then(Guard::drift_limit) {
         text += &format!(" or over {drift} % change");
     }
     text
@@ -173,35 +189,49 @@ fn describe(options: &Value) -> String {
 /// Returns the reason if the guard would roll the version back on the events of the backtest. A
 /// version with little traffic switches without a guard, so this is its only protection.
 pub(super) fn exceeded_guard(rollout: &Rollout, counts: &Counts) -> Option<String> {
-    let Rollout::Options(options) = rollout else {
-        return None;
-    };
+    let guard = rollout.options()?.guard.get();
+    let failures_limit = guard
+        .and_then(Guard::failures_limit)
+        .unwrap_or(FAILURES_PERCENT);
+    let drift_limit = guard.and_then(Guard::drift_limit);
     let events = counts.events - counts.filtered;
-    let check = |verb: &str, number: u64, name: &str, default_percent: Option<f64>| {
-        let file_percent = options.get("guard").and_then(|it| it[name].as_f64());
-        let limit = file_percent.or(default_percent)?;
-        (number as f64 * 100.0 > limit * events as f64).then(|| {
-            format!(
-                "{number} of {events} events would {verb}, and the guard allows {limit} %: fix \
-                 the version, set `rollout: {{guard: {{{name}: N}}}}` or `rollout: switch`, or add \
-                 `--accept guard_exceeded`"
-            )
-        })
-    };
-    let failures = counts.newly_failing;
-    check("fail", failures, "failures_percent", Some(FAILURES_PERCENT))
-        .or_else(|| check("change", counts.changed, "drift_percent", None))
+
+    let checks = [
+        (
+            "fail",
+            counts.newly_failing,
+            "failures_percent",
+            Some(failures_limit),
+        ),
+        ("change", counts.changed, "drift_percent", drift_limit),
+    ];
+    for (verb, affected, option, limit) in checks {
+        if let Some(limit) = limit
+            && affected as f64 * 100.0 > limit * events as f64
+        {
+            return Some(format!(
+                "{affected} of {events} events would {verb}, and the guard allows {limit} %: fix \
+                 the version, set `rollout: {{guard: {{{option}: N}}}}` or `rollout: switch`, or \
+                 add `--accept guard_exceeded`"
+            ));
+        }
+    }
+    None
 }
 
 /// Returns the added permissions that `rollout.accept` lacks.
 pub(super) fn unaccepted<'f>(rollout: &Rollout, facts: &'f VersionFacts) -> Vec<&'f String> {
-    let is_accepted = |permission: &str| accepted(rollout).any(|name| name == permission);
+    let is_accepted = |permission: &str| rollout.accepted().any(|name| name == permission);
     let permissions = facts.added_permissions.iter();
-    permissions.filter(|it| !is_accepted(it)).collect()
+    permissions
+        .filter(|permission| !is_accepted(permission))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn chosen(options: &Value, events_last_hour: u64, stateful: bool) -> Value {
@@ -215,7 +245,7 @@ mod tests {
             coupled: None,
             related: None,
         };
-        let rollout = Rollout::Options(options.as_object().cloned().unwrap_or_default());
+        let rollout = Rollout::Options(serde_json::from_value(options.clone()).expect("options"));
         json!(Strategy::choose(&rollout, &situation).options)
     }
 
