@@ -1,22 +1,18 @@
-//! Compares a configuration file with a broker, and turns the differences into requests.
+//! One write to a broker: how it is sent, checked in a dry run, and named in messages.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use hyper::Method;
 use serde_json::{Value, json};
 
 use super::difference::Difference;
-use super::document::Document;
 use super::key::{Key, in_account};
-use super::listing::{self, PAUSABLE, Resources, SUBSCRIPTIONS, kinds};
-use crate::catalog::subscription::{BECOMES_STRICT, becomes_strict};
+use super::listing::SUBSCRIPTIONS;
 use crate::client::{Client, Endpoint, HttpResponse, Payload};
 use crate::input::stages;
 use crate::input::values::Subscription;
-use crate::resource::{KEPT_IF_OMITTED, ReadOnly, has};
 use crate::{failure, output};
 
 /// Describes a change in which no visible field differs.
@@ -211,16 +207,6 @@ impl Change {
         error.context(self.to_string())
     }
 
-    /// Returns the sort key of the change: writes in the order of [`kinds`], and after all of them
-    /// the deletions in reverse order.
-    fn rank(&self) -> usize {
-        let (kinds, rank) = (kinds(), self.key().rank());
-        match self.verb {
-            Verb::Delete => 2 * kinds.len() - rank,
-            _ => rank,
-        }
-    }
-
     /// Returns the verb for messages.
     pub(super) fn word(&self) -> &'static str {
         match self.verb {
@@ -242,114 +228,6 @@ impl fmt::Display for Change {
         }
         write!(f, ": {} {}", self.word(), output::one_line(&self.name))
     }
-}
-
-/// Returns the changes that make the broker match a file, and the broker's current settings.
-/// Accounts for which the file has no section are left alone.
-pub(super) async fn plan(
-    client: &mut Client,
-    file: &Document,
-    read_only: &ReadOnly,
-    prune: bool,
-) -> Result<(Vec<Change>, BTreeMap<Key, Value>)> {
-    let mut sections = vec![(None, listing::read_own_account(client).await?, &file.own)];
-    for (account, wanted) in &file.accounts {
-        let current = match listing::read_account(client, account).await {
-            Err(error) if failure::has_code(&error, "account_not_found") => Resources::new(),
-            result => result.with_context(|| format!("account {account}"))?,
-        };
-        sections.push((Some(account.as_str()), current, wanted));
-    }
-    let (mut planned_changes, mut current_settings) = (Vec::new(), BTreeMap::new());
-    for (account, current, wanted) in sections {
-        let current = listing::settings(current, read_only);
-        for mut change in changes(&current, wanted, prune) {
-            change.account = account.map(str::to_owned);
-            planned_changes.push(change);
-        }
-        for (kind, configs) in current {
-            for (name, config) in configs {
-                current_settings.insert(Key::new(account, &kind, &name), config);
-            }
-        }
-    }
-    // A subscription may depend on a queue and its policy in another account.
-    planned_changes.sort_by_cached_key(Change::rank);
-    Ok((planned_changes, current_settings))
-}
-
-/// Returns the changes from `current` to `wanted` in the order of [`kinds`], followed by the
-/// deletions in reverse order.
-pub(crate) fn changes(current: &Resources, wanted: &Resources, prune: bool) -> Vec<Change> {
-    let (mut changes, mut deletions) = (Vec::new(), Vec::new());
-    let empty = BTreeMap::new();
-    for kind in kinds() {
-        let existing = current.get(kind).unwrap_or(&empty);
-        let declared = wanted.get(kind).unwrap_or(&empty);
-        let change = |name: &String, verb| Change::new(&Key::new(None, kind, name), verb);
-        for (name, config) in declared {
-            let config = &with_pause(kind, config, existing.get(name));
-            let normalized = match kind {
-                SUBSCRIPTIONS | "topics" => &stages::normalized(config),
-                _ => config,
-            };
-            match existing.get(name) {
-                None => changes.push(change(name, Verb::Create(config.clone()))),
-                Some(current) if !has(current, normalized) => {
-                    if becomes_strict(&current["filter"], &config["filter"]) {
-                        let name = output::one_line(name);
-                        failure::note(&format!(
-                            "{kind} {name}: {BECOMES_STRICT}; set its absence to keep that"
-                        ));
-                    }
-                    changes.push(change(name, Verb::Change(config.clone())));
-                }
-                Some(current) if names_all(normalized, current) => {}
-                Some(_) => changes.push(change(name, Verb::Confirm(config.clone()))),
-            }
-        }
-        if prune {
-            let removed = existing.keys().filter(|it| !declared.contains_key(*it));
-            deletions.extend(removed.map(|name| change(name, Verb::Delete)));
-        }
-    }
-    changes.extend(deletions.into_iter().rev());
-    changes
-}
-
-/// Keeps the pause of a resource, unless the file names `paused`. A restart with `--apply` must not
-/// resume what an operator has paused during an incident.
-fn with_pause(kind: &str, wanted: &Value, current: Option<&Value>) -> Value {
-    let mut wanted = wanted.clone();
-    let is_paused = current.is_some_and(|it| it["paused"] == true || it["push"]["paused"] == true);
-    // A queue keeps its pause when the file adds or removes `push`.
-    let pointer = if wanted["push"].is_object() {
-        "/push"
-    } else {
-        ""
-    };
-    if is_paused
-        && PAUSABLE.contains(&kind)
-        && wanted.get("paused").is_none()
-        && let Some(fields) = wanted.pointer_mut(pointer).and_then(Value::as_object_mut)
-    {
-        fields.entry("paused").or_insert(true.into());
-    }
-    wanted
-}
-
-/// Returns whether the file names every setting that writing it would reset, at any depth.
-fn names_all(wanted: &Value, current: &Value) -> bool {
-    if let (Value::Array(wanted), Value::Array(current)) = (wanted, current) {
-        let mut pairs = wanted.iter().zip(current);
-        return pairs.all(|(wanted, current)| names_all(wanted, current));
-    }
-    let mut fields = current.as_object().into_iter().flatten();
-    fields.all(|(name, value)| match wanted.get(name) {
-        Some(it) => names_all(it, value),
-        // A `PUT` keeps these settings, and `with_pause` has already copied an active pause.
-        None => name == "paused" || KEPT_IF_OMITTED.contains(&name.as_str()),
-    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The configuration file that `config export` prints and `config apply` reads.
 
+pub(super) mod plan;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

@@ -29,9 +29,10 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 pub(crate) use apply::attempt;
+pub(crate) use change::Change;
 use change::Verb;
-pub(crate) use change::{Change, changes};
 use difference::Difference;
+pub(crate) use document::plan::changes;
 pub(crate) use listing::{Resources, all, list, read_resources, settings};
 use overwrite::Source;
 use pause::KeptPause;

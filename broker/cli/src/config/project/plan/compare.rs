@@ -9,6 +9,7 @@ use crate::config::difference;
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
 use crate::config::listing::RESOURCE_POLICIES;
+use crate::config::pause;
 use crate::config::project::file::Resource;
 use crate::config::project::item::{Action, Exit, Item, StoredResource, Write};
 use crate::config::project::merge::{Baseline, Merge, VersionState};
@@ -200,8 +201,7 @@ impl Planner<'_> {
         resource: &Resource,
         own_record: Option<&'r Record>,
     ) -> Baseline<'r> {
-        let has_paused = |it: &Value| it.get("paused").is_some();
-        let names_pause = has_paused(&resource.body) || has_paused(&resource.body["push"]);
+        let names_pause = pause::is_named_in(&resource.body);
         match own_record {
             _ if self.options.overwrites_all && !names_pause => Baseline::OverwrittenExceptPauses,
             _ if self.overwrites(key) => Baseline::Overwritten,
