@@ -135,17 +135,23 @@ impl Change {
         if matches!(self.verb, Verb::Refused(_)) {
             bail!("a refused change cannot be sent");
         }
+
         let request = self.request();
         let mut headers = Vec::new();
         if request.body.is_some() {
             headers.push(("content-type", "application/json"));
         }
-        headers.extend(self.record.as_deref().map(|it| ("millrace-project", it)));
+        headers.extend(
+            self.record
+                .as_deref()
+                .map(|record| ("millrace-project", record)),
+        );
         headers.extend(match condition {
             Condition::Any => None,
             Condition::Absent => Some(("if-none-match", "*")),
             Condition::Version(tag) => Some(("if-match", tag.as_str())),
         });
+
         let body = request.body.map_or_else(Payload::empty, Payload::json);
         let send = async |client: &mut Client| {
             client
@@ -172,7 +178,7 @@ impl Change {
     /// Returns whether the resource would use this plugin version, written `NAME@VERSION`.
     pub(crate) fn uses(&self, plugin: &str) -> bool {
         let mut used = self.config().into_iter().flat_map(stages::used);
-        used.any(|it| it == plugin)
+        used.any(|used_plugin| used_plugin == plugin)
     }
 
     /// Returns whether the resource would pin this lookup, written `NAME@VERSION`.

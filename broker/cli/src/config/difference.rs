@@ -51,10 +51,9 @@ pub(super) fn in_field(
     before: Option<&Value>,
     after: Option<&Value>,
 ) -> Vec<Difference> {
-    let [before, after] = [before, after].map(|value| match value {
-        Some(version) if field == VERSION => to_short_fields(kind, version),
-        value => BTreeMap::from_iter(value.map(|it| (field.to_owned(), it.clone()))),
-    });
+    let before = shown_fields(kind, field, before);
+    let after = shown_fields(kind, field, after);
+
     let mut differences = Vec::new();
     for name in BTreeSet::from_iter(before.keys().chain(after.keys())) {
         compare(name, before.get(name), after.get(name), &mut differences);
@@ -62,6 +61,16 @@ pub(super) fn in_field(
     differences
 }
 
+/// Returns the fields that a difference shows for one of the [`Fields`]. A version has several.
+fn shown_fields(kind: &str, field: &str, value: Option<&Value>) -> BTreeMap<String, Value> {
+    match value {
+        Some(version) if field == VERSION => to_short_fields(kind, version),
+        Some(value) => BTreeMap::from([(field.to_owned(), value.clone())]),
+        None => BTreeMap::new(),
+    }
+}
+
+/// Adds the differences at `path` to the list. Two objects are compared member by member.
 fn compare(
     path: &str,
     before: Option<&Value>,
@@ -94,6 +103,7 @@ pub(super) fn to_short_fields(kind: &str, version: &Value) -> BTreeMap<String, V
             fields.insert(name.to_owned(), value.clone());
         }
     };
+
     match &stages[..] {
         [] => {}
         [only] if kind == TOPICS && only.get("jq").is_some() => add("admission", only),
@@ -106,6 +116,7 @@ pub(super) fn to_short_fields(kind: &str, version: &Value) -> BTreeMap<String, V
         [only] => add("plugin", only),
         _ => add("plugins", &stages.into()),
     }
+
     add("filter", &version["filter"]);
     match version["to"]["destinations"].as_object() {
         Some(destinations) => {
@@ -147,8 +158,11 @@ impl Difference {
     /// Formats the difference as a diff. Old lines begin with `-`, and new ones with `+`.
     pub(super) fn lines(&self) -> Vec<String> {
         let field = one_line(&self.field);
-        let [before, after] = [&self.before, &self.after].map(|it| text_lines(it.as_ref()));
-        let is_short = |it: &String| it.chars().count() <= SHORT_CHARS_MAX;
+        let before = text_lines(self.before.as_ref());
+        let after = text_lines(self.after.as_ref());
+
+        // A difference of single lines needs no heading.
+        let is_short = |line: &String| line.chars().count() <= SHORT_CHARS_MAX;
         match (&before[..], &after[..]) {
             ([], [only]) => return vec![format!("+ {field}: {only}")],
             ([only], []) => return vec![format!("- {field}: {only}")],
@@ -157,9 +171,10 @@ impl Difference {
             }
             _ => {}
         }
+
         // Values of different types can have the same text.
         let [before, after] = if before == after {
-            [&self.before, &self.after].map(|it| vec![one_line(&json!(it).to_string())])
+            [&self.before, &self.after].map(|side| vec![one_line(&json!(side).to_string())])
         } else {
             [before, after]
         };
@@ -176,9 +191,10 @@ fn text_lines(value: Option<&Value>) -> Vec<String> {
     match value {
         None => Vec::new(),
         Some(Value::String(text)) if !text.is_empty() => text.split('\n').map(one_line).collect(),
-        Some(Value::Array(items)) if items.first().is_some_and(is_stage) => {
-            items.iter().flat_map(|it| text_lines(Some(it))).collect()
-        }
+        Some(Value::Array(items)) if items.first().is_some_and(is_stage) => items
+            .iter()
+            .flat_map(|item| text_lines(Some(item)))
+            .collect(),
         Some(stage) if let Some(lines) = jq_lines(stage) => lines,
         Some(stage) if let Some(lines) = stage_lines(stage) => lines,
         Some(other) => json_lines(other),
@@ -234,7 +250,8 @@ fn pins_line(pins: &Value) -> String {
 /// Formats a stage as `NAME@VERSION`, followed by its configuration if it has one.
 fn stage_lines(stage: &Value) -> Option<Vec<String>> {
     let mut rest = stage.as_object()?.clone();
-    let (name, version) = (rest.remove("name")?, rest.remove("version")?);
+    let name = rest.remove("name")?;
+    let version = rest.remove("version")?;
     let label = one_line(&format!("{}@{}", name.as_str()?, version.as_str()?));
     let config = rest.remove("config").filter(|config| *config != json!({}));
 

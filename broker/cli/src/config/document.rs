@@ -36,9 +36,12 @@ impl Document {
         let malformed = |why| format!("not in the format of `config export`: {why}");
         let mut json = parse_exact_json(text).map_err(malformed)?;
         // Editors find their schema through this member.
-        json.as_object_mut().and_then(|it| it.remove("$schema"));
+        if let Some(members) = json.as_object_mut() {
+            members.remove("$schema");
+        }
         let mut own: Resources =
-            serde_json::from_value(json).map_err(|it| malformed(it.to_string()))?;
+            serde_json::from_value(json).map_err(|error| malformed(error.to_string()))?;
+
         let mut accounts = BTreeMap::new();
         for (account, section) in own.remove(SECTIONS).unwrap_or_default() {
             let resources = read_section(&account, section);
@@ -66,7 +69,8 @@ pub(super) fn parse_exact_json(text: &str) -> Result<Value, String> {
 
 /// Checks the number of an account that has a section.
 pub(super) fn check_account(account: &str) -> Result<(), String> {
-    if account.len() != DEFAULT_ACCOUNT.len() || !account.bytes().all(|it| it.is_ascii_digit()) {
+    if account.len() != DEFAULT_ACCOUNT.len() || !account.bytes().all(|byte| byte.is_ascii_digit())
+    {
         return Err("an account number must have 12 digits".to_owned());
     }
     if account == DEFAULT_ACCOUNT {

@@ -73,15 +73,19 @@ struct Outcome {
 /// retried in a later round. The broker keeps nothing of a dry run, so each round begins with the
 /// changes that earlier rounds have accepted.
 pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights) -> Result<DryRun> {
-    let (mut rounds, mut accepted) = (Rounds::new(changes.len()), Vec::<Accepted>::new());
+    let mut rounds = Rounds::new(changes.len());
+    let mut accepted = Vec::<Accepted>::new();
+
     while !rounds.pending.is_empty() {
-        let earlier = Vec::from_iter(accepted.iter().filter(|it| it.changed).map(|it| it.index));
+        let effective = accepted.iter().filter(|result| result.changed);
+        let earlier = Vec::from_iter(effective.map(|result| result.index));
         let indexes = earlier.iter().chain(&rounds.pending);
         let requests = Vec::from_iter(indexes.map(|index| changes[*index].to_dry_run_item()));
         let mut body = json!({ "requests": requests });
         if rights == Rights::Read {
             body["plan"] = json!(true);
         }
+
         let response = match client.post(Endpoint::of(["v1", "dry-run"]), &body).await {
             Err(error) if NO_DRY_RUN.contains(&failure::code(&error)) => {
                 return Ok(DryRun::Unchecked(error));
@@ -91,6 +95,8 @@ pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights)
         let Results { mut results, .. } = decode(&response)?;
         let is_complete = results.len() == earlier.len() + rounds.pending.len();
         ensure!(is_complete, "the dry run lacks results");
+
+        // The results of the earlier changes are known already.
         let mut refusals = Vec::new();
         for (&index, result) in rounds.pending.iter().zip(results.split_off(earlier.len())) {
             match result.problem {
@@ -104,6 +110,7 @@ pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights)
         }
         rounds.finish(refusals);
     }
+
     let refused = rounds.refused;
     Ok(DryRun::Checked(Checked { accepted, refused }))
 }
@@ -147,15 +154,18 @@ pub(super) async fn impact(
     // to the wrong one.
     let prerequisites = prerequisites
         .iter()
-        .filter(|it| it.account.is_some() || change.account.is_none());
+        .filter(|earlier| earlier.account.is_some() || change.account.is_none());
     let requests = Vec::from_iter(prerequisites.chain([change]).map(Change::to_dry_run_item));
     let body = json!({"plan": true, "requests": requests, "impact": backtest});
+
     let post =
         async |client: &mut Client| client.post(Endpoint::of(["v1", "dry-run"]), &body).await;
     let response = in_account(client, change.account.as_ref(), post).await?;
     let mut response: Results = decode(&response)?;
-    Ok(match response.results.pop().and_then(|it| it.problem) {
-        Some(refusal) => Err(refusal.into()),
-        None => Ok(response.impact),
-    })
+    Ok(
+        match response.results.pop().and_then(|outcome| outcome.problem) {
+            Some(refusal) => Err(refusal.into()),
+            None => Ok(response.impact),
+        },
+    )
 }

@@ -48,9 +48,11 @@ pub(super) async fn export(
     let mut own = listing::read_resources(client, &mut is_optional).await?;
     let read_only = ReadOnly::fetch(client).await;
     let selected = listing::selected_account(client);
+
     let mut omissions = Omissions::default();
     omissions.add("", &mut own, project);
     omissions.remove_shipped(client, "").await;
+
     let mut accounts = BTreeMap::new();
     for account in own[ACCOUNTS].keys() {
         if let Some(selected) = &selected {
@@ -76,6 +78,7 @@ pub(super) async fn export(
             Err(error) => return Err(error.context(format!("account {account}"))),
         }
     }
+
     if selected.is_some() && project.is_some() {
         // A project inside one account cannot own accounts.
         own.remove(ACCOUNTS);
@@ -91,7 +94,7 @@ fn exported(responses: Resources, read_only: &ReadOnly) -> Resources {
     let mut resources = listing::settings(responses, read_only);
     let pausable = resources
         .iter_mut()
-        .filter(|(kind, _)| PAUSABLE.iter().any(|it| it == *kind));
+        .filter(|(kind, _)| PAUSABLE.iter().any(|pausable| pausable == *kind));
     for config in pausable.flat_map(|(_, configs)| configs.values_mut()) {
         for pointer in ["", "/push"] {
             if let Some(Value::Object(fields)) = config.pointer_mut(pointer) {
@@ -129,12 +132,14 @@ impl Omissions {
             (Some(project), Some(owner)) => project != owner,
             _ => false,
         };
+
         for (kind, configs) in resources.iter_mut() {
-            for (name, _) in configs.extract_if(.., |_, it| is_foreign(it)) {
+            for (name, _) in configs.extract_if(.., |_, config| is_foreign(config)) {
                 let id = format!("{kind}/{name}");
                 add("these resources of other projects", &id);
             }
         }
+
         for kind in [SUBSCRIPTIONS, "topics"] {
             for (name, config) in resources.get_mut(kind).into_iter().flatten() {
                 if trial::is_in_change(config) {
@@ -151,6 +156,7 @@ impl Omissions {
                 add(omitted_trial(open_trial, project.is_some()), name);
             }
         }
+
         for (kind, pointer, part) in SECRETS {
             for (name, config) in &resources[kind] {
                 if config.pointer(pointer).is_some_and(Value::is_object) {
@@ -161,6 +167,7 @@ impl Omissions {
         for name in resources["users"].keys() {
             add("the keys of these users", name);
         }
+
         for kind in [SUBSCRIPTIONS, "topics", "links"] {
             for plugin in resources[kind].values().flat_map(stages::used) {
                 add(PLUGINS, &plugin);

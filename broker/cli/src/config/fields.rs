@@ -31,15 +31,17 @@ impl Fields {
     /// Splits the configuration of a resource of `kind`.
     pub(super) fn from_config(kind: &str, config: &Value) -> Self {
         let mut fields = config.as_object().cloned().unwrap_or_default();
-        let trial = trial_field(kind).and_then(|it| fields.remove(it));
+        let trial = trial_field(kind).and_then(|field| fields.remove(field));
         if let Some(version) = take_version(kind, &mut fields) {
             fields.insert(VERSION.to_owned(), version);
         }
+
         let push = fields.get_mut("push").and_then(Value::as_object_mut);
-        if let Some(paused) = push.and_then(|it| it.remove("paused")) {
+        if let Some(paused) = push.and_then(|push| push.remove("paused")) {
             fields.insert(PUSH_PAUSED.to_owned(), paused);
         }
         fields.retain(|name, value| !PAUSES.contains(&name.as_str()) || *value != false);
+
         Self {
             values: fields.into_iter().collect(),
             trial: trial.filter(Value::is_object),
@@ -79,7 +81,8 @@ impl Fields {
 
     /// Returns the version on trial.
     pub(super) fn trial_version(&self) -> Option<Value> {
-        let (trial, mut version) = (self.trial.as_ref()?, self.version()?.clone());
+        let trial = self.trial.as_ref()?;
+        let mut version = self.version()?.clone();
         version["plugins"] = stages::listed_in(trial).into();
         for part in ["filter", "to"] {
             if let Some(value) = trial.get(part) {
@@ -116,7 +119,7 @@ impl Fields {
     }
 
     pub(super) fn is_paused(&self) -> bool {
-        PAUSES.iter().any(|it| self.values.contains_key(*it))
+        PAUSES.iter().any(|field| self.values.contains_key(*field))
     }
 
     /// Returns the value of a field; `null` if it is absent.

@@ -40,7 +40,7 @@ impl Key {
         if let Some((_, owner_kind)) = policies.find(|(kind, _)| *kind == self.kind) {
             return policy_of(owner_kind, &self.name);
         }
-        match self.deployable().filter(|it| !it.is_admission()) {
+        match self.deployable().filter(|target| !target.is_admission()) {
             Some(subscription) => subscription.path(),
             None => Endpoint::of(["v1", &self.kind, &self.name]),
         }
@@ -71,7 +71,7 @@ impl Key {
 
     /// Returns the name, prefixed with the account unless that is the client's own.
     pub(super) fn full_name(&self) -> String {
-        let prefix = self.account.as_ref().map(|it| format!("{it}:"));
+        let prefix = self.account.as_ref().map(|account| format!("{account}:"));
         prefix.unwrap_or_default() + &output::one_line(&self.name)
     }
 

@@ -80,8 +80,10 @@ pub(super) async fn read_listed(
     let dormant = with_dormant.then_some(true);
     let mut resources = Resources::new();
     for kind in KINDS {
-        let endpoint =
-            Endpoint::of(["v1", kind]).query("dormant", dormant.filter(|_| kind == TOPICS));
+        let mut endpoint = Endpoint::of(["v1", kind]);
+        if kind == TOPICS {
+            endpoint = endpoint.query("dormant", dormant);
+        }
         let configs = match list(client, &endpoint).await {
             // Older brokers have no links, and older policies do not allow listing them.
             Err(error) if kind == "links" && failure::has_code(&error, "not_found") => {
@@ -96,17 +98,20 @@ pub(super) async fn read_listed(
         };
         resources.insert(kind.to_owned(), configs);
     }
+
     // Leave out the built-in policies and alarms (version 0).
     for kind in ["policies", "alarms"] {
         let resources = resources.entry(kind.to_owned()).or_default();
         resources.retain(|_, resource| resource["version"] != 0);
     }
+
     let subscriptions = subscriptions(client, &resources[TOPICS], dormant).await?;
     resources.insert(SUBSCRIPTIONS.to_owned(), subscriptions);
+
     for (kind, owner_kind) in RESOURCE_POLICIES {
         let mut policies = BTreeMap::new();
         let owners = resources[owner_kind].iter();
-        for (name, _) in owners.filter(|(_, it)| it["has_policy"] == true) {
+        for (name, _) in owners.filter(|(_, owner)| owner["has_policy"] == true) {
             let policy = client.get(policy_of(owner_kind, name)).await?;
             policies.insert(name.clone(), policy);
         }
@@ -120,7 +125,9 @@ pub(super) const DEFAULT_ACCOUNT: &str = "000000000000";
 
 /// Returns the account that the client has selected, unless it is the default one.
 pub(super) fn selected_account(client: &Client) -> Option<String> {
-    let account = client.account().filter(|it| *it != DEFAULT_ACCOUNT);
+    let account = client
+        .account()
+        .filter(|account| *account != DEFAULT_ACCOUNT);
     account.map(str::to_owned)
 }
 
@@ -134,6 +141,7 @@ async fn subscriptions(
     if topics.is_empty() {
         return Ok(subscriptions);
     }
+
     let mut pages = Pages::new(Endpoint::of(["v1", SUBSCRIPTIONS]).query("dormant", dormant));
     loop {
         let items = match pages.next(client).await {
@@ -144,12 +152,15 @@ async fn subscriptions(
             Err(error) => return Err(error),
         };
         for mut item in items {
-            let topic = item.as_object_mut().and_then(|it| it.remove("topic"));
+            let topic = item
+                .as_object_mut()
+                .and_then(|fields| fields.remove("topic"));
             let topic = topic.as_ref().and_then(Value::as_str).unwrap_or_default();
             let name = decode::<Named>(&item)?.name;
             subscriptions.insert(format!("{topic}/{name}"), item);
         }
     }
+
     // Fall back to one listing for each topic.
     for topic in topics.keys() {
         let endpoint = Endpoint::of(["v1", TOPICS, topic, SUBSCRIPTIONS]).query("dormant", dormant);
@@ -221,7 +232,8 @@ pub(crate) async fn list(
     client: &mut Client,
     endpoint: &Endpoint,
 ) -> Result<BTreeMap<String, Value>> {
-    let (mut pages, mut resources) = (Pages::new(endpoint.clone()), BTreeMap::new());
+    let mut pages = Pages::new(endpoint.clone());
+    let mut resources = BTreeMap::new();
     while let Some(items) = pages.next(client).await? {
         for item in items {
             resources.insert(decode::<Named>(&item)?.name, item);

@@ -30,7 +30,7 @@ use serde_json::{Value, json};
 
 pub(crate) use apply::attempt;
 pub(crate) use change::Change;
-use change::Verb;
+use change::{ChangeDetails, Verb};
 use difference::Difference;
 pub(crate) use document::plan::changes;
 pub(crate) use listing::{Resources, all, list, read_resources, settings};
@@ -178,11 +178,13 @@ async fn apply_file(
         let mut refused = refused.unwrap_or_default();
         refused.retain(|(index, _)| is_final(&changes[*index]));
         let mut errors = with_context(&changes, refused);
-        changes.retain(|it| !is_final(it));
+        changes.retain(|change| !is_final(change));
+
         let new_refusals = apply_all(&mut client, &changes).await?;
         errors.extend(with_context(&changes, new_refusals));
         report(errors, "all other changes were applied")?;
     }
+
     changes.iter().for_each(note_missing_secrets);
     print_changes(out, &changes, &kept_pauses, mode.is_dry_run)
 }
@@ -226,14 +228,16 @@ fn note_missing_secrets(change: &Change) {
         return;
     };
     let webhook = config.get("push").or_else(|| config.get("webhook"));
-    let has = |field: &str| webhook.is_some_and(|it| it.get(field).is_some());
+    let has = |field: &str| webhook.is_some_and(|webhook| webhook.get(field).is_some());
+
     if has("scheme") && !has("secrets") {
         failure::note(&format!(
             "{change}: the file has no secret for its webhook, which refuses all deliveries until \
              `topic update --webhook-secret-file` sets one"
         ));
     }
-    if let Some(oauth) = webhook.and_then(|it| it.get("oauth")) {
+
+    if let Some(oauth) = webhook.and_then(|webhook| webhook.get("oauth")) {
         if oauth.get("client_secret").is_none() {
             failure::note(&format!(
                 "{change}: the file has no OAuth client secret, so nothing is pushed until \
@@ -254,28 +258,21 @@ fn print_changes(
     kept_pauses: &[KeptPause],
     dry_run: bool,
 ) -> Result<()> {
-    let (mut rows, mut diffs) = (Vec::new(), String::new());
+    let mut rows = Vec::new();
+    let mut diffs = String::new();
     for change in changes {
         let Some(details) = &change.details else {
             continue;
         };
-        let members = [
-            ("change", json!(change.word())),
-            ("kind", json!(change.kind)),
-            ("name", json!(change.name)),
-            ("account", json!(change.account)),
-            ("fields", json!(details.differences)),
-            ("notes", json!(details.notes)),
-        ];
-        let mut row = BTreeMap::from(members);
-        row.retain(|_, it: &mut Value| !it.is_null() && *it != json!([]));
-        rows.push(row);
+        rows.push(table_row(change, details));
+
         let mut lines = Vec::from_iter(details.differences.iter().flat_map(Difference::lines));
-        lines.extend(details.notes.iter().map(|it| format!("note: {it}")));
+        lines.extend(details.notes.iter().map(|note| format!("note: {note}")));
         if !lines.is_empty() {
             diffs += &format!("\n~ {}\n    {}\n", change.key(), lines.join("\n    "));
         }
     }
+
     let mut columns = vec!["change", "kind", "name"];
     if rows.iter().any(|row| row.contains_key("account")) {
         columns.push("account");
@@ -288,9 +285,24 @@ fn print_changes(
         let pauses = output::count(kept_pauses.len() as u64, "pause");
         empty_message = format!("{empty_message}, except for {pauses}");
     }
+
     out.rows(&response, "changes", &columns, &empty_message)?;
     if out.is_json() {
         return Ok(());
     }
     output::write(output::sanitize_text(&diffs).as_bytes())
+}
+
+/// Returns the members of a change in the output, without those that are null or empty lists.
+fn table_row(change: &Change, details: &ChangeDetails) -> BTreeMap<&'static str, Value> {
+    let mut row = BTreeMap::from([
+        ("change", json!(change.word())),
+        ("kind", json!(change.kind)),
+        ("name", json!(change.name)),
+        ("account", json!(change.account)),
+        ("fields", json!(details.differences)),
+        ("notes", json!(details.notes)),
+    ]);
+    row.retain(|_, value| !value.is_null() && *value != json!([]));
+    row
 }

@@ -36,9 +36,10 @@ impl Source {
         } else {
             text::read(file)?
         };
+
         let is_project = match serde_json::from_str::<Value>(&text) {
             Ok(json) => json.get("project").is_some(),
-            Err(_) => is_yaml || text.lines().any(|it| it.starts_with("project:")),
+            Err(_) => is_yaml || text.lines().any(|line| line.starts_with("project:")),
         };
         if is_project {
             let mut project = Project::parse(file, &text, environment)?;
@@ -46,6 +47,7 @@ impl Source {
             project.read_secrets()?;
             return Ok(Self::Project(project));
         }
+
         let to_usage_error = |why| Usage::new(format!("{}: {why}", file.display()));
         if environment.is_some() {
             return Err(to_usage_error("only a project file has environments".to_owned()).into());
@@ -64,10 +66,12 @@ pub(super) async fn prepare(client: &mut Client, source: &Source, mode: Mode) ->
     if !mode.is_dry_run {
         return Ok(prepared);
     }
+
     // Only a dry run needs this note on timers, because a real run warns after each change.
     for change in &mut prepared.changes {
         if let Some(subscription) = change.subscription_with_cursor()
-            && let Some(details) = change.details.as_mut().filter(|it| it.has_new_version)
+            && let Some(details) = &mut change.details
+            && details.has_new_version
         {
             let describe =
                 async |client: &mut Client| timers::before_change(client, &subscription).await;

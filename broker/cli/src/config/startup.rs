@@ -83,7 +83,10 @@ impl StartupConfig {
 /// Describes a change for the log, with its fields and any trial or pause that it has ended.
 fn describe(change: &Change) -> Option<String> {
     let details = change.details.as_ref()?;
-    let fields = details.differences.iter().map(|it| it.field.as_str());
+    let fields = details
+        .differences
+        .iter()
+        .map(|difference| difference.field.as_str());
     let parts = Vec::from_iter(fields.chain(details.notes.iter().map(String::as_str)));
     Some(if parts.is_empty() {
         change.to_string()

@@ -38,6 +38,8 @@ pub(super) fn confirm(plan: &Plan, destroy_ids: &[String]) -> Result<BTreeSet<St
         if confirmed.contains(&id) {
             continue;
         }
+
+        // After the first missing consent nothing is applied, so no more questions are asked.
         let mut reply = String::new();
         if stdin().is_terminal() && stderr().is_terminal() && missing_flags.is_empty() {
             output::eprint_line(&format!(
@@ -51,6 +53,7 @@ pub(super) fn confirm(plan: &Plan, destroy_ids: &[String]) -> Result<BTreeSet<St
             _ => missing_flags.push(format!("--destroy {id}")),
         }
     }
+
     if missing_flags.is_empty() {
         return Ok(confirmed);
     }
@@ -107,7 +110,7 @@ impl ApplyOptions {
 
 impl<'r> Run<'r> {
     pub(super) fn new(plan: &'r Plan, out: Output) -> Self {
-        let changed = plan.items.iter().filter(|it| it.action != Action::Keep);
+        let changed = plan.items.iter().filter(|item| item.action != Action::Keep);
         let on_trial = plan
             .items
             .iter()
@@ -116,7 +119,7 @@ impl<'r> Run<'r> {
             plan,
             out,
             done: Vec::new(),
-            remaining: changed.map(|it| it.key.id()).collect(),
+            remaining: changed.map(|item| item.key.id()).collect(),
             tags: BTreeMap::new(),
             rollouts: on_trial.filter_map(TrackedRollout::new).collect(),
             unopened: BTreeSet::new(),
@@ -157,11 +160,14 @@ impl<'r> Run<'r> {
     async fn all_steps(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
         self.end_replaced_trials(client).await?;
         self.write_all(client, options).await?;
-        for rollout in self.rollouts.iter().filter(|_| options.switches_now) {
-            rollout
-                .promote_deployment(client, &options.reason())
-                .await?;
+        if options.switches_now {
+            for rollout in &self.rollouts {
+                rollout
+                    .promote_deployment(client, &options.reason())
+                    .await?;
+            }
         }
+
         self.start_changes(client, options).await?;
         self.write_followers(client, options).await?;
         self.follow(client, 0..self.rollouts.len(), options).await?;
@@ -409,7 +415,8 @@ impl<'r> Run<'r> {
         item: &Item,
         options: &ApplyOptions,
     ) -> Result<()> {
-        let (key, Some(current)) = (&item.key, &item.current) else {
+        let key = &item.key;
+        let Some(current) = &item.current else {
             return Ok(());
         };
         let mut tag = current.tag.clone();
@@ -443,6 +450,7 @@ impl<'r> Run<'r> {
             self.note_unfinished(Exit::Unsafe, reason);
             return Ok(());
         }
+
         let verb = if is_confirmed || key.kind != "queues" {
             Verb::Delete
         } else {

@@ -105,9 +105,9 @@ fn plan_forms() -> impl TypedValueParser<Value = OutputForm> {
 }
 
 #[derive(Debug, Args)]
-#[command(mut_arg("output", |it| {
+#[command(mut_arg("output", |option| {
     let help = "Output format: table (text), json or markdown [default: table]";
-    it.value_parser(plan_forms()).help(help)
+    option.value_parser(plan_forms()).help(help)
 }))]
 #[command(after_help = "\
 Shows what the new routing would have done to recent events, by queue, and the fields that `apply`
@@ -142,8 +142,9 @@ impl PlanArgs {
         let options = self.rollout.into_options();
         let plan = make_plan(&mut client, &project, &options, self.upload).await?;
         report(&client, &project, &plan).print(out)?;
+
         check_blockers(&plan, "`apply` would refuse this plan")?;
-        if let Some(item) = plan.items.iter().find(|it| it.merge.is_rolled_back()) {
+        if let Some(item) = plan.items.iter().find(|item| item.merge.is_rolled_back()) {
             let sentence = format!("{}: the file's version was rolled back", item.key);
             return Err(Exit::Unsafe.error(sentence));
         }
@@ -209,6 +210,7 @@ impl ApplyArgs {
             overwritten: expand_lookups(&project, self.overwrite),
             ..self.rollout.into_options()
         };
+
         let mut wait = TrialWait::new(self.wait);
         let plan = loop {
             let plan = make_plan(&mut client, &project, &options, true).await?;
@@ -217,10 +219,12 @@ impl ApplyArgs {
             }
         };
         check_overwritten(&project, &plan, &options)?;
+
         let report = report(&client, &project, &plan);
         if !out.is_json() {
             report.print(out)?;
         }
+
         let mut run = Run::new(&plan, out);
         let outcome = async {
             check_blockers(&plan, "nothing was changed")?;
@@ -236,6 +240,7 @@ impl ApplyArgs {
             prune_tables(&mut client, &project, &plan).await;
             Ok(())
         };
+
         // The JSON report is printed even if the apply fails.
         let result = outcome.await;
         if out.is_json() {

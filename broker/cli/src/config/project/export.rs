@@ -31,13 +31,16 @@ pub(in crate::config) async fn text(
 ) -> Result<String> {
     let defaults = defaults(client).await?;
     note_lookups(document);
+
     let mut text = yaml::text("project", &json!(project));
     let mut members = section(&document.own, &defaults);
     if !document.accounts.is_empty() {
         let accounts = document.accounts.iter();
-        let sections = accounts.map(|(account, it)| (account, section(it, &defaults)));
+        let sections =
+            accounts.map(|(account, resources)| (account, section(resources, &defaults)));
         members.insert(SECTIONS.to_owned(), sections.collect());
     }
+
     for key in kinds().into_iter().chain([SECTIONS]) {
         if let Some(value) = members.get(key) {
             text += &format!("\n{}", yaml::text(key, value));
@@ -82,6 +85,7 @@ async fn defaults(client: &mut Client) -> Result<Defaults> {
             json!({"to": {"queue": SAMPLE}}),
         ),
     ];
+
     let changes = samples
         .map(|(kind, name, body)| Change::new(&Key::new(None, kind, &name), Verb::Create(body)));
     let accepted = match dry_run::run(client, &changes, Rights::Read).await {
@@ -91,14 +95,14 @@ async fn defaults(client: &mut Client) -> Result<Defaults> {
     };
     Ok(accepted
         .into_iter()
-        .map(|it| (changes[it.index].kind.clone(), it.after))
+        .map(|result| (changes[result.index].kind.clone(), result.after))
         .collect())
 }
 
 /// Converts the resources of one account, and leaves out the kinds that have none.
 fn section(resources: &Resources, defaults: &Defaults) -> Map<String, Value> {
     let mut section = Map::new();
-    for (kind, configs) in resources.iter().filter(|(_, it)| !it.is_empty()) {
+    for (kind, configs) in resources.iter().filter(|(_, configs)| !configs.is_empty()) {
         let defaults = defaults.get(kind).unwrap_or(&Value::Null);
         let configs = configs.iter();
         let entries = configs.map(|(name, config)| (name, resource(kind, config, defaults)));
@@ -118,6 +122,10 @@ fn resource(kind: &str, config: &Value, defaults: &Value) -> Value {
     settings.retain(|name, value| {
         defaults.get(name) != Some(value) && Some(name.as_str()) != trial_field(kind)
     });
-    settings.extend(version.iter().flat_map(|it| to_short_fields(kind, it)));
+    settings.extend(
+        version
+            .iter()
+            .flat_map(|version| to_short_fields(kind, version)),
+    );
     settings.into()
 }

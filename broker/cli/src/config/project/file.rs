@@ -173,7 +173,9 @@ impl Project {
             );
         }
 
-        let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+        let parent = path
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty());
         let directory = Directory(parent.unwrap_or(Path::new(".")).to_owned());
         let project = yaml::parse(text)
             .and_then(|root| Self::from_yaml(&file, root, &directory, environment))
@@ -244,7 +246,7 @@ impl Project {
             return Vec::new();
         };
         let entries = root.entries_of("environments", "").unwrap_or_default();
-        entries.iter().map(|it| it.key.clone()).collect()
+        entries.iter().map(|entry| entry.key.clone()).collect()
     }
 
     /// Returns the name in the text of a project file, and the accounts that have a section.
@@ -392,7 +394,9 @@ impl Project {
     /// of its nearest parent.
     pub(super) fn locate(&self, key: &Key, pointer: &str) -> Option<String> {
         let source = self.resources.get(key)?.source.as_ref()?;
-        let (mut at, mut node) = (source.at, &source.value);
+        let mut at = source.at;
+        let mut node = &source.value;
+
         for token in pointer.split('/').skip(1) {
             let token = token.replace("~1", "/").replace("~0", "~");
             // The keys under which the file may have this member of the API's form.
@@ -407,11 +411,14 @@ impl Project {
                 .chain(short_keys.iter().copied());
             let index = token.parse::<usize>().ok();
             let item = index.and_then(|index| node.items("").ok()?.get(index));
+
             // A short form lacks some levels of the API's form, which are skipped.
-            if let Some(entry) = keys.find_map(|it| node.entry(it)) {
-                (at, node) = (entry.at, &entry.value);
+            if let Some(entry) = keys.find_map(|key| node.entry(key)) {
+                at = entry.at;
+                node = &entry.value;
             } else if let Some(item) = item {
-                (at, node) = (item.at, item);
+                at = item.at;
+                node = item;
             }
         }
         Some(self.place(at))
@@ -524,9 +531,11 @@ impl Reader<'_> {
     }
 
     fn resource(&mut self, kind: &str, entry: &Entry) -> Result<Resource, Invalid> {
-        let (mut node, directory) = (entry.value.clone(), self.expander.directory);
+        let directory = self.expander.directory;
+        let mut node = entry.value.clone();
         node.entries("a resource")?;
         let secrets = secrets::take(kind, &mut node, directory)?;
+
         let mut rollout = self.default_rollout.clone();
         // Only the kinds that can have a trial can be rolled out.
         if trial_field(kind).is_some()
@@ -534,10 +543,11 @@ impl Reader<'_> {
         {
             rollout = self.rollout(&own_rollout)?;
         }
-        if let Some(trial) = trial_field(kind).and_then(|it| node.entry(it)) {
+        if let Some(trial) = trial_field(kind).and_then(|field| node.entry(field)) {
             let message = "a project file has no trials: change the version, and `apply` tries it";
             return Err(trial.at.error(message));
         }
+
         let mut body = self.expander.body(kind, node)?;
         lookups::pin(&mut body, self.lookups).map_err(|why| entry.at.error(why))?;
         Ok(Resource {

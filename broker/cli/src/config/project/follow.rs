@@ -160,6 +160,7 @@ impl<'i> TrackedRollout<'i> {
         if let Some(number) = self.change {
             return self.poll_change(client, number).await;
         }
+
         let key = &self.item.key;
         let response = client.get(key.endpoint()).await?;
         let external = pins::external(self.item.wanted.get(VERSION));
@@ -170,6 +171,8 @@ impl<'i> TrackedRollout<'i> {
         );
         let file_digest = self.item.record.fields.get(VERSION);
         let is_file_version = |version: Option<&Value>| version.map(digest).as_ref() == file_digest;
+
+        // The file's version is on trial, in force, or gone: replaced or rolled back.
         if let Some(trial) = &fields.trial
             && let Some(name) = fields.trial_name()
             && is_file_version(fields.trial_version().as_ref())
@@ -182,18 +185,21 @@ impl<'i> TrackedRollout<'i> {
             let status = format!("{name}; `{promote}` ends it");
             return Ok((State::AwaitsPromotion, status));
         }
+
         if is_file_version(fields.version()) {
             let number = self.recorded_change(client).await;
             return Ok((State::Promoted, self.promoted_status(client, number)));
         }
+
         let record = Record::from_response(&response);
-        if record.is_some_and(|it| it.fields.get(VERSION) != file_digest) {
+        if record.is_some_and(|record| record.fields.get(VERSION) != file_digest) {
             return Ok((State::Replaced, "replaced by another apply".to_owned()));
         }
+
         let Deployment { by, reason, .. } = self.latest_deployment(client).await?;
         let mut status = "rolled back".to_owned();
-        status.extend(by.map(|it| format!(" by {}", one_line(&it))));
-        status.extend(reason.map(|it| format!(": {}", one_line(&it))));
+        status.extend(by.map(|author| format!(" by {}", one_line(&author))));
+        status.extend(reason.map(|reason| format!(": {}", one_line(&reason))));
         let number = self.recorded_change(client).await;
         Ok((
             State::RolledBack,
@@ -206,11 +212,11 @@ impl<'i> TrackedRollout<'i> {
         let listed = changes::list(client, Some(&self.item.record.project))
             .await
             .ok()?;
-        let mut all = listed
+        let mut statuses = listed
             .iter()
             .filter_map(|change| decode::<ChangeStatus>(change).ok());
-        let own = all.find(|change| change.member_names() == self.item.key.name)?;
-        own.has_routed().then_some(own.number)
+        let recorded = statuses.find(|change| change.member_names() == self.item.key.name)?;
+        recorded.has_routed().then_some(recorded.number)
     }
 
     /// Suggests the redo of a change that has ended.
@@ -228,31 +234,34 @@ impl<'i> TrackedRollout<'i> {
     /// Describes how many events the guard still needs, which explains a rollout that does not
     /// advance.
     pub(super) async fn progress(&self, client: &mut Client) -> Option<String> {
-        let get = async |client: &mut Client| {
-            if let Some(endpoint) = self.change.map(unit::endpoint) {
-                return client
-                    .get_as::<ChangeStatus>(endpoint)
-                    .await
-                    .ok()?
-                    .progress();
-            }
-            let latest = self.latest_deployment(client).await.ok()?;
-            Some((
-                latest.score.map_or(0, |score| score.events),
-                latest.guard?.min_events?,
-            ))
-        };
+        let get = async |client: &mut Client| self.step_events(client).await;
         let (seen, needed) = in_account(client, self.item.key.account.as_ref(), get).await?;
         (seen < needed).then(|| format!(" (its step has had {seen} of {needed} events)"))
     }
 
+    /// Fetches how many events the current step has had, and how many its guard needs.
+    async fn step_events(&self, client: &mut Client) -> Option<(u64, u64)> {
+        if let Some(number) = self.change {
+            let change: ChangeStatus = client.get_as(unit::endpoint(number)).await.ok()?;
+            return change.progress();
+        }
+
+        let latest = self.latest_deployment(client).await.ok()?;
+        let seen = latest.score.map_or(0, |score| score.events);
+        Some((seen, latest.guard?.min_events?))
+    }
+
     /// Describes a promotion, and suggests a redo if the plan has found a safe one.
     fn promoted_status(&self, client: &Client, number: Option<u64>) -> String {
-        let number = number.filter(|_| self.members.iter().all(|member| member.offers_redo));
         let Some(from) = &self.item.redo_from else {
-            return "the new version handles all events".to_owned()
-                + &self.redo_advice(client, number);
+            let mut status = "the new version handles all events".to_owned();
+            if self.members.iter().all(|member| member.offers_redo) {
+                status += &self.redo_advice(client, number);
+            }
+            return status;
         };
+
+        // Below format 6 there are no changes, so the redo names the subscription.
         let redo = format!(
             "plugin redo --on {} --from {from} --waiting-only",
             self.target
@@ -285,12 +294,16 @@ pub(super) async fn follow(
     let began = Instant::now();
     loop {
         let is_last_poll = began.elapsed() >= wait;
-        for rollout in rollouts.iter_mut().filter(|it| it.state == State::Running) {
+        for rollout in rollouts
+            .iter_mut()
+            .filter(|rollout| rollout.state == State::Running)
+        {
             let poll = async |client: &mut Client| rollout.poll(client).await;
             match in_account(client, rollout.item.key.account.as_ref(), poll).await {
                 Ok((_, status)) if status == rollout.status => {}
                 Ok((state, status)) => {
-                    (rollout.state, rollout.status) = (state, status);
+                    rollout.state = state;
+                    rollout.status = status;
                     on_change(rollout)?;
                 }
                 // The rollout survives a change of leader, so transient errors are retried.
@@ -298,7 +311,12 @@ pub(super) async fn follow(
                 Err(error) => return Err(error.context(rollout.title())),
             }
         }
-        if is_last_poll || rollouts.iter().all(|it| it.state != State::Running) {
+
+        if is_last_poll
+            || rollouts
+                .iter()
+                .all(|rollout| rollout.state != State::Running)
+        {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -187,9 +187,9 @@ impl Vocabulary {
         let mut words = BTreeSet::from(["*", "data", "delay_ms"].map(str::to_owned));
         for text in settings.map(Value::to_string) {
             let text = text.replace("\\n", " ");
-            let is_part = |it: char| it.is_alphanumeric() || it == '_';
-            let with_dashes = text.split(|it| !is_part(it) && it != '-');
-            let plain_words = text.split(|it| !is_part(it));
+            let is_part = |letter: char| letter.is_alphanumeric() || letter == '_';
+            let with_dashes = text.split(|letter| !is_part(letter) && letter != '-');
+            let plain_words = text.split(|letter| !is_part(letter));
             words.extend(plain_words.chain(with_dashes).map(str::to_owned));
         }
         Self(words)
@@ -206,13 +206,14 @@ impl Vocabulary {
 
 /// Returns whether `key` looks like the name of a field, rather than a value.
 fn is_field_name(key: &str) -> bool {
-    let stem = key.trim_end_matches(|it: char| it.is_ascii_digit());
+    let stem = key.trim_end_matches(|letter: char| letter.is_ascii_digit());
     let trailing_digits = key.len() - stem.len();
+
     let has = |predicate: fn(&u8) -> bool| stem.as_bytes().iter().any(predicate);
     let has_mixed_case = has(u8::is_ascii_lowercase) && has(u8::is_ascii_uppercase);
     // Tokens, as in `Ab_live_x`, mix cases and separators. No naming convention does.
     let is_token = has_mixed_case && stem.contains(['_', '-']);
-    let is_word = !has(|it| !it.is_ascii_alphabetic() && !b"_-".contains(it));
+    let is_word = !has(|byte| !byte.is_ascii_alphabetic() && !b"_-".contains(byte));
     (1..=32).contains(&stem.len()) && is_word && !is_token && trailing_digits <= 1
 }
 
@@ -265,6 +266,7 @@ impl Impact {
                 None => String::new(),
             }));
         };
+
         let endpoint = target.endpoint("backtests").then(&id.to_string());
         let started = client.get_events(endpoint.clone()).await?.view();
         let wait = Wait {
@@ -272,15 +274,17 @@ impl Impact {
             ..Wait::default()
         };
         let task = wait_for_task(client, endpoint, started, wait).await?;
+
         let Task {
             state, obstacle, ..
         } = decode(&task)?;
         if state != TaskState::Done {
-            let code = obstacle.and_then(|it| it.code);
+            let code = obstacle.and_then(|obstacle| obstacle.code);
             let code = code.as_deref().unwrap_or("cancelled");
             let not_checked = format!("the backtest did not finish ({code})");
             return Ok(Self::Unfinished { not_checked });
         }
+
         let Backtest { report } = decode(&task)?;
         let counts = Counts::new(report, facts.since.clone(), vocabulary);
         Ok(match counts.events {
@@ -320,13 +324,15 @@ impl Counts {
             };
             *codes.entry(safe_code.to_owned()).or_default() += count;
         }
+
         let failures = codes
             .into_iter()
             .map(|(code, count)| Failure { code, count });
-        let timers = report.state.and_then(|it| it.timers);
+        let timers = report.state.and_then(|state| state.timers);
+
         Self {
             events: report.events,
-            timers: timers.map_or(0, |it| it.compared),
+            timers: timers.map_or(0, |timers| timers.compared),
             since,
             from_sequence: report.from_sequence,
             is_after_admission: false,
@@ -369,22 +375,30 @@ impl Counts {
         heading + &period(self.since.as_deref()) + ":"
     }
 
+    /// Returns a line for each listed move, edit and failure, and then for the other events.
     fn effects(&self, is_topic: bool) -> Vec<String> {
         let mut lines = Vec::from_iter(self.moves.iter().map(Move::line));
         lines.extend(self.edits.iter().map(Edit::line));
+
         let verb = if is_topic { "be refused" } else { "fail" };
-        let failures = self.failures.iter();
-        lines.extend(failures.map(|it| format!("{} would {verb} ({})", it.count, it.code)));
-        let unlisted_moves = self.rerouted - self.moves.iter().map(|it| it.count).sum::<u64>();
+        for Failure { code, count } in &self.failures {
+            lines.push(format!("{count} would {verb} ({code})"));
+        }
+
+        let listed_moves: u64 = self.moves.iter().map(|moved| moved.count).sum();
+        let unlisted_moves = self.rerouted - listed_moves;
         let same_text = if self.is_after_admission {
             "the same, but what the old admission removed or refused CANNOT be checked"
         } else {
             "the same"
         };
+
+        // The changes that no other count explains are those of timers.
         let explained = self.rerouted + self.edited + self.newly_failing + self.newly_passing;
+        let changed_timers = self.changed.saturating_sub(explained);
         let others = [
             (
-                self.changed.saturating_sub(explained),
+                changed_timers,
                 "fire",
                 "at another time or for another key, or on one side only",
             ),
@@ -394,6 +408,7 @@ impl Counts {
             (self.same, "stay", same_text),
             (self.filtered, "remain", "filtered out"),
         ];
+
         let others = others.into_iter().filter(|(number, ..)| *number > 0);
         lines.extend(others.map(|(number, verb, rest)| sentence(number, verb, rest)));
         lines
@@ -403,18 +418,13 @@ impl Counts {
 /// Masks the JSON keys that may be data, and joins the edits whose paths are then equal. A joined
 /// count is capped at `changed_events`.
 fn hide_keys(edits: &[Edit], vocabulary: &Vocabulary, changed_events: u64) -> Vec<Edit> {
-    // The highest count of a path with the key is a lower bound for the key's events.
-    let events_with = |key: &str| {
-        let has_key = |edit: &&Edit| edit.path.split('/').any(|segment| segment == key);
-        let counts = edits.iter().filter(has_key).map(|it| it.count);
-        counts.max().unwrap_or_default()
-    };
     let mut masked_edits: Vec<Edit> = Vec::new();
     for mut edit in edits.iter().cloned() {
         let keys = edit.path.split('/').skip(1);
-        let segments = keys.flat_map(|key| ["/", vocabulary.mask(key, events_with(key))]);
+        let segments = keys.flat_map(|key| ["/", vocabulary.mask(key, events_with(key, edits))]);
         edit.path = segments.collect();
-        let is_duplicate = |it: &&mut Edit| it.op == edit.op && it.path == edit.path;
+
+        let is_duplicate = |other: &&mut Edit| other.op == edit.op && other.path == edit.path;
         if let Some(earlier) = masked_edits.iter_mut().find(is_duplicate) {
             earlier.count = changed_events.min(earlier.count + edit.count);
             earlier.at_most = true;
@@ -423,6 +433,13 @@ fn hide_keys(edits: &[Edit], vocabulary: &Vocabulary, changed_events: u64) -> Ve
         }
     }
     masked_edits
+}
+
+/// Returns a lower bound for the events that have `key`: the highest count of a path with it.
+fn events_with(key: &str, edits: &[Edit]) -> u64 {
+    let has_key = |edit: &&Edit| edit.path.split('/').any(|segment| segment == key);
+    let counts = edits.iter().filter(has_key).map(|edit| edit.count);
+    counts.max().unwrap_or_default()
 }
 
 /// Conjugates `verb` for `number`: "1 moves to a", "2 move to a".
@@ -448,7 +465,8 @@ fn list_destinations(names: &[String]) -> String {
 
 impl Move {
     fn line(&self) -> String {
-        let [from, to] = [&self.from, &self.to].map(|it| one_line(&list_destinations(it)));
+        let from = one_line(&list_destinations(&self.from));
+        let to = one_line(&list_destinations(&self.to));
         match (from.is_empty(), to.is_empty()) {
             (true, _) => sentence(self.count, "now go", &format!("to {to}")),
             (_, true) => sentence(self.count, "no longer go", &format!("to {from}")),

@@ -107,7 +107,9 @@ pub(super) struct StoredResource {
 impl StoredResource {
     /// Returns the record, if the resource belongs to `project`.
     pub(super) fn record_of(&self, project: &str) -> Option<&Record> {
-        self.record.as_ref().filter(|it| it.project == project)
+        self.record
+            .as_ref()
+            .filter(|record| record.project == project)
     }
 }
 
@@ -208,12 +210,14 @@ pub(super) struct Item {
 
 impl Item {
     pub(super) fn new(key: &Key, action: Action, current: Option<StoredResource>) -> Self {
+        let membership = current
+            .as_ref()
+            .and_then(|stored| stored.membership.clone());
+
         Self {
             key: key.clone(),
             action,
-            membership: current
-                .as_ref()
-                .and_then(|stored| stored.membership.clone()),
+            membership,
             is_replaced: false,
             is_revert: false,
             role: None,
@@ -263,7 +267,10 @@ impl Item {
     pub(super) fn await_push(&mut self) {
         let running_push = self.current.as_ref().and_then(|stored| stored.running_push);
         let is_written = self.action != Action::Keep || self.put.is_some();
-        if let Some(number) = running_push.filter(|_| is_written && self.blockers.is_empty()) {
+        if let Some(number) = running_push
+            && is_written
+            && self.blockers.is_empty()
+        {
             let detail =
                 format!("change {number}, of a lookup, must first be promoted or rolled back");
             self.block(Exit::Running, ON_TRIAL, detail);
@@ -330,7 +337,7 @@ impl Item {
 
     /// Returns whether the project takes over an existing resource that it does not own yet.
     pub(super) fn is_adopted(&self) -> bool {
-        let is_unowned = |it: &StoredResource| it.record_of(&self.record.project).is_none();
+        let is_unowned = |stored: &StoredResource| stored.record_of(&self.record.project).is_none();
         self.put.is_some()
             && self.record.has_project()
             && self.current.as_ref().is_some_and(is_unowned)
@@ -427,12 +434,15 @@ impl Plan {
     }
 
     pub(super) fn count(&self, action: Action) -> usize {
-        self.items.iter().filter(|it| it.action == action).count()
+        self.items
+            .iter()
+            .filter(|item| item.action == action)
+            .count()
     }
 
     /// Returns the exit code of the most severe blocker, if there is one.
     pub(super) fn blocked(&self) -> Option<Exit> {
-        let blockers = self.items.iter().flat_map(|it| &it.blockers);
-        blockers.map(|it| it.exit).min()
+        let blockers = self.items.iter().flat_map(|item| &item.blockers);
+        blockers.map(|blocker| blocker.exit).min()
     }
 }

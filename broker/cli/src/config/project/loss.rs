@@ -50,24 +50,17 @@ pub(super) enum Backlog {
 
 /// Names the changed setting that would make the broker drop stored data, if there is one.
 pub(super) fn cause(kind: &str, before: &Fields, after: &Fields) -> Option<String> {
-    let is_lowered = |field: &str| {
-        // An absent limit means unlimited, but an absent `rewind_seconds` means 0.
-        let default = if field == "rewind_seconds" {
-            0
-        } else {
-            u64::MAX
-        };
-        let [old, new] = [before, after].map(|it| it.get(field).as_u64().unwrap_or(default));
-        new < old
-    };
     let lowered_limit = |limits: &[&str]| {
-        let limit = limits.iter().find(|it| is_lowered(it))?;
-        Some(format!("the lower `{limit}`"))
+        let field = limits
+            .iter()
+            .find(|field| limit(after, field) < limit(before, field))?;
+        Some(format!("the lower `{field}`"))
     };
     let becomes = |field: &str, predicate: fn(&Value) -> bool| {
         let is_new = !predicate(before.get(field)) && predicate(after.get(field));
         is_new.then(|| format!("the new `{field}`"))
     };
+
     match kind {
         "queues" => {
             let drops = |overflow: &Value| overflow == "drop_oldest";
@@ -82,6 +75,16 @@ pub(super) fn cause(kind: &str, before: &Fields, after: &Fields) -> Option<Strin
         SUBSCRIPTIONS => becomes("run", |run| run != "from_events"),
         _ => None,
     }
+}
+
+/// Returns the value of a limit. An absent one is unlimited, but an absent `rewind_seconds` is 0.
+fn limit(fields: &Fields, field: &str) -> u64 {
+    let default = if field == "rewind_seconds" {
+        0
+    } else {
+        u64::MAX
+    };
+    fields.get(field).as_u64().unwrap_or(default)
 }
 
 /// Returns the loss, unless the resource is empty. `current` has its settings.
@@ -188,7 +191,10 @@ async fn holdings(
         (TOPICS, _) => {
             let endpoint = key.endpoint().query("usage", Some(true));
             let topic: Topic = client.get_as(endpoint).await?;
-            counts.push((topic.counters.map_or(0, |it| it.kept), "retained event"));
+            counts.push((
+                topic.counters.map_or(0, |counters| counters.kept),
+                "retained event",
+            ));
         }
         (SUBSCRIPTIONS, Some(subscription)) => {
             counts.push((parked::count(client, &subscription).await?, "parked event"));
@@ -201,7 +207,7 @@ async fn holdings(
                 } else {
                     awaits_timers = cursor.timers.is_some() && !current.is_paused();
                 }
-                counts.push((cursor.timers.map_or(0, |it| it.pending), "timer"));
+                counts.push((cursor.timers.map_or(0, |timers| timers.pending), "timer"));
                 counts.push((state.keys, "state key"));
             }
         }
@@ -215,6 +221,7 @@ async fn holdings(
         }
         _ => {}
     }
+
     counts.retain(|(number, _)| *number > 0);
     let amounts = counts.into_iter().map(|(number, noun)| count(number, noun));
     Ok(Holdings {

@@ -64,8 +64,10 @@ impl Merge {
     ) -> Self {
         let broker_digests = digests(broker_fields);
         let mut merge = Self::default();
+
         for field in BTreeSet::from_iter(file_digests.keys().chain(broker_digests.keys())) {
-            let (file, broker) = (file_digests.get(field), broker_digests.get(field));
+            let file = file_digests.get(field);
+            let broker = broker_digests.get(field);
             let is_pause = PAUSES.contains(&field.as_str());
             let ancestor = match baseline {
                 Baseline::Applied(record) => record.fields.get(field),
@@ -74,6 +76,7 @@ impl Merge {
                 // With the broker as the ancestor, only the file has changed, so it wins.
                 _ => broker,
             };
+
             if field == VERSION {
                 let trial = broker_fields.trial_version().as_ref().map(digest);
                 let sides = Sides {
@@ -112,6 +115,7 @@ impl Merge {
             baseline,
             Baseline::Overwritten | Baseline::OverwrittenExceptPauses
         );
+
         // The broker is back at the version that the last apply replaced.
         let is_rolled_back = trial.is_none()
             && matches!(baseline, Baseline::Applied(record) if broker == record.previous.as_ref());
@@ -122,6 +126,7 @@ impl Merge {
             (Some(_), _) => overwrites,
         };
         let is_file_unchanged = file == ancestor && !overwrites;
+
         if trial == file {
             self.version_state = Some(VersionState::OnTrial);
         } else if trial.is_none() && broker == file {
@@ -144,7 +149,7 @@ impl Merge {
     }
 
     pub(super) fn writes(&self, field: &str) -> bool {
-        self.written.iter().any(|it| it == field)
+        self.written.iter().any(|written| written == field)
     }
 
     pub(super) fn is_on_trial(&self) -> bool {

@@ -28,19 +28,23 @@ pub(in crate::config) async fn overwrite(
         ..Options::default()
     };
     let mut plan = plan::make(client, project, &options).await?;
+
     if !mode.is_dry_run {
         upload::store(client, &plan.stored_secrets).await?;
     }
+    // The broker can check a version only once it has its components, so plan again.
     if !mode.is_dry_run && !plan.uploads.is_empty() {
         upload::store(client, &plan.uploads).await?;
         plan = plan::make(client, project, &options).await?;
     }
+
     for upload in &plan.uploads {
         failure::note(&format!("the {} would be uploaded", upload.describe()));
     }
     plan.notes.iter().for_each(|note| failure::note(note));
 
-    let (mut changes, mut refused) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut refused = Vec::new();
     for item in &plan.items {
         if let Some(blocker) = item.blockers.first() {
             let mut problem = Problem::local(&blocker.code, blocker.located_detail());

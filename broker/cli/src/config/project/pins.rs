@@ -20,30 +20,30 @@ const STAGE_MEMBERS: [&str; 3] = ["plugin", "plugins", "then"];
 
 /// Returns the stages of a resource's body, a version or a trial.
 pub(super) fn stages(holder: &Value) -> Vec<&Value> {
-    let mut found = Vec::new();
+    let mut collected = Vec::new();
     for (name, member) in holder.as_object().into_iter().flatten() {
         match member {
-            _ if name == "admission" => found.extend(stages(member)),
+            _ if name == "admission" => collected.extend(stages(member)),
             _ if !STAGE_MEMBERS.contains(&name.as_str()) => {}
-            Value::Array(list) => found.extend(list),
-            stage => found.push(stage),
+            Value::Array(list) => collected.extend(list),
+            stage => collected.push(stage),
         }
     }
-    found
+    collected
 }
 
 /// Like [`stages`], for editing.
 pub(super) fn stages_mut(holder: &mut Value) -> Vec<&mut Value> {
-    let mut found = Vec::new();
+    let mut collected = Vec::new();
     for (name, member) in holder.as_object_mut().into_iter().flatten() {
         match member {
-            _ if name == "admission" => found.extend(stages_mut(member)),
+            _ if name == "admission" => collected.extend(stages_mut(member)),
             _ if !STAGE_MEMBERS.contains(&name.as_str()) => {}
-            Value::Array(list) => found.extend(list),
-            stage => found.push(stage),
+            Value::Array(list) => collected.extend(list),
+            stage => collected.push(stage),
         }
     }
-    found
+    collected
 }
 
 fn of_stage(stage: &Value) -> impl Iterator<Item = (&str, &str)> {

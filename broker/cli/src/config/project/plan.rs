@@ -51,7 +51,7 @@ const NOT_ATOMIC: &str = "The writes are not atomic: an event that arrives betwe
 pub(super) struct Options {
     /// Whether the writes are checked with the caller's own rights and with real secrets.
     pub(super) is_for_apply: bool,
-    /// The rules of `config apply`: the file wins, and versions switch at once.
+    /// The rules of `config apply`: the file wins, and versions switch at once, without a review.
     pub(super) overwrites_all: bool,
     /// Whether to keep the project's resources that were removed from the file.
     pub(super) keeps_removed: bool,
@@ -71,6 +71,7 @@ struct Planner<'p> {
     state: BrokerState,
 }
 
+/// Compares a project with the broker, by the steps above.
 pub(super) async fn make(
     client: &mut Client,
     project: &Project,
@@ -81,56 +82,39 @@ pub(super) async fn make(
         options,
         state: BrokerState::read(client, project, !options.overwrites_all).await?,
     };
-    let mut items = planner.compare_all(client).await?;
-    for item in &mut items {
+    let mut plan = Plan {
+        items: planner.compare_all(client).await?,
+        closing: planner.own_closing_changes(),
+        ..Plan::default()
+    };
+    for item in &mut plan.items {
         item.await_push();
         planner.state.await_running_pushes(project, item);
     }
-    let mut notes = Vec::new();
-    let mut tables = Vec::new();
-    let mut units = Vec::new();
-    if planner.state.has_changes {
-        units = planner.group(&mut items);
-        planner.mark_lookup_units(&mut items, &mut units);
-        together::note_renames(&mut items);
-        notes = planner.review(client, &mut items, &mut units).await?;
-        tables = planner.compare_tables(client, &mut items).await?;
-        effects::find_losses(client, &mut items).await?;
-        together::note_postponed_deletions(&mut items);
-    } else if !options.overwrites_all {
-        together::block_on_upstream(&mut items, project);
-        together::note_renames(&mut items);
 
-        let routing = planner.routing(&items);
-        planner.review_each(client, &mut items, &routing).await?;
-        effects::find_losses(client, &mut items).await?;
-        if routing.can_mix() {
-            notes.push(NOT_ATOMIC.to_owned());
-        }
-        format_5::order::arrange(&mut items, &routing);
-        together::note_postponed_deletions(&mut items);
+    if planner.state.has_changes {
+        planner.review_as_units(client, &mut plan).await?;
+    } else if !options.overwrites_all {
+        planner.review_as_single_writes(client, &mut plan).await?;
     }
-    notes.extend(planner.lookup_notes(&items));
-    notes.extend(planner.short_window_notes(&items));
-    for item in &mut items {
+    plan.notes.extend(planner.lookup_notes(&plan.items));
+    plan.notes.extend(planner.short_window_notes(&plan.items));
+
+    for item in &mut plan.items {
         planner.add_writes(item);
+        // The item may only now have got a `PUT`, for its record or its secrets.
         item.await_push();
     }
-    let mut plan = Plan {
-        items,
-        units,
-        closing: planner.own_closing_changes(),
-        tables,
-        notes,
-        ..Plan::default()
-    };
+
     // An invalid or refused resource would only make the writes that depend on it fail too.
     let has_refusal = matches!(plan.blocked(), Some(Exit::InvalidFile | Exit::Refused));
     if !has_refusal || options.overwrites_all {
         planner.check_writes(client, &mut plan.items).await?;
     }
-    let items = plan.items.iter_mut();
-    items.for_each(|it| planner.check_environment(it));
+    for item in &mut plan.items {
+        planner.check_environment(item);
+    }
+
     let has_secrets = project
         .resources
         .values()
@@ -165,6 +149,38 @@ async fn run_dry(client: &mut Client, changes: &[Change], rights: Rights) -> Res
 }
 
 impl Planner<'_> {
+    /// Groups the routing differences into changes, and finds what these do to events and data.
+    async fn review_as_units(&self, client: &mut Client, plan: &mut Plan) -> Result<()> {
+        let items = &mut plan.items;
+        plan.units = self.group(items);
+        self.mark_lookup_units(items, &mut plan.units);
+        together::note_renames(items);
+
+        plan.notes = self.review(client, items, &mut plan.units).await?;
+        plan.tables = self.compare_tables(client, items).await?;
+        effects::find_losses(client, items).await?;
+        together::note_postponed_deletions(items);
+        Ok(())
+    }
+
+    /// Below format 6, reviews each version alone, and sorts the writes instead of grouping them.
+    async fn review_as_single_writes(&self, client: &mut Client, plan: &mut Plan) -> Result<()> {
+        let items = &mut plan.items;
+        together::block_on_upstream(items, self.project);
+        together::note_renames(items);
+
+        let routing = self.routing(items);
+        self.review_each(client, items, &routing).await?;
+        effects::find_losses(client, items).await?;
+        if routing.can_mix() {
+            plan.notes.push(NOT_ATOMIC.to_owned());
+        }
+
+        format_5::order::arrange(items, &routing);
+        together::note_postponed_deletions(items);
+        Ok(())
+    }
+
     /// Returns whether `--accept` or the resource's `rollout.accept` names an objection.
     fn accepts(&self, key: &Key, objection: &str) -> bool {
         let resource = self.project.resources.get(key);
@@ -182,40 +198,33 @@ impl Planner<'_> {
         accepted.any(|word| word == objection || word == named)
     }
 
+    /// Returns the account and number of each change of the project that only waits for cursors.
     fn own_closing_changes(&self) -> BTreeSet<(Option<String>, u64)> {
-        let is_own = |key: &Key| {
-            self.state.resources[key]
+        let mut changes = BTreeSet::new();
+        for (key, number) in self.state.closing_changes() {
+            if self.state.resources[key]
                 .record_of(&self.project.name)
                 .is_some()
-        };
-        let own = self.state.closing_changes().filter(|(key, _)| is_own(key));
-        own.map(|(key, number)| (key.account.clone(), number))
-            .collect()
+            {
+                changes.insert((key.account.clone(), number));
+            }
+        }
+        changes
     }
 
     /// Builds an item for each resource that is not in sync, with the deletions last.
     async fn compare_all(&self, client: &mut Client) -> Result<Vec<Item>> {
-        let mut out_of_sync = Vec::from_iter(&self.project.resources);
-        out_of_sync.retain(|(key, it)| !self.is_in_sync(key, it));
-        // A new subscription may rely on the change of an existing one.
-        let is_new = |key: &Key| self.state.live(key).is_none();
-        out_of_sync.sort_by_cached_key(|(key, _)| (key.rank(), is_new(key)));
-        let mut removed = Vec::new();
-        if !self.options.keeps_removed {
-            removed.extend(self.state.removed(self.project));
-        }
-        removed.sort_by_cached_key(|key| std::cmp::Reverse(key.rank()));
-        let puts = out_of_sync
-            .iter()
-            .map(|(key, it)| Change::new(key, Verb::Change(self.as_declared(key, it))));
-        let deletions = removed.iter().map(|key| Change::new(key, Verb::Delete));
-        let changes = Vec::from_iter(puts.chain(deletions));
+        // The dry run returns each resource with its defaults, or the reason to refuse it.
+        let changes = self.declared_changes();
         let Checked { accepted, refused } = run_dry(client, &changes, Rights::Read).await?;
-        let mut items = Vec::new();
-        let accepted = accepted.into_iter().map(|it| (it.index, Ok(it.after)));
+        let accepted = accepted
+            .into_iter()
+            .map(|result| (result.index, Ok(result.after)));
         let refused = refused
             .into_iter()
             .map(|(index, error)| (index, Err(error)));
+
+        let mut items = Vec::new();
         for (index, result) in accepted.chain(refused) {
             let key = changes[index].key();
             items.push(match (self.project.resources.get(&key), result) {
@@ -230,6 +239,7 @@ impl Planner<'_> {
                 (resource, result) => self.without_comparison(&key, resource, result.err()),
             });
         }
+
         // Secrets have no digests, so only the broker can tell whether they have changed.
         for (key, resource) in &self.project.resources {
             let has_secrets = !resource.secrets.is_empty();
@@ -237,8 +247,31 @@ impl Planner<'_> {
                 items.push(self.compare(key, resource, None));
             }
         }
-        items.sort_by_key(|it| it.action == Action::Delete);
+
+        items.sort_by_key(|item| item.action == Action::Delete);
         Ok(items)
+    }
+
+    /// Lists a `PUT` for each resource that is not in sync, as the file declares it, and then a
+    /// deletion for each one that has left the file.
+    fn declared_changes(&self) -> Vec<Change> {
+        let mut out_of_sync = Vec::from_iter(&self.project.resources);
+        out_of_sync.retain(|(key, resource)| !self.is_in_sync(key, resource));
+        // A new subscription may rely on the change of an existing one.
+        let is_new = |key: &Key| self.state.live(key).is_none();
+        out_of_sync.sort_by_cached_key(|(key, _)| (key.rank(), is_new(key)));
+
+        let mut removed = Vec::new();
+        if !self.options.keeps_removed {
+            removed.extend(self.state.removed(self.project));
+        }
+        removed.sort_by_cached_key(|key| std::cmp::Reverse(key.rank()));
+
+        let puts = out_of_sync
+            .iter()
+            .map(|(key, resource)| Change::new(key, Verb::Change(self.as_declared(key, resource))));
+        let deletions = removed.iter().map(|key| Change::new(key, Verb::Delete));
+        puts.chain(deletions).collect()
     }
 
     /// Builds the plan item for a deleted or refused resource, which has no fields to compare.
@@ -254,10 +287,12 @@ impl Planner<'_> {
             (_, None) => Action::Create,
             _ => Action::Change,
         };
+
         let mut item = Item::new(key, action, current);
         if action == Action::Delete && !self.overwrites(key) {
             earlier::keep_removal(&mut item);
         }
+
         match refusal {
             Some(error) if waits_for_timers(&error) => {
                 let note =
@@ -308,12 +343,11 @@ impl Planner<'_> {
     /// Builds the body of a resource's `PUT` as the file declares it.
     fn as_declared(&self, key: &Key, resource: &Resource) -> Value {
         let mut body = self.checkable(key, resource, resource.body.clone());
-        let (no_fields, declared) = (Fields::default(), resource.declared(&key.kind));
-        let current = self
-            .state
-            .resources
-            .get(key)
-            .map_or(&no_fields, |it| &it.fields);
+        let no_fields = Fields::default();
+        let stored = self.state.resources.get(key);
+        let current = stored.map_or(&no_fields, |stored| &stored.fields);
+        let declared = resource.declared(&key.kind);
+
         resource.secrets.add_to(&mut body, current, &declared, &[]);
         self.state.fill_pins(key, &mut body);
         body
@@ -325,6 +359,7 @@ impl Planner<'_> {
         let fields_after = self.state.fields(&key.kind, after);
         let fields_after = pins::masked(&key.kind, fields_after, &pins::external(&resource.body));
         let mut fields = resource.secrets.outlined(fields_after);
+
         if self.lacks_component(key, resource) {
             // Restore the plugins that `checkable` has removed.
             let declared = Fields::from_config(&key.kind, &resource.body);
@@ -342,11 +377,15 @@ impl Planner<'_> {
     fn refusal(&self, key: &Key, error: &anyhow::Error) -> Blocker {
         let empty_problem = Problem::default();
         let problem = error.downcast_ref().unwrap_or(&empty_problem);
-        let first_pointer = problem.errors.first().and_then(|it| it.pointer.as_ref());
+        let first_pointer = problem
+            .errors
+            .first()
+            .and_then(|cause| cause.pointer.as_ref());
         let pointer = problem.pointer.as_ref().or(first_pointer);
-        let causes = problem.errors.iter().map(|it| it.detail.as_str());
+
+        let causes = problem.errors.iter().map(|cause| cause.detail.as_str());
         let mut details = vec![problem.detail.as_str()];
-        details.extend(causes.filter(|it| !problem.detail.contains(it)));
+        details.extend(causes.filter(|cause| !problem.detail.contains(cause)));
         let details = details.join("; ");
 
         // The plugin's reason can quote a key. `config apply` and `test` post no plan.
@@ -384,19 +423,22 @@ impl Planner<'_> {
     /// Checks the writes of all items, and puts the items into an order in which they succeed.
     async fn check_writes(&self, client: &mut Client, items: &mut [Item]) -> Result<()> {
         // `owners[i]` is the item and the phase of `changes[i]`.
-        let (mut changes, mut owners) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut owners = Vec::new();
         for (index, phase) in sequence(items) {
             if let Some(change) = self.request(&items[index], phase) {
                 changes.push(change);
                 owners.push((index, phase));
             }
         }
+
         let rights = if self.options.is_for_apply {
             Rights::Write
         } else {
             Rights::Read
         };
         let Checked { accepted, refused } = run_dry(client, &changes, rights).await?;
+
         for (index, error) in refused {
             let (owner, phase) = owners[index];
             let item = &mut items[owner];
@@ -405,22 +447,26 @@ impl Planner<'_> {
                 item.blockers.push(self.refusal(&item.key, &error));
             }
         }
-        let mut order = BTreeMap::new();
-        for (position, change) in accepted.iter().enumerate() {
-            let (owner, phase) = owners[change.index];
+
+        // An item takes the position of its first accepted write.
+        let mut positions = BTreeMap::new();
+        for (position, result) in accepted.iter().enumerate() {
+            let (owner, phase) = owners[result.index];
             let item = &mut items[owner];
             if phase != Phase::Deletion {
-                order.entry(item.key.clone()).or_insert(position);
+                positions.entry(item.key.clone()).or_insert(position);
             }
             if phase == Phase::Put && self.options.is_for_apply {
-                compare::note_secrets(item, change.changed);
+                compare::note_secrets(item, result.changed);
             }
         }
+
         // Deletions keep the order that the first dry run has found.
-        items.sort_by_cached_key(|it| {
-            let position = order.get(&it.key).copied().unwrap_or(usize::MAX);
-            (it.action == Action::Delete, position)
+        items.sort_by_cached_key(|item| {
+            let position = positions.get(&item.key).copied().unwrap_or(usize::MAX);
+            (item.action == Action::Delete, position)
         });
+
         Ok(())
     }
 

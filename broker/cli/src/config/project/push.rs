@@ -149,7 +149,9 @@ impl Push<'_> {
         };
         let result = run.run(client, &options).await;
 
-        if let Some(number) = run.undoable_change().filter(|_| !out.is_json()) {
+        if !out.is_json()
+            && let Some(number) = run.undoable_change()
+        {
             let command = client.hints.command("rollback", &[&number.to_string()]);
             let mut hint = format!("  To go back to the earlier version:\n    {command}\n");
             if plan.items.iter().any(|item| item.key.kind == "links") {

@@ -93,9 +93,9 @@ impl Record {
 
     /// Reduces a name to the characters and the length that a record allows.
     pub(super) fn encode_name(name: &str) -> String {
-        let encode = |it: char| {
-            if it.is_ascii_alphanumeric() {
-                it.to_ascii_lowercase()
+        let encode = |letter: char| {
+            if letter.is_ascii_alphanumeric() {
+                letter.to_ascii_lowercase()
             } else {
                 '_'
             }

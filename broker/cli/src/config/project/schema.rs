@@ -39,6 +39,7 @@ pub(in crate::config) fn from_openapi(openapi: &Value) -> Result<Value> {
     }
     let mut account_kinds = resources.clone();
     account_kinds.remove(ACCOUNTS);
+
     let mut root = Value::from(resources);
     root["project"] = text("The name of the project, which the broker records with its resources.");
     root["environments"] = map_of(&json!({"type": "object"}));
@@ -49,10 +50,13 @@ pub(in crate::config) fn from_openapi(openapi: &Value) -> Result<Value> {
     root[SECTIONS] = map_of(&object(&account_kinds.into(), &[]));
     root["$schema"] = json!({"type": "string"});
     let mut root = object(&root, &["project"]);
+
     let mut schemas = openapi["components"]["schemas"].clone();
     add_short_forms(&mut schemas);
+
     // Copy only the API's types that the root refers to, directly or through other types.
-    let (mut definitions, mut pending) = (Map::new(), Vec::new());
+    let mut definitions = Map::new();
+    let mut pending = Vec::new();
     allow_references(&mut root, &mut pending);
     while let Some(name) = pending.pop() {
         if !definitions.contains_key(&name) {
@@ -62,6 +66,7 @@ pub(in crate::config) fn from_openapi(openapi: &Value) -> Result<Value> {
         }
     }
     definitions.insert("Reference".to_owned(), reference());
+
     root["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
     root["title"] = json!("Millrace project file");
     root["patternProperties"] = json!({"^x-": {}});
@@ -73,13 +78,17 @@ pub(in crate::config) fn from_openapi(openapi: &Value) -> Result<Value> {
 fn put_body<'d>(openapi: &'d Value, kind: &str) -> Option<&'d Value> {
     let sample = Key::new(None, kind, "_/_").endpoint();
     let fits = |pattern: &str| {
-        let (expected, actual) = (pattern.split('/'), sample.as_str().split('/'));
+        let expected = pattern.split('/');
+        let actual = sample.as_str().split('/');
         let has_same_length = expected.clone().count() == actual.clone().count();
         let mut pairs = expected.zip(actual);
-        has_same_length && pairs.all(|(expected, it)| expected.starts_with('{') || expected == it)
+        has_same_length
+            && pairs.all(|(expected, actual)| expected.starts_with('{') || expected == actual)
     };
+
     let mut paths = openapi["paths"].as_object()?.iter();
-    let (_, operations) = paths.find(|(path, it)| fits(path) && it["put"].is_object())?;
+    let (_, operations) =
+        paths.find(|(path, operations)| fits(path) && operations["put"].is_object())?;
     operations["put"]["requestBody"]["content"]["application/json"].get("schema")
 }
 
@@ -101,15 +110,17 @@ fn add_short_forms(schemas: &mut Value) {
             &["wasm"],
         ),
     ];
+
     schemas["PluginBinding"]["properties"]["lookups"] = pins.clone();
     schemas["PluginBinding"] =
         json!({"anyOf": [schemas["PluginBinding"].take(), stages[0], stages[1]]});
     let stage = ref_to("PluginBinding");
     schemas["Admission"] =
         json!({"anyOf": [schemas["Admission"].take(), stage, {"type": "array", "items": stage}]});
+
     let options = ROLLOUT_OPTIONS
         .iter()
-        .map(|it| (*it, schemas["Deploy"]["properties"][it].clone()));
+        .map(|option| (*option, schemas["Deploy"]["properties"][option].clone()));
     schemas["Rollout"] = json!({
         "description": "How `apply` rolls a changed version out.",
         "anyOf": [{"const": "switch"}, object(&options.collect(), &[])],
@@ -120,12 +131,16 @@ fn add_short_forms(schemas: &mut Value) {
     ] {
         let properties = &mut schemas[name]["properties"];
         properties["rollout"] = ref_to("Rollout");
-        properties.as_object_mut().and_then(|it| it.remove(trial));
+        if let Some(properties) = properties.as_object_mut() {
+            properties.remove(trial);
+        }
     }
+
     let subscription = &mut schemas["SubscriptionConfig"];
     subscription["required"] = json!([]);
     let properties = &mut subscription["properties"];
-    (properties["jq"], properties["wasm"]) = (jq, wasm);
+    properties["jq"] = jq;
+    properties["wasm"] = wasm;
     properties["jq_version"] = jq_version();
     properties["lookups"] = pins;
     properties["config"] = json!({"description": "The configuration of the component in `wasm`."});
@@ -155,6 +170,7 @@ fn allow_references(schema: &mut Value, pending: &mut Vec<String>) {
             }
             _ => continue,
         };
+
         for child in children {
             allow_references(child, pending);
             if are_values {

@@ -56,7 +56,7 @@ pub(super) async fn run(environments: Vec<Project>, out: Output) -> Result<()> {
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
     }?;
 
-    let failed = outcomes.iter().filter(|it| !it.passed).count();
+    let failed = outcomes.iter().filter(|outcome| !outcome.passed).count();
     let passed = outcomes.len() - failed;
     let summary = match outcomes.len() {
         0 => "the file's routing is valid; it has no `tests`".to_owned(),
@@ -180,14 +180,18 @@ async fn run_case(sandbox: &mut Sandbox, project: &Project, case: &Case) -> Resu
 
 impl Outcome {
     fn text(&self) -> String {
-        let environment = self.environment.as_ref().map(|it| format!("[{it}] "));
+        let environment = self
+            .environment
+            .as_ref()
+            .map(|environment| format!("[{environment}] "));
         let name = one_line(&(environment.unwrap_or_default() + &self.name));
         if self.passed {
             return format!("ok      {name}\n");
         }
+
         let mut lines = self.errors.clone();
         lines.extend(self.queues.iter().flat_map(Mismatch::lines));
-        let details = lines.iter().map(|it| format!("    {it}\n"));
+        let details = lines.iter().map(|line| format!("    {line}\n"));
         let details = Vec::from_iter(details).concat();
         format!("FAILED  {name} ({})\n{details}", self.at)
     }

@@ -90,28 +90,28 @@ impl Node {
 
     pub(super) fn entry(&self, key: &str) -> Option<&Entry> {
         match &self.content {
-            Content::Map(entries) => entries.iter().find(|it| it.key == key),
+            Content::Map(entries) => entries.iter().find(|entry| entry.key == key),
             _ => None,
         }
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&Self> {
-        self.entry(key).map(|it| &it.value)
+        self.entry(key).map(|entry| &entry.value)
     }
 
     pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
         let Content::Map(entries) = &mut self.content else {
             return None;
         };
-        let entry = entries.iter_mut().find(|it| it.key == key);
-        entry.map(|it| &mut it.value)
+        let entry = entries.iter_mut().find(|entry| entry.key == key);
+        entry.map(|entry| &mut entry.value)
     }
 
     pub(super) fn remove(&mut self, key: &str) -> Option<Self> {
         let Content::Map(entries) = &mut self.content else {
             return None;
         };
-        let index = entries.iter().position(|it| it.key == key)?;
+        let index = entries.iter().position(|entry| entry.key == key)?;
         Some(entries.remove(index).value)
     }
 
@@ -125,7 +125,8 @@ impl Node {
 
     /// Like [`Self::entries`] for the member `key`, which may be absent.
     pub(super) fn entries_of(&self, key: &str, description: &str) -> Result<&[Entry], Invalid> {
-        self.get(key).map_or(Ok(&[]), |it| it.entries(description))
+        self.get(key)
+            .map_or(Ok(&[]), |member| member.entries(description))
     }
 
     pub(super) fn items(&self, description: &str) -> Result<&[Self], Invalid> {
@@ -151,25 +152,27 @@ impl Node {
             Content::Scalar { value, .. } => value.clone(),
             Content::List(items) => items.iter().map(Self::value).collect(),
             Content::Map(entries) => {
-                let members = entries.iter().map(|it| (it.key.clone(), it.value.value()));
+                let members = entries
+                    .iter()
+                    .map(|entry| (entry.key.clone(), entry.value.value()));
                 Value::Object(members.collect())
             }
         }
     }
 
+    /// Measures the node with all that it contains.
     fn size(&self) -> Size {
         let mut size = Size {
             bytes: NODE_BYTES,
             depth: 1,
         };
-        let mut add = |key: &str, child: &Self| {
-            let child = child.size();
-            size.bytes += key.len() + child.bytes;
-            size.depth = size.depth.max(child.depth + 1);
-        };
         match &self.content {
-            Content::List(items) => items.iter().for_each(|it| add("", it)),
-            Content::Map(entries) => entries.iter().for_each(|it| add(&it.key, &it.value)),
+            Content::List(items) => items.iter().for_each(|item| size.add_child("", item)),
+            Content::Map(entries) => {
+                for entry in entries {
+                    size.add_child(&entry.key, &entry.value);
+                }
+            }
             Content::Scalar { value, .. } => size.bytes += value.as_str().map_or(0, str::len),
         }
         size
@@ -179,6 +182,14 @@ impl Node {
 struct Size {
     bytes: usize,
     depth: usize,
+}
+
+impl Size {
+    fn add_child(&mut self, key: &str, child: &Node) {
+        let child_size = child.size();
+        self.bytes += key.len() + child_size.bytes;
+        self.depth = self.depth.max(child_size.depth + 1);
+    }
 }
 
 /// Limits the copies that aliases and variables make, which can multiply.
@@ -213,6 +224,7 @@ pub(super) fn parse(text: &str) -> Result<Node, Invalid> {
         anchors: BTreeMap::new(),
         copies: Copies::default(),
     };
+
     let mut root = None;
     while let Some((event, at)) = reader.events.next().transpose()? {
         if !event.is_node() {
@@ -230,13 +242,16 @@ pub(super) fn parse(text: &str) -> Result<Node, Invalid> {
 fn syntax_error(text: &str, mut at: Position, message: &str) -> Invalid {
     let line = |number: usize| text.lines().nth(number.saturating_sub(1));
     let is_tabbed = |line: &str| line.trim_start_matches(' ').starts_with('\t');
+
     // The parser can report a tab at the end of the line before it.
-    let is_tab_on_next_line =
-        line(at.line).is_some_and(|it| !is_tabbed(it)) && line(at.line + 1).is_some_and(is_tabbed);
+    let is_tab_on_next_line = line(at.line).is_some_and(|line| !is_tabbed(line))
+        && line(at.line + 1).is_some_and(is_tabbed);
     if message.contains("tab") && is_tab_on_next_line {
-        (at.line, at.column) = (at.line + 1, 1);
+        at.line += 1;
+        at.column = 1;
     }
-    if line(at.line).is_some_and(|it| it.contains("${")) {
+
+    if line(at.line).is_some_and(|line| line.contains("${")) {
         let advice = "; in place of ${NAME}, write {$env: NAME} or {$var: NAME}";
         return at.error(format!("{message}{advice}"));
     }
@@ -258,6 +273,7 @@ impl<'t> Reader<'t> {
         Ok(next.filter(|(event, _)| event.is_node()))
     }
 
+    /// Reads the node that begins with `event`, and remembers it if it has an anchor.
     fn node(&mut self, event: Event<'t>, at: Position, depth: usize) -> Result<Node, Invalid> {
         if event.tag().is_some() {
             return Err(at.error("tags are not supported: quote a value that begins with `!`"));
@@ -267,6 +283,7 @@ impl<'t> Reader<'t> {
                 "the file is nested more than {DEPTH_MAX} levels deep"
             )));
         }
+
         let anchor = event.anchor_id();
         let content = match event {
             Event::Alias { anchor_id, .. } => {
@@ -291,6 +308,7 @@ impl<'t> Reader<'t> {
             }
             _ => Content::Map(self.entries(depth)?),
         };
+
         let node = Node { at, content };
         if let Some(anchor) = anchor {
             self.anchors.insert(anchor, self.copies.copy(&node, at)?);
@@ -300,7 +318,10 @@ impl<'t> Reader<'t> {
 
     /// Reads a mapping. Its own keys win over those that the merge key `<<` brings in.
     fn entries(&mut self, depth: usize) -> Result<Vec<Entry>, Invalid> {
-        let (mut entries, mut merged, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut entries = Vec::new();
+        let mut merged_mappings = Vec::new();
+        let mut keys = BTreeSet::new();
+
         while let Some((event, at)) = self.child()? {
             let Some((key, style)) = event.scalar() else {
                 return Err(at.error("a key must be text"));
@@ -308,6 +329,7 @@ impl<'t> Reader<'t> {
             if !keys.insert(key.to_owned()) {
                 return Err(at.error(format!("the key {key:?} appears twice")));
             }
+
             let (event, value_at) = self
                 .child()?
                 .ok_or_else(|| at.error("the key has no value"))?;
@@ -317,9 +339,12 @@ impl<'t> Reader<'t> {
                 // The parser places an empty value at the next token, which may be lines away.
                 value.at = at;
             }
+
             match (key, style, &value.content) {
-                ("<<", ScalarStyle::Plain { .. }, Content::List(list)) => merged.clone_from(list),
-                ("<<", ScalarStyle::Plain { .. }, _) => merged.push(value),
+                ("<<", ScalarStyle::Plain { .. }, Content::List(list)) => {
+                    merged_mappings.clone_from(list);
+                }
+                ("<<", ScalarStyle::Plain { .. }, _) => merged_mappings.push(value),
                 _ => entries.push(Entry {
                     key: key.to_owned(),
                     at,
@@ -327,10 +352,15 @@ impl<'t> Reader<'t> {
                 }),
             }
         }
-        for defaults in merged {
-            let defaults = defaults.entries("the value of `<<`")?.iter();
-            entries.extend(defaults.filter(|it| keys.insert(it.key.clone())).cloned());
+
+        for mapping in merged_mappings {
+            for entry in mapping.entries("the value of `<<`")? {
+                if keys.insert(entry.key.clone()) {
+                    entries.push(entry.clone());
+                }
+            }
         }
+
         Ok(entries)
     }
 }
@@ -352,12 +382,14 @@ fn unquoted(text: &str) -> Result<Value, String> {
         "true" | "false" => return Ok((text == "true").into()),
         _ => {}
     }
+
     // Unlike a `Value`, this accepts numbers of any size.
-    let is_number = text.starts_with(|it: char| it == '-' || it.is_ascii_digit())
+    let is_number = text.starts_with(|first: char| first == '-' || first.is_ascii_digit())
         && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
     if !is_number {
         return Ok(text.into());
     }
+
     if output::inexact_number(text).is_none()
         && let Ok(number) = text.parse()
     {

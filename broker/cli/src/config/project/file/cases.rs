@@ -73,13 +73,17 @@ impl Reader<'_> {
     fn case(&self, number: usize, test: &Node) -> Result<Case, Invalid> {
         const KEYS: [&str; 5] = ["name", "lookups", "publish", "expect", "refused"];
         let mut entries = test.entries("a test")?.iter();
-        if let Some(other) = entries.find(|it| !KEYS.contains(&it.key.as_str())) {
-            let (key, known_keys) = (&other.key, KEYS.join(", "));
-            let message = format!("unknown key {key:?}; a test has {known_keys}");
-            return Err(other.at.error(message));
+        if let Some(unknown) = entries.find(|entry| !KEYS.contains(&entry.key.as_str())) {
+            let message = format!(
+                "unknown key {:?}; a test has {}",
+                unknown.key,
+                KEYS.join(", ")
+            );
+            return Err(unknown.at.error(message));
         }
+
         let text = |key| match test.get(key) {
-            Some(node) => node.text(key).map(|it| Some(it.to_owned())),
+            Some(node) => node.text(key).map(|text| Some(text.to_owned())),
             None => Ok(None),
         };
         let refused = text("refused")?;
@@ -105,9 +109,10 @@ impl Reader<'_> {
         for entry in test.entries_of("expect", "`expect`")? {
             self.check_declared("queues", &entry.key, entry.at)?;
             let messages = entry.value.items("the messages of a queue")?.iter();
-            let messages: Result<_, _> = messages.map(|it| self.message(it)).collect();
+            let messages: Result<_, _> = messages.map(|node| self.message(node)).collect();
             expected.insert(entry.key.clone(), messages?);
         }
+
         Ok(Case {
             name: text("name")?.unwrap_or_else(|| format!("test {number}")),
             at: test.at,

@@ -103,10 +103,10 @@ impl Included {
 
     fn mask_setting(&self, place: &str, value: &mut Value) {
         let settings = || self.settings.iter();
-        let known = settings().find(|setting| setting.value == *value);
-        if let Some(file) = known.and_then(|setting| setting.file.as_ref()) {
+        let declared = settings().find(|setting| setting.value == *value);
+        if let Some(file) = declared.and_then(|setting| setting.file.as_ref()) {
             *value = format!("<{file}>").into();
-        } else if known.is_none() && self.places.contains(Places::of(place)) {
+        } else if declared.is_none() && self.places.contains(Places::of(place)) {
             let mut at_place = settings().filter(|setting| setting.place == place);
             *value = match at_place.find_map(|setting| setting.file.as_deref()) {
                 Some(file) => format!("<hidden, not {file}>").into(),

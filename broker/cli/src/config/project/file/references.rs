@@ -38,22 +38,23 @@ impl<'f> Variables<'f> {
             entry.value.entries("an environment")?;
             names.push(entry.key.clone());
         }
-        let find = |name| {
-            let choices = if names.is_empty() {
-                "none".to_owned()
-            } else {
-                names.join(", ")
-            };
-            let message = format!("there is no environment {name:?}; the file has {choices}");
-            Ok((
-                name,
-                environments
-                    .get(name)
-                    .ok_or_else(|| environments.at.error(message))?,
-            ))
+
+        let chosen = match chosen {
+            None => None,
+            Some(name) if let Some(values) = environments.get(name) => Some((name, values)),
+            Some(name) => {
+                let choices = if names.is_empty() {
+                    "none".to_owned()
+                } else {
+                    names.join(", ")
+                };
+                let message = format!("there is no environment {name:?}; the file has {choices}");
+                return Err(environments.at.error(message));
+            }
         };
+
         Ok(Self {
-            chosen: chosen.map(find).transpose()?,
+            chosen,
             names,
             copies: Copies::default(),
         })
@@ -66,12 +67,13 @@ impl<'f> Variables<'f> {
             *node = self.copies.copy(value, node.at)?;
             return Ok(());
         }
+
         match &mut node.content {
             Content::Scalar { .. } => Ok(()),
-            Content::List(items) => items.iter_mut().try_for_each(|it| self.substitute(it)),
+            Content::List(items) => items.iter_mut().try_for_each(|item| self.substitute(item)),
             Content::Map(entries) => entries
                 .iter_mut()
-                .try_for_each(|it| self.substitute(&mut it.value)),
+                .try_for_each(|entry| self.substitute(&mut entry.value)),
         }
     }
 
@@ -125,13 +127,14 @@ impl Directory {
         if argument(node, VAR).is_some() {
             return Err(node.at.error("a variable cannot refer to another one"));
         }
+
         match &node.content {
             Content::Scalar { value, .. } => Ok(value.clone()),
-            Content::List(items) => items.iter().map(|it| self.value("", it)).collect(),
+            Content::List(items) => items.iter().map(|item| self.value("", item)).collect(),
             Content::Map(entries) => {
                 let members = entries
                     .iter()
-                    .map(|it| Ok((&it.key, self.value(&it.key, &it.value)?)));
+                    .map(|entry| Ok((&entry.key, self.value(&entry.key, &entry.value)?)));
                 members.collect()
             }
         }
@@ -143,7 +146,7 @@ impl Directory {
 fn load(path: &Path, is_schema: bool) -> Result<Value, String> {
     let text = text::read_at_most(path, FILE_BYTES_MAX)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    match path.extension().and_then(|it| it.to_str()) {
+    match path.extension().and_then(|extension| extension.to_str()) {
         Some("yaml" | "yml") => match yaml::parse(&text) {
             Ok(root) => Ok(root.value()),
             Err(error) => Err(error.describe(&name)),

@@ -39,9 +39,11 @@ struct SecretMember {
     kind: &'static str,
     field: &'static str,
     /// Its name in the field, or its path with dots.
+    /// Its name in the field, or its path with dots.
     member: &'static str,
     shape: Shape,
-    /// A required member is always present, so it has no outline.
+    /// Whether the field is valid without it. A required member is always present, so it has no
+    /// outline.
     optional: bool,
 }
 
@@ -56,6 +58,17 @@ impl SecretMember {
         let mut keys = Vec::from_iter([self.field].into_iter().chain(self.member.split('.')));
         let last = keys.pop().unwrap_or_default();
         (keys, last)
+    }
+
+    /// Sets the member in the `body` of a resource, unless the body lacks the member's parent.
+    fn insert_into(&self, body: &mut Value, value: Value) {
+        let (parent_keys, own_key) = self.path();
+        let parent = parent_keys
+            .into_iter()
+            .try_fold(body, |object, key| object.get_mut(key));
+        if let Some(Value::Object(parent)) = parent {
+            parent.insert(own_key.to_owned(), value);
+        }
     }
 }
 
@@ -77,15 +90,17 @@ const SECRET_MEMBERS: [SecretMember; 7] = [
         optional: true },
 ];
 
+/// Where a secret is read from: `{$env: NAME}` or `{$file: PATH}`.
 #[derive(Clone, Debug)]
 enum Source {
     Variable(String),
     File(PathBuf),
 }
 
+/// One secret in the file.
 #[derive(Clone, Debug)]
 struct Reference {
-    /// The key in a mapping.
+    /// Its key in a mapping; empty for a single secret and in a list.
     name: String,
     at: Position,
     source: Source,
@@ -117,9 +132,8 @@ pub(super) struct NamedSecrets(Vec<Reference>);
 
 impl NamedSecrets {
     pub(super) fn parse(node: &Node, directory: &Directory) -> Result<Self, Invalid> {
-        let is_single = argument(node, ENV).or(argument(node, FILE)).is_some();
         let entries = node.entries("`secrets`")?;
-        if is_single || entries.is_empty() {
+        if is_reference(node) || entries.is_empty() {
             return Err(node.error("`secrets` must map names to secrets"));
         }
 
@@ -147,43 +161,60 @@ impl NamedSecrets {
     }
 }
 
-/// Removes the write-only members from a resource.
+/// Removes the write-only members from the YAML of a resource, and returns their references.
 pub(super) fn take(
     kind: &str,
     resource: &mut Node,
     directory: &Directory,
 ) -> Result<Secrets, Invalid> {
     let mut members = Vec::new();
-    for secret in SECRET_MEMBERS.into_iter().filter(|it| it.kind == kind) {
-        let (keys, last) = secret.path();
-        let parent = keys.into_iter().try_fold(&mut *resource, Node::get_mut);
-        let node = parent.and_then(|it| it.remove(last));
-        let references = node.map(|it| references(&secret, &it, directory));
-        members.push((secret, references.transpose()?));
+    for secret in SECRET_MEMBERS
+        .into_iter()
+        .filter(|secret| secret.kind == kind)
+    {
+        let (parent_keys, own_key) = secret.path();
+        let parent = parent_keys
+            .into_iter()
+            .try_fold(&mut *resource, Node::get_mut);
+
+        let declared = match parent.and_then(|parent| parent.remove(own_key)) {
+            Some(node) => Some(references(&secret, &node, directory)?),
+            None => None,
+        };
+        members.push((secret, declared));
     }
     Ok(Secrets { members })
 }
 
+/// Returns whether `node` is one reference. That is a mapping too, but not one of names to secrets.
+fn is_reference(node: &Node) -> bool {
+    argument(node, ENV).is_some() || argument(node, FILE).is_some()
+}
+
+/// Parses the references in the value of a member. A single one may stand for a list.
 fn references(
     secret: &SecretMember,
     node: &Node,
     directory: &Directory,
 ) -> Result<Vec<Reference>, Invalid> {
-    let parse = |name: &str, node: &Node| reference(name, node, directory);
-    let is_single = argument(node, ENV).or(argument(node, FILE)).is_some();
     match (secret.shape, &node.content) {
-        (Shape::List, Content::List(items)) => items.iter().map(|it| parse("", it)).collect(),
-        (Shape::Map, Content::Map(entries)) if !is_single => {
-            entries.iter().map(|it| parse(&it.key, &it.value)).collect()
-        }
+        (Shape::List, Content::List(items)) => items
+            .iter()
+            .map(|item| reference("", item, directory))
+            .collect(),
+        (Shape::Map, Content::Map(entries)) if !is_reference(node) => entries
+            .iter()
+            .map(|entry| reference(&entry.key, &entry.value, directory))
+            .collect(),
         (Shape::Map, _) => {
             let message = format!("`{}` must map names to secrets", secret.member);
             Err(node.at.error(message))
         }
-        _ => parse("", node).map(|it| vec![it]),
+        _ => Ok(vec![reference("", node, directory)?]),
     }
 }
 
+/// Parses one reference, without reading its secret. Refuses a secret that is written out.
 fn reference(name: &str, node: &Node, directory: &Directory) -> Result<Reference, Invalid> {
     let source = match (argument(node, ENV), argument(node, FILE)) {
         (Some(name), _) => Source::Variable(name.text("the name of a variable")?.to_owned()),
@@ -193,6 +224,7 @@ fn reference(name: &str, node: &Node, directory: &Directory) -> Result<Reference
             return Err(node.at.error(message));
         }
     };
+
     Ok(Reference {
         name: name.to_owned(),
         at: node.at,
@@ -202,6 +234,7 @@ fn reference(name: &str, node: &Node, directory: &Directory) -> Result<Reference
 }
 
 impl Secrets {
+    /// Returns whether the file names no write-only member of the resource.
     pub(in crate::config::project) fn is_empty(&self) -> bool {
         self.members.iter().all(|(_, declared)| declared.is_none())
     }
@@ -214,18 +247,24 @@ impl Secrets {
 
     /// Reads the values from the environment and from files.
     pub(super) fn read(&mut self) -> Result<(), Invalid> {
-        let declared = self.members.iter_mut().filter_map(|(_, it)| it.as_mut());
+        let declared = self
+            .members
+            .iter_mut()
+            .filter_map(|(_, declared)| declared.as_mut());
         for reference in declared.flatten() {
-            let value = reference.source.read();
-            reference.value = Some(Hidden(value.map_err(|why| reference.at.error(why))?));
+            let value = reference
+                .source
+                .read()
+                .map_err(|why| reference.at.error(why))?;
+            reference.value = Some(Hidden(value));
         }
         Ok(())
     }
 
     /// Adds the outlines of the file's secrets to `fields`.
     pub(in crate::config::project) fn outlined(&self, mut fields: Fields) -> Fields {
-        for (secret, declared) in self.members.iter().filter(|(it, _)| it.optional) {
-            let names = declared.iter().flatten().map(|it| &it.name);
+        for (secret, declared) in self.members.iter().filter(|(secret, _)| secret.optional) {
+            let names = declared.iter().flatten().map(|reference| &reference.name);
             fields.set(&secret.outline_field(), outline(secret, names).as_ref());
         }
         fields
@@ -242,15 +281,18 @@ impl Secrets {
             if !secret.optional || !response[secret.field].is_object() {
                 continue;
             }
+
             let is_recorded = recorded_fields.contains_key(&secret.outline_field());
-            let value = match secret.shape {
-                Shape::Map if is_recorded || declared.is_some() => {
+            let stored_outline =
+                if secret.shape == Shape::Map && (is_recorded || declared.is_some()) {
+                    // A response shows the names in a mapping.
                     let stored = response[secret.field][secret.member].as_object();
-                    outline(secret, stored.into_iter().flat_map(|it| it.keys()))
-                }
-                _ => is_recorded.then(|| HIDDEN.into()),
-            };
-            fields.set(&secret.outline_field(), value.as_ref());
+                    outline(secret, stored.into_iter().flat_map(Map::keys))
+                } else {
+                    // It does not show a list, so only the project's record knows of one.
+                    is_recorded.then(|| HIDDEN.into())
+                };
+            fields.set(&secret.outline_field(), stored_outline.as_ref());
         }
     }
 
@@ -265,50 +307,54 @@ impl Secrets {
         drifted: &[String],
     ) {
         for (secret, declared) in &self.members {
+            // The broker knows no outlines.
             let outline_field = secret.outline_field();
-            body.as_object_mut()
-                .and_then(|it| it.remove(&outline_field));
+            if let Some(fields) = body.as_object_mut() {
+                fields.remove(&outline_field);
+            }
+
             let had_secrets = !before.get(&outline_field).is_null();
             let new_outline = after.get(&outline_field);
-            let is_drifted = drifted.iter().any(|it| it == secret.field);
-            let references = if is_drifted {
+            let is_drifted = drifted.iter().any(|field| field == secret.field);
+            let sendable = if is_drifted {
                 None
             } else {
                 declared.as_deref()
             };
-            let member = match (secret.shape, references) {
+
+            let value = match (secret.shape, sendable) {
                 (Shape::Map, _) if declared.is_some() || had_secrets => {
-                    // `null` keeps the stored value.
-                    let value_of = |name: &str| {
-                        let reference = references.into_iter().flatten().find(|it| it.name == name);
-                        reference.map_or(Value::Null, |it| it.value_or(PLACEHOLDER))
-                    };
-                    let names = new_outline.as_array().into_iter().flatten();
-                    names
-                        .filter_map(Value::as_str)
-                        .map(|name| (name, value_of(name)))
-                        .collect()
+                    named_values(new_outline, sendable.unwrap_or_default())
                 }
                 (Shape::Text, Some([text])) => text.value_or(PLACEHOLDER),
                 (Shape::Url, Some([url])) => url.value_or(PLACEHOLDER_URL),
                 (Shape::List, Some(list)) => {
-                    list.iter().map(|it| it.value_or(PLACEHOLDER)).collect()
+                    list.iter().map(|item| item.value_or(PLACEHOLDER)).collect()
                 }
                 // An empty list removes the stored secrets.
                 (Shape::List, None) if had_secrets && new_outline.is_null() => {
                     Value::Array(Vec::new())
                 }
+                // A `PUT` without the member keeps them.
                 _ => continue,
             };
-            let (keys, last) = secret.path();
-            let parent = keys
-                .into_iter()
-                .try_fold(&mut *body, |it, key| it.get_mut(key));
-            if let Some(Value::Object(parent)) = parent {
-                parent.insert(last.to_owned(), member);
-            }
+            secret.insert_into(body, value);
         }
     }
+}
+
+/// Maps each name of an outline to its secret. A name without a reference gets `null`, which keeps
+/// the stored value.
+fn named_values(outline: &Value, references: &[Reference]) -> Value {
+    let names = outline.as_array().into_iter().flatten();
+
+    let mut values = Map::new();
+    for name in names.filter_map(Value::as_str) {
+        let reference = references.iter().find(|reference| reference.name == name);
+        let value = reference.map_or(Value::Null, |reference| reference.value_or(PLACEHOLDER));
+        values.insert(name.to_owned(), value);
+    }
+    values.into()
 }
 
 /// Returns the outline of the secrets with these names, unless there are none.
@@ -324,12 +370,17 @@ fn outline<'n>(secret: &SecretMember, names: impl Iterator<Item = &'n String>) -
 }
 
 impl Reference {
+    /// Returns the secret, or `placeholder` if it has not been read.
     fn value_or(&self, placeholder: &str) -> Value {
-        self.value.as_ref().map_or(placeholder, |it| &it.0).into()
+        self.value
+            .as_ref()
+            .map_or(placeholder, |hidden| &hidden.0)
+            .into()
     }
 }
 
 impl Source {
+    /// Reads the secret, which must be one line. Space around it is removed.
     fn read(&self) -> Result<String, String> {
         let (name, text) = match self {
             Self::Variable(name) => {
@@ -340,6 +391,7 @@ impl Source {
             }
             Self::File(path) => (path.display().to_string(), text::read(path)?),
         };
+
         match text.trim() {
             "" => Err(format!("{name} is empty")),
             secret if secret.contains(['\n', '\r']) => Err(format!(

@@ -60,6 +60,7 @@ impl<'d> Expander<'d> {
     }
 
     pub(super) fn body(&mut self, kind: &str, mut resource: Node) -> Result<Value, Invalid> {
+        // Each short form is taken out of the YAML, and its long form put into the body at the end.
         let mut expanded = Vec::new();
         if kind == SUBSCRIPTIONS {
             check_exclusive(&resource, &["jq", "wasm", "plugin", "plugins"])?;
@@ -74,6 +75,7 @@ impl<'d> Expander<'d> {
                 expanded.push(("to", self.destinations(&node)?));
             }
         }
+
         if [SUBSCRIPTIONS, TOPICS, "links"].contains(&kind) {
             check_no_stage_keys(&resource)?;
         }
@@ -87,6 +89,7 @@ impl<'d> Expander<'d> {
         {
             expanded.push(("admission", self.admission(admission)?));
         }
+
         let mut body = self.directory.value("", &resource)?;
         if !body.is_object() {
             return Err(resource.error("a resource must be a mapping, such as {}"));
@@ -97,6 +100,7 @@ impl<'d> Expander<'d> {
                  built-in one; `millrace alarm show NAME` shows that rule",
             ));
         }
+
         for (field, value) in expanded {
             body[field] = value;
         }
@@ -127,20 +131,25 @@ impl<'d> Expander<'d> {
 
     fn stages(&mut self, list: &Node, description: &str) -> Result<Vec<Value>, Invalid> {
         let nodes = list.items(description)?;
-        nodes.iter().map(|it| self.stage(it.clone())).collect()
+        nodes.iter().map(|node| self.stage(node.clone())).collect()
     }
 
     fn stage(&mut self, mut node: Node) -> Result<Value, Invalid> {
         check_exclusive(&node, &["jq", "wasm", "name"])?;
         let Some(stage) = self.take_short_stage(&mut node)? else {
-            let is_jq = node.get("name").is_some_and(|it| it.value() == stages::JQ);
-            let expression = node.get("config").and_then(|it| it.get("expression"));
+            let is_jq = node
+                .get("name")
+                .is_some_and(|name| name.value() == stages::JQ);
+            let expression = node
+                .get("config")
+                .and_then(|config| config.get("expression"));
             if is_jq && let Some(expression) = expression {
                 check_quoted(expression)?;
             }
             check_version(&node)?;
             return self.directory.value("", &node);
         };
+
         if let [other, ..] = node.entries("a stage")? {
             let message = format!("this stage cannot have `{}`", other.key);
             return Err(other.at.error(message));
@@ -270,7 +279,7 @@ fn check_no_stage_keys(resource: &Node) -> Result<(), Invalid> {
 
 /// Fails if `node` has more than one of `keys`.
 fn check_exclusive(node: &Node, keys: &[&str]) -> Result<(), Invalid> {
-    let entries = Vec::from_iter(keys.iter().filter_map(|it| node.entry(it)));
+    let entries = Vec::from_iter(keys.iter().filter_map(|key| node.entry(key)));
     let [first, second, ..] = entries[..] else {
         return Ok(());
     };

@@ -23,7 +23,10 @@ pub(super) fn find(component: &[u8]) -> Option<&str> {
 
     let digest = content?;
     let is_digest = digest.len() == 64 && digest.iter().all(u8::is_ascii_hexdigit);
-    str::from_utf8(digest).ok().filter(|_| is_digest)
+    if !is_digest {
+        return None;
+    }
+    str::from_utf8(digest).ok()
 }
 
 /// Splits off the bytes that a leading LEB128 number counts.

@@ -76,9 +76,12 @@ pub(super) fn refuse_state_with(item: &mut Item, rollout: &Rollout, field: &str)
 pub(super) async fn find_losses(client: &mut Client, items: &mut [Item]) -> Result<()> {
     for item in items.iter_mut() {
         let is_refused = item.blockers.iter().any(|blocker| blocker.status != 0);
-        let Some(current) = item.current.as_ref().filter(|_| !is_refused) else {
+        let Some(current) = &item.current else {
             continue;
         };
+        if is_refused {
+            continue;
+        }
 
         let cause = match item.action {
             Action::Delete => Some(loss::DELETION.to_owned()),

@@ -60,9 +60,11 @@ impl BrokerState {
     /// Gives the external lookups in a request the resource's pins, or else their default version.
     pub(super) fn fill_pins(&self, key: &Key, body: &mut Value) {
         let stored = self.unmasked.get(key);
-        let in_force = stored.filter(|_| self.live(key).is_some());
-        let in_force = in_force.map(|fields| fields.body(&key.kind));
-        self.fill_from(key, body, &in_force.unwrap_or_default());
+        let in_force = match stored {
+            Some(fields) if self.live(key).is_some() => fields.body(&key.kind),
+            _ => Value::Null,
+        };
+        self.fill_from(key, body, &in_force);
 
         if let Some(trial) = trial_field(&key.kind).and_then(|field| body.get_mut(field)) {
             let stored_trial = stored.and_then(|fields| fields.trial.as_ref());

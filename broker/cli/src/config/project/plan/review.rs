@@ -47,9 +47,8 @@ impl Planner<'_> {
             self.take_file_options(item);
             // The verdict of an earlier apply is gone. A redo leaves alone what it cannot correct.
             item.offers_redo = item.merge.is_on_trial() && item.key.kind == SUBSCRIPTIONS;
-            if let Some(unit) = item
-                .member_of()
-                .filter(|unit| units[*unit].existing.is_none())
+            if let Some(unit) = item.member_of()
+                && units[unit].existing.is_none()
             {
                 members_by_unit.entry(unit).or_default().push(index);
             }
@@ -61,15 +60,18 @@ impl Planner<'_> {
             self.review_unit(client, unit, items, &members, &vocabulary)
                 .await?;
 
+            // The review may have taken members out of the change, or all of them.
             members.retain(|member| items[*member].member_of().is_some());
-            unit.strategy.take_if(|_| members.is_empty());
+            if members.is_empty() {
+                unit.strategy = None;
+            }
+
             let only_adds = members
                 .iter()
                 .all(|member| items[*member].action == Action::Create);
-            if let Some(strategy) = unit
-                .strategy
-                .as_ref()
-                .filter(|_| members.len() > 1 && !only_adds)
+            if let Some(strategy) = &unit.strategy
+                && members.len() > 1
+                && !only_adds
             {
                 let names = Vec::from_iter(members.iter().map(|member| items[*member].key.id()));
                 notes.push(format!(
@@ -92,12 +94,12 @@ impl Planner<'_> {
 
     /// Gives a changed version a switch with the file's other options, unless a verdict follows.
     fn take_file_options(&self, item: &mut Item) {
-        let resource = self.project.resources.get(&item.key);
-        let Some(resource) = resource.filter(|_| {
-            item.current.is_some() && item.merge.writes(VERSION) && item.blockers.is_empty()
-        }) else {
+        let Some(resource) = self.project.resources.get(&item.key) else {
             return;
         };
+        if item.current.is_none() || !item.merge.writes(VERSION) || !item.blockers.is_empty() {
+            return;
+        }
 
         let mut strategy = Strategy::switch("switch");
         if item.merge.writes("run") {
@@ -365,6 +367,7 @@ fn describe_missing(missing: &Content) -> (&'static str, &'static str) {
     }
 }
 
+/// Notes in a unit and its members `why` there is no verdict, with `rollout` in place of its text.
 fn leave_unchecked(
     unit: &mut Unit,
     items: &mut [Item],
@@ -375,8 +378,13 @@ fn leave_unchecked(
     unit.strategy = Some(Strategy::switch(rollout));
     for member in members {
         let item = &mut items[*member];
-        item.strategy.take_if(|_| !item.blockers.is_empty());
-        item.impact = item.blockers.is_empty().then(|| Impact::not_checked(why));
+        if !item.blockers.is_empty() {
+            item.strategy = None;
+            item.impact = None;
+            continue;
+        }
+
+        item.impact = Some(Impact::not_checked(why));
         if let Some(strategy) = &mut item.strategy {
             rollout.clone_into(&mut strategy.text);
         }

@@ -58,14 +58,15 @@ impl BrokerState {
         wants_changes: bool,
     ) -> Result<Self> {
         // Otherwise the selected account would be read twice, and its second copy be deleted.
-        let names_accounts =
-            !project.accounts.is_empty() || project.resources.keys().any(|it| it.kind == ACCOUNTS);
+        let names_accounts = !project.accounts.is_empty()
+            || project.resources.keys().any(|key| key.kind == ACCOUNTS);
         if names_accounts && let Some(account) = listing::selected_account(client) {
             bail!(
                 "account {account} is selected, but the file has `accounts` or \
                  `account_resources`: remove them, or select no account"
             );
         }
+
         let missing = find_missing_components(client, project).await?;
         let mut state = Self {
             has_changes: wants_changes,
@@ -73,11 +74,12 @@ impl BrokerState {
             ..Self::empty(client).await
         };
         state.load_resources(client, project, None).await?;
+
         // Also read the project's accounts that the file no longer has a section for, because the
         // project's resources in them have to be deleted.
         let mut accounts = BTreeSet::from_iter(project.accounts.iter().cloned());
-        let account_keys = state.owned_by(project).filter(|it| it.kind == ACCOUNTS);
-        accounts.extend(account_keys.map(|it| it.name.clone()));
+        let account_keys = state.owned_by(project).filter(|key| key.kind == ACCOUNTS);
+        accounts.extend(account_keys.map(|key| key.name.clone()));
         for account in accounts {
             match state.load_resources(client, project, Some(&account)).await {
                 Err(error) if failure::has_code(&error, "account_not_found") => {}
@@ -223,11 +225,13 @@ impl BrokerState {
     async fn set_pushes_apart(&mut self, client: &mut Client, project: &Project) -> Result<()> {
         let mut is_push_by_change = BTreeMap::new();
         for (key, stored) in &mut self.resources {
-            let is_candidate = project.pushed_lookup.is_none()
-                && (project.resources.contains_key(key)
-                    || stored.record_of(&project.name).is_some())
-                && !pins::of_fields(&stored.fields).is_empty();
-            let Some(member) = stored.membership.as_mut().filter(|_| is_candidate) else {
+            let is_in_project =
+                project.resources.contains_key(key) || stored.record_of(&project.name).is_some();
+            let has_pins = !pins::of_fields(&stored.fields).is_empty();
+            if project.pushed_lookup.is_some() || !is_in_project || !has_pins {
+                continue;
+            }
+            let Some(member) = &mut stored.membership else {
                 continue;
             };
 
@@ -277,6 +281,7 @@ impl BrokerState {
             // An operator can list the accounts from any account, but they belong to none.
             listing.remove(ACCOUNTS);
         }
+
         for (kind, responses) in &listing {
             for (name, response) in responses {
                 let key = Key::new(account.map(String::as_str), kind, name);
@@ -368,9 +373,11 @@ impl BrokerState {
             .filter(|key| !project.resources.contains_key(key))
     }
 
+    /// Returns the stored resources that have a record of the project.
     fn owned_by<'s>(&'s self, project: &'s Project) -> impl Iterator<Item = &'s Key> {
         let resources = self.resources.iter();
-        resources.filter_map(|(key, it)| it.record_of(&project.name).map(|_| key))
+        let owned = resources.filter(|(_, stored)| stored.record_of(&project.name).is_some());
+        owned.map(|(key, _)| key)
     }
 }
 
@@ -378,8 +385,9 @@ impl BrokerState {
 /// parents, through which policies and subscriptions are found.
 fn required_kinds<'p>(project: &'p Project, account: Option<&String>) -> BTreeSet<&'p str> {
     let keys = project.resources.keys();
-    let keys_in_account = keys.filter(|it| it.account.as_ref() == account);
-    let mut kinds = BTreeSet::from_iter(keys_in_account.map(|it| it.kind.as_str()));
+    let keys_in_account = keys.filter(|key| key.account.as_ref() == account);
+    let mut kinds = BTreeSet::from_iter(keys_in_account.map(|key| key.kind.as_str()));
+
     let kinds_with_parents = RESOURCE_POLICIES
         .into_iter()
         .chain([(SUBSCRIPTIONS, TOPICS)]);
@@ -391,6 +399,7 @@ fn required_kinds<'p>(project: &'p Project, account: Option<&String>) -> BTreeSe
     kinds
 }
 
+/// Returns whether the change with this number was opened by `lookup push`.
 async fn is_push(client: &mut Client, account: Option<&String>, number: u64) -> Result<bool> {
     let get =
         async |client: &mut Client| client.get_as::<ChangeStatus>(unit::endpoint(number)).await;
@@ -402,14 +411,19 @@ async fn is_push(client: &mut Client, account: Option<&String>, number: u64) -> 
     }
 }
 
+/// Asks the broker once for each plugin version that the file has a component of.
 async fn find_missing_components(client: &mut Client, project: &Project) -> Result<Vec<Upload>> {
-    let (mut checked_versions, mut uploads) = (BTreeSet::new(), Vec::new());
+    let mut checked_versions = BTreeSet::new();
+    let mut uploads = Vec::new();
+
     for (key, resource) in &project.resources {
         for component in &resource.components {
-            let (name, version) = (&component.name, &component.version);
+            let name = &component.name;
+            let version = &component.version;
             if !checked_versions.insert((&key.account, name, version)) {
                 continue;
             }
+
             let endpoint = Endpoint::of(["v1", "plugins", name, "versions", version]);
             let get = async |client: &mut Client| client.get(endpoint).await;
             match in_account(client, key.account.as_ref(), get).await {

@@ -24,12 +24,14 @@ pub(super) fn topic_of_new_reader(item: &Item) -> Option<Key> {
 
 /// Blocks the new readers that may rely on a version of the file that is not in force.
 pub(super) fn block_on_upstream(items: &mut [Item], project: &Project) {
-    let key_and_state = |it: &Item| Some((it.key.clone(), it.merge.version_state?));
+    let key_and_state = |item: &Item| Some((item.key.clone(), item.merge.version_state?));
     let not_in_force = Vec::from_iter(items.iter().filter_map(key_and_state));
     let upstream = Upstream::new(project.bodies());
+
     for item in items {
         let needed = upstream.of(topic_of_new_reader(item));
-        if let Some((key, version_state)) = not_in_force.iter().find(|(it, _)| needed.contains(it))
+        if let Some((key, version_state)) =
+            not_in_force.iter().find(|(key, _)| needed.contains(key))
         {
             let (exit, state) = match version_state {
                 VersionState::OnTrial => {
@@ -63,15 +65,13 @@ pub(super) fn note_postponed_deletions(items: &mut [Item]) {
 
 /// Notes what is lost if a deletion and a creation are meant as a rename.
 pub(super) fn note_renames(items: &mut [Item]) {
-    // A rename keeps the account, the kind, and the topic of a subscription.
-    let scope = |key: &Key| {
-        let topic = key.name.split_once('/').map(|(topic, _)| topic.to_owned());
-        (key.account.clone(), key.kind.clone(), topic)
-    };
-    let creations = items.iter().filter(|it| it.action == Action::Create);
-    let creation_scopes = BTreeSet::from_iter(creations.map(|it| scope(&it.key)));
-    let deletions = items.iter_mut().filter(|it| it.action == Action::Delete);
-    for item in deletions.filter(|it| creation_scopes.contains(&scope(&it.key))) {
+    let creations = items.iter().filter(|item| item.action == Action::Create);
+    let creation_scopes = BTreeSet::from_iter(creations.map(|item| rename_scope(&item.key)));
+
+    let deletions = items
+        .iter_mut()
+        .filter(|item| item.action == Action::Delete);
+    for item in deletions.filter(|item| creation_scopes.contains(&rename_scope(&item.key))) {
         let effect = match item.key.kind.as_str() {
             "queues" => "its messages and consumers do not move: keep both until it is drained",
             SUBSCRIPTIONS if !item.is_retired_first() => {
@@ -81,4 +81,10 @@ pub(super) fn note_renames(items: &mut [Item]) {
         };
         item.notes.push(format!("if this is a rename, {effect}"));
     }
+}
+
+/// Returns what a rename keeps: the account, the kind, and the topic of a subscription.
+fn rename_scope(key: &Key) -> (Option<String>, String, Option<String>) {
+    let topic = key.name.split_once('/').map(|(topic, _)| topic.to_owned());
+    (key.account.clone(), key.kind.clone(), topic)
 }

@@ -49,10 +49,13 @@ impl Planner<'_> {
         let mut items_by_unit = BTreeMap::<usize, Vec<&mut Item>>::new();
 
         for item in items {
-            let is_relevant = item.has_routing_difference() || item.membership.is_some();
-            let Some(topic) = topic_of(&item.key).filter(|_| is_relevant) else {
+            if !item.has_routing_difference() && item.membership.is_none() {
+                continue;
+            }
+            let Some(topic) = topic_of(&item.key) else {
                 continue;
             };
+
             if !unit_by_topic.contains_key(&topic) {
                 let topics = connected(&neighbours, &topic);
                 unit_by_topic.extend(topics.iter().map(|topic| (topic.clone(), units.len())));
@@ -175,14 +178,14 @@ impl Planner<'_> {
 }
 
 fn connected(neighbours: &BTreeMap<Key, Vec<Key>>, start: &Key) -> BTreeSet<Key> {
-    let mut found = BTreeSet::new();
+    let mut reached = BTreeSet::new();
     let mut pending = vec![start];
     while let Some(topic) = pending.pop() {
-        if found.insert(topic.clone()) {
+        if reached.insert(topic.clone()) {
             pending.extend(neighbours.get(topic).into_iter().flatten());
         }
     }
-    found
+    reached
 }
 
 /// Joins the units of an account that only add resources, so that a first apply is one change.

@@ -144,16 +144,29 @@ fn to_diff_line(line: &str) -> String {
 
 /// Formats an item as a row of the Markdown table.
 fn row(item: &Item) -> String {
-    let impact_cell = |impact: &Impact| match impact.lines(item.key.kind == TOPICS) {
-        (heading, effects) if effects.is_empty() => escaped(&heading),
-        (_, effects) => Vec::from_iter(
-            abridge(effects, CELL_LINES_MAX)
-                .iter()
-                .map(|it| escaped(it)),
-        )
-        .join("<br>"),
+    let resource = code(&item.key.to_string()).replace('|', "\\|");
+    let action = item.action.word();
+    let impact = match &item.impact {
+        Some(impact) => impact_cell(impact, item.key.kind == TOPICS),
+        None => String::new(),
     };
-    let impact = item.impact.as_ref().map(impact_cell).unwrap_or_default();
+    let attention = attention_cell(item);
+    format!("| {resource} | {action} | {impact} | {attention} |\n")
+}
+
+/// Lists the first effects of an impact. Without effects, it has the heading.
+fn impact_cell(impact: &Impact, is_topic: bool) -> String {
+    let (heading, effects) = impact.lines(is_topic);
+    if effects.is_empty() {
+        return escaped(&heading);
+    }
+
+    let shown = abridge(effects, CELL_LINES_MAX);
+    Vec::from_iter(shown.iter().map(|effect| escaped(effect))).join("<br>")
+}
+
+/// Lists the reasons to read the details of an item, the gravest first.
+fn attention_cell(item: &Item) -> String {
     let mut attention = Vec::new();
     for name in BTreeSet::from_iter(item.blockers.iter().map(|blocker| &blocker.code)) {
         attention.push(format!("**blocked** ({})", code(name)));
@@ -161,6 +174,7 @@ fn row(item: &Item) -> String {
     for name in BTreeSet::from_iter(item.warnings.iter().map(|warning| &warning.code)) {
         attention.push(format!("**warning** ({})", code(name)));
     }
+
     let flags = [
         (item.loss.is_some(), "**destroys data**"),
         (item.merge.is_rolled_back(), "**rolled back**"),
@@ -170,15 +184,12 @@ fn row(item: &Item) -> String {
     ];
     let flags = flags.into_iter().filter(|(is_set, _)| *is_set);
     attention.extend(flags.map(|(_, label)| label.to_owned()));
-    let resource = code(&item.key.to_string()).replace('|', "\\|");
-    let action = item.action.word();
-    let attention = attention.join(", ");
-    format!("| {resource} | {action} | {impact} | {attention} |\n")
+    attention.join(", ")
 }
 
 /// Returns the length of the longest run of backticks.
 fn longest_run(text: &str) -> usize {
-    let runs = text.split(|it| it != '`');
+    let runs = text.split(|letter| letter != '`');
     runs.map(str::len).max().unwrap_or_default()
 }
 

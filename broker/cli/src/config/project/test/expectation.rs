@@ -31,7 +31,7 @@ impl Mismatch {
                 expected
                     .iter()
                     .zip(actual)
-                    .all(|(wanted, it)| matches(wanted, it))
+                    .all(|(wanted, message)| matches(wanted, message))
             } else {
                 can_pair(expected, actual)
             }
@@ -39,11 +39,13 @@ impl Mismatch {
         if expected.len() == actual.len() && has_same_messages() {
             return None;
         }
+
+        // The report shows the data, and only the attributes that an expectation names.
         let mut actual = actual.to_vec();
         for message in &mut actual {
             message.retain(|name, _| {
                 let is_data = name.starts_with("data") && name != "datacontenttype";
-                is_data || expected.iter().any(|it| it.contains_key(name))
+                is_data || expected.iter().any(|wanted| wanted.contains_key(name))
             });
         }
         Some(Self {
@@ -125,6 +127,7 @@ fn can_pair(expected: &[Message], actual: &[Message]) -> bool {
         }
         false
     }
+
     let fitting = |wanted| {
         (0..actual.len())
             .filter(|message| matches(wanted, &actual[*message]))
@@ -140,9 +143,9 @@ fn matches(expected: &Message, actual: &Message) -> bool {
     expected.iter().all(
         |(name, wanted)| match (wanted, actual.get(name).unwrap_or(&Value::Null)) {
             // An attribute's type is not kept in every protocol, so plugins set them as text.
-            (Value::Number(_) | Value::Bool(_), Value::String(text)) if name != "data" => {
-                text.parse::<Value>().is_ok_and(|it| is_equal(wanted, &it))
-            }
+            (Value::Number(_) | Value::Bool(_), Value::String(text)) if name != "data" => text
+                .parse::<Value>()
+                .is_ok_and(|parsed| is_equal(wanted, &parsed)),
             (_, value) => is_equal(wanted, value),
         },
     )

@@ -146,12 +146,17 @@ impl Fixture {
     /// Waits until no subscription has an event left, or a timer that is due by `due`. Returns the
     /// failures at which subscriptions have stopped.
     async fn catch_up(&self, client: &mut Client, due: Option<Timestamp>) -> Result<Vec<String>> {
-        let (began, mut idle_cursors) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut idle_cursors = None;
         loop {
-            let (mut cursors, mut obstacles, mut is_busy) = (Vec::new(), Vec::new(), false);
+            let mut cursors = Vec::new();
+            let mut obstacles = Vec::new();
+            let mut is_busy = false;
             for subscription in &self.asynchronous {
                 let cursor: Cursor = client.get_as(subscription.endpoint("cursor")).await?;
-                let next_due = cursor.timers.and_then(|it| parse_time(it.next_due_at));
+                let next_due = cursor
+                    .timers
+                    .and_then(|timers| parse_time(timers.next_due_at));
                 let has_timer = matches!((next_due, due), (Some(next), Some(due)) if next <= due);
                 match cursor.obstacle {
                     // An obstacle that names no plugin is temporary, such as a pending compilation.
@@ -167,6 +172,7 @@ impl Fixture {
                 }
                 cursors.push(cursor.last);
             }
+
             // Two polls must agree, because a subscription can feed one that was read before it.
             if !is_busy && idle_cursors.as_ref() == Some(&cursors) {
                 return Ok(obstacles);
@@ -200,11 +206,11 @@ impl Fixture {
             let entries = items(client, Endpoint::of(["v1", "queues", queue, "messages"])).await?;
             let entries: Vec<QueueEntry> = decode(&entries.into())?;
 
-            let known = BTreeSet::from_iter(seen.iter().map(|entry| entry.sequence));
+            let seen_sequences = BTreeSet::from_iter(seen.iter().map(|entry| entry.sequence));
             seen.extend(
                 entries
                     .into_iter()
-                    .filter(|entry| !known.contains(&entry.sequence)),
+                    .filter(|entry| !seen_sequences.contains(&entry.sequence)),
             );
         }
         Ok(())
@@ -234,7 +240,8 @@ fn parse_time(text: Option<String>) -> Option<Timestamp> {
 
 /// Reads all pages of a list.
 async fn items(client: &mut Client, list: Endpoint) -> Result<Vec<Value>> {
-    let (mut pages, mut items) = (Pages::new(list), Vec::new());
+    let mut pages = Pages::new(list);
+    let mut items = Vec::new();
     while let Some(page) = pages.next(client).await? {
         items.extend(page);
     }
@@ -271,6 +278,7 @@ async fn make_timers_due(
     if cursor.timers.is_none() {
         return Ok(None);
     }
+
     // Without the pause, a timer could fire after it was read, and would then be set again.
     set_paused(client, subscription, true).await?;
     let mut timers = items(
@@ -278,7 +286,8 @@ async fn make_timers_due(
         subscription.endpoint("state").query("timers", Some(true)),
     )
     .await?;
-    timers.sort_by_cached_key(|it| parse_time(decode::<Timer>(it).ok()?.due_at));
+    timers.sort_by_cached_key(|timer| parse_time(decode::<Timer>(timer).ok()?.due_at));
+
     let mut due = Timestamp::from_millisecond(clock.now().as_millisecond())?;
     for timer in &mut timers {
         due += SignedDuration::from_millis(1);

@@ -30,20 +30,12 @@ fn member(key: &str, value: &Value) -> Vec<String> {
 
 /// Returns the lines of a collection, or of a text that has several, without indentation.
 fn block(value: &Value) -> Vec<String> {
-    let item = |item: &Value| {
-        let lines = match inline("", item) {
-            Some(text) => vec![text],
-            None => block(item),
-        };
-        let lines = lines.into_iter().enumerate();
-        lines.map(|(index, line)| format!("{} {line}", if index == 0 { '-' } else { ' ' }))
-    };
     match value {
         Value::Object(members) => members
             .iter()
-            .flat_map(|(key, it)| member(key, it))
+            .flat_map(|(key, value)| member(key, value))
             .collect(),
-        Value::Array(items) => items.iter().flat_map(item).collect(),
+        Value::Array(items) => items.iter().flat_map(list_item).collect(),
         text => {
             let lines = text.as_str().unwrap_or_default().split('\n');
             lines.map(str::to_owned).collect()
@@ -51,30 +43,49 @@ fn block(value: &Value) -> Vec<String> {
     }
 }
 
+/// Returns the lines of one item of a list. The first has the dash.
+fn list_item(item: &Value) -> impl Iterator<Item = String> + use<> {
+    let lines = match inline("", item) {
+        Some(text) => vec![text],
+        None => block(item),
+    };
+    let lines = lines.into_iter().enumerate();
+    lines.map(|(index, line)| format!("{} {line}", if index == 0 { '-' } else { ' ' }))
+}
+
 /// Formats the value of the member `key` on one line. Returns `None` if it needs a block.
 fn inline(key: &str, value: &Value) -> Option<String> {
     let is_expression = ["jq", "expression"].contains(&key);
-    let scalar = |key: &str, value: &Value| match value {
-        Value::Object(_) | Value::Array(_) => None,
-        _ => inline(key, value),
-    };
     let text = match value {
         Value::String(text) if is_expression && fits_block(text) => return None,
         Value::String(text) => return Some(string(text, is_expression)),
         Value::Array(items) => {
-            let items: Option<Vec<_>> = items.iter().map(|it| scalar("", it)).collect();
+            let items: Option<Vec<_>> = items.iter().map(|item| inline_scalar("", item)).collect();
             format!("[{}]", items?.join(", "))
         }
         Value::Object(members) => {
-            let pair = |(key, it): (&String, _)| {
-                Some(format!("{}: {}", string(key, false), scalar(key, it)?))
-            };
-            let members: Option<Vec<_>> = members.iter().map(pair).collect();
-            format!("{{{}}}", members?.join(", "))
+            let mut pairs = Vec::new();
+            for (key, value) in members {
+                pairs.push(format!(
+                    "{}: {}",
+                    string(key, false),
+                    inline_scalar(key, value)?
+                ));
+            }
+            format!("{{{}}}", pairs.join(", "))
         }
         other => return Some(other.to_string()),
     };
-    Some(text).filter(|it| it.chars().count() <= INLINE_CHARS_MAX)
+
+    (text.chars().count() <= INLINE_CHARS_MAX).then_some(text)
+}
+
+/// Like [`inline`], but returns `None` for a collection, since those are not nested on one line.
+fn inline_scalar(key: &str, value: &Value) -> Option<String> {
+    match value {
+        Value::Object(_) | Value::Array(_) => None,
+        _ => inline(key, value),
+    }
 }
 
 fn is_printable(text: &str) -> bool {
@@ -88,10 +99,11 @@ fn fits_block(text: &str) -> bool {
 
 /// Formats a string on one line, in quotes unless it is a word that YAML reads as text.
 fn string(text: &str, needs_quotes: bool) -> String {
-    let is_word_char = |it: char| it.is_ascii_alphanumeric() || "_-./".contains(it);
-    let is_word = text.starts_with(|it: char| it.is_ascii_alphabetic())
+    let is_word_char = |letter: char| letter.is_ascii_alphanumeric() || "_-./".contains(letter);
+    let is_word = text.starts_with(|letter: char| letter.is_ascii_alphabetic())
         && text.chars().all(is_word_char)
         && !TYPED_WORDS.contains(&text.to_ascii_lowercase().as_str());
+
     if is_word && !needs_quotes {
         text.to_owned()
     } else if is_printable(text) {
