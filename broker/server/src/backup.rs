@@ -95,15 +95,19 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<()> {
     permissions::restrict_new_files();
     let options = ClusterOptions::new(&args.data, args.node);
     let restored = millrace_cluster::restore(&args.dir, &options).map_err(told)?;
-    let (data, node, manifest) = (args.data.display(), args.node, &restored.manifest);
+
+    let data = args.data.display();
+    let node = args.node;
+    let manifest = &restored.manifest;
     let sentence = format!(
         "{data} now has the cluster's state from {}",
         manifest.taken_at
     );
     show(Output::new(OutputForm::Table), &sentence, manifest)?;
-    report::after_restore(&restored)
-        .iter()
-        .for_each(|it| output::eprint_line(it));
+
+    for line in report::after_restore(&restored) {
+        output::eprint_line(&line);
+    }
     output::eprint_line(&format!(
         "Start it with `millrace serve --data {data} --node {node}` and the original tokens, \
          certificates and shared secrets, which a backup does not include."

@@ -191,23 +191,22 @@ fn make(dir: &Path, nodes: &BTreeMap<u64, Vec<String>>, output: Output) -> Resul
 
 /// The next steps after new certificates.
 fn next_steps(dir: &Path, made: &[Value], first: u64) -> String {
-    let named = |is_new: bool| {
-        let nodes = made.iter().filter(move |node| node["new"] == is_new);
-        let nodes: Vec<_> = nodes.map(|node| node["node"].to_string()).collect();
-        nodes.join(", ")
-    };
-    let (new, kept) = (named(true), named(false));
-    let new = match new.as_str() {
-        "" => String::new(),
-        nodes => format!("Created a certificate for node {nodes}. "),
-    };
-    let kept = match kept.as_str() {
-        "" => String::new(),
-        nodes => format!("Kept the certificate of node {nodes}. "),
-    };
+    let mut summary = String::new();
+    for (is_new, action) in [
+        (true, "Created a certificate for"),
+        (false, "Kept the certificate of"),
+    ] {
+        let nodes = made.iter().filter(|node| node["new"] == is_new);
+        let numbers = Vec::from_iter(nodes.map(|node| node["node"].to_string()));
+        if !numbers.is_empty() {
+            summary += &format!("{action} node {}. ", numbers.join(", "));
+        }
+    }
+
     let [certificate, key] = files(dir, first);
     format!(
-        "{new}{kept}Node N needs ca.pem, node-N.pem, node-N-key.pem, operator-token and shared-secrets.\n\
+        "{summary}Node N needs ca.pem, node-N.pem, node-N-key.pem, operator-token and \
+         shared-secrets.\n\
          Store ca-key.pem separately: anyone who has it can issue node certificates.\n\
          Start node {first} with these flags, in addition to its others:\n  \
          millrace serve --node {first} --peer-cert {} --peer-key {} --peer-ca {} \
@@ -227,12 +226,14 @@ fn files(dir: &Path, node: u64) -> [PathBuf; 2] {
 
 /// The authority of the directory, made if there is none.
 fn authority(dir: &Path) -> Result<Authority> {
-    let (certificate, key) = (dir.join("ca.pem"), dir.join("ca-key.pem"));
+    let certificate = dir.join("ca.pem");
+    let key = dir.join("ca-key.pem");
     if !certificate.exists() {
         let until = SystemTime::now() + AUTHORITY_VALID;
         let made = Authority::certificate(&key_of(&key)?, until).map_err(|why| anyhow!(why))?;
         write(&certificate, &made)?;
     }
+
     let key = pem::read_key(&key).map_err(|why| anyhow!("cannot read the CA key: {why}"))?;
     Authority::load(&certificate, &key).map_err(|why| anyhow!(why))
 }
@@ -244,10 +245,12 @@ fn certify(authority: &Authority, dir: &Path, node: u64, hosts: &[String]) -> Re
     names.extend(LOCAL.map(str::to_owned));
     names.sort();
     names.dedup();
+
     let is_good = is_good_until(dir, &certificate, SystemTime::now() + RENEW_FROM);
     if is_good && has_names(&certificate, &names) {
         return Ok(false);
     }
+
     let until = SystemTime::now() + NODE_VALID;
     let made = authority.certify(node, &names, &key_of(&key)?, until);
     write(&certificate, &made.map_err(|why| anyhow!(why))?)?;
@@ -256,14 +259,19 @@ fn certify(authority: &Authority, dir: &Path, node: u64, hosts: &[String]) -> Re
 
 /// Whether a file has a certificate of this authority that is good until then.
 fn is_good_until(dir: &Path, file: &Path, until: SystemTime) -> bool {
-    let (Ok(own), Ok(authorities)) = (certificates(file), certificates(&dir.join("ca.pem"))) else {
+    let Ok(chain) = certificates(file) else {
         return false;
     };
-    let Some(own) = own.first() else {
+    let Some(certificate) = chain.first() else {
         return false;
     };
-    let expires = SystemTime::UNIX_EPOCH + Duration::from_secs(own.expires);
-    authorities.iter().any(|it| it.subject == own.issuer) && until < expires
+    let authorities = certificates(&dir.join("ca.pem")).unwrap_or_default();
+
+    let expires = SystemTime::UNIX_EPOCH + Duration::from_secs(certificate.expires);
+    authorities
+        .iter()
+        .any(|authority| authority.subject == certificate.issuer)
+        && until < expires
 }
 
 fn has_names(file: &Path, names: &[String]) -> bool {

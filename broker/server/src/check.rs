@@ -25,28 +25,32 @@ pub(crate) fn run(dir: &Path, out: Output) -> anyhow::Result<()> {
     if !dir.join("log").is_dir() {
         bail!("{} is not a broker's data directory", dir.display());
     }
+
     let mut options = ClusterOptions::new(dir, 1);
     // Tests of upgrades leave data of that version; its formats are those of the newest.
     options.format_version_max = FormatVersion::REHEARSAL;
     let reports = millrace_cluster::check(&options)
         .with_context(|| format!("{} failed the check", dir.display()))?;
+
     let text = match out.is_json() {
         true => json!({ "groups": reports.iter().map(object).collect::<Vec<_>>() }).to_string(),
         false => table(&reports).to_string(),
     };
     output::write(format!("{text}\n").as_bytes())?;
-    let bad = reports.iter().filter(|report| !passes(report)).count();
-    if bad > 0 {
+
+    let failed = reports.iter().filter(|report| !passes(report)).count();
+    if failed > 0 {
         let violation = reports.iter().find_map(|report| report.violations.first());
         let violation = violation.map_or(
             "replaying the log produces different tables",
             String::as_str,
         );
         bail!(
-            "{bad} of {} groups failed the check: {violation}",
+            "{failed} of {} groups failed the check: {violation}",
             reports.len()
         );
     }
+
     if !out.is_json() {
         let sentence = format!("No damage found in {}.\n", dir.display());
         output::write(sentence.as_bytes())?;

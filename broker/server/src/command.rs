@@ -122,7 +122,9 @@ fn read(mut command: clap::Command, words: &[OsString]) -> Result<Cli, clap::Err
         let split = mistakes::split_subscription(&error, words).ok_or(error)?;
         command.try_get_matches_from_mut(split)
     });
-    let notes = matches.iter().flat_map(|it| ignored::notes(&command, it));
+    let notes = matches
+        .iter()
+        .flat_map(|matches| ignored::notes(&command, matches));
     notes.for_each(|note| failure::note(&note));
     matches
         .and_then(|matches| Cli::from_arg_matches(&matches))

@@ -294,6 +294,7 @@ impl Config {
         Ok(config)
     }
 
+    /// Returns the first mistake in the settings.
     fn validate(&self) -> Result<(), Usage> {
         if self.node == 0 || self.node > i32::MAX as u64 {
             return Err(Usage::new("node: nodes are numbered from 1 to 2147483647"));
@@ -305,23 +306,28 @@ impl Config {
                 self.node
             )));
         }
+
         check_range("groups", self.groups, 1..=limit::DATA_GROUPS_MAX)?;
         check_range("threads", self.threads, 1..=THREADS_MAX)?;
         if self.data.as_os_str().is_empty() {
             return Err(Usage::new("data: must not be empty"));
         }
-        let (idle, drain) = (Some(self.idle_timeout_seconds), Some(self.drain_seconds));
+
+        let idle = Some(self.idle_timeout_seconds);
         check_range("idle_timeout_seconds", idle, 1..=IDLE_TIMEOUT_SECONDS_MAX)?;
+        let drain = Some(self.drain_seconds);
         check_range("drain_seconds", drain, 0..=DRAIN_SECONDS_MAX)?;
         let memory = Some(self.plugin_memory_bytes_max);
         check_range("plugin_memory_bytes_max", memory, PLUGIN_MEMORY_BYTES)?;
-        let is_wrong = |it: &&String| *it != "*" && !is_origin(it);
+
+        let is_wrong = |origin: &&String| *origin != "*" && !is_origin(origin);
         if let Some(wrong) = self.cors_origins.iter().find(is_wrong) {
             return Err(Usage::new(format!(
                 "cors_origins: {wrong:?} is not an origin; expected https://HOST, \
                  http://HOST:PORT, or *"
             )));
         }
+
         self.validate_other_apis()?;
         show::refuse_password_flag("smtp_url", self.smtp_url.as_ref())?;
         self.mailer()?;
@@ -329,7 +335,20 @@ impl Config {
         self.proxy()?;
         self.validate_tls()?;
         self.peer_files()?;
-        let (oldest, newest) = (FormatVersion::MIN, FormatVersion::MAX);
+        self.validate_format()?;
+
+        if self.listen == self.peer_listen && !self.listen.is_any_port() {
+            return Err(Usage::new(format!(
+                "listen and peer_listen are both {}; they must differ",
+                self.listen
+            )));
+        }
+        Ok(())
+    }
+
+    fn validate_format(&self) -> Result<(), Usage> {
+        let oldest = FormatVersion::MIN;
+        let newest = FormatVersion::MAX;
         // Tests of upgrades ask for the version after the newest.
         let supported = oldest.0..=FormatVersion::REHEARSAL.0;
         if self
@@ -340,17 +359,12 @@ impl Config {
                 "format_version_max: this broker supports formats {oldest} to {newest}"
             )));
         }
+
         let format = self.format_version_max.map_or(newest, FormatVersion);
         if self.balance && !format.has(Feature::Layout) {
             return Err(Usage::new(format!(
                 "balance: balancing needs format {}: remove balance or format_version_max",
                 Feature::Layout.since()
-            )));
-        }
-        if self.listen == self.peer_listen && !self.listen.is_any_port() {
-            return Err(Usage::new(format!(
-                "listen and peer_listen are both {}; they must differ",
-                self.listen
             )));
         }
         Ok(())
@@ -365,6 +379,7 @@ impl Config {
             }
             _ => return Err(Usage::new("tls_cert and tls_key: set both or neither")),
         }
+
         if self.client_ca.is_some() && self.tls_cert.is_none() && !self.tls_self_signed {
             let why = "client_ca: client certificates require TLS; set tls_cert and tls_key, or \
                  tls_self_signed";
@@ -379,7 +394,7 @@ impl Config {
 
     fn validate_other_apis(&self) -> Result<(), Usage> {
         let account = &self.aws_account;
-        if account.len() != 12 || !account.bytes().all(|it| it.is_ascii_digit()) {
+        if account.len() != 12 || !account.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(Usage::new("aws_account: must have 12 digits"));
         }
         if self.other_apis_listen.is_some() && !self.other_apis {
@@ -420,7 +435,7 @@ fn is_origin(text: &str) -> bool {
 
 /// Names the file and the setting that are wrong, and what would be right.
 fn describe(error: figment::Error) -> Usage {
-    let source = error.metadata.and_then(|it| it.source);
+    let source = error.metadata.and_then(|metadata| metadata.source);
     let file = source.map_or_else(String::new, |source| format!("{source}: "));
     let key = error.path.join(".");
     Usage::new(match error.kind {

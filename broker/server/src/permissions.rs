@@ -20,7 +20,8 @@ pub(crate) fn restrict_new_files() {
 /// alone, because the operator may have chosen them.
 pub(crate) fn warn_if_public(data: &Path) {
     let is_public = |directory: &Path| {
-        fs::metadata(directory).is_ok_and(|it| it.permissions().mode() & OTHERS_MAY_ENTER != 0)
+        fs::metadata(directory)
+            .is_ok_and(|metadata| metadata.permissions().mode() & OTHERS_MAY_ENTER != 0)
     };
     let log = fs::canonicalize(data.join("log"));
     if log.is_ok_and(|log| log.ancestors().all(is_public)) {

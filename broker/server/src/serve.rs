@@ -42,6 +42,7 @@ pub(crate) const COMPILE_PLUGIN: &str = "compile-plugin";
 pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
     let mut config = Config::load(args)?;
     let startup = apply::read(&config)?;
+
     // Before anything is written to a directory that is not ours to change.
     let newest = config
         .format_version_max
@@ -55,9 +56,12 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
         ))
         .into());
     }
+
     permissions::restrict_new_files();
     let runtime = crate::runtime::start(config.threads)?;
     runtime.block_on(join::enrol(&mut config, args.node, newest))?;
+
+    // The log starts after the join, because traces need the node number.
     let spans = Arc::new(SpanCounts::default());
     let traces = Traces::from_environment(
         config.node,
@@ -74,6 +78,7 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
         None
     });
     permissions::warn_if_public(&config.data);
+
     let end = runtime.block_on(wiring::run(config, startup, spans));
     if let Some(traces) = traces {
         traces.stop();

@@ -22,29 +22,39 @@ const REVOKED: &str = "revoked.pem";
 /// What the key in the file of a user begins with. The certificate stands before the key.
 const KEY_BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
 
-/// Makes a certificate and its key, in one file, unless there is one that is good for a while yet.
+/// Makes a certificate and its key, in one file. An existing certificate is kept if it is still
+/// valid after a tenth of `days`.
 pub(super) fn make(dir: &Path, user: &Name, days: u32, output: Output) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let authority = authority(dir)?;
-    let (file, list) = (file_of(dir, user), dir.join(REVOKED));
+    let file = file_of(dir, user);
+
+    // The command below names the revocation list, so it must exist even while it is empty.
+    let list = dir.join(REVOKED);
     if !list.exists() {
-        let none = authority.revoke(&list, &[]).map_err(|why| anyhow!(why))?;
-        write(&list, &none)?;
+        let empty_list = authority.revoke(&list, &[]).map_err(|why| anyhow!(why))?;
+        write(&list, &empty_list)?;
     }
-    let valid = Duration::from_secs(u64::from(days) * 24 * 3_600);
-    let is_new = !is_good_until(dir, &file, SystemTime::now() + valid / 10);
+
+    let lifetime = Duration::from_secs(u64::from(days) * 24 * 3_600);
+    let is_new = !is_good_until(dir, &file, SystemTime::now() + lifetime / 10);
     if is_new {
         if is_good_until(dir, &file, SystemTime::now()) {
             keep(&file, &renewed_of(dir, user))?;
         }
         let key = key_of(&file)?;
-        let until = SystemTime::now() + valid;
-        let made = authority.certify_client(&format!("{URI}{user}"), user.as_str(), &key, until);
-        replace(&file, &(made.map_err(|why| anyhow!(why))? + &key))?;
+        let until = SystemTime::now() + lifetime;
+        let certificate =
+            authority.certify_client(&format!("{URI}{user}"), user.as_str(), &key, until);
+        replace(&file, &(certificate.map_err(|why| anyhow!(why))? + &key))?;
     }
-    let own = certificates(&file).map_err(|why| anyhow!(why))?;
-    let until = own.first().and_then(|own| time(own.expires));
-    let (shown, ca) = (file.display(), dir.join("ca.pem"));
+
+    let stored = certificates(&file).map_err(|why| anyhow!(why))?;
+    let until = stored
+        .first()
+        .and_then(|certificate| time(certificate.expires));
+    let shown = file.display();
+    let ca = dir.join("ca.pem");
     let text = format!(
         "{} {shown}, the certificate and key of user {user}, valid until {}.\n\
          Start the brokers with --client-ca {} --client-crl {}.\n\
@@ -54,7 +64,7 @@ pub(super) fn make(dir: &Path, user: &Name, days: u32, output: Output) -> Result
         ca.display(),
         list.display(),
     );
-    let made = json!({
+    let result = json!({
         "user": user,
         "certificate": file,
         "authority": ca,
@@ -62,24 +72,33 @@ pub(super) fn make(dir: &Path, user: &Name, days: u32, output: Output) -> Result
         "valid_until": until,
         "new": is_new,
     });
-    output.done(&text, &made)
+    output.done(&text, &result)
 }
 
 /// Revokes the certificate of a user and those from before renewals, and removes their files.
 pub(super) fn revoke(dir: &Path, user: &Name, output: Output) -> Result<()> {
-    let (file, list) = (file_of(dir, user), dir.join(REVOKED));
-    let (shown, list_shown) = (file.display(), list.display());
+    let file = file_of(dir, user);
+    let shown = file.display();
     if !file.exists() {
         return Err(anyhow!("cannot revoke {shown}: the file does not exist"));
     }
+
+    let list = dir.join(REVOKED);
     let renewed = renewed_of(dir, user);
-    let kept = kept_in(&renewed)?;
-    let all: Vec<_> = kept.iter().chain([&file]).map(PathBuf::as_path).collect();
-    let revoked = authority(dir)?.revoke(&list, &all);
+    let earlier_files = kept_in(&renewed)?;
+    let files: Vec<_> = earlier_files
+        .iter()
+        .chain([&file])
+        .map(PathBuf::as_path)
+        .collect();
+    let revoked = authority(dir)?.revoke(&list, &files);
     write(&list, &revoked.map_err(|why| anyhow!(why))?)?;
+
     fs::remove_file(&file).with_context(|| format!("cannot remove {shown}"))?;
     // A folder that stays does no harm: its certificates would be listed once more.
     let _ = fs::remove_dir_all(&renewed);
+
+    let list_shown = list.display();
     let text = format!(
         "Revoked the certificate of user {user}, and removed {shown}.\n\
          Copy {list_shown} to all nodes that were started with --client-crl."
@@ -118,7 +137,7 @@ fn kept_in(folder: &Path) -> Result<Vec<PathBuf>> {
     for entry in fs::read_dir(folder).with_context(unreadable)? {
         files.push(entry.with_context(unreadable)?.path());
     }
-    files.retain(|file| file.extension().is_some_and(|it| it == "pem"));
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "pem"));
     Ok(files)
 }
 

@@ -37,12 +37,15 @@ struct Saved {
 pub(super) fn run(file: &Path, out: Output) -> anyhow::Result<()> {
     let name = file.display();
     let text = millrace_trust::text::read(file)?;
-    let (mut before, mut count) = (None, 0);
+
+    let mut before = None;
+    let mut count = 0;
     for line in text.lines() {
         count += 1;
         let linked = serde_json::from_str(line).ok().and_then(Saved::linked);
         let linked =
             linked.with_context(|| format!("{name}: line {count} is not an audit record"))?;
+
         let sequence = linked.record.sequence;
         // The broker may have dropped what came before the first one.
         let is_first = count == 1 && sequence > 1;
@@ -52,6 +55,7 @@ pub(super) fn run(file: &Path, out: Output) -> anyhow::Result<()> {
         );
         before = Some(linked.hash);
     }
+
     let sentence = format!("{name} is intact: {count} changes, as the broker recorded them.");
     out.done(&sentence, &json!({ "changes": count }))
 }

@@ -17,7 +17,12 @@ pub(super) fn behind_the_command(root: &Command, words: &[OsString]) -> Vec<OsSt
     if end <= 1 {
         return words.to_vec();
     }
-    let (program, options, rest) = (&words[..1], &words[1..end], &words[end..]);
+
+    let program = &words[..1];
+    let options = &words[1..end];
+    let rest = &words[end..];
+
+    // `path` skips its first word, and its result begins with the root.
     let commands = path(root, &words[end - 1..]).len() - 1;
     let (command, arguments) = rest.split_at(commands.max(1).min(rest.len()));
     [program, command, options, arguments].concat()

@@ -41,35 +41,42 @@ Start with `millrace serve`; then, in another terminal:
 /// itself.
 pub(super) fn grouped(command: Command) -> Command {
     let styles = command.get_styles().clone();
-    let (header, literal) = (*styles.get_header(), *styles.get_literal());
+    let header = *styles.get_header();
+    let literal = *styles.get_literal();
     let mut template = "{about-with-newline}{usage-heading} {usage}; for details, run \
                         `millrace help COMMAND`\n"
         .to_owned();
+
     let listed = GROUPS
         .map(|(_, explained, named)| format!("{explained} {named}"))
         .join(" ");
-    let shown = command.get_subcommands().filter(|it| !it.is_hide_set());
+    let shown = command
+        .get_subcommands()
+        .filter(|subcommand| !subcommand.is_hide_set());
     let mut unlisted = Vec::from_iter(shown.map(Command::get_name));
-    unlisted.retain(|name| !listed.split(' ').any(|it| it == *name));
+    unlisted.retain(|name| !listed.split(' ').any(|listed_name| listed_name == *name));
+
     for (group, explained, named) in GROUPS {
         let _ = write!(template, "\n{header}{group}:{header:#}\n");
         for name in explained.split(' ') {
             let about = about(&command, name);
             let _ = writeln!(template, "  {literal}{name:13}{literal:#} {about}");
         }
+        // The first group takes all unlisted commands.
         let named = named
             .split_whitespace()
             .chain(std::mem::take(&mut unlisted));
         let named = Vec::from_iter(named).join(", ");
         let _ = writeln!(template, "  also: {literal}{named}{literal:#}");
     }
+
     let _ = write!(template, "\n{FIRST_STEPS}");
     command.help_template(StyledStr::from(template))
 }
 
 fn about(command: &Command, name: &str) -> String {
-    let found = command.find_subcommand(name);
-    let about = found.and_then(Command::get_about);
+    let subcommand = command.find_subcommand(name);
+    let about = subcommand.and_then(Command::get_about);
     about.map(ToString::to_string).unwrap_or_default()
 }
 

@@ -70,46 +70,55 @@ struct Typed {
 }
 
 impl Typed {
+    /// Adds the options of `command`, and then those of the subcommand that was chosen.
     fn read(mut self, command: &Command, matches: &ArgMatches) -> Self {
         for argument in command.get_arguments() {
             let id = argument.get_id().as_str();
             let is_typed = matches.try_contains_id(id).is_ok()
                 && matches.value_source(id) == Some(ValueSource::CommandLine);
-            let values = is_typed
-                .then(|| matches.get_raw(id))
-                .flatten()
-                .into_iter()
-                .flatten();
-            let values = values.map(|it| it.to_string_lossy().into_owned());
+            if !is_typed {
+                continue;
+            }
+
+            let values = matches.get_raw(id).into_iter().flatten();
+            let values = values.map(|value| value.to_string_lossy().into_owned());
             match argument.get_long() {
-                Some(long) if is_typed => self.options.push((long.to_owned(), values.collect())),
+                Some(long) => self.options.push((long.to_owned(), values.collect())),
                 None if id == "scenario" => self.path.extend(values),
-                _ => {}
+                None => {}
             }
         }
-        let next = matches.subcommand();
-        let next = next.and_then(|(name, own)| Some((command.find_subcommand(name)?, own)));
-        let Some((command, matches)) = next else {
-            return self;
-        };
-        self.path.push(command.get_name().to_owned());
-        self.read(command, matches)
+
+        if let Some((name, sub_matches)) = matches.subcommand()
+            && let Some(subcommand) = command.find_subcommand(name)
+        {
+            self.path.push(subcommand.get_name().to_owned());
+            return self.read(subcommand, sub_matches);
+        }
+        self
     }
 
+    /// Returns the values of an option, if it was typed.
     fn values(&self, option: &str) -> Option<&[String]> {
-        let found = self.options.iter().find(|(name, _)| name == option);
-        found.map(|(_, values)| &values[..])
+        let (_, values) = self.options.iter().find(|(name, _)| name == option)?;
+        Some(values)
     }
 
+    /// Returns the first of these options that was typed.
     fn first_of(&self, options: &[&'static str]) -> Option<&'static str> {
-        options.iter().copied().find(|it| self.values(it).is_some())
+        options
+            .iter()
+            .copied()
+            .find(|option| self.values(option).is_some())
     }
 
     /// The end of the note, if the condition holds.
     fn reason(&self, when: &When) -> Option<String> {
         match when {
             When::Always(reason) => Some(format!(": {reason}")),
-            When::With(others) => self.first_of(others).map(|it| format!(" with --{it}")),
+            When::With(others) => self
+                .first_of(others)
+                .map(|other| format!(" with --{other}")),
             When::Without(others) => {
                 (self.first_of(others).is_none()).then(|| format!(" without --{}", others[0]))
             }
@@ -123,33 +132,54 @@ impl Typed {
 /// One note for each typed option that has no effect.
 pub(super) fn notes(command: &Command, matches: &ArgMatches) -> Vec<String> {
     let typed = Typed::default().read(command, matches);
-    let path = format!("{} ", typed.path.join(" "));
-    let mut notes = Vec::new();
-    for (commands, options, when) in RULES {
-        let applies = commands
-            .split(',')
-            .any(|it| path.starts_with(&format!("{it} ")));
-        if let Some(reason) = typed.reason(when).filter(|_| applies) {
-            let given = options.split(' ').filter(|it| typed.values(it).is_some());
-            notes.extend(given.map(|it| format!("--{it} has no effect{reason}")));
-        }
-    }
+    let mut notes = notes_of_rules(&typed);
+
     for field in typed.values("unset").into_iter().flatten() {
         let option = field.replace('_', "-");
         if typed.values(&option).is_some() {
             notes.push(format!("--unset {field} has no effect with --{option}"));
         }
     }
+
     for option in KEYED {
-        let values = typed.values(option).into_iter().flatten();
-        let keys = Vec::from_iter(values.filter_map(|it| Some(it.split_once('=')?.0)));
-        for (at, key) in keys.iter().enumerate() {
-            let has_option = option == "attribute" && ["type", "source", "data"].contains(key);
-            if keys[..at].contains(key) || has_option && typed.values(key).is_some() {
-                notes.push(format!(
-                    "--{option} {key}=… replaces another value of {key}"
-                ));
-            }
+        notes.extend(notes_of_repeated_keys(&typed, option));
+    }
+    notes
+}
+
+/// One note for each typed option that one of the [`RULES`] leaves without effect.
+fn notes_of_rules(typed: &Typed) -> Vec<String> {
+    // With a space at the end, a rule matches only whole names of commands.
+    let path = format!("{} ", typed.path.join(" "));
+
+    let mut notes = Vec::new();
+    for (commands, options, when) in RULES {
+        let applies = commands
+            .split(',')
+            .any(|command| path.starts_with(&format!("{command} ")));
+        if applies && let Some(reason) = typed.reason(when) {
+            let given = options
+                .split(' ')
+                .filter(|option| typed.values(option).is_some());
+            notes.extend(given.map(|option| format!("--{option} has no effect{reason}")));
+        }
+    }
+    notes
+}
+
+/// One note for each `KEY=VALUE` of `option` that replaces another value of its key.
+fn notes_of_repeated_keys(typed: &Typed, option: &str) -> Vec<String> {
+    let pairs = typed.values(option).into_iter().flatten();
+    let keys = Vec::from_iter(pairs.filter_map(|pair| Some(pair.split_once('=')?.0)));
+
+    let mut notes = Vec::new();
+    for (index, key) in keys.iter().enumerate() {
+        // These attributes can also be set by an option of the same name.
+        let has_option = option == "attribute" && ["type", "source", "data"].contains(key);
+        if keys[..index].contains(key) || (has_option && typed.values(key).is_some()) {
+            notes.push(format!(
+                "--{option} {key}=… replaces another value of {key}"
+            ));
         }
     }
     notes

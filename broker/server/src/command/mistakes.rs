@@ -292,39 +292,48 @@ const NO_COMMANDS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The same error with a tip, when the wrong word is one of the tables' words.
+/// Adds a tip to the error, if the unknown word is one of the tables' words.
 pub(super) fn advise(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
+    let Some(word) = unknown_word(&error) else {
+        return error;
+    };
     let path = path(root, words);
     let command = path.last().copied().unwrap_or(root);
-    match (error.kind(), wrong(&error)) {
-        (ErrorKind::UnknownArgument, Some(word)) if !word.starts_with('-') => {
-            if let Some(tip) = stray(command) {
-                tell(&mut error, tip.to_owned());
-            }
-        }
-        (ErrorKind::UnknownArgument, Some(word)) => {
-            if let Some(tip) = flag(command, &word) {
-                tell(&mut error, tip);
-            }
-        }
-        (ErrorKind::InvalidSubcommand, Some(word)) => {
-            let is_first = path.len() == 1;
-            if let Some(tip) = no_command(&word).filter(|_| is_first) {
-                tell(&mut error, tip.to_owned());
-                return error;
-            }
-            let turned = turned(root, words, &word).filter(|_| is_first);
-            if let Some(meant) = turned.or_else(|| meant(root, &path, &word)) {
-                tell(&mut error, format!("use '{meant}' instead"));
-            }
-        }
-        _ => {}
+
+    let tip = match error.kind() {
+        ErrorKind::UnknownArgument if word.starts_with('-') => flag_tip(command, &word),
+        ErrorKind::UnknownArgument => extra_argument_tip(command).map(str::to_owned),
+        ErrorKind::InvalidSubcommand => command_tip(root, &path, words, &word),
+        _ => None,
+    };
+    if let Some(tip) = tip {
+        set_tip(&mut error, tip);
     }
     error
 }
 
+/// Returns the tip for an unknown `word` in the place of a subcommand of `path`.
+fn command_tip(
+    root: &Command,
+    path: &[&Command],
+    words: &[OsString],
+    word: &str,
+) -> Option<String> {
+    let mut suggestion = None;
+    let is_first_word = path.len() == 1;
+    if is_first_word {
+        if let Some(tip) = no_command(word) {
+            return Some(tip.to_owned());
+        }
+        suggestion = with_noun_first(root, words, word);
+    }
+
+    let suggestion = suggestion.or_else(|| meant_command(root, path, word))?;
+    Some(format!("use '{suggestion}' instead"))
+}
+
 /// Puts our tip in the place of clap's guess.
-fn tell(error: &mut clap::Error, tip: String) {
+fn set_tip(error: &mut clap::Error, tip: String) {
     for guess in [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand] {
         error.remove(guess);
     }
@@ -333,7 +342,7 @@ fn tell(error: &mut clap::Error, tip: String) {
 }
 
 /// The word that clap does not know; of `--flag=value` the flag.
-fn wrong(error: &clap::Error) -> Option<String> {
+fn unknown_word(error: &clap::Error) -> Option<String> {
     let context = [ContextKind::InvalidArg, ContextKind::InvalidSubcommand];
     context.into_iter().find_map(|kind| match error.get(kind) {
         Some(ContextValue::String(word)) => {
@@ -361,87 +370,101 @@ pub(super) fn path<'a>(root: &'a Command, words: &[OsString]) -> Vec<&'a Command
 /// commands and project files write a subscription that way.
 pub(super) fn split_subscription(error: &clap::Error, words: &[OsString]) -> Option<Vec<OsString>> {
     let context = |kind| error.get(kind).map(ToString::to_string);
-    context(ContextKind::InvalidArg).filter(|it| it == "<TOPIC>")?;
+    if context(ContextKind::InvalidArg)? != "<TOPIC>" {
+        return None;
+    }
+
     let joined = context(ContextKind::InvalidValue)?;
     let (topic, name) = joined.split_once('/')?;
-    let at = words.iter().position(|it| *it == *joined)?;
+    let at = words.iter().position(|word| *word == *joined)?;
     Some([&words[..at], &[topic.into(), name.into()], &words[at + 1..]].concat())
 }
 
 /// The suggestions of `table` for `word`, in the order of the table.
-fn rows<'a>(table: &'a [(&'a [&'a str], &'a str)], word: &'a str) -> impl Iterator<Item = &'a str> {
+fn suggestions<'a>(
+    table: &'a [(&'a [&'a str], &'a str)],
+    word: &'a str,
+) -> impl Iterator<Item = &'a str> {
     table
         .iter()
-        .filter(move |(_, elsewhere)| elsewhere.split_whitespace().any(|one| one == word))
+        .filter(move |(_, elsewhere)| elsewhere.split_whitespace().any(|name| name == word))
         .flat_map(|(meant, _)| meant.iter().copied())
 }
 
-fn flag(command: &Command, word: &str) -> Option<String> {
+/// Returns the tip for the flag `word`, which `command` does not have.
+fn flag_tip(command: &Command, word: &str) -> Option<String> {
     let selects = ["--reason", "--detail", "--source", "--match", "--sequence"].contains(&word);
     if selects
         && command.get_name() == "redrive"
         && command
             .get_arguments()
-            .any(|it| it.get_long() == Some("to"))
+            .any(|argument| argument.get_long() == Some("to"))
     {
         return Some("'millrace queue dead-letters --redrive' moves a selection".to_owned());
     }
-    rows(FLAGS, word).find_map(|meant| {
-        // Users of `--tail` or `--watch` expect to look at events, not to consume them.
-        if meant == "--follow" && command.get_name() == "receive" {
-            let tip = "'millrace queue peek' shows events; '--follow' consumes and deletes them";
-            return Some(tip.to_owned());
-        }
-        let mut arguments = command.get_arguments();
-        match meant.strip_prefix("--") {
-            Some(option) => arguments
-                .filter(|one| !one.is_hide_set())
-                .any(|one| one.get_long() == option.split(' ').next())
-                .then(|| format!("use '{meant}' instead")),
-            None => arguments
-                .find(|one| one.is_positional() && one.get_id() == meant)
-                .map(|one| format!("pass {one} without a flag")),
-        }
-    })
+
+    suggestions(FLAGS, word).find_map(|meant| suggest_argument(command, meant))
+}
+
+/// Returns the tip for `meant`, a suggestion of [`FLAGS`], if `command` has that argument.
+fn suggest_argument(command: &Command, meant: &str) -> Option<String> {
+    // Users of `--tail` or `--watch` expect to look at events, not to consume them.
+    if meant == "--follow" && command.get_name() == "receive" {
+        let tip = "'millrace queue peek' shows events; '--follow' consumes and deletes them";
+        return Some(tip.to_owned());
+    }
+
+    let mut arguments = command.get_arguments();
+    match meant.strip_prefix("--") {
+        Some(option) => arguments
+            .filter(|argument| !argument.is_hide_set())
+            .any(|argument| argument.get_long() == option.split(' ').next())
+            .then(|| format!("use '{meant}' instead")),
+        None => arguments
+            .find(|argument| argument.is_positional() && argument.get_id() == meant)
+            .map(|argument| format!("pass {argument} without a flag")),
+    }
 }
 
 /// The command that is meant by a word: within the innermost command, else from the root.
-fn meant(root: &Command, path: &[&Command], word: &str) -> Option<String> {
-    let within = path.last().copied().unwrap_or(root);
-    let name = |commands: &[&Command], meant: &str| {
-        let names: Vec<_> = commands.iter().map(|it| it.get_name()).collect();
-        format!("{} {meant}", names.join(" "))
-    };
-    let here = rows(COMMANDS, word).find(|meant| exists(within, meant));
-    here.map(|meant| name(path, meant)).or_else(|| {
-        let words = rows(COMMANDS, word).chain([word]);
-        let there = words.into_iter().find(|meant| exists(root, meant));
-        there.map(|meant| name(&[root], meant))
-    })
+fn meant_command(root: &Command, path: &[&Command], word: &str) -> Option<String> {
+    let innermost = path.last().copied().unwrap_or(root);
+    if let Some(meant) = suggestions(COMMANDS, word).find(|meant| exists(innermost, meant)) {
+        let names = Vec::from_iter(path.iter().map(|command| command.get_name()));
+        return Some(format!("{} {meant}", names.join(" ")));
+    }
+
+    // The word itself may be a command at the top level.
+    let mut candidates = suggestions(COMMANDS, word).chain([word]);
+    let meant = candidates.find(|meant| exists(root, meant))?;
+    Some(format!("{} {meant}", root.get_name()))
 }
 
+/// Returns the tip of [`NO_COMMANDS`] for a word.
 fn no_command(word: &str) -> Option<&'static str> {
     let row = NO_COMMANDS
         .iter()
-        .find(|(words, _)| words.split(' ').any(|one| one == word));
+        .find(|(words, _)| words.split(' ').any(|listed| listed == word));
     row.map(|(_, tip)| *tip)
 }
 
 /// The command that is meant by a verb in front of its noun: `create queue`, `list topics`.
-fn turned(root: &Command, words: &[OsString], verb: &str) -> Option<String> {
+fn with_noun_first(root: &Command, words: &[OsString], verb: &str) -> Option<String> {
     let mut after = words.iter().skip_while(|word| *word != verb).skip(1);
     let noun = after.next()?.to_str()?;
     let singular = noun.strip_suffix('s').unwrap_or(noun);
+
     let noun = [noun, singular]
         .into_iter()
         .find_map(|noun| root.find_subcommand(noun))?;
     let verb = [verb]
         .into_iter()
-        .chain(rows(COMMANDS, verb))
+        .chain(suggestions(COMMANDS, verb))
         .find(|verb| exists(noun, verb))?;
     Some(format!("{} {} {verb}", root.get_name(), noun.get_name()))
 }
 
+/// Returns whether `words`, separated by spaces, name a subcommand of `within` at any depth.
 fn exists(within: &Command, words: &str) -> bool {
     let mut command = Some(within);
     for word in words.split(' ') {
@@ -451,8 +474,10 @@ fn exists(within: &Command, words: &str) -> bool {
 }
 
 /// The tip for an extra argument: the shell probably split the data at a space.
-fn stray(command: &Command) -> Option<&'static str> {
-    let takes_data = command.get_positionals().any(|one| one.get_id() == "data");
+fn extra_argument_tip(command: &Command) -> Option<&'static str> {
+    let takes_data = command
+        .get_positionals()
+        .any(|argument| argument.get_id() == "data");
     takes_data.then_some("put data that contains spaces in single quotes, such as '{\"a\": 1}'")
 }
 

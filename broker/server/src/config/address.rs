@@ -33,7 +33,7 @@ impl ListenAddress {
         let is_wildcard = self
             .host
             .parse::<std::net::IpAddr>()
-            .is_ok_and(|it| it.is_unspecified());
+            .is_ok_and(|address| address.is_unspecified());
         !self.host.is_empty() && !is_wildcard && !self.is_any_port()
     }
 

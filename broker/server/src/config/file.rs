@@ -63,7 +63,10 @@ fn normalize(key: &str, value: &mut Value) -> Result<(), String> {
             members.join(",").into()
         }
         ("cors_origins" | "push_allow" | "no_proxy", Value::String(_, list)) => {
-            let items = list.split(',').map(str::trim).filter(|it| !it.is_empty());
+            let items = list
+                .split(',')
+                .map(str::trim)
+                .filter(|item| !item.is_empty());
             items.collect::<Vec<_>>().into()
         }
         (_, Value::String(_, size)) if key.contains("_bytes") => parse_bytes(size)?.into(),
@@ -74,7 +77,7 @@ fn normalize(key: &str, value: &mut Value) -> Result<(), String> {
 
 /// Parses a size such as `134217728` or `128MiB`.
 pub(super) fn parse_bytes(size: &str) -> Result<usize, String> {
-    let number = size.trim_end_matches(|it: char| it.is_ascii_alphabetic());
+    let number = size.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
     let unit = size[number.len()..].to_ascii_lowercase();
     let factor = UNITS.iter().find(|(name, _)| *name == unit);
     let number = number.trim().parse::<usize>().ok();

@@ -16,7 +16,7 @@ impl Config {
             (1..=ZONE_BYTES_MAX).contains(&zone.len())
                 && zone
                     .bytes()
-                    .all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it))
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
         };
         if !self.zone.iter().all(is_zone) {
             return Err(Usage::new(format!(

@@ -54,12 +54,15 @@ impl Startup {
         let principal = Principal::new(OPERATOR, None).via("serve --apply");
         let gateway = gateway.clone();
         let mut client = Client::local(Box::new(move |request| gateway.call(principal, request)));
-        let (file, mut last_reason) = (self.file.display(), String::new());
+
+        let file = self.file.display();
+        let mut last_reason = String::new();
         loop {
             // A new cluster has switched to the newest format when it is ready.
             while !cluster.status().reasons.is_empty() {
                 sleep(POLL_INTERVAL).await;
             }
+
             let reason = match self.resources.apply(&mut client).await {
                 Ok(AppliedConfig {
                     changes,
@@ -79,6 +82,7 @@ impl Startup {
                 }
                 Err(ApplyError::Transient(error)) => format!("{error:#}"),
             };
+
             if reason != last_reason {
                 tracing::warn!(%file, reason, "the configuration is not applied yet: retrying");
                 last_reason = reason;

@@ -38,7 +38,7 @@ impl StoredComponents {
 impl Components for StoredComponents {
     fn component(&self, digest: &str) -> BoxFuture<'_, Result<Bytes, String>> {
         let mut shipped = shipped::plugins().iter();
-        if let Some(plugin) = shipped.find(|it| it.version.digest == digest) {
+        if let Some(plugin) = shipped.find(|plugin| plugin.version.digest == digest) {
             return Box::pin(std::future::ready(Ok(plugin.component.clone())));
         }
         let query = Query::Component(digest.to_owned());

@@ -38,7 +38,8 @@ pub(super) fn while_running(config: &Config, fault: &Fault) -> anyhow::Error {
 
 /// The two ways to get whole data again.
 fn remedies(config: &Config) -> String {
-    let (data, node) = (config.data.display(), config.node);
+    let data = config.data.display();
+    let node = config.node;
     let address = config.cluster.addresses().get(&node);
     let address = address.map_or("HOST:PORT", String::as_str);
     format!(

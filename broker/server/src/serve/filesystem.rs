@@ -28,10 +28,14 @@ impl Filesystem {
             let magic = rustix::fs::statfs(data.join(part)).ok()?.f_type as u32;
             EPHEMERAL.into_iter().find(|(known, ..)| *known == magic)
         };
-        let found = ["log", "tables"].iter().find_map(ephemeral);
-        let Some((_, name, when)) = found.filter(|_| !test_host::has_ideal_disk()) else {
+        let entry = ["log", "tables"].iter().find_map(ephemeral);
+        let Some((_, name, when)) = entry else {
             return Self(None);
         };
+        if test_host::has_ideal_disk() {
+            return Self(None);
+        }
+
         tracing::warn!(
             data = %data.display(),
             "the data directory is on {name}, so all data is lost {when}: use a disk or a volume"

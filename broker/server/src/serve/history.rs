@@ -14,11 +14,18 @@ use prometheus_client::registry::Registry;
 
 use crate::config::Config;
 
-/// Opens the history of the groups' figures, and of the nodes' reports on the board `told`.
-pub(super) fn open(config: &Config, cluster: &Arc<Cluster>, told: &Arc<Board>) -> Arc<Watcher> {
-    let (cluster, log) = (Arc::clone(cluster), Arc::clone(cluster));
-    let (bytes, boards) = (config.history_bytes_max, move || cluster.boards());
-    let watcher = Watcher::open(&config.data, bytes, boards, Arc::clone(told));
+/// Opens the history of the groups' stats, and of the nodes' reports in `reports`.
+pub(super) fn open(config: &Config, cluster: &Arc<Cluster>, reports: &Arc<Board>) -> Arc<Watcher> {
+    let groups = Arc::clone(cluster);
+    let group_stats = move || groups.boards();
+    let watcher = Watcher::open(
+        &config.data,
+        config.history_bytes_max,
+        group_stats,
+        Arc::clone(reports),
+    );
+
+    let log = Arc::clone(cluster);
     Arc::new(watcher.with_partitions(move || log.catalog().placement.partitions.clone()))
 }
 

@@ -34,20 +34,28 @@ pub(super) async fn enrol(
     let Some(member) = config.join.as_ref().map(ToString::to_string) else {
         return Ok(());
     };
+
     // In a configuration file, the default number stands for none.
-    let mut node = flag.or(Some(config.node).filter(|it| *it != Config::default().node));
+    let mut node = flag;
+    if node.is_none() && config.node != Config::default().node {
+        node = Some(config.node);
+    }
+
     let mut options = ClusterOptions::new(&config.data, config.node);
     options.peer_listen = resolve("peer_listen", &config.peer_listen)?;
     options.encryption.allow_plaintext = config.allow_plaintext_peers;
     if let Some(files) = config.peer_files()? {
+        // Without a configured number, the node takes that of its certificate.
         let unusable = |why| anyhow!("peer_cert: {why}");
         node = node.or(files.nodes().map_err(unusable)?.first().copied());
         config.node = node.unwrap_or(config.node);
         let tls = PeerTls::load(config.node, files).map_err(unusable)?;
         options.encryption.guard = Some(peers::guard(Arc::new(tls)));
     }
-    let listed = config.cluster.addresses().get(&config.node).cloned();
     options.check_encryption().map_err(Usage::new)?;
+
+    // A node that `cluster` lists has its number and its address from there.
+    let listed = config.cluster.addresses().get(&config.node).cloned();
     let tokens = config
         .operator_tokens
         .as_deref()
@@ -56,7 +64,11 @@ pub(super) async fn enrol(
     let tokens = tokens.map_err(|why| anyhow!("operator_tokens: {why}"))?;
     let applicant = Applicant {
         member,
-        node: listed.as_ref().map(|_| config.node).or(node),
+        node: if listed.is_some() {
+            Some(config.node)
+        } else {
+            node
+        },
         address: listed
             .clone()
             .unwrap_or_else(|| config.advertised().to_string()),
@@ -69,13 +81,15 @@ pub(super) async fn enrol(
         config.join = None;
         return Ok(());
     }
+
     let address = applicant.address.clone();
     // The log starts later, because traces need the node number.
     let on_wait = |reason: &str| eprintln!("cannot join yet, retrying for a minute: {reason}");
     let enrolment = millrace_cluster::enrol(&config.data, applicant, on_wait).await?;
-    (config.node, config.groups) = (enrolment.node, Some(enrolment.data_groups));
-    let own = format!("{}={address}", config.node);
-    config.cluster = own
+
+    config.node = enrolment.node;
+    config.groups = Some(enrolment.data_groups);
+    config.cluster = format!("{}={address}", config.node)
         .parse()
         .map_err(|why| Usage::new(format!("advertise: {why}")))?;
     Ok(())

@@ -62,6 +62,7 @@ impl Lifecycle<'_> {
                 StopReason::StartFailed(error)
             }
         };
+
         let end = match reason {
             StopReason::Signal(kind) => self.leave(kind, &mut signals).await,
             StopReason::Fault(fault) => Err(self.failed(&fault)),
@@ -70,6 +71,7 @@ impl Lifecycle<'_> {
                 Err(error)
             }
         };
+
         self.service.context().stop();
         self.cluster.drain();
         drop(stop);
@@ -106,6 +108,7 @@ impl Lifecycle<'_> {
             }
             anyhow::Ok(())
         });
+
         // A member of a cluster may have to wait for the others, and must respond meanwhile.
         let is_alone = self.config.cluster.is_empty();
         let wait = if is_alone {
@@ -113,11 +116,12 @@ impl Lifecycle<'_> {
         } else {
             Duration::ZERO
         };
-        let applied = timeout(wait, &mut applying).await.ok().transpose()?;
+        let applied_in_time = timeout(wait, &mut applying).await.ok().transpose()?;
+
         let has_tls = self.config.tls_cert.is_some() || self.config.tls_self_signed;
         greeting::announce(listeners.address()?, has_tls)?;
         *servers = listeners.serve(self.gateway, stopped);
-        if applied.is_none() {
+        if applied_in_time.is_none() {
             applying.await?;
         }
         std::future::pending().await

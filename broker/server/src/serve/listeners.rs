@@ -61,7 +61,8 @@ impl Listeners {
     ) -> (Self, T) {
         let starting = ProbeResponder::begin(self.main, tls);
         let result = start.await;
-        let (main, others) = (starting.end().await, self.others);
+        let main = starting.end().await;
+        let others = self.others;
         (Self { main, others }, result)
     }
 

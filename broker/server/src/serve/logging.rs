@@ -42,6 +42,7 @@ fn subscriber(
         Some(_) => filter.add_directive(format!("{SPANS}=info").parse().expect("a directive")),
         None => filter,
     };
+
     let lines = fmt::layer()
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr);
@@ -49,11 +50,13 @@ fn subscriber(
         LogFormat::Text => lines.fmt_fields(EscapedFields).boxed(),
         LogFormat::Json => lines.json().with_writer(|| EscapedJson).boxed(),
     };
+
     // Lines name their request, and nothing else of the target. Without a hint, the lines of all
     // levels would be looked at.
     let is_line = filter_fn(|metadata| metadata.target() != SPANS || metadata.name() == REQUEST)
         .with_max_level_hint(LevelFilter::TRACE);
     let lines = lines.with_filter(filter.and(is_line));
+
     let registry = tracing_subscriber::registry().with(lines);
     // An absent layer in an `Option` wants every span of every library: a tenth of the processor
     // time of a publish.
@@ -65,27 +68,36 @@ fn subscriber(
 
 /// The filter for a bare level, which applies to our own lines. Libraries log at most warnings, and
 /// openraft only errors: it has a thousand lines a second for `debug`.
-fn own(level: LevelFilter) -> String {
-    let (most, raft) = (level.min(LevelFilter::WARN), level.min(LevelFilter::ERROR));
-    format!("{most},openraft={raft},millrace={level}")
+fn directives_for_level(level: LevelFilter) -> String {
+    let libraries = level.min(LevelFilter::WARN);
+    let raft = level.min(LevelFilter::ERROR);
+    format!("{libraries},openraft={raft},millrace={level}")
 }
 
-/// `tracing-subscriber` would take a misspelt level for a target, and log nothing else.
+/// Parses `MILLRACE_LOG`: one level, or directives separated by commas.
 fn filter(text: &str) -> Result<EnvFilter, Usage> {
     if let Ok(level) = text.trim().parse::<LevelFilter>() {
-        return Ok(EnvFilter::new(own(level)));
+        return Ok(EnvFilter::new(directives_for_level(level)));
     }
-    let is_right = |it: &&str| it.contains('=') || it.parse::<LevelFilter>().is_ok();
-    let directives = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-    let directives: Vec<_> = directives.collect();
-    let wrong = directives.iter().find(|directive| !is_right(directive));
-    let filter = EnvFilter::try_new(directives.join(","));
-    filter.ok().filter(|_| wrong.is_none()).ok_or_else(|| {
-        let wrong = wrong.copied().unwrap_or(text);
+
+    let invalid = |wrong: &str| {
         Usage::new(format!(
             "MILLRACE_LOG: {wrong:?} is not a log level; use error, warn, info, debug or trace"
         ))
-    })
+    };
+    let directives = text
+        .split(',')
+        .map(str::trim)
+        .filter(|directive| !directive.is_empty());
+    let directives: Vec<_> = directives.collect();
+
+    // `tracing-subscriber` would take a misspelt level for a target, and log nothing else.
+    for directive in &directives {
+        if !directive.contains('=') && directive.parse::<LevelFilter>().is_err() {
+            return Err(invalid(directive));
+        }
+    }
+    EnvFilter::try_new(directives.join(",")).map_err(|_| invalid(text))
 }
 
 #[cfg(test)]

@@ -40,6 +40,7 @@ impl Collector for Process {
         let mut build =
             encoder.encode_descriptor("millrace_build", help, None, MetricType::Info)?;
         build.encode_info(&[("version", env!("CARGO_PKG_VERSION"))])?;
+
         let usage = usage();
         #[expect(
             clippy::cast_precision_loss,
@@ -50,6 +51,7 @@ impl Collector for Process {
         let help = "CPU time of the process, user and system.";
         let mut cpu = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         cpu.encode_counter::<NoLabelSet, _, u64>(&seconds, None)?;
+
         for (name, help, value) in [
             (
                 "process_resident_memory_bytes",

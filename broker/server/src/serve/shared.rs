@@ -21,13 +21,14 @@ const COMMENTS_MAX: usize = 16;
 /// # Errors
 /// When the file cannot be written.
 pub(super) fn file(config: &Config) -> anyhow::Result<Option<PathBuf>> {
-    let is_alone = config.cluster.is_empty();
-    let own = || is_alone.then(|| config.data.join("shared-secrets"));
-    let file = config.shared_secrets.clone().or_else(own);
-    if let Some(file) = file.as_ref().filter(|_| is_alone) {
-        secret::create_token(file)?;
+    if !config.cluster.is_empty() {
+        return Ok(config.shared_secrets.clone());
     }
-    Ok(file)
+
+    let file = config.shared_secrets.clone();
+    let file = file.unwrap_or_else(|| config.data.join("shared-secrets"));
+    secret::create_token(&file)?;
+    Ok(Some(file))
 }
 
 /// Gives the service the secrets of a file, one a line.
@@ -44,6 +45,7 @@ pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
     let lines = text.lines().filter(|line| !unmarked(line).is_empty());
     let (comments, mut secrets): (Vec<_>, Vec<_>) =
         lines.partition(|line| unmarked(line).starts_with('#'));
+
     // That release took a comment behind a BOM for a secret. It may be the only one.
     if secrets.is_empty() {
         secrets.extend(
@@ -56,22 +58,26 @@ pub(super) fn share(file: &Path, service: &Service) -> anyhow::Result<()> {
             tracing::warn!(file = %name, "a comment is used as the shared secret: add a real one");
         }
     }
+
     let is_long = |line: &&str| line.trim().len() >= SECRET_BYTES_MIN;
     ensure!(
         !secrets.is_empty() && secrets.iter().all(is_long),
         "shared_secrets: {name}: at least one line is required, and each line must have \
          {SECRET_BYTES_MIN} characters or more: generate one with `openssl rand -hex 32`"
     );
+
     let mut spellings = Vec::new();
     for line in secrets {
-        let (written, plain, marked) = (line.trim(), unmarked(line), marked(line));
+        let written = line.trim();
         spellings.push(written.to_owned());
-        spellings.extend(
-            [plain.to_owned(), marked]
-                .into_iter()
-                .filter(|it| it != written),
-        );
+        for spelling in [unmarked(line).to_owned(), marked(line)] {
+            if spelling != written {
+                spellings.push(spelling);
+            }
+        }
     }
+
+    // Existing keys may also come from a comment that once stood behind a BOM.
     let fallbacks = comments.into_iter().take(COMMENTS_MAX).map(marked);
     let fallbacks: Vec<_> = fallbacks.collect();
     service
@@ -93,10 +99,12 @@ fn read_with_boms(file: &Path) -> Result<String, text::ReadError> {
     Ok(text)
 }
 
+/// Returns a line without a BOM.
 fn unmarked(line: &str) -> &str {
     line.trim_start_matches(BOM).trim()
 }
 
+/// Returns a line with exactly one BOM in front.
 fn marked(line: &str) -> String {
     format!("{BOM}{}", line.trim_start_matches(BOM).trim_end())
 }

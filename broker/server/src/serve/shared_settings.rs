@@ -31,13 +31,7 @@ impl SharedSettings for Settings {
         let mut networks = self.push_allow.clone();
         networks.sort();
         networks.dedup();
-        let one = |parts: Vec<String>| Vec::from_iter((!parts.is_empty()).then(|| parts.join(" ")));
-        let content = |file: Option<&Path>| {
-            one(lines(file))
-                .iter()
-                .map(|it| it.split_whitespace().collect())
-                .collect()
-        };
+
         vec![
             ("--shared-secrets", lines(self.shared_secrets.as_deref())),
             (
@@ -45,9 +39,26 @@ impl SharedSettings for Settings {
                 content(self.identity_providers.as_deref()),
             ),
             ("--plugin-keys", content(self.plugin_keys.as_deref())),
-            ("--push-allow", one(networks)),
+            ("--push-allow", joined(&networks)),
         ]
     }
+}
+
+/// Joins the parts to a single value. Without parts, there is no value.
+fn joined(parts: &[String]) -> Vec<String> {
+    if parts.is_empty() {
+        return Vec::new();
+    }
+    vec![parts.join(" ")]
+}
+
+/// Returns a file as a single value without comments and white space, unless nothing is left.
+fn content(file: Option<&Path>) -> Vec<String> {
+    let values = joined(&lines(file));
+    values
+        .iter()
+        .map(|value| value.split_whitespace().collect())
+        .collect()
 }
 
 /// The lines of a file that are neither empty nor comments, however it was saved.
@@ -60,9 +71,9 @@ fn lines(file: Option<&Path>) -> Vec<String> {
     let content = file.and_then(read).unwrap_or_default();
     let lines = content
         .lines()
-        .map(|it| it.trim_start_matches(text::BOM).trim());
+        .map(|line| line.trim_start_matches(text::BOM).trim());
     lines
-        .filter(|it| !it.is_empty() && !it.starts_with('#'))
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
         .map(str::to_owned)
         .collect()
 }

@@ -54,8 +54,8 @@ pub(super) fn plugins() -> &'static [ShippedPlugin] {
 
 fn with_component(entry: Entry) -> ShippedPlugin {
     let label = format!("{}@{}", entry.name, entry.version);
-    let found = COMPONENTS.iter().find(|it| it.0 == label);
-    let (_, component) = found.expect("each plugin of the manifest is in COMPONENTS");
+    let entry_of_label = COMPONENTS.iter().find(|(listed, _)| *listed == label);
+    let (_, component) = entry_of_label.expect("each plugin of the manifest is in COMPONENTS");
     let component = Bytes::from_static(component);
     ShippedPlugin::new(
         entry.name,

@@ -42,7 +42,8 @@ pub(super) fn load(config: &Config, is_local: bool) -> anyhow::Result<Option<Arc
 /// # Errors
 /// What is wrong with the file.
 pub(super) fn providers(config: &Config) -> anyhow::Result<Option<Arc<Providers>>> {
-    let (file, proxy) = (config.identity_providers.as_deref(), config.proxy()?);
+    let file = config.identity_providers.as_deref();
+    let proxy = config.proxy()?;
     let providers = file.map(|file| Providers::load(file, proxy));
     let providers = providers.transpose();
     let providers = providers.map_err(|why| anyhow!("identity_providers: {why}"))?;

@@ -49,19 +49,25 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let mut signals = Signals::listen()?;
     let listeners = Listeners::open(&config)?;
-    let (address, is_local) = (listeners.address()?, listeners.are_local()?);
+    let address = listeners.address()?;
+    let is_local = listeners.are_local()?;
     let certificates = Certificates::load(&config, address)?;
+
+    // The cluster reports this node's plugin logs, scores, backtests and pushes to the others.
     let mut options = options(&config, &certificates)?;
-    let log = Arc::new(LogRing::default());
+    let plugin_log = Arc::new(LogRing::default());
     let scores = Arc::new(ScoreBoard::default());
-    options.plugin_log = Some(Arc::clone(&log) as _);
-    options.scores = Some(Arc::clone(&scores) as _);
     let backtests = Arc::new(Backtests::default());
+    options.plugin_log = Some(Arc::clone(&plugin_log) as _);
+    options.scores = Some(Arc::clone(&scores) as _);
     options.backtests = Some(Arc::clone(&backtests) as _);
-    let (failing, plugins) = (options.push_status.clone(), options.plugins.clone());
+    let push_status = options.push_status.clone();
+    let host_slot = options.plugins.clone();
+
     let tokens = tokens::load(&config, is_local)?;
     options.credentials = tokens.clone().map(super::join::credentials);
     let providers = tokens::providers(&config)?;
+
     greeting::greet(&config, address)?;
     let starting = listeners.while_starting(certificates.clients.clone(), Cluster::start(options));
     let (listeners, cluster) = tokio::select! {
@@ -69,34 +75,33 @@ pub(super) async fn run(
         _ = signals.next() => return Ok(()),
     };
     let cluster = Arc::new(cluster.map_err(|fault| damage::at_start(&config, &fault))?);
-    let ledger = Arc::clone(&cluster) as Arc<dyn ReplicatedLog>;
-    let components = Arc::new(StoredComponents::new(Arc::clone(&ledger)));
-    let host = Arc::new(sandbox(Arc::clone(&components), &config, (log, scores))?);
-    plugins.get_or_init(|| Arc::<Host>::downgrade(&host));
-    let nodes = Arc::new(Board::default());
-    let watcher = history::open(&config, &cluster, &nodes);
+
+    let log = Arc::clone(&cluster) as Arc<dyn ReplicatedLog>;
+    let components = Arc::new(StoredComponents::new(Arc::clone(&log)));
+    let host = sandbox(Arc::clone(&components), &config, plugin_log, scores)?;
+    host_slot.get_or_init(|| Arc::<Host>::downgrade(&host));
+    let node_reports = Arc::new(Board::default());
+    let watcher = history::open(&config, &cluster, &node_reports);
+
     let (service, gateway, supervisor, senders) = front(
         (&cluster, &host, &watcher, backtests),
-        (&config, config.mailer()?, config.outgoing()?, failing),
+        (&config, config.mailer()?, config.outgoing()?, push_status),
         (&certificates, tokens.clone(), providers.clone(), is_local),
         tokens::plugin_keys(&config)?,
         registry(spans, &config.data),
     );
     call_default_account(&config, &service)?;
-    service
-        .admin()
-        .set_unready(startup.as_ref().map(|_| Startup::PENDING));
-    if let Some(file) = shared::file(&config)? {
-        shared::share(&file, &service)?;
-        let reload = |(file, service)| shared::follow(file, service);
-        supervisor.spawn("shared_secrets", (file, service.clone()), reload);
-    }
+    let unready_reason = startup.is_some().then_some(Startup::PENDING);
+    service.admin().set_unready(unready_reason);
+    load_shared_secrets(&config, &service, &supervisor)?;
+
     // After the shared secrets, which decrypt lookups and the keys of pushes and notifiers.
     components.use_keys(service.auth().sealing_key_source());
-    run_jobs(&supervisor, &service, nodes, senders);
-    run_reloads(&supervisor, &service, (certificates, tokens, providers));
-    plugins::run(&supervisor, ledger, host);
+    run_jobs(&supervisor, &service, node_reports, senders);
+    run_reloads(&supervisor, &service, certificates, tokens, providers);
+    plugins::run(&supervisor, log, host);
     supervisor.spawn("history", Arc::clone(&watcher), Watcher::run);
+
     let lifecycle = Lifecycle {
         config: &config,
         cluster: &cluster,
@@ -104,6 +109,8 @@ pub(super) async fn run(
         gateway: &gateway,
     };
     let end = lifecycle.serve(listeners, startup, signals).await;
+
+    // Everything is stopped also after a failure, and that failure is the one to report.
     supervisor.stop().await;
     watcher.save();
     let stopped = tokio::time::timeout(STOP_MAX, cluster.stop()).await;
@@ -111,6 +118,20 @@ pub(super) async fn run(
     let stopped = stopped.context("log and tables did not become durable in time")?;
     stopped.map_err(|fault| damage::while_running(&config, &fault))?;
     tracing::info!("stopped");
+    Ok(())
+}
+
+/// Gives the service the shared secrets, if the node has any, and reloads them when they change.
+fn load_shared_secrets(
+    config: &Config,
+    service: &Service,
+    supervisor: &Supervisor,
+) -> anyhow::Result<()> {
+    if let Some(file) = shared::file(config)? {
+        shared::share(&file, service)?;
+        let reload = |(file, service)| shared::follow(file, service);
+        supervisor.spawn("shared_secrets", (file, service.clone()), reload);
+    }
     Ok(())
 }
 
@@ -125,12 +146,16 @@ fn run_jobs(supervisor: &Supervisor, service: &Service, nodes: Arc<Board>, sende
     service.catalog().run_version_release(supervisor);
     service.rollout().run_redos(supervisor);
     service.observe().run_alarms(supervisor);
-    senders.0.run(supervisor);
-    senders.1.run(supervisor);
-    senders.2.run(supervisor);
-    let reports = |(it, nodes): (Service, _)| async move { it.observe().run_reports(nodes).await };
+
+    let (pusher, notifications, links) = senders;
+    pusher.run(supervisor);
+    notifications.run(supervisor);
+    links.run(supervisor);
+
+    let reports =
+        |(service, nodes): (Service, _)| async move { service.observe().run_reports(nodes).await };
     supervisor.spawn("node_reports", (service.clone(), nodes), reports);
-    let renewal = |it: Service| async move { it.auth().run_lease_renewal().await };
+    let renewal = |service: Service| async move { service.auth().run_lease_renewal().await };
     supervisor.spawn("access_lease", service.clone(), renewal);
     if systemd::is_there() {
         supervisor.spawn("systemd", service.clone(), systemd::follow);
@@ -141,7 +166,9 @@ fn run_jobs(supervisor: &Supervisor, service: &Service, nodes: Arc<Board>, sende
 fn run_reloads(
     supervisor: &Supervisor,
     service: &Service,
-    (certificates, tokens, providers): (Certificates, Option<Arc<Tokens>>, Option<Arc<Providers>>),
+    certificates: Certificates,
+    tokens: Option<Arc<Tokens>>,
+    providers: Option<Arc<Providers>>,
 ) {
     let reload = |(certificates, service)| Certificates::follow(certificates, service);
     supervisor.spawn("certificates", (certificates, service.clone()), reload);
@@ -149,7 +176,7 @@ fn run_reloads(
         supervisor.spawn("tokens", (tokens, service.clone()), tokens::follow);
     }
     if let Some(providers) = providers {
-        let reload = |it: Arc<Providers>| it.follow(tokens::tell_providers);
+        let reload = |providers: Arc<Providers>| providers.follow(tokens::tell_providers);
         supervisor.spawn("providers", providers, reload);
     }
 }
@@ -163,17 +190,20 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
     options.balance = config.balance;
     options.hold = config.hold;
     options.log.reports_ideal_disk = test_host::has_ideal_disk();
+
     let cores = crate::runtime::cores();
     options.groups_led = u32::try_from(cores / 2).unwrap_or(1).max(1);
     options.join = config.join.as_ref().map(ToString::to_string);
     options.shared_settings = Some(super::shared_settings::of(config));
     options.zone.clone_from(&config.zone);
+
     options.peer_listen = resolve("peer_listen", &config.peer_listen)?;
     options.encryption = certificates.encryption(config.allow_plaintext_peers);
     options.certificates = Some(Arc::new(certificates.clone()));
     if !options.members.is_empty() {
         options.check_encryption().map_err(Usage::new)?;
     }
+
     if let Some(max) = config.format_version_max {
         options.format_version_max = FormatVersion(max);
     }
@@ -185,8 +215,9 @@ fn options(config: &Config, certificates: &Certificates) -> anyhow::Result<Clust
 fn sandbox(
     components: Arc<StoredComponents>,
     config: &Config,
-    (log, scores): (Arc<LogRing>, Arc<ScoreBoard>),
-) -> anyhow::Result<Host> {
+    log: Arc<LogRing>,
+    scores: Arc<ScoreBoard>,
+) -> anyhow::Result<Arc<Host>> {
     let compilation = Compilation {
         program: millrace_platform::own_executable()?,
         arguments: vec![COMPILE_PLUGIN.to_owned()],
@@ -196,7 +227,8 @@ fn sandbox(
     };
     let threads = crate::runtime::workers(config.threads);
     let limits = Limits::for_node(threads, config.plugin_memory_bytes_max);
-    Ok(Host::new(limits, components, &compilation, log, scores)?)
+    let host = Host::new(limits, components, &compilation, log, scores)?;
+    Ok(Arc::new(host))
 }
 
 /// The ways in which clients can show who they are, and whether only clients of this machine reach
@@ -211,7 +243,7 @@ type Proofs<'c> = (
 /// The components that send requests themselves.
 type Senders = (Pusher, NotificationSender, Links);
 
-/// The registry for the metrics of all rooms, with those that belong to none.
+/// The registry for the metrics of all components, with those that belong to none.
 fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(process::Process));
@@ -220,11 +252,11 @@ fn registry(spans: Arc<SpanCounts>, data: &Path) -> Registry {
     registry
 }
 
-/// Makes the service, the gateway in front of it, and the rooms that send requests themselves. All
-/// of them add their metrics to `registry`.
+/// Makes the service, the gateway in front of it, and the components that send requests themselves.
+/// All of them add their metrics to `registry`.
 fn front(
     (cluster, host, watcher, backtests): (&Arc<Cluster>, &Arc<Host>, &Arc<Watcher>, Arc<Backtests>),
-    (config, mailer, outgoing, failing): (&Config, Option<Mailer>, Outgoing, Arc<PushStatus>),
+    (config, mailer, outgoing, push_status): (&Config, Option<Mailer>, Outgoing, Arc<PushStatus>),
     (certificates, tokens, providers, is_local): Proofs<'_>,
     plugin_keys: Option<Arc<PluginKeys>>,
     mut registry: Registry,
@@ -233,6 +265,7 @@ fn front(
     host.register_metrics(&mut registry);
     certificates.register_metrics(&mut registry);
     history::register_metrics(watcher, &mut registry);
+
     let service = Service::new(
         Ports {
             log: Arc::clone(cluster) as _,
@@ -248,6 +281,7 @@ fn front(
         millrace_service::Limits::default(),
         &mut registry,
     );
+
     let notifications = NotificationSender::new(
         &service,
         &outgoing,
@@ -255,11 +289,16 @@ fn front(
         config.notifications(),
         &mut registry,
     );
-    let links = Links::new(&service, outgoing.route(), Arc::clone(&failing));
-    let pusher = Pusher::new(&service, &outgoing, failing, &mut registry);
+    let links = Links::new(&service, outgoing.route(), Arc::clone(&push_status));
+    let pusher = Pusher::new(&service, &outgoing, push_status, &mut registry);
     let supervisor = Supervisor::new(service.context(), &mut registry);
+
     let defaults = GatewayConfig::default();
-    let ports = 1 + usize::from(config.other_apis_listen.is_some());
+    let ports = if config.other_apis_listen.is_some() {
+        2
+    } else {
+        1
+    };
     let settings = GatewayConfig {
         // The log and the tables need files, too.
         connections_max: defaults
@@ -278,6 +317,7 @@ fn front(
         is_local,
         ..defaults
     };
+
     let router = millrace_admin::router();
     let gateway = Gateway::new(
         router,
