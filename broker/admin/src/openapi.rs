@@ -65,11 +65,13 @@ fn document(routes: &[Route]) -> OpenApi {
             "An event broker in which you change routing as safely as a database migration.",
         ))
         .license(Some(license.build()));
+
     let mut paths = PathsBuilder::new();
     for route in routes {
         let item = PathItem::new(method(&route.method), operation::of(route));
         paths = paths.path(route.path, item);
     }
+
     let mut components = ComponentsBuilder::new();
     for (name, schema) in schemas(routes) {
         components = components.schema(name, schema);
@@ -83,6 +85,7 @@ fn document(routes: &[Route]) -> OpenApi {
             "An operator's or a user's token. Required if the broker has `--operator-tokens`.",
         ));
     components = components.security_scheme("token", SecurityScheme::Http(token.build()));
+
     // The empty requirement makes the token optional.
     let security = [
         SecurityRequirement::default(),

@@ -39,7 +39,10 @@ fn keep_one_media_type(body: &mut Value) {
     let Some(Value::Object(content)) = body.get_mut("content") else {
         return;
     };
-    if let Some(kept) = PREFERRED.into_iter().find(|it| content.contains_key(*it)) {
+    if let Some(kept) = PREFERRED
+        .into_iter()
+        .find(|media_type| content.contains_key(*media_type))
+    {
         content.retain(|name, _| name == kept);
     }
     if let Some(bytes) = content.get_mut(BYTES) {
@@ -51,7 +54,8 @@ fn keep_one_media_type(body: &mut Value) {
 fn name_destination_map(schemas: &mut Value) {
     let variants = schemas["Destinations"]["oneOf"].as_array_mut();
     let mut variants = variants.into_iter().flatten();
-    if let Some(map) = variants.find_map(|it| it.pointer_mut("/properties/destinations")) {
+    if let Some(map) = variants.find_map(|variant| variant.pointer_mut("/properties/destinations"))
+    {
         let named = json!({"$ref": "#/components/schemas/DestinationMap"});
         schemas["DestinationMap"] = std::mem::replace(map, named);
     }

@@ -52,6 +52,7 @@ fn parameters(route: &Route) -> Vec<Parameter> {
     let named = segments.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let mut parameters: Vec<_> = named.map(path_parameter).collect();
     parameters.extend(route.query.iter().map(query_parameter));
+
     if route.has_version {
         let tags = || text().pattern(Some(r#"^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$"#));
         let about = "Entity tags of versions, or `*`.";
@@ -65,6 +66,7 @@ fn parameters(route: &Route) -> Vec<Parameter> {
         let about = "Stores the resource's `project`: its name, and digests as `; FIELD=DIGEST`.";
         parameters.push(header(project::HEADER, about, record));
     }
+
     if route.is_keyed {
         let about = "Runs the request once within the window.";
         parameters.push(header("Idempotency-Key", about, text()));
@@ -80,6 +82,7 @@ fn parameters(route: &Route) -> Vec<Parameter> {
         parameters.push(header("Idempotency-Key", key_about, key));
         parameters.push(header("Millrace-Delay-Seconds", delay_about, delay));
     }
+
     if matches!(route.body_kind, BodyKind::Component) && route.method == Method::PUT {
         let about = "Signature of the version in base64, for brokers that require signed plugins.";
         parameters.push(header("Plugin-Signature", about, text()));
@@ -178,6 +181,7 @@ fn body(kind: BodyKind) -> Option<RequestBody> {
     let event = || RefOr::from(Ref::from_schema_name(CloudEvent::name()));
     const CODINGS: &str = "It may be encoded with gzip or zstd (`Content-Encoding`).";
     let builder = RequestBodyBuilder::new().description(Some(CODINGS));
+
     Some(match kind {
         BodyKind::Nothing => return None,
         BodyKind::Json { shape, required } => {
@@ -247,7 +251,7 @@ fn responses(route: &Route) -> Vec<(u16, RefOr<Response>)> {
 fn given(route: &Route, kind: ResponseKind) -> Option<(u16, ResponseBuilder)> {
     let json = |about: &str, body: Content| described(about).content(JSON, body);
     let (status, mut response) = match kind {
-        // These are further media types of the route's JSON answer, and are added to it below.
+        // These are further media types of the route's JSON response, and are added below.
         ResponseKind::Component | ResponseKind::Rows | ResponseKind::Stream => return None,
         ResponseKind::Nothing(status) => (status, described("Done.")),
         ResponseKind::Object(status) => (status, json("The document.", content(object()))),
@@ -261,14 +265,15 @@ fn given(route: &Route, kind: ResponseKind) -> Option<(u16, ResponseBuilder)> {
             (status, json("Done.", content(schema)))
         }
     };
+
     let kinds = || route.responses.iter();
-    if kinds().any(|it| matches!(it, ResponseKind::Component)) {
+    if kinds().any(|kind| matches!(kind, ResponseKind::Component)) {
         response = response.content(WASM, content(anything()));
     }
     if kinds().any(|kind| matches!(kind, ResponseKind::Rows)) {
         response = response.content(JSON_LINES, content(anything()));
     }
-    if kinds().any(|it| matches!(it, ResponseKind::Stream)) {
+    if kinds().any(|kind| matches!(kind, ResponseKind::Stream)) {
         response = response.content(EVENTS, content(of_stream()));
     }
     if route.has_version && matches!(kind, ResponseKind::Json(..)) {

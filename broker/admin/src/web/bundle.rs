@@ -93,15 +93,15 @@ impl DiagnosticBundle {
                 Some("") => console::give(&head.headers, millrace_console::INDEX).await,
                 Some(name) => console::give(&head.headers, name).await,
                 None => {
-                    let told = self.tell(head, Timestamp(now()))?;
+                    let told = self.respond(head, Timestamp(now()))?;
                     Ok(answers::response(StatusCode::OK, &told))
                 }
             },
         }
     }
 
-    /// What the API would answer.
-    fn tell(&self, head: &Parts, now: Timestamp) -> Result<Value, Failure> {
+    /// Returns what the API would respond to a request, from the bundle's data.
+    fn respond(&self, head: &Parts, now: Timestamp) -> Result<Value, Failure> {
         if head.method != Method::GET {
             let detail = format!(
                 "this is a read-only snapshot of a broker at {}",
@@ -109,39 +109,41 @@ impl DiagnosticBundle {
             );
             return Err(Failure::new("forbidden", detail));
         }
+
         let path = head.uri.path().split('/').skip(1).map(decoded);
         let path: Vec<String> = path.collect();
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        let asked = |name: &str| parameter(head.uri.query().unwrap_or_default(), name);
-        let found = match &path[..] {
+        let query_param = |name: &str| parameter(head.uri.query().unwrap_or_default(), name);
+        let response = match &path[..] {
             ["readyz"] => Some(json!({})),
             ["v1", "cluster"] => Some(self.cluster.clone()),
             ["v1", "diagnosis"] => self.pages.get("diagnosis").cloned(),
             ["v1", "me"] => self.pages.get("me").cloned(),
-            ["v1", "live"] => Some(self.live(&asked("watch").unwrap_or_default(), now)),
-            ["v1", "history"] => self.history(asked("from"), now),
+            ["v1", "live"] => Some(self.live(&query_param("watch").unwrap_or_default(), now)),
+            ["v1", "history"] => self.history(query_param("from"), now),
             ["v1", "queues", queue, "diagnosis"] => self.pages["diagnoses"].get(*queue).cloned(),
             ["v1", "topics", topic, "subscriptions"] => {
-                self.list("subscriptions", |one| one["topic"] == **topic)
+                self.list("subscriptions", |item| item["topic"] == **topic)
             }
             ["v1", kind] => {
-                let prefix = asked("prefix").unwrap_or_default();
-                let name = |one: &Value| one["name"].as_str().unwrap_or_default().to_owned();
-                self.list(kind, |one| name(one).starts_with(&prefix))
+                let prefix = query_param("prefix").unwrap_or_default();
+                let name = |item: &Value| item["name"].as_str().unwrap_or_default().to_owned();
+                self.list(kind, |item| name(item).starts_with(&prefix))
             }
             ["v1", kind, name] => {
-                let named = self.list(kind, |one| one["name"] == **name);
+                let named = self.list(kind, |item| item["name"] == **name);
                 named.and_then(|mut list| Some(list["items"].get_mut(0)?.take()))
             }
             _ => None,
         };
+
         let missing = match &path[..] {
             ["v1", "queues", _, "messages"] | ["v1", "topics", _, "events", ..] => {
                 "a bundle contains no events: query the broker for them"
             }
             _ => "the bundle does not contain this data",
         };
-        found.ok_or_else(|| Failure::new("not_found", missing))
+        response.ok_or_else(|| Failure::new("not_found", missing))
     }
 
     /// The items of a list that are wanted.
@@ -167,22 +169,26 @@ impl DiagnosticBundle {
     fn live(&self, watched: &str, now: Timestamp) -> Value {
         let saved = &self.pages["live"]["objects"];
         let past = &self.pages["history"]["hour"]["objects"];
-        let last = |values: &Value| {
-            let values = values.as_array()?.iter().rev();
-            values.into_iter().find(|value| !value.is_null()).cloned()
-        };
-        let look = |object: &str| -> Map<String, Value> {
-            let series = past[object].as_object().into_iter().flatten();
-            let known = series.filter_map(|(name, values)| Some((name.clone(), last(values)?)));
-            known.collect()
-        };
+
         let objects = watched.split(',').filter(|object| !object.is_empty());
         let objects = objects.map(|object| match &saved[object] {
-            Value::Null => (object.to_owned(), look(object).into()),
-            figures => (object.to_owned(), figures.clone()),
+            Value::Null => (object.to_owned(), last_values(&past[object]).into()),
+            stats => (object.to_owned(), stats.clone()),
         });
         json!({ "at": rfc3339::text(now), "objects": objects.collect::<Map<_, _>>() })
     }
+}
+
+/// Returns the last value of each series in the history of an object. It omits empty series.
+fn last_values(history: &Value) -> Map<String, Value> {
+    let mut last_values = Map::new();
+    for (series, values) in history.as_object().into_iter().flatten() {
+        let mut values = values.as_array().into_iter().flatten();
+        if let Some(last) = values.rfind(|value| !value.is_null()) {
+            last_values.insert(series.clone(), last.clone());
+        }
+    }
+    last_values
 }
 
 /// Whether a host is this machine, as only it can be called.
@@ -237,7 +243,7 @@ mod tests {
             .unwrap();
         // Ten minutes later.
         let now = Timestamp::read("2026-01-01T01:10:00Z").unwrap();
-        let told = picture.tell(&request.into_parts().0, now);
+        let told = picture.respond(&request.into_parts().0, now);
         told.map_err(|failure| failure.code().to_owned())
     }
 

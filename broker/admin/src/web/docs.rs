@@ -53,7 +53,7 @@ pub(crate) async fn file(call: Call) -> Result<Response, Failure> {
 async fn serve(call: &Call, name: &str) -> Result<Response, Failure> {
     let file = find(call, name)?;
     let ending = file.name.rsplit('.').next();
-    let media_type = ENDINGS.iter().position(|it| Some(*it) == ending);
+    let media_type = ENDINGS.iter().position(|listed| Some(*listed) == ending);
     let file = File {
         bytes: file.bytes.into(),
         media_type: FILES[media_type.unwrap_or_default()],

@@ -59,6 +59,7 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
     let config = call.gateway.config();
     let public = config.public_url.clone();
     let address = public.unwrap_or_else(|| address(headers, scheme, authority));
+
     let form = accept::choose(headers, FORMS);
     let has_console = config.has_console;
     let mut links = LINKS.to_vec();
@@ -67,12 +68,14 @@ pub(crate) async fn show(call: Call) -> Result<Response, Failure> {
         docs::PATH => config.docs.is_some(),
         _ => true,
     });
+
     let text = match form {
         0 => plain(&address, &links),
         1 if has_console => return Ok(console::redirect()),
         1 => html(&address, &links),
         _ => object(&address, &links),
     };
+
     let mut response = accept::response(text, FORMS[form]);
     // The page names the version and the address, which may be other ones tomorrow.
     let no_cache = HeaderValue::from_static("no-cache");

@@ -34,17 +34,17 @@ pub(crate) async fn begin(call: Call) -> Reply {
         let detail = format!("the token of a session must be at most {TOKEN_BYTES_MAX} bytes");
         return Err(Failure::new("invalid_header", detail).at("authorization"));
     }
+
     let service = call.service();
-    let (shared, session) = (
-        service.auth().sealing_key()?,
-        service.context().entropy().secret(),
-    );
+    let shared = service.auth().sealing_key()?;
+    let session = service.context().entropy().secret();
     let ends_at = service
         .context()
         .clock()
         .now()
         .plus_ms(LIFETIME_SECONDS * 1_000);
     let cookie = cookie::create(&call.head, &token, ends_at, &shared, &session);
+
     let view = SessionView {
         session,
         expires_at: rfc3339::text(ends_at),

@@ -173,10 +173,12 @@ pub(crate) async fn access(call: Call) -> Reply {
             || ServiceError::problem(name, "invalid_parameter", format!("{name} is required"));
         query.get(name).ok_or_else(missing)
     };
-    let (action, resource) = (wanted("action")?, wanted("resource")?);
+    let action = wanted("action")?;
+    let resource = wanted("resource")?;
     let from = query.get("from").map(str::parse).transpose().map_err(|_| {
         ServiceError::problem("from", "invalid_parameter", "from= must be an IP address")
     })?;
+
     let auth = call.service().auth();
     let allowed = auth.may_user(call.principal, call.param("user"), action, resource, from);
     let allowed = allowed.await?;
@@ -211,9 +213,11 @@ pub(crate) async fn add_key(mut call: Call) -> Reply {
 }
 
 pub(crate) async fn delete_key(call: Call) -> Reply {
+    let user: Name = call.name("user")?;
     let key = call.param("key").parse().map(KeyId);
-    let key = key.map_err(|_| bad_name("key", "the key id must be a number from the list of keys"));
-    let (user, key): (Name, KeyId) = (call.name("user")?, key?);
+    let key =
+        key.map_err(|_| bad_name("key", "the key id must be a number from the list of keys"))?;
+
     let auth = call.service().auth();
     auth.delete_key(call.principal, user, key).await?;
     Ok(no_content())
@@ -224,8 +228,11 @@ fn key_config(call: &Call, body: KeyBody) -> Result<KeyConfig, Failure> {
         let most = limit::DURATION_SECONDS_MAX;
         ServiceError::check_range("/lifetime_seconds", seconds, 1, most)?;
     }
+
     let now = call.service().context().clock().now();
-    let end = body.lifetime_seconds.map(|it| now.plus_ms(it * 1_000));
+    let end = body
+        .lifetime_seconds
+        .map(|seconds| now.plus_ms(seconds * 1_000));
     Ok(KeyConfig {
         expires_at: end,
         restriction: body.restriction,

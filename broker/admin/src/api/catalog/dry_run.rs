@@ -204,12 +204,14 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
             limit::DRY_RUN_REQUESTS_MAX
         )));
     }
+
     let rights = if plan {
         DryRunRights::Read
     } else {
         DryRunRights::Write
     };
     let mut dry_run = DryRun::start(&call, router, rights).await?;
+
     let mut results = Vec::with_capacity(requests.len());
     for request in &requests {
         dry_run.check_time()?;
@@ -219,12 +221,18 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
             Ok(request) => dry_run.send(request).await,
             Err(failure) => Err(failure),
         };
+
         let is_put = matches!(request.method, DryRunMethod::Put);
-        let after = result.as_ref().ok().filter(|_| is_put).and_then(resource);
-        held += after.as_ref().map_or(0, |it| it.get().len());
+        let after = match &result {
+            Ok(response) if is_put => resource(response),
+            _ => None,
+        };
+        held += after.as_ref().map_or(0, |resource| resource.get().len());
         call.permit.grow_to(held)?;
+
+        // A plan counts every accepted request as a change.
         results.push(DryRunResult {
-            changed: result.is_ok() && plan || copy.service().context().revision() != before,
+            changed: (result.is_ok() && plan) || copy.service().context().revision() != before,
             after,
             problem: result.err().map(|failure| failure.document()),
         });
@@ -238,7 +246,7 @@ pub(crate) async fn run(mut call: Call, router: &'static Router) -> Reply {
     };
     if let Some(wanted) = impact {
         response.impact = Some(wanted.start(&call, &dry_run.finish()).await?);
-    } else if let Some(review) = review.filter(|_| is_accepted) {
+    } else if is_accepted && let Some(review) = review {
         let verdict = call
             .service()
             .review(dry_run.finish(), call.principal, review);

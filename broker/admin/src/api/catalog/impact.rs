@@ -61,18 +61,22 @@ impl ImpactRequest {
             subscription: self.subscription.as_ref().map(Name::as_str),
         };
         let service = call.service();
-        let found = service.impact(planned, call.principal, target, self.last);
-        let found = found.await?;
-        let started = found.backtest.as_ref().ok();
+        let impact = service.impact(planned, call.principal, target, self.last);
+        let impact = impact.await?;
+
+        let started = impact.backtest.as_ref().ok();
         Ok(Impact {
-            events_last_hour: found.events_last_hour,
-            stateful: found.is_stateful,
-            few_keys: found.few_keys,
-            redo_from: found.redo_from,
-            added_permissions: found.added_permissions,
+            events_last_hour: impact.events_last_hour,
+            stateful: impact.is_stateful,
+            few_keys: impact.few_keys,
+            redo_from: impact.redo_from,
+            added_permissions: impact.added_permissions,
             backtest: started.map(|(task, _)| task.id),
             since: started.and_then(|(_, since)| since.map(rfc3339::text)),
-            problem: found.backtest.err().map(|it| Failure::from(it).document()),
+            problem: impact
+                .backtest
+                .err()
+                .map(|error| Failure::from(error).document()),
         })
     }
 }

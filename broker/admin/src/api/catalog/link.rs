@@ -53,7 +53,7 @@ impl Endpoint for Link {
             .await?;
         Ok(counters
             .into_iter()
-            .map(|it| Some(Counters::Link(it)))
+            .map(|counters| Some(Counters::Link(counters)))
             .collect())
     }
 

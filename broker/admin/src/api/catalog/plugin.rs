@@ -212,6 +212,7 @@ pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let catalog = call.service().catalog();
     let plugins = catalog.plugins(call.principal, query.span()).await?;
+
     let page = page::by_name(
         &plugins.stored,
         query.limit(),
@@ -221,7 +222,7 @@ pub(crate) async fn list(call: Call) -> Reply {
             versions: plugin
                 .versions
                 .iter()
-                .map(|it| it.version.as_str())
+                .map(|stored| stored.version.as_str())
                 .collect(),
         },
     );
@@ -232,6 +233,7 @@ pub(crate) async fn list(call: Call) -> Reply {
         description: &version.description.description,
         is_stored: is_stored(version),
     });
+
     Ok(ok(&ListView {
         items: page.items,
         next: page.next,
@@ -248,7 +250,7 @@ pub(crate) async fn show(call: Call) -> Reply {
         versions: plugin
             .versions
             .iter()
-            .map(|it| VersionView::new(it))
+            .map(|version| VersionView::new(version))
             .collect(),
     };
     Ok(ok(&view))
@@ -257,13 +259,15 @@ pub(crate) async fn show(call: Call) -> Reply {
 /// Shows a version, or gives its component.
 pub(crate) async fn show_version(call: Call) -> Reply {
     let query = call.query()?;
-    let (catalog, name) = (call.service().catalog(), call.name("plugin")?);
-    let found = catalog.plugin_version(call.principal, &name, call.param("version"));
-    let found = found.await?;
+    let catalog = call.service().catalog();
+    let name = call.name("plugin")?;
+    let version = catalog.plugin_version(call.principal, &name, call.param("version"));
+    let version = version.await?;
+
     if query.get("format") != Some("wasm") {
-        return Ok(ok(&VersionView::new(&found)));
+        return Ok(ok(&VersionView::new(&version)));
     }
-    let (component, charge) = catalog.component(call.principal, &found).await?;
+    let (component, charge) = catalog.component(call.principal, &version).await?;
     let mut response = json::charged(charge, component);
     let wasm = HeaderValue::from_static(WASM);
     response.headers_mut().insert(CONTENT_TYPE, wasm);
@@ -293,17 +297,20 @@ async fn check_signature(call: &Call, component: &Bytes) -> Result<(), Failure> 
     let Some(keys) = call.gateway.config().plugin_keys.clone() else {
         return Ok(());
     };
+
     let plugin = format!("{}@{}", call.param("plugin"), call.param("version"));
     let signature = call.head.headers.get(SIGNATURE);
-    let signature = signature.and_then(|it| it.to_str().ok());
+    let signature = signature.and_then(|header| header.to_str().ok());
     let signature = signature.unwrap_or_default().to_owned();
     let component = component.clone();
+
     // Large components take some tenths of a second.
     let checked =
         tokio::task::spawn_blocking(move || keys.have_signed(&plugin, &component, &signature));
     if checked.await.unwrap_or(false) {
         return Ok(());
     }
+
     let detail = "the plugin is not signed with a key in `plugin_keys`, which this broker \
                   requires";
     Err(Failure::new("untrusted_plugin", detail).at(SIGNATURE))

@@ -82,7 +82,10 @@ impl Endpoint for Queue {
     ) -> Result<Vec<Option<Counters>>, Failure> {
         let catalog = call.service().catalog();
         let usage = catalog.queue_usage(call.principal, prefix, listed).await?;
-        Ok(usage.into_iter().map(|it| it.map(Into::into)).collect())
+        Ok(usage
+            .into_iter()
+            .map(|counters| counters.map(Into::into))
+            .collect())
     }
 
     /// Adds the counters, unless the response is 304.
@@ -90,8 +93,11 @@ impl Endpoint for Queue {
         if etag::is_not_modified(&call.head.headers, self.settings.version)? {
             return Ok(json::not_modified(self.settings.version));
         }
-        let (catalog, name) = (call.service().catalog(), self.name.as_str());
-        let counted = catalog.counted_queue(call.principal, name).await?;
+
+        let catalog = call.service().catalog();
+        let counted = catalog
+            .counted_queue(call.principal, self.name.as_str())
+            .await?;
         let moving = MoveView::of(&counted.queue).map(|view| view.counted(counted.entries_left));
         let view = View::of_queue(&counted.queue, moving).counted(Some(counted.counters));
         Ok(view.response(StatusCode::OK))
@@ -103,7 +109,8 @@ impl Endpoint for Queue {
         name: Name,
         precondition: &Precondition,
     ) -> Result<(), Failure> {
-        let (catalog, principal) = (call.service().catalog(), call.principal);
+        let catalog = call.service().catalog();
+        let principal = call.principal;
         if query.flag("if_empty") {
             return Ok(catalog
                 .delete_empty_queue(principal, name, precondition)

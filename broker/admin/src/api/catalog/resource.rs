@@ -97,16 +97,18 @@ pub(crate) trait Endpoint:
 /// `delete_team`.
 pub(crate) fn routes<R: Endpoint>() -> Vec<Route> {
     // The route table is built once, and lives as long as the process.
-    let keep = |text: String| -> &'static str { text.leak() };
-    let id = |verb: &str, noun: &str| keep(format!("{verb}_{noun}"));
-    let all = keep(format!("/v1/{}", R::COLLECTION));
-    let one = keep(format!("{all}/{{{}}}", R::KIND));
+    let leak = |text: String| -> &'static str { text.leak() };
+    let id = |verb: &str, noun: &str| leak(format!("{verb}_{noun}"));
+    let list_path = leak(format!("/v1/{}", R::COLLECTION));
+    let item_path = leak(format!("{list_path}/{{{}}}", R::KIND));
+
     let is_counted = <R::Config as Kind>::counters().is_some();
-    let mut get_route = route::get(one, id("get", R::KIND), get::<R>);
+    let mut get_route = route::get(item_path, id("get", R::KIND), get::<R>);
     // The time of the next run changes while the version does not.
     get_route.has_version = !<R::Config as Kind>::TIMED;
+
     vec![
-        route::get(all, id("list", R::COLLECTION), list::<R>)
+        route::get(list_path, id("list", R::COLLECTION), list::<R>)
             .query(R::LIST_PARAMS.unwrap_or(if is_counted { COUNTED_PAGE } else { PAGE }))
             .returns::<Page<View<'_, R::Config>>>(200)
             .errors(READ),
@@ -114,13 +116,13 @@ pub(crate) fn routes<R: Endpoint>() -> Vec<Route> {
             .query(R::GET_PARAMS)
             .returns::<View<'_, R::Config>>(200)
             .errors(if is_counted { READ_ERRORS } else { READ }),
-        route::put(one, id("put", R::KIND), put::<R>)
+        route::put(item_path, id("put", R::KIND), put::<R>)
             .versioned()
             .takes::<R::Config>(R::BODY_REQUIRED)
             .returns::<View<'_, R::Config>>(200)
             .returns::<View<'_, R::Config>>(201)
             .errors(CHANGE),
-        route::delete(one, id("delete", R::KIND), delete::<R>)
+        route::delete(item_path, id("delete", R::KIND), delete::<R>)
             .versioned()
             .query(R::DELETE_PARAMS)
             .returns_nothing(204)
@@ -130,20 +132,28 @@ pub(crate) fn routes<R: Endpoint>() -> Vec<Route> {
 
 async fn list<R: Endpoint>(call: Call) -> Reply {
     let query = call.query()?;
-    let (found, span) = (R::listed(&call, &query).await?, query.span());
+    let resources = R::listed(&call, &query).await?;
+    let span = query.span();
+
+    // The list may have one resource more than the page, which needs no counters.
     let mut counters = Vec::new();
     if query.flag("usage") {
-        let listed = &found[..found.len().min(span.limit as usize)];
-        counters = R::count(&call, span.prefix, listed).await?;
+        let on_page = &resources[..resources.len().min(span.limit as usize)];
+        counters = R::count(&call, span.prefix, on_page).await?;
     }
-    let (mut views, mut counters) = (Vec::with_capacity(found.len()), counters.into_iter());
-    for resource in &found {
+
+    let mut counters = counters.into_iter();
+    let mut views = Vec::with_capacity(resources.len());
+    for resource in &resources {
         let view = resource.view(&call).await;
         views.push(view.counted(counters.next().flatten()));
     }
+
+    // A name can continue only a list that is sorted by name.
     let mut page = page::by_name(&views, span.limit, |view| view.name, |view| view);
-    page.next
-        .take_if(|_| query.get("sort").is_some_and(|it| it != "name"));
+    if query.get("sort").is_some_and(|order| order != "name") {
+        page.next = None;
+    }
     Ok(ok(&page))
 }
 
@@ -158,15 +168,17 @@ pub(super) async fn by_name<R: Endpoint>(
 
 /// The search and order that a list asks for, if any.
 pub(super) fn ranking(query: &Query) -> Option<Ranking<'_>> {
-    let (contains, sort) = (query.get("contains").unwrap_or(""), query.get("sort"));
-    let sort = sort.filter(|it| *it != "name");
+    let contains = query.get("contains").unwrap_or("");
+    let sort = query.get("sort").filter(|order| *order != "name");
     (sort.is_some() || !contains.is_empty()).then_some(Ranking { contains, sort })
 }
 
 async fn get<R: Endpoint>(call: Call) -> Reply {
     let query = call.query()?;
-    let (catalog, name) = (call.service().catalog(), call.param(R::KIND));
-    let resource = catalog.get::<R>(call.principal, name).await?;
+    let catalog = call.service().catalog();
+    let resource = catalog
+        .get::<R>(call.principal, call.param(R::KIND))
+        .await?;
     resource.show(&call, &query).await
 }
 
@@ -182,6 +194,7 @@ async fn put<R: Endpoint>(mut call: Call) -> Reply {
     };
     let config = R::read_config(&mut call, &name).await?;
     let precondition = etag::precondition(&call.head.headers)?;
+
     let catalog = call.service().catalog();
     let put = catalog.put::<R>(call.principal, name, config, &precondition);
     let put = put.await?;

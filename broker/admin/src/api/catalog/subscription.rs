@@ -13,7 +13,7 @@ use crate::api::catalog::usage::{Counters, SubscriptionCounters};
 use crate::api::catalog::view::{Kind, View};
 use crate::api::reply::{Reply, no_content, ok};
 
-/// A subscription as answers show it.
+/// A subscription as responses show it.
 pub(crate) type SubscriptionView<'a> = View<'a, SubscriptionConfig>;
 
 impl Kind for SubscriptionConfig {
@@ -28,7 +28,7 @@ impl Kind for SubscriptionConfig {
     fn shown(&self) -> Cow<'_, Self> {
         let mut shown = Cow::Borrowed(self);
         let notification = self.notification.as_ref();
-        if let Some(link) = notification.and_then(|it| it.link_without_token())
+        if let Some(link) = notification.and_then(|notification| notification.link_without_token())
             && let Some(notification) = &mut shown.to_mut().notification
         {
             notification.unsubscribe_url = Some(link.to_owned());
@@ -40,24 +40,29 @@ impl Kind for SubscriptionConfig {
 /// Lists the subscriptions of the topic in the path, or of all topics if the path has none.
 pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
-    let (catalog, principal, span) = (call.service().catalog(), call.principal, query.span());
+    let catalog = call.service().catalog();
+    let principal = call.principal;
+    let span = query.span();
     let topic = call.params.get(call.head.uri.path(), "topic");
-    let found = match topic {
+    let subscriptions = match topic {
         Some(topic) => catalog.subscriptions(principal, topic, span).await?,
         None => catalog.all_subscriptions(principal, span).await?,
     };
+
     let mut parked = Vec::new();
     if query.flag("usage") {
-        let listed = &found[..found.len().min(span.limit as usize)];
+        let listed = &subscriptions[..subscriptions.len().min(span.limit as usize)];
         parked = catalog
             .parked_usage(principal, topic, span.prefix, listed)
             .await?;
     }
-    parked.resize(found.len(), None);
+    parked.resize(subscriptions.len(), None);
+
+    // A list of all topics names each subscription with its topic.
     let counters = |parked| Counters::Subscription(SubscriptionCounters { parked });
-    let found: Vec<_> = found.into_iter().zip(parked).collect();
+    let with_parked: Vec<_> = subscriptions.into_iter().zip(parked).collect();
     let page = page::by_name(
-        &found,
+        &with_parked,
         span.limit,
         |((route, subscription), _)| match topic {
             Some(_) => subscription.name.to_string(),
@@ -78,17 +83,19 @@ pub(crate) async fn list(call: Call) -> Reply {
 pub(crate) async fn show(call: Call) -> Reply {
     let SubscriptionName { topic, name } = call.subscription();
     let catalog = call.service().catalog();
-    let found = catalog.subscription(call.principal, topic, name).await?;
-    View::of_subscription(&found).conditional_response(&call)
+    let subscription = catalog.subscription(call.principal, topic, name).await?;
+    View::of_subscription(&subscription).conditional_response(&call)
 }
 
 /// Creates or changes a subscription, once its plugin has accepted the configuration. A repeated
 /// request changes nothing.
 pub(crate) async fn put(mut call: Call) -> Reply {
     super::project::enter(&mut call)?;
-    let (topic, name) = (call.name("topic")?, call.name("subscription")?);
+    let topic = call.name("topic")?;
+    let name = call.name("subscription")?;
     let config = read_config(&mut call, &name).await?;
     let precondition = etag::precondition(&call.head.headers)?;
+
     let catalog = call.service().catalog();
     let put = catalog.put_subscription(call.principal, topic, name, config, &precondition);
     let put = put.await?;
@@ -99,7 +106,9 @@ pub(crate) async fn put(mut call: Call) -> Reply {
 /// Deletes a subscription with its parked events.
 pub(crate) async fn delete(call: Call) -> Reply {
     let precondition = etag::precondition(&call.head.headers)?;
-    let (topic, name) = (call.name("topic")?, call.name("subscription")?);
+    let topic = call.name("topic")?;
+    let name = call.name("subscription")?;
+
     let catalog = call.service().catalog();
     let deleted = catalog.delete_subscription(call.principal, topic, name, &precondition);
     deleted.await?;

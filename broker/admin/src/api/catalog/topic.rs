@@ -35,9 +35,10 @@ impl Kind for TopicConfig {
 
     fn shown(&self) -> Cow<'_, Self> {
         let mut shown = Cow::Borrowed(self);
-        if self.webhook.is_some() {
-            let webhook = shown.to_mut().webhook.iter_mut();
-            webhook.for_each(|it| it.secrets = None);
+        if self.webhook.is_some()
+            && let Some(webhook) = &mut shown.to_mut().webhook
+        {
+            webhook.secrets = None;
         }
         shown
     }
@@ -59,19 +60,23 @@ impl Endpoint for Topic {
         let body = json::read(call).await?;
         let mut config = json::parse_config(&body, name, &TopicConfig::read_only())?;
         json::deprecated::translate_retention(&mut config, &body)?;
+
         if let Some(webhook) = &mut config.webhook {
-            // Also for the stored secret, or the response would confirm a guess.
+            // Setting a secret needs the right to publish, even if it equals the stored secret.
+            // Otherwise the response would confirm a guess.
             if webhook.secrets.is_some() {
-                let (auth, topic) = (call.service().auth(), Resource::Topic(name.as_str()));
+                let topic = Resource::Topic(name.as_str());
+                let auth = call.service().auth();
                 auth.authorize(call.principal, Action::Publish, topic)
                     .await?;
             }
+
             let messaging = call.service().messaging();
-            let present = messaging.topic_for_webhook(name.as_str()).await?;
-            prepare_webhook(call.service(), present.as_deref(), webhook)?;
+            let existing = messaging.topic_for_webhook(name.as_str()).await?;
+            prepare_webhook(call.service(), existing.as_deref(), webhook)?;
 
             if let Some(retries) = webhook.scheme.retry_seconds()
-                && takes_window_of_sender(&body, present.as_deref())?
+                && takes_window_of_sender(&body, existing.as_deref())?
             {
                 config.deduplication_seconds = retries;
             }
@@ -100,7 +105,10 @@ impl Endpoint for Topic {
     ) -> Result<Vec<Option<Counters>>, Failure> {
         let catalog = call.service().catalog();
         let usage = catalog.topic_usage(call.principal, prefix, listed).await?;
-        Ok(usage.into_iter().map(|it| it.map(Into::into)).collect())
+        Ok(usage
+            .into_iter()
+            .map(|counters| counters.map(Into::into))
+            .collect())
     }
 
     async fn show(&self, call: &Call, query: &Query) -> Reply {
@@ -108,8 +116,11 @@ impl Endpoint for Topic {
         if !query.flag("usage") {
             return view.conditional_response(call);
         }
-        let (catalog, name) = (call.service().catalog(), self.name.as_str());
-        let usage = catalog.counted_topic(call.principal, name).await?;
+
+        let catalog = call.service().catalog();
+        let usage = catalog
+            .counted_topic(call.principal, self.name.as_str())
+            .await?;
         Ok(view.counted(Some(usage)).response(StatusCode::OK))
     }
 
@@ -119,7 +130,8 @@ impl Endpoint for Topic {
         name: Name,
         precondition: &Precondition,
     ) -> Result<(), Failure> {
-        let (catalog, principal) = (call.service().catalog(), call.principal);
+        let catalog = call.service().catalog();
+        let principal = call.principal;
         if query.flag("cascade") {
             return Ok(catalog
                 .delete_topic_cascading(principal, name, precondition)
@@ -133,7 +145,7 @@ impl Endpoint for Topic {
 
 /// Whether the sender's retry period is the default of `deduplication_seconds`. An existing topic
 /// with the ordinary default keeps it.
-fn takes_window_of_sender(body: &[u8], present: Option<&Topic>) -> Result<bool, Failure> {
+fn takes_window_of_sender(body: &[u8], existing: Option<&Topic>) -> Result<bool, Failure> {
     #[derive(Deserialize)]
     struct Given {
         deduplication_seconds: Option<IgnoredAny>,
@@ -141,6 +153,6 @@ fn takes_window_of_sender(body: &[u8], present: Option<&Topic>) -> Result<bool, 
 
     let ordinary = TopicConfig::default().deduplication_seconds;
     let keeps_ordinary =
-        present.is_some_and(|topic| topic.settings.config.deduplication_seconds == ordinary);
+        existing.is_some_and(|topic| topic.settings.config.deduplication_seconds == ordinary);
     Ok(!keeps_ordinary && json::parse::<Given>(body)?.deduplication_seconds.is_none())
 }

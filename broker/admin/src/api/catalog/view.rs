@@ -147,7 +147,7 @@ impl<'a> View<'a, TopicConfig> {
         view.has_policy = topic.policy.is_some();
         let webhook = topic.settings.config.webhook.as_deref();
         view.webhook_secrets =
-            webhook.map(|it| it.usable_secrets(&call.service().auth().sealing_keys()));
+            webhook.map(|webhook| webhook.usable_secrets(&call.service().auth().sealing_keys()));
         view.group = Some(topic.group.0);
         view.change = topic.membership.as_deref().map(Into::into);
         view.dormant = topic.is_dormant();
@@ -221,20 +221,25 @@ impl<T: Kind> PartialSchema for View<'_, T> {
             return Ref::from_schema_name(T::name()).into();
         };
         object.additional_properties = None;
+
         let typed = |kind: Type| ObjectBuilder::new().schema_type(kind);
         let number = |least: i32| typed(Type::Integer).minimum(Some(least));
         let date_time = SchemaFormat::KnownFormat(KnownFormat::DateTime);
         let time = || typed(Type::String).format(Some(date_time.clone()));
         let mut add = |name: &str, schema: RefOr<Schema>, is_required: bool| {
             object.properties.insert(name.to_owned(), schema);
-            object.required.extend(is_required.then(|| name.to_owned()));
+            if is_required {
+                object.required.push(name.to_owned());
+            }
         };
+
         add("name", Name::schema(), true);
         add("version", number(0).into(), true);
         add("created_at", time().into(), !T::BUILT_IN);
         add("updated_at", time().into(), !T::BUILT_IN);
         let project = Ref::from_schema_name(ProjectRecord::name());
         add("project", project.into(), false);
+
         if T::TIMED {
             add("next_at", time().into(), false);
         }
@@ -253,6 +258,7 @@ impl<T: Kind> PartialSchema for View<'_, T> {
             add("group", number(1).into(), false);
             add("moving", moving.into(), false);
         }
+
         if T::OWN_FIELDS.contains(&"partitioning") {
             add("partitioning", PartitioningView::schema(), false);
         }
@@ -280,9 +286,9 @@ impl<T: Kind> ToSchema for View<'_, T> {
         T::schemas(schemas);
         schemas.push((ProjectRecord::name().into_owned(), ProjectRecord::schema()));
         if let Some(counters) = T::counters() {
-            let mut found = std::collections::BTreeMap::new();
-            counters.collect(&mut found);
-            schemas.extend(found);
+            let mut counter_schemas = std::collections::BTreeMap::new();
+            counters.collect(&mut counter_schemas);
+            schemas.extend(counter_schemas);
         }
         if T::OWN_FIELDS.contains(&"change") {
             schemas.push((

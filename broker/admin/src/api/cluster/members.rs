@@ -149,6 +149,7 @@ pub(crate) struct TransferBody {
 pub(crate) async fn show(call: Call) -> Reply {
     let status = call.service().admin().cluster(call.principal).await?;
     let health = &status.health;
+
     let group = |group: GroupStatus| Group {
         id: group.id.0,
         halted: status.halted.get(&group.id).cloned(),
@@ -161,6 +162,7 @@ pub(crate) async fn show(call: Call) -> Reply {
             .map(|member| Member::new(group.id, member, health))
             .collect(),
     };
+
     let node = |formats: NodeFormats| Node {
         node: formats.node,
         address: status.addresses.get(&formats.node).cloned(),
@@ -171,6 +173,7 @@ pub(crate) async fn show(call: Call) -> Reply {
         format_version_min: formats.range.map(|(min, _)| min.0),
         format_version_max: formats.range.map(|(_, max)| max.0),
     };
+
     let cluster = Cluster {
         node: status.node,
         format_version: status.version.0,

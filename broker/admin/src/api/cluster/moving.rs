@@ -80,7 +80,10 @@ pub(crate) struct PartitioningView {
 impl PartitioningView {
     pub(crate) fn of(queue: &Queue) -> Option<Self> {
         queue.is_partitioned().then(|| Self {
-            groups: queue.partitions().map(|it| it.group.0).collect(),
+            groups: queue
+                .partitions()
+                .map(|partition| partition.group.0)
+                .collect(),
             raised_from: queue.partitioning.raised_from,
         })
     }
@@ -130,15 +133,15 @@ pub(crate) async fn start(mut call: Call) -> Reply {
             .into());
         }
     };
+
     let catalog = call.service().catalog();
     let placed = catalog
         .move_resource(call.principal, resource, GroupId(body.group))
         .await?;
-    let (name, is_topic) = (
-        placed.resource.name(),
-        matches!(placed.resource, Movable::Topic(_)),
-    );
-    let answer = MoveAnswer {
+
+    let name = placed.resource.name();
+    let is_topic = matches!(placed.resource, Movable::Topic(_));
+    let response = MoveAnswer {
         queue: name,
         topic: is_topic.then_some(name),
         group: placed.group.0,
@@ -147,10 +150,10 @@ pub(crate) async fn start(mut call: Call) -> Reply {
         queues: placed.together.iter().map(|queue| &queue.name).collect(),
         entries_left: placed.entries_left,
     };
-    let status = if answer.is_moving {
+    let status = if response.is_moving {
         StatusCode::ACCEPTED
     } else {
         StatusCode::OK
     };
-    Ok(json::response(status, &answer))
+    Ok(json::response(status, &response))
 }

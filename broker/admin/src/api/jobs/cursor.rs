@@ -123,9 +123,9 @@ pub(crate) struct ReplayBody {
 pub(crate) async fn show(call: Call) -> Reply {
     let place = call.subscription();
     let jobs = call.service().jobs();
-    let found = jobs.cursor(call.principal, place).await?;
+    let status = jobs.cursor(call.principal, place).await?;
     let timers = jobs.timer_summary(call.principal, place).await?;
-    Ok(answer(&found, TimersView::of(&timers)))
+    Ok(answer(&status, TimersView::of(&timers)))
 }
 
 /// Has a subscription go through a part of the past again, or pass over events.
@@ -138,8 +138,8 @@ pub(crate) async fn replay(mut call: Call) -> Reply {
     };
     let place = call.subscription();
     let jobs = call.service().jobs();
-    let found = jobs.replay(call.principal, place, order, key);
-    Ok(answer(&found.await?, None))
+    let status = jobs.replay(call.principal, place, order, key);
+    Ok(answer(&status.await?, None))
 }
 
 fn answer(status: &CursorStatus, timers: Option<TimersView>) -> Response {
@@ -157,7 +157,10 @@ fn answer(status: &CursorStatus, timers: Option<TimersView>) -> Response {
         last: *last,
         lag: cursor.lag(*last),
         missed: cursor.missed,
-        migrated_keys: cursor.migration.as_ref().map(|it| it.size.keys),
+        migrated_keys: cursor
+            .migration
+            .as_ref()
+            .map(|migration| migration.size.keys),
         replay,
         timers,
         obstacle: cursor.obstacle.as_ref().map(ObstacleView::from),

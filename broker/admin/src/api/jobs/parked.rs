@@ -132,8 +132,10 @@ pub(crate) struct ParkedRedriveAnswer {
 /// Drops parked events for good: all, or those that the body names.
 pub(crate) async fn purge(mut call: Call) -> Reply {
     let (body, key) = json::keyed_body::<ParkedPurgeBody>(&mut call).await?;
-    let (messaging, list) = (call.service().messaging(), parked(&call));
+    let messaging = call.service().messaging();
+    let list = parked(&call);
     ServiceError::check_range("/after", body.after.unwrap_or(0), 0, SEQUENCE_MAX)?;
+
     let has_reason = body.code.is_some() || body.plugin.is_some();
     let is_all = !has_reason && body.sequences.is_none() && body.after.is_none();
     let (purged, next) = if is_all {
@@ -200,8 +202,9 @@ pub(crate) async fn list(call: Call) -> Reply {
 pub(crate) async fn show_one(call: Call) -> Reply {
     let sequence = call.sequence()?;
     let messaging = call.service().messaging();
-    let found = messaging.parked_event(call.principal, parked(&call), sequence);
-    let (listed, lines) = found.await?;
+    let request = messaging.parked_event(call.principal, parked(&call), sequence);
+    let (listed, lines) = request.await?;
+
     let (parked, event) = &listed.items[0];
     let view = ParkedView {
         log: lines.iter().map(LineView::from).collect(),

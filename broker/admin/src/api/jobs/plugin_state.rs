@@ -122,16 +122,21 @@ pub(crate) struct PluginStateSize {
     uses_timers: bool,
 }
 
-/// Shows some of what a plugin remembers.
+/// Lists a page of a plugin's keys or timers.
 pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
-    let text = |name: &str| query.get(name).map(str::to_owned);
-    let range = ["prefix", "after"].into_iter();
-    let mut range = range.filter(|name| query.get(name).is_some_and(|it| !it.is_empty()));
-    if let (Some(_), Some(name)) = (query.get("key"), range.next()) {
+
+    let mut range_params = ["prefix", "after"].into_iter();
+    let range_param =
+        range_params.find(|name| query.get(name).is_some_and(|value| !value.is_empty()));
+    if query.get("key").is_some()
+        && let Some(name) = range_param
+    {
         let detail = format!("`key` selects one key: omit `{name}`");
         return Err(ServiceError::problem(name, "invalid_value", detail).into());
     }
+
+    let text = |name: &str| query.get(name).map(str::to_owned);
     let wanted = match text("key") {
         Some(key) => StateSelection::Keys(vec![key]),
         None => StateSelection::Prefix {
@@ -140,6 +145,7 @@ pub(crate) async fn list(call: Call) -> Reply {
             limit: query.limit(),
         },
     };
+
     let place = call.subscription();
     let jobs = call.service().jobs();
     let are_timers = query.flag("timers");
@@ -147,6 +153,7 @@ pub(crate) async fn list(call: Call) -> Reply {
         true => jobs.timers(call.principal, place, wanted).await?,
         false => jobs.state(call.principal, place, wanted).await?,
     };
+
     let items = match are_timers {
         true => page
             .entries
@@ -168,7 +175,7 @@ pub(crate) async fn list(call: Call) -> Reply {
     Ok(json::charged(page.charge, text))
 }
 
-/// Sets keys, or has the plugin forget everything.
+/// Sets keys and timers, or resets the plugin's state.
 pub(crate) async fn set(mut call: Call) -> Reply {
     let body: PluginStateBody = json::body(&mut call).await?;
     let mut change = StateChange {
@@ -179,6 +186,7 @@ pub(crate) async fn set(mut call: Call) -> Reply {
         is_dry: body.dry_run,
         import: body.import,
     };
+
     for (at, mut item) in body.items.into_iter().enumerate() {
         match item.due_at.take() {
             Some(due) => {
@@ -190,6 +198,7 @@ pub(crate) async fn set(mut call: Call) -> Reply {
             None => change.items.push((at, write(at, item)?)),
         }
     }
+
     let place = call.subscription();
     let jobs = call.service().jobs();
     let changed = jobs.set_state(call.principal, place, change).await?;
@@ -224,7 +233,7 @@ fn show_timer<'a>((entry, set_by): (&'a Entry, &Vec<String>)) -> PluginStateItem
         value_base64: text.is_none().then(|| STANDARD.encode(&data)),
         expires_at: None,
         due_at: Some(rfc3339::text(timer.id.due)),
-        attributes: Some(attributes).filter(|it| !it.is_empty()),
+        attributes: Some(attributes).filter(|attributes| !attributes.is_empty()),
         set_by: set_by.clone(),
     }
 }
@@ -233,7 +242,7 @@ fn wrong(at: usize, field: &str, detail: &str) -> ServiceError {
     ServiceError::problem(&format!("/items/{at}/{field}"), "invalid_value", detail)
 }
 
-/// The timer that an item at this place of the list asks for.
+/// Converts the item at index `at` of the request to a timer.
 fn read_timer(
     at: usize,
     mut item: PluginStateItem<'static>,
@@ -243,6 +252,7 @@ fn read_timer(
     if item.expires_at.is_some() {
         return Err(wrong(at, "expires_at", "a timer does not expire"));
     }
+
     let attributes = item.attributes.take().unwrap_or_default();
     let event = Event {
         id: "1".to_owned(),
@@ -258,6 +268,7 @@ fn read_timer(
             "must be extension attributes that a timer can inherit",
         ));
     }
+
     let Write { key, value } = write(at, item)?;
     if !timer::is_key(&key) {
         return Err(wrong(
@@ -266,6 +277,7 @@ fn read_timer(
             "must be 1 to 256 bytes, without control characters",
         ));
     }
+
     let data = value.map(|value| value.bytes).unwrap_or_default();
     if data.len() > limit::STATE_VALUE_BYTES_MAX {
         return Err(wrong(at, "value", "must be at most 64 KiB"));
@@ -273,7 +285,7 @@ fn read_timer(
     Ok(Timer::new(TimerId { due, key }, &attributes, &data))
 }
 
-/// The change that an item asks for, which stands at this place of the list.
+/// Converts the item at index `at` of the request to the write of a key.
 fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceError> {
     let wrong = |field: &str, detail| wrong(at, field, detail);
     if item.attributes.is_some() || !item.set_by.is_empty() {
@@ -282,6 +294,7 @@ fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceErro
             "only a timer has attributes: set `due_at`",
         ));
     }
+
     let bytes = match (item.value, item.value_base64) {
         (Some(_), Some(_)) => {
             return Err(wrong(
@@ -300,6 +313,7 @@ fn write(at: usize, item: PluginStateItem<'static>) -> Result<Write, ServiceErro
         }
         (None, None) => None,
     };
+
     let expires_at = item
         .expires_at
         .map(|text| Timestamp::read(&text).ok_or_else(|| wrong("expires_at", TIME_FORMAT)));

@@ -85,8 +85,9 @@ pub(crate) async fn start(mut call: Call) -> Reply {
         per_second: body.per_second,
         max: body.max,
     };
-    let (service, queue) = (call.service(), call.param("queue"));
-    let jobs = service.jobs();
+
+    let queue = call.param("queue");
+    let jobs = call.service().jobs();
     let task = jobs.start_redrive(call.principal, queue, &order, key);
     let view = RedriveView::from(task.await?);
     Ok(accepted(&view))
@@ -102,7 +103,8 @@ pub(crate) async fn list(call: Call) -> Reply {
 }
 
 pub(crate) async fn show(call: Call) -> Reply {
-    let (id, queue) = (call.sequence()?, call.param("queue"));
+    let id = call.sequence()?;
+    let queue = call.param("queue");
     let jobs = call.service().jobs();
     let task = jobs.redrive_task(call.principal, queue, id);
     let view = RedriveView::from(task.await?);
@@ -111,7 +113,8 @@ pub(crate) async fn show(call: Call) -> Reply {
 
 /// Cancels a redrive.
 pub(crate) async fn stop(call: Call) -> Reply {
-    let (id, queue) = (call.sequence()?, call.param("queue"));
+    let id = call.sequence()?;
+    let queue = call.param("queue");
     let jobs = call.service().jobs();
     let task = jobs.stop_redrive(call.principal, queue, id);
     let view = RedriveView::from(task.await?);

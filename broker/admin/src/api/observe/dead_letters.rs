@@ -77,13 +77,14 @@ pub(crate) async fn count(mut call: Call) -> Reply {
             body.dead_letter.into(),
         )
         .await?;
-    let mut items = Vec::from_iter(count.causes.into_iter().map(|(it, count)| CauseCount {
-        queue: it.source,
-        reason: it.reason,
-        detail: it.detail,
+
+    let mut items = Vec::from_iter(count.causes.into_iter().map(|(cause, count)| CauseCount {
+        queue: cause.source,
+        reason: cause.reason,
+        detail: cause.detail,
         count,
     }));
-    items.sort_by_key(|it| Reverse(it.count));
+    items.sort_by_key(|item| Reverse(item.count));
     Ok(ok(&LetterCounts {
         items,
         last_sequence: count.last_sequence,

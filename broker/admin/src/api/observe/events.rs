@@ -89,10 +89,13 @@ pub(crate) const SHOW: &[Param] = &[param::flag(
 /// Lists events that a topic keeps: oldest first, or those with an id, newest first.
 pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
-    let (topic, wanted) = (call.param("topic"), wanted(&query)?);
+    let topic = call.param("topic");
+    let wanted = wanted(&query)?;
+
     let messaging = call.service().messaging();
     let listed = messaging.topic_events(call.principal, topic, wanted, query.limit());
     let listed = listed.await?;
+
     let items = listed.items.iter().map(show_one);
     let items = items.collect::<Result<Vec<_>, _>>()?;
     let next = listed.next.map(|sequence| sequence.to_string());
@@ -103,9 +106,12 @@ pub(crate) async fn list(call: Call) -> Reply {
 /// Shows one event that a topic keeps.
 pub(crate) async fn show(call: Call) -> Reply {
     let explain = call.query()?.flag("explain");
-    let (topic, sequence) = (call.param("topic"), call.sequence()?);
-    let (service, principal) = (call.service(), call.principal);
-    let found = if explain {
+    let topic = call.param("topic");
+    let sequence = call.sequence()?;
+    let service = call.service();
+    let principal = call.principal;
+
+    let explanation = if explain {
         let observe = service.observe();
         observe.explain(principal, topic, sequence).await?
     } else {
@@ -118,20 +124,25 @@ pub(crate) async fn show(call: Call) -> Reply {
             unknown: Unknowns::default(),
         }
     };
-    let item = found.event.items.first();
+
+    let item = explanation.event.items.first();
     let item = item.ok_or_else(|| Failure::internal("an event was found and is not there"))?;
     let view = EventView {
-        subscriptions: found.subscriptions.iter().map(DecisionView::from).collect(),
-        change: found.change.map(|(number, side)| RoutedBy {
+        subscriptions: explanation
+            .subscriptions
+            .iter()
+            .map(DecisionView::from)
+            .collect(),
+        change: explanation.change.map(|(number, side)| RoutedBy {
             number,
             side,
-            redone: found.is_redone,
+            redone: explanation.is_redone,
         }),
-        unknown: found.unknown,
+        unknown: explanation.unknown,
         ..show_one(item)?
     };
-    let text = json::text(&view, found.event.bytes);
-    Ok(json::charged(found.event.charge, text))
+    let text = json::text(&view, explanation.event.bytes);
+    Ok(json::charged(explanation.event.charge, text))
 }
 
 /// Which events are wanted.
@@ -142,13 +153,14 @@ fn wanted(query: &Query) -> Result<EventSelection<'_>, Failure> {
         let detail = format!("cannot be combined with {first}: both set the start of the list");
         return Err(invalid(second, &detail));
     }
+
     let after = query.number::<u64>("after");
     if let Some(id) = query.get("id") {
         let before = after.unwrap_or(u64::MAX);
         return Ok(EventSelection::WithId { id, before });
     }
     let first = query.number("from_sequence").unwrap_or(0);
-    let from = first.max(after.map_or(0, |it| it + 1));
+    let from = first.max(after.map_or(0, |sequence| sequence + 1));
     Ok(match time(query, "from_time")? {
         Some(at) => EventSelection::Since { at, from },
         None => EventSelection::From(from),

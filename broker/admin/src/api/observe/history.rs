@@ -124,10 +124,11 @@ fn of<F: Figures>() -> impl Iterator<Item = SeriesView> {
     })
 }
 
-/// Tells what things have looked like.
+/// Shows the history of some series of some objects.
 pub(crate) async fn show(call: Call) -> Reply {
     let query = call.query()?;
-    let (objects, series) = (words(&query, "object"), words(&query, "series"));
+    let objects = words(&query, "object");
+    let series = words(&query, "series");
     let request = HistoryRequest {
         objects: &objects,
         series: &series,
@@ -135,25 +136,30 @@ pub(crate) async fn show(call: Call) -> Reply {
         until: time(&query, "to")?,
         step_seconds: query.number("step"),
     };
+
     let service = call.service();
-    let told = service.observe().history(call.principal, request).await?;
-    let lines = |lines: Vec<millrace_service::Line>| {
-        let values =
-            |values: Vec<Option<f64>>| values.into_iter().map(|it| it.map(Value)).collect();
-        let lines = lines.into_iter().map(|(name, line)| (name, values(line)));
-        lines.collect()
-    };
-    let objects = told.objects.into_iter();
+    let history = service.observe().history(call.principal, request).await?;
+
+    let objects = history.objects.into_iter();
     let view = HistoryView {
-        from: rfc3339::text(told.from),
-        step_seconds: told.step_seconds,
-        objects: objects.map(|(name, all)| (name, lines(all))).collect(),
+        from: rfc3339::text(history.from),
+        step_seconds: history.step_seconds,
+        objects: objects
+            .map(|(name, lines)| (name, lines.into_iter().map(show_line).collect()))
+            .collect(),
     };
     let text = json::text(&view, 0);
-    // The answer is in memory already, so fail at once instead of waiting for memory budget.
+
+    // The response is in memory already, so fail at once instead of waiting for memory budget.
     let holder = millrace_service::Holder::account(service.context().account());
     let charge = service.context().responses().try_take(holder, text.len())?;
     Ok(json::charged(charge, text))
+}
+
+/// Converts the values of one series to their form in a response.
+fn show_line<N>((name, values): (N, Vec<Option<f64>>)) -> (N, Vec<Option<Value>>) {
+    let values = values.into_iter().map(|value| value.map(Value));
+    (name, values.collect())
 }
 
 /// Says why a queue is as it is.

@@ -94,34 +94,37 @@ impl Looker {
     /// told as gone later.
     async fn changes(&mut self) -> Result<LiveView, Failure> {
         let at = self.service.context().clock().now();
-        let mut changed = BTreeMap::new();
         let names: Vec<_> = self.objects.iter().map(String::as_str).collect();
         let is_first = self.told.is_empty();
-        let looks = self
+        let current_stats = self
             .service
             .observe()
             .current_stats(self.principal, &names, is_first)
             .await?;
-        for (name, look) in self.objects.iter().zip(looks) {
-            let values = |look: millrace_service::CurrentStats| -> Figures {
-                look.into_iter()
-                    .map(|(name, value)| (name, Value(value)))
-                    .collect()
-            };
-            let (now, before) = (look.map(values), self.told.get(name));
-            if before == Some(&now) {
+
+        let mut changed = BTreeMap::new();
+        for (name, stats) in self.objects.iter().zip(current_stats) {
+            // `None` stands for an object that is gone.
+            let current: Option<Figures> = stats.map(|stats| {
+                let values = stats
+                    .into_iter()
+                    .map(|(series, value)| (series, Value(value)));
+                values.collect()
+            });
+            let last_sent = self.told.get(name);
+            if last_sent == Some(&current) {
                 continue;
             }
-            let known = before.and_then(Option::as_ref);
-            let is_new =
-                |series: &str, value: &Value| known.and_then(|it| it.get(series)) != Some(value);
-            let news = now.as_ref().map(|now| {
-                let news = now.iter().filter(|(series, value)| is_new(series, value));
-                news.map(|(series, value)| (*series, *value)).collect()
-            });
-            changed.insert(name.clone(), news);
-            self.told.insert(name.clone(), now);
+
+            // Only the series with a new value are sent.
+            let mut update = current.clone();
+            if let (Some(update), Some(Some(last_sent))) = (&mut update, last_sent) {
+                update.retain(|series, value| last_sent.get(series) != Some(value));
+            }
+            changed.insert(name.clone(), update);
+            self.told.insert(name.clone(), current);
         }
+
         Ok(LiveView {
             at: rfc3339::text(at),
             objects: changed,

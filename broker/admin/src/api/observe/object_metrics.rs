@@ -114,6 +114,7 @@ impl<F: Figures> Objects<F> {
             .filter_map(|series| Some((series, series.export?)));
         let series = series.filter(|(_, export)| export.family == family);
         let series: Vec<_> = series.collect();
+
         let is_total = series
             .iter()
             .any(|(series, _)| series.kind == SeriesKind::Total);
@@ -124,9 +125,10 @@ impl<F: Figures> Objects<F> {
         };
         let name = format!("millrace_{}_{family}", F::KIND);
         let mut samples = encoder.encode_descriptor(&name, help, None, kind)?;
-        for (object, figures) in &self.objects {
+
+        for (object, stats) in &self.objects {
             for (series, Export { label, .. }) in &series {
-                let value = series.value(figures, self.at);
+                let value = series.value(stats, self.at);
                 let mut labels = name_of(F::KIND, object);
                 labels.extend(*label);
                 let mut sample = samples.encode_family(&labels)?;

@@ -109,22 +109,25 @@ pub(crate) async fn read(mut call: Call) -> Reply {
         follows: query.flag("follow"),
         limit: query.limit(),
     };
-    let (plugin, version) = (&call.name("plugin")?, call.param("version"));
+
+    let plugin = &call.name("plugin")?;
+    let version = call.param("version");
     let observe = call.service().observe();
-    let found = observe.plugin_log(
+    let log = observe.plugin_log(
         call.principal,
         plugin,
         version,
         request,
         call.exchange.closed(),
     );
-    let found = found.await?;
-    let answer = LogAnswer {
-        items: found.lines.iter().map(LineView::from).collect(),
-        next: found.next.to_string(),
-        missing: found.missing,
+    let log = log.await?;
+
+    let response = LogAnswer {
+        items: log.lines.iter().map(LineView::from).collect(),
+        next: log.next.to_string(),
+        missing: log.missing,
     };
-    Ok(ok(&answer))
+    Ok(ok(&response))
 }
 
 fn position(text: &str) -> Result<LogPosition, Failure> {

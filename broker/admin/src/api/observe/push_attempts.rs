@@ -53,22 +53,26 @@ pub(crate) struct AttemptView {
 }
 
 impl From<PushAttempt> for AttemptView {
-    fn from(it: PushAttempt) -> Self {
-        let (ok, (sequence, attempt)) = (it.is_success(), it.message.unzip());
-        let text = Some(it.text).filter(|text| !text.is_empty());
-        let (response, error) = if it.status.is_some() {
+    fn from(push: PushAttempt) -> Self {
+        let ok = push.is_success();
+        let (sequence, attempt) = push.message.unzip();
+
+        // The text is the endpoint's response, or the reason why there was none.
+        let text = Some(push.text).filter(|text| !text.is_empty());
+        let (response, error) = if push.status.is_some() {
             (text, None)
         } else {
             (None, text)
         };
+
         Self {
-            at: rfc3339::text(it.at),
+            at: rfc3339::text(push.at),
             ok,
-            duration_ms: it.micros.div_ceil(1_000),
+            duration_ms: push.micros.div_ceil(1_000),
             sequence,
-            event_id: it.event_id,
+            event_id: push.event_id,
             attempt,
-            status: it.status,
+            status: push.status,
             error,
             response,
         }
@@ -84,8 +88,9 @@ pub(crate) async fn list(call: Call) -> Reply {
         .observe()
         .push_attempts(call.principal, call.param("queue"))
         .await?;
+
     let mut attempts = Vec::from_iter(history.successes.into_iter().chain(history.failures));
-    attempts.sort_by_key(|it| Reverse(it.at));
+    attempts.sort_by_key(|attempt| Reverse(attempt.at));
     Ok(ok(&PushAttempts {
         items: attempts.into_iter().map(Into::into).collect(),
         failing_since: history.failing_since.map(rfc3339::text),

@@ -55,7 +55,7 @@ pub(super) fn position<'de, D: Deserializer<'de>>(
 ) -> Result<Option<ScanPosition>, D::Error> {
     let invalid = || de::Error::custom("must be the `next` of the previous response");
     Option::<String>::deserialize(reader)?
-        .map(|it| ScanPosition::parse(&it).ok_or_else(invalid))
+        .map(|text| ScanPosition::parse(&text).ok_or_else(invalid))
         .transpose()
 }
 
@@ -173,51 +173,41 @@ pub(crate) struct FoundMessages<'a> {
 
 pub(crate) async fn topic(mut call: Call) -> Reply {
     let mut body: TopicSearch = json::body(&mut call).await?;
-    let (search, limit) = (body.search(), body.limit.unwrap_or(PAGE_ITEMS_DEFAULT));
-    let (found, progress) = call
+    let search = body.search();
+    let limit = body.limit.unwrap_or(PAGE_ITEMS_DEFAULT);
+    let (listed, progress) = call
         .service()
         .messaging()
         .search_topic(call.principal, call.param("topic"), search, limit)
         .await?;
-    let items = found
+
+    let items = listed
         .items
         .iter()
         .map(events::show_one)
         .collect::<Result<_, _>>()?;
-    Ok(json::charged(
-        found.charge,
-        json::text(
-            &FoundEvents {
-                items,
-                scan: progress.into(),
-            },
-            found.bytes,
-        ),
-    ))
+    let scan = progress.into();
+    let text = json::text(&FoundEvents { items, scan }, listed.bytes);
+    Ok(json::charged(listed.charge, text))
 }
 
 pub(crate) async fn queue(mut call: Call) -> Reply {
     let mut body: QueueSearch = json::body(&mut call).await?;
-    let (search, limit) = (body.search(), body.limit.unwrap_or(PAGE_ITEMS_DEFAULT));
+    let search = body.search();
+    let limit = body.limit.unwrap_or(PAGE_ITEMS_DEFAULT);
     let letters = body.dead_letter.map(Into::into);
-    let (found, progress) = call
+    let (listed, progress) = call
         .service()
         .messaging()
         .search_queue(call.principal, call.param("queue"), search, letters, limit)
         .await?;
-    let items = found
+
+    let items = listed
         .items
         .iter()
         .map(|(entry, event)| peeked_message(entry, event))
         .collect::<Result<_, _>>()?;
-    Ok(json::charged(
-        found.charge,
-        json::text(
-            &FoundMessages {
-                items,
-                scan: progress.into(),
-            },
-            found.bytes,
-        ),
-    ))
+    let scan = progress.into();
+    let text = json::text(&FoundMessages { items, scan }, listed.bytes);
+    Ok(json::charged(listed.charge, text))
 }

@@ -32,17 +32,18 @@ struct WebhookRefusal {
 
 pub(crate) async fn list(call: Call) -> Reply {
     let observe = call.service().observe();
-    let found = observe.webhook_refusals(call.principal, call.param("topic"));
-    let found = found.await?;
-    let mut counts = Vec::from_iter(found.counts);
-    counts.sort_by_key(|(_, it)| Reverse(it.last_at));
-    let items = counts.into_iter().map(|(cause, it)| WebhookRefusal {
+    let refusals = observe.webhook_refusals(call.principal, call.param("topic"));
+    let refusals = refusals.await?;
+
+    let mut counts = Vec::from_iter(refusals.counts);
+    counts.sort_by_key(|(_, counter)| Reverse(counter.last_at));
+    let items = counts.into_iter().map(|(cause, counter)| WebhookRefusal {
         cause,
-        count: it.count,
-        last_at: rfc3339::text(it.last_at),
+        count: counter.count,
+        last_at: rfc3339::text(counter.last_at),
     });
     Ok(ok(&WebhookRefusals {
         items: items.collect(),
-        missing_nodes: found.missing,
+        missing_nodes: refusals.missing,
     }))
 }

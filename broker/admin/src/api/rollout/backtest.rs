@@ -99,7 +99,8 @@ pub(crate) async fn list(call: Call) -> Reply {
 
 /// Shows a backtest, or streams what becomes of it.
 pub(crate) async fn show(call: Call) -> Reply {
-    let (id, target) = (call.sequence()?, target::of(&call));
+    let id = call.sequence()?;
+    let target = target::of(&call);
     let rollout = call.service().rollout();
     let task = rollout.backtest(call.principal, target, id).await?;
     progress::respond(&call, target, task)
@@ -107,7 +108,8 @@ pub(crate) async fn show(call: Call) -> Reply {
 
 /// Cancels a backtest.
 pub(crate) async fn stop(call: Call) -> Reply {
-    let (id, target) = (call.sequence()?, target::of(&call));
+    let id = call.sequence()?;
+    let target = target::of(&call);
     let rollout = call.service().rollout();
     let task = rollout.stop_backtest(call.principal, target, id);
     Ok(ok(&BacktestView::from(&task.await?)))

@@ -56,11 +56,11 @@ pub(crate) async fn list(call: Call) -> Reply {
     };
 
     let rollout = call.service().rollout();
-    let found = rollout
+    let changes = rollout
         .changes(call.principal, is_wanted, query.limit() as usize + 1)
         .await?;
     Ok(ok(&page::by_name(
-        &found,
+        &changes,
         query.limit(),
         |status| status.change.number,
         |status| ChangeView::new(&call, status, LISTED_MEMBERS_MAX),

@@ -161,12 +161,13 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
         let canary = deployment.canary.as_ref();
         let (from, from_plugins) = fields(&history.before);
         let (to, plugins) = fields(deployment.deployed());
+
         Self {
             id: deployment.number,
             version: deployment.version,
             previous_version: deployment.previous_version,
-            fallback: canary.is_some_and(|it| it.fallback),
-            steps: canary.map_or(&[], |it| &it.steps),
+            fallback: canary.is_some_and(|canary| canary.fallback),
+            steps: canary.map_or(&[], |canary| &canary.steps),
             at: rfc3339::text(deployment.at),
             by: actor_name(deployment.by.as_ref()),
             reason: deployment.reason.as_deref(),
@@ -179,7 +180,9 @@ impl<'a> From<&'a DeploymentStatus> for DeploymentView<'a> {
             config_digest: millrace_model::config::digest::of(deployment.deployed()),
             mode: Mode::of(canary),
             share_percent: canary.map_or(100, |canary| canary.share_percent),
-            guard: canary.filter(|it| !it.migrates).map(|it| &it.guard),
+            guard: canary
+                .filter(|canary| !canary.migrates)
+                .map(|canary| &canary.guard),
             state: history.state,
             ended: history.ended.as_ref().map(EndView::from),
             from_sequence: history.from_sequence,
@@ -245,8 +248,8 @@ impl Followed for DeploymentStatus {
 pub(crate) async fn list(call: Call) -> Reply {
     let target = target::of(&call);
     let rollout = call.service().rollout();
-    let found = rollout.deployments(call.principal, target).await?;
-    let page = single_page(found.iter().map(DeploymentView::from));
+    let deployments = rollout.deployments(call.principal, target).await?;
+    let page = single_page(deployments.iter().map(DeploymentView::from));
     Ok(ok(&page))
 }
 
@@ -255,8 +258,8 @@ pub(crate) async fn show(call: Call) -> Reply {
     let target = target::of(&call);
     let which = which(&call)?;
     let rollout = call.service().rollout();
-    let found = rollout.deployment(call.principal, target, which).await?;
-    progress::respond(&call, target, found)
+    let deployment = rollout.deployment(call.principal, target, which).await?;
+    progress::respond(&call, target, deployment)
 }
 
 /// Deploys another plugin, or a canary.
@@ -272,13 +275,14 @@ pub(crate) async fn deploy(mut call: Call) -> Reply {
 /// What a plugin version may do.
 pub(crate) async fn permissions(mut call: Call) -> Reply {
     let query = call.query()?;
-    let names = words(&query, "destinations").into_iter().map(|it| {
-        let name = Name::new(it).map_err(|why| invalid("destinations", &why.to_string()))?;
+    let names = words(&query, "destinations").into_iter().map(|word| {
+        let name = Name::new(word).map_err(|why| invalid("destinations", &why.to_string()))?;
         // A plugin sees only the names.
         Ok((name.clone(), Destination::Queue(name)))
     });
     let names = names.collect::<Result<BTreeMap<_, _>, Failure>>()?;
     let to = (!names.is_empty()).then_some(Destinations::Destinations(names));
+
     let wanted: Candidate = json::body(&mut call).await?;
     let target = target::of(&call);
     let catalog = call.service().catalog();
@@ -339,12 +343,12 @@ fn which(call: &Call) -> Result<DeploymentRef, Failure> {
 /// The deployment that a change has made.
 async fn newest(call: &Call, status: StatusCode, deployed: &Deployed) -> Reply {
     let rollout = call.service().rollout();
-    let found = rollout.deployment(call.principal, target::of(call), deployed.deployment);
-    let found = found.await?;
+    let deployment = rollout.deployment(call.principal, target::of(call), deployed.deployment);
+    let deployment = deployment.await?;
     let view = DeploymentView {
         permissions: deployed.permissions.as_ref(),
         unchanged: deployed.is_unchanged,
-        ..DeploymentView::from(&found)
+        ..DeploymentView::from(&deployment)
     };
     Ok(json::versioned(status, deployed.version, &view))
 }

@@ -126,7 +126,8 @@ fn result_view(result: &PreviewResult) -> Result<ResultView<'_>, Failure> {
 }
 
 fn event_view(previewed: &PreviewedEvent) -> Result<EventView<'_>, Failure> {
-    let ((kept, event), [from, to]) = (&previewed.stored, &previewed.results);
+    let (kept, event) = &previewed.stored;
+    let [from, to] = &previewed.results;
     Ok(EventView {
         sequence: kept.sequence,
         accepted_at: rfc3339::text(kept.accepted_at),
@@ -140,8 +141,10 @@ fn event_view(previewed: &PreviewedEvent) -> Result<EventView<'_>, Failure> {
 /// Previews a version.
 pub(crate) async fn run(mut call: Call) -> Reply {
     let wanted: Backtest = json::exact_body(&mut call).await?;
-    let (rollout, target) = (call.service().rollout(), target::of(&call));
+    let target = target::of(&call);
+    let rollout = call.service().rollout();
     let preview = rollout.preview(call.principal, target, wanted).await?;
+
     let items = preview.items.iter().map(event_view);
     let view = PreviewView {
         items: items.collect::<Result<_, _>>()?,

@@ -171,7 +171,8 @@ impl<'a> From<&'a (Option<Name>, Corrected)> for RedoQueueView<'a> {
 impl<'a> From<&'a RedoStatus> for RedoView<'a> {
     fn from(redone: &'a RedoStatus) -> Self {
         let task = &redone.task;
-        let found = &task.found;
+        let totals = &task.found;
+
         Self {
             id: task.id,
             kind: "redo",
@@ -187,19 +188,19 @@ impl<'a> From<&'a RedoStatus> for RedoView<'a> {
             plugin: task.pipeline.to_string(),
             version: task.mode.options().version.number(),
             waiting_only: task.mode.options().is_waiting_only,
-            consumed: task.mode.counts_consumed().then_some(found.consumed),
+            consumed: task.mode.counts_consumed().then_some(totals.consumed),
             from: task.from,
             to: task.to,
             processed: task.next - task.from,
             total: task.to + 1 - task.from,
-            changed: found.changed,
-            examples: &found.examples,
+            changed: totals.changed,
+            examples: &totals.examples,
             queues: redone.queues.iter().map(RedoQueueView::from).collect(),
-            unparked: found.unparked,
-            failed: found.failed,
-            failure: found.failure.as_ref().map(ObstacleView::from),
-            passed_over: found.passed_over,
-            gone: found.gone,
+            unparked: totals.unparked,
+            failed: totals.failed,
+            failure: totals.failure.as_ref().map(ObstacleView::from),
+            passed_over: totals.passed_over,
+            gone: totals.gone,
             obstacle: task.obstacle.as_ref().map(ObstacleView::from),
             started_at: rfc3339::text(task.started_at),
             ended_at: task.ended_at.map(rfc3339::text),
@@ -253,25 +254,29 @@ pub(crate) struct ConsumedView<'a> {
 /// Lists the consumed events of the last redo.
 pub(crate) async fn consumed(call: Call) -> Reply {
     let query = call.query()?;
-    let (after, most) = (query.number("after").unwrap_or(0), query.limit() as usize);
+    let after = query.number("after").unwrap_or(0);
+    let limit = query.limit() as usize;
+
     let rollout = call.service().rollout();
-    let found = rollout.redo_consumed(call.principal, call.subscription(), after);
+    let page = rollout.redo_consumed(call.principal, call.subscription(), after);
     let ConsumedPage {
         mut events,
         mut next,
-    } = found.await?;
-    if events.len() > most {
-        events.truncate(most);
-        next = events.last().map(|it| it.sequence);
+    } = page.await?;
+
+    if events.len() > limit {
+        events.truncate(limit);
+        next = events.last().map(|event| event.sequence);
     }
-    let items = events.iter().map(|it| ConsumedView {
-        sequence: it.sequence,
-        id: &it.id,
-        queues: it.queues.iter().map(Name::as_str).collect(),
+
+    let items = events.iter().map(|event| ConsumedView {
+        sequence: event.sequence,
+        id: &event.id,
+        queues: event.queues.iter().map(Name::as_str).collect(),
     });
     Ok(ok(&Page {
         items: items.collect(),
-        next: next.map(|it| it.to_string()),
+        next: next.map(|sequence| sequence.to_string()),
     }))
 }
 

@@ -56,28 +56,32 @@ impl<'a> From<&'a TrialResult> for TrialResultView<'a> {
     }
 }
 
-/// Tries a plugin version.
+/// Makes a test run of a plugin version.
 pub(crate) async fn run(mut call: Call) -> Reply {
     let body = json::read_document_up_to(&mut call, limit::TRIAL_BYTES_MAX).await?;
     let trial: Trial = json::parse(&body)?;
-    let (plugin, version) = (&call.name("plugin")?, call.param("version"));
+    let plugin = &call.name("plugin")?;
+    let version = call.param("version");
+
     let service = call.service();
     let rollout = service.rollout();
     let results = rollout
         .try_plugin(call.principal, plugin, version, trial)
         .await?;
+
     let count = |expected| {
         let results = results.iter();
         results
-            .filter(|one| one.is_expected == Some(expected))
+            .filter(|result| result.is_expected == Some(expected))
             .count()
     };
-    let answer = TrialAnswer {
+    let response = TrialAnswer {
         passed: count(true),
         failed: count(false),
         results: results.iter().map(TrialResultView::from).collect(),
     };
-    let text = json::text(&answer, 0);
+
+    let text = json::text(&response, 0);
     let charge = service.context().charge(text.len()).await?;
     Ok(json::charged(charge, text))
 }

@@ -95,18 +95,12 @@ fn view<'a>(
         number, routing, ..
     }: &'a Version,
 ) -> VersionView<'a> {
-    let (versions, history) = (&list.versions, &list.history);
-    let last = history.iter().rposition(|it| it.version == Some(*number));
-    let share = versions.trial.map_or(0, |it| it.share_percent);
-    let (state, share_percent) = match versions.trial.filter(|it| it.version == *number) {
-        Some(_) if versions.in_force == *number => (VersionState::InForce, 100),
-        Some(_) => (VersionState::OnTrial, share),
-        None if versions.in_force == *number => (VersionState::InForce, 100 - share),
-        None if last.is_some_and(|at| Deployment::fate(history, at).0 == State::RolledBack) => {
-            (VersionState::RolledBack, 0)
-        }
-        None => (VersionState::Replaced, 0),
-    };
+    let history = &list.history;
+    let last_deployment = history
+        .iter()
+        .rposition(|deployment| deployment.version == Some(*number));
+    let (state, share_percent) = state_and_share(list, *number, last_deployment);
+
     VersionView {
         number: *number,
         state,
@@ -114,8 +108,29 @@ fn view<'a>(
         filter: routing.filter.as_ref(),
         plugins: &routing.stages,
         to: routing.to.as_ref(),
-        deployed_at: last.map(|at| rfc3339::text(history[at].at)),
+        deployed_at: last_deployment.map(|at| rfc3339::text(history[at].at)),
         timers: list.timers.by_version.get(number).copied().unwrap_or(0),
+    }
+}
+
+/// Returns the role of a version, and the share of new events that it handles. `last_deployment`
+/// is its latest place in the history.
+fn state_and_share(
+    list: &VersionList,
+    number: u64,
+    last_deployment: Option<usize>,
+) -> (VersionState, u8) {
+    let versions = &list.versions;
+    let trial_share = versions.trial.map_or(0, |trial| trial.share_percent);
+    let is_on_trial = versions.trial.is_some_and(|trial| trial.version == number);
+    let was_rolled_back = |index| Deployment::fate(&list.history, index).0 == State::RolledBack;
+
+    match (versions.in_force == number, is_on_trial) {
+        (true, true) => (VersionState::InForce, 100),
+        (true, false) => (VersionState::InForce, 100 - trial_share),
+        (false, true) => (VersionState::OnTrial, trial_share),
+        _ if last_deployment.is_some_and(was_rolled_back) => (VersionState::RolledBack, 0),
+        _ => (VersionState::Replaced, 0),
     }
 }
 
@@ -123,6 +138,7 @@ fn view<'a>(
 pub(crate) async fn list(call: Call) -> Reply {
     let catalog = call.service().catalog();
     let list = catalog.versions(call.principal, target::of(&call)).await?;
+
     let timers = &list.timers;
     let if_any = |count: u64| (count > 0).then_some(count);
     Ok(ok(&VersionsView {
@@ -131,7 +147,7 @@ pub(crate) async fn list(call: Call) -> Reply {
             .kept
             .iter()
             .rev()
-            .map(|it| view(&list, it))
+            .map(|version| view(&list, version))
             .collect(),
         timers: (timers.pending + timers.parked > 0).then_some(TimersView {
             pending: timers.pending,

@@ -51,8 +51,12 @@ pub(crate) struct NotifierTest {
 /// `invalid_value` for a secret that says that it is encrypted already.
 fn sealed(service: &Service, mut config: NotifierConfig) -> Result<NotifierConfig, ServiceError> {
     let keys = service.auth().sealing_keys();
-    let webhook = config.webhook.as_mut().and_then(|it| it.secrets.as_mut());
+    let webhook = config
+        .webhook
+        .as_mut()
+        .and_then(|webhook| webhook.secrets.as_mut());
     seal_secrets(service, webhook.into_iter().flatten(), "/webhook/secrets")?;
+
     if let Some(url) = config.slack.as_mut().and_then(|slack| slack.url.as_mut()) {
         let text = url.text().map_err(|_| {
             let detail = "must be the URL that Slack gave you";

@@ -118,7 +118,7 @@ pub(crate) struct StatesPage<'a> {
     partial: bool,
 }
 
-/// Lists how alarms stand.
+/// Lists the states of alarms.
 pub(crate) async fn list(call: Call) -> Reply {
     let query = call.query()?;
     let limit = query.limit() as usize;
@@ -135,17 +135,26 @@ pub(crate) async fn list(call: Call) -> Reply {
         after: query.get("after").and_then(|after| after.split_once('/')),
         limit,
     };
+
     let observe = call.service().observe();
-    let found = observe.alarm_states(call.principal, wanted).await?;
-    let states = &found.states;
-    let shown = &states[..states.len().min(limit)];
-    let last = shown.last().filter(|_| states.len() > limit);
+    let listed = observe.alarm_states(call.principal, wanted).await?;
+
+    let (shown, last) = cut_page(&listed.states, limit);
     let page = StatesPage {
         items: shown.iter().map(StateView::from).collect(),
         next: last.map(|last| format!("{}/{}", last.alarm.name, last.object)),
-        partial: found.is_partial,
+        partial: listed.is_partial,
     };
     Ok(ok(&page))
+}
+
+/// Returns the first `limit` items, and the last of them if more follow.
+fn cut_page<T>(items: &[T], limit: usize) -> (&[T], Option<&T>) {
+    if items.len() <= limit {
+        return (items, None);
+    }
+    let shown = &items[..limit];
+    (shown, shown.last())
 }
 
 /// A record of the alarm log.
@@ -266,20 +275,22 @@ impl<'a> From<&'a AlarmDelivery> for TellingView<'a> {
     }
 }
 
-/// Lists what alarms have said, the newest first.
+/// Lists the entries of the alarm log, the newest first.
 pub(crate) async fn log(call: Call) -> Reply {
     let query = call.query()?;
     let limit = query.limit() as usize;
-    let (alarm, before) = (query.get("alarm"), query.number("after"));
+    let alarm = query.get("alarm");
+    let before = query.number("after");
+
     let observe = call.service().observe();
     let records = observe.alarm_log(call.principal, alarm, before, limit + 1);
     let records = records.await?;
-    let shown = &records[..records.len().min(limit)];
-    let last = shown.last().filter(|_| records.len() > limit);
+
+    let (shown, last) = cut_page(&records, limit);
     let page = Page {
         items: shown
             .iter()
-            .map(|it| AlarmRecordView::from(&**it))
+            .map(|record| AlarmRecordView::from(&**record))
             .collect(),
         next: last.map(|last| last.number.to_string()),
     };

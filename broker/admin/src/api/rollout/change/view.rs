@@ -108,9 +108,13 @@ impl<'a> ChangeView<'a> {
         let has_ended = !is_running && change.latest.revision != change.opened.revision;
         let steps = canary.map_or(&[][..], |canary| &canary.steps);
 
-        let mut members = Vec::from_iter(change.members.values().filter(|_| status.is_readable));
+        let mut members = Vec::new();
+        if status.is_readable {
+            members.extend(change.members.values());
+        }
         members.sort_by_key(|member| &member.name);
         members.truncate(members_max);
+        let final_score = if has_ended { change.score } else { None };
 
         Self {
             number: change.number,
@@ -132,11 +136,7 @@ impl<'a> ChangeView<'a> {
             steps,
             guard: canary.map(|canary| &canary.guard),
             fallback: canary.is_some_and(|canary| canary.fallback),
-            score: status
-                .score
-                .as_ref()
-                .map(Score::figures)
-                .or(change.score.filter(|_| has_ended)),
+            score: status.score.as_ref().map(Score::figures).or(final_score),
             newly_failed: status.score.as_ref().map(|score| score.newly_failed),
             member_count: change.members.len(),
             members: members
@@ -215,15 +215,16 @@ fn show_rules(account: Account, rules: &Rules) -> Value {
     let mut version = rules.version.clone();
     account.shorten(&mut version);
 
-    let all = json!(rules);
+    let fields = json!(rules);
     let mut shown = Map::new();
     for field in Rules::default()
         .differences(rules)
         .into_iter()
         .filter(|field| *field != "version")
     {
-        shown.insert(field.to_owned(), all[field].clone());
+        shown.insert(field.to_owned(), fields[field].clone());
     }
+
     shown.extend(
         version
             .filter
