@@ -1,5 +1,5 @@
-//! Reads the values that filters need from an event. A *place* is the path of a property that a
-//! filter names. Only these places are read, in one pass over the JSON text.
+//! Reads the values that filters need from an event. The filters name properties by their paths,
+//! such as `order.total`. Only these paths are read, in one pass over the JSON text.
 //!
 //! So the rest of the data (a huge number, very deep nesting) cannot hide a value from a filter,
 //! and no memory is allocated for it.
@@ -20,23 +20,26 @@ use crate::filter::{Filter, Scope};
 /// accepted event has any.
 const LEVELS_MAX: usize = 128;
 
-/// The places that a set of filters looks at, sorted and without duplicates.
+/// The path index of a value that a later member of the same name has replaced.
+const REPLACED: usize = usize::MAX;
+
+/// The property paths that a set of filters looks at, sorted and without duplicates.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Places {
-    /// Places in the data. The names of a path are joined by dots, so `a.b` stands both for the
+    /// Paths in the data. The names of a path are joined by dots, so `a.b` stands both for the
     /// member `b` of `a` and for the member `a.b`.
     data: Box<[Box<str>]>,
     /// Names of message attributes.
     message: Box<[Box<str>]>,
 }
 
-/// A value, and the index of its place.
+/// The index of a path, and a value at that path. Arrays give a path several values.
 pub(super) type Found<'e> = (usize, Leaf<'e>);
 
-/// The values at [`Places`] in one event, in the order of the places.
+/// The values that one event has at [`Places`], in the order of the paths.
 #[derive(Clone, Debug)]
 pub struct Values<'e> {
-    places: &'e Places,
+    paths: &'e Places,
     /// The values in the data, or why there are none.
     data: Result<Vec<Found<'e>>, &'static str>,
     message: Vec<Found<'e>>,
@@ -44,48 +47,55 @@ pub struct Values<'e> {
 }
 
 impl Places {
-    /// The places that `filters` look at.
+    /// The paths that `filters` look at.
     pub fn of<'f>(filters: impl IntoIterator<Item = &'f Filter>) -> Self {
         Self::default().and(filters)
     }
 
-    /// These places, and those that `filters` look at.
+    /// These paths, and those that `filters` look at.
     #[must_use]
     pub fn and<'f>(&self, filters: impl IntoIterator<Item = &'f Filter>) -> Self {
-        let mut data = Vec::from_iter(self.data.iter().map(|place| &**place));
-        let mut message = Vec::from_iter(self.message.iter().map(|place| &**place));
+        let mut data = Vec::from_iter(self.data.iter().map(|path| &**path));
+        let mut message = Vec::from_iter(self.message.iter().map(|path| &**path));
+
         for filter in filters {
-            for (scope, places) in [(Scope::Data, &mut data), (Scope::Message, &mut message)] {
+            for (scope, paths) in [(Scope::Data, &mut data), (Scope::Message, &mut message)] {
                 if let Some(policy) = filter.policy(scope) {
-                    policy.each_test(&mut |test| places.push(&*test.place));
+                    policy.each_test(&mut |test| paths.push(&*test.place));
                 }
             }
         }
+
         Self {
-            data: once_each(data),
-            message: once_each(message),
+            data: sorted_unique(data),
+            message: sorted_unique(message),
         }
     }
 
-    /// Reads the values at these places in `event`.
+    /// Reads the values at these paths in `event`.
     #[must_use]
     pub fn read<'e>(&'e self, event: &'e Event) -> Values<'e> {
+        // Neither the data nor the message attributes are parsed if no filter looks at them.
+        let data = if self.data.is_empty() {
+            Ok(Vec::new())
+        } else {
+            read_data(&self.data, event)
+        };
+        let message = if self.message.is_empty() {
+            Vec::new()
+        } else {
+            message::read(&self.message, event)
+        };
+
         Values {
-            places: self,
+            paths: self,
+            data,
+            message,
             event,
-            // The data is not parsed if no filter looks at it.
-            data: match self.data.is_empty() {
-                true => Ok(Vec::new()),
-                false => read_data(&self.data, event),
-            },
-            message: match self.message.is_empty() {
-                true => Vec::new(),
-                false => message::read(&self.message, event),
-            },
         }
     }
 
-    /// The steps of [`Places::read`], to be charged before it is called.
+    /// The cost of [`Places::read`] in steps of a filter's budget, to be charged before the call.
     #[must_use]
     pub fn read_steps(&self, event: &Event) -> usize {
         if self.data.is_empty() {
@@ -102,29 +112,31 @@ impl Places {
     }
 }
 
-fn once_each(mut places: Vec<&str>) -> Box<[Box<str>]> {
-    places.sort_unstable();
-    places.dedup();
-    places.into_iter().map(Into::into).collect()
+fn sorted_unique(mut paths: Vec<&str>) -> Box<[Box<str>]> {
+    paths.sort_unstable();
+    paths.dedup();
+    paths.into_iter().map(Into::into).collect()
 }
 
-fn read_data<'e>(places: &'e [Box<str>], event: &'e Event) -> Result<Vec<Found<'e>>, &'static str> {
+/// The values at `paths` in an event's data, ordered by path, or why the data cannot be read.
+fn read_data<'e>(paths: &'e [Box<str>], event: &'e Event) -> Result<Vec<Found<'e>>, &'static str> {
     let mut reader = Reader {
-        places,
+        paths,
         text: Text::new(json_of(event)?),
-        found: Vec::new(),
+        values: Vec::new(),
     };
     reader
-        .document()
+        .read_document()
         .ok_or("the data is JSON, but not an object")?;
-    let mut found = reader.found;
-    found.retain(|(place, _)| *place < places.len());
-    found.sort_by_key(|(place, _)| *place);
-    Ok(found)
+
+    let mut values = reader.values;
+    values.retain(|(path_index, _)| *path_index != REPLACED);
+    values.sort_by_key(|(path_index, _)| *path_index);
+    Ok(values)
 }
 
 impl<'e> Values<'e> {
-    /// Why the data could not be read, if it could not. No filter on data takes such an event.
+    /// Why the data could not be read, if it could not. No filter on data matches such an event.
     #[must_use]
     pub fn unread(&self) -> Option<&'static str> {
         self.data.as_ref().err().copied()
@@ -135,29 +147,32 @@ impl<'e> Values<'e> {
         !self.message.is_empty() || !self.event.message_attributes().is_empty()
     }
 
-    fn found(&self, scope: Scope) -> &[Found<'e>] {
+    fn of_scope(&self, scope: Scope) -> &[Found<'e>] {
         match scope {
             Scope::Message => &self.message,
             Scope::Attributes | Scope::Data => self.data.as_deref().unwrap_or_default(),
         }
     }
 
-    /// All values at places that the filters named in a scope, with their places.
+    /// All values that were read in a scope, each with its path.
     pub(super) fn all(&self, scope: Scope) -> impl Iterator<Item = (&str, &Leaf<'e>)> {
-        let places = self.places.of_scope(scope);
-        let found = self.found(scope).iter();
-        found.map(|(place, leaf)| (&*places[*place], leaf))
+        let paths = self.paths.of_scope(scope);
+        let values = self.of_scope(scope).iter();
+        values.map(|(path_index, leaf)| (&*paths[*path_index], leaf))
     }
 
-    /// The values at a place that the filters named in a scope.
-    pub(super) fn at(&self, scope: Scope, place: &str) -> &[Found<'e>] {
-        let places = self.places.of_scope(scope);
-        let known = places.binary_search_by(|own| (**own).cmp(place));
-        let index = known.expect("values are read for the filters that are asked");
-        let found = self.found(scope);
-        let from = found.partition_point(|(place, _)| *place < index);
-        let count = found[from..].partition_point(|(place, _)| *place == index);
-        &found[from..from + count]
+    /// The values at one path, which must be among those that were read in the scope.
+    pub(super) fn at(&self, scope: Scope, path: &str) -> &[Found<'e>] {
+        let paths = self.paths.of_scope(scope);
+        let path_index = paths
+            .binary_search_by(|candidate| (**candidate).cmp(path))
+            .expect("values are read for the filters that are asked");
+
+        // The values are sorted by path, so those of one path are adjacent.
+        let values = self.of_scope(scope);
+        let start = values.partition_point(|(index, _)| *index < path_index);
+        let count = values[start..].partition_point(|(index, _)| *index == path_index);
+        &values[start..start + count]
     }
 }
 
@@ -174,8 +189,10 @@ fn json_of(event: &Event) -> Result<&[u8], &'static str> {
             // It came in base64, so it has not been validated yet.
             let json = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
             let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(json).is_ok();
-            let wrong = "the content type is JSON, but the data is not well-formed";
-            is_json.then_some(json).ok_or(wrong)
+            if !is_json {
+                return Err("the content type is JSON, but the data is not well-formed");
+            }
+            Ok(json)
         }
         Data::None => Err("the event has no data"),
         Data::Text(_) | Data::Binary(_) => {
@@ -184,79 +201,91 @@ fn json_of(event: &Event) -> Result<&[u8], &'static str> {
     }
 }
 
-/// Reads data.
+/// Walks well-formed JSON text, collects the values at `paths`, and skips everything else. Its
+/// `read_` methods return `None` if the text is not as expected.
 struct Reader<'e> {
-    places: &'e [Box<str>],
+    /// Sorted, so the paths that lead through one object are adjacent.
+    paths: &'e [Box<str>],
     text: Text<'e>,
-    /// Values with their places. A value that a later member of the same name replaced has the
-    /// place [`usize::MAX`].
-    found: Vec<(usize, Leaf<'e>)>,
+    /// The values so far, in the order of the text. Some may have the path index [`REPLACED`].
+    values: Vec<Found<'e>>,
 }
 
-/// The places to look for at one JSON value and below it.
+/// The paths that end at one JSON value or lead through it, as indexes of [`Reader::paths`].
 #[derive(Clone, Debug)]
-struct Wanted {
-    /// The value itself stands at this place.
-    place: Option<usize>,
-    /// Places below: all that begin with the names so far.
+struct Selection {
+    /// The path that ends at the value, if there is one.
+    exact: Option<usize>,
+    /// The paths that continue below the value. All begin with the value's own path and a dot.
     below: Range<usize>,
-    /// Length of those names, with the dot behind them.
-    used: usize,
+    /// The length of that common prefix in bytes.
+    prefix_len: usize,
 }
+
+/// The members of one object that were read, each with the range of [`Reader::values`] that it
+/// added. The key is taken from the member's [`Selection`], which identifies its name.
+type SeenMembers = BTreeMap<(usize, Option<usize>, usize), Range<usize>>;
 
 impl<'e> Reader<'e> {
-    /// Reads the whole text; nothing when it is no object.
-    fn document(&mut self) -> Option<()> {
+    /// Reads the whole text, which must be an object.
+    fn read_document(&mut self) -> Option<()> {
         if self.text.peek()? != b'{' {
             return None;
         }
-        let all = Wanted {
-            place: None,
-            below: 0..self.places.len(),
-            used: 0,
+
+        let all_paths = Selection {
+            exact: None,
+            below: 0..self.paths.len(),
+            prefix_len: 0,
         };
-        self.value(&all, 0)
+        self.read_value(&all_paths, 0)
     }
 
-    fn value(&mut self, wanted: &Wanted, level: usize) -> Option<()> {
+    /// Reads the next value, which is inside `level` objects and arrays.
+    fn read_value(&mut self, selection: &Selection, level: usize) -> Option<()> {
         match self.text.peek()? {
             b'{' | b'[' if level == LEVELS_MAX => self.text.skip(),
-            b'{' if wanted.below.is_empty() => self.text.skip(),
-            b'{' => self.object(wanted, level + 1),
-            b'[' => self.array(wanted, level + 1),
-            _ => self.scalar(wanted.place),
+            b'{' if selection.below.is_empty() => self.text.skip(),
+            b'{' => self.read_object(selection, level + 1),
+            b'[' => self.read_array(selection, level + 1),
+            _ => self.read_scalar(selection.exact),
         }
     }
 
-    fn scalar(&mut self, place: Option<usize>) -> Option<()> {
-        let Some(place) = place else {
+    /// Collects a string, number, boolean or null if a path ends at it, and otherwise skips it.
+    fn read_scalar(&mut self, path_index: Option<usize>) -> Option<()> {
+        let Some(path_index) = path_index else {
             return self.text.skip();
         };
+
         let leaf = match self.text.string() {
             Some(string) => Leaf::Text(string.read()?),
             None => Leaf::from_json(self.text.word()?)?,
         };
-        self.found.push((place, leaf));
+        self.values.push((path_index, leaf));
         Some(())
     }
 
-    fn array(&mut self, wanted: &Wanted, level: usize) -> Option<()> {
+    /// Reads an array. Each element has the path of the array itself.
+    fn read_array(&mut self, selection: &Selection, level: usize) -> Option<()> {
         self.text.take(b'[')?;
         while self.text.take(b']').is_none() {
-            self.value(wanted, level)?;
+            self.read_value(selection, level)?;
             let _ = self.text.take(b',');
         }
         Some(())
     }
 
-    fn object(&mut self, wanted: &Wanted, level: usize) -> Option<()> {
-        let mut seen = BTreeMap::new();
+    /// Reads the members of an object that a path names, and skips the others.
+    fn read_object(&mut self, selection: &Selection, level: usize) -> Option<()> {
+        let mut seen = SeenMembers::new();
         self.text.take(b'{')?;
         while self.text.take(b'}').is_none() {
             let name = self.text.string()?.read();
             self.text.take(b':')?;
-            match name.and_then(|name| self.wanted_of(wanted, &name)) {
-                Some(member) => self.member(&member, level, &mut seen)?,
+
+            match name.and_then(|name| self.select_member(selection, &name)) {
+                Some(member) => self.read_member(&member, level, &mut seen)?,
                 None => self.text.skip()?,
             }
             let _ = self.text.take(b',');
@@ -264,56 +293,69 @@ impl<'e> Reader<'e> {
         Some(())
     }
 
-    /// Reads a member that is looked for. Of several of one name the last counts, as for most
+    /// Reads the value of a member. Of several members with one name the last counts, as for most
     /// readers of JSON.
-    fn member(
+    fn read_member(
         &mut self,
-        member: &Wanted,
+        member: &Selection,
         level: usize,
-        seen: &mut BTreeMap<(usize, Option<usize>, usize), Range<usize>>,
+        seen: &mut SeenMembers,
     ) -> Option<()> {
-        let from = self.found.len();
-        self.value(member, level)?;
-        let found = from..self.found.len();
-        if let Some(before) = seen.insert((member.used, member.place, member.below.start), found) {
-            self.found[before]
-                .iter_mut()
-                .for_each(|(place, _)| *place = usize::MAX);
+        let start = self.values.len();
+        self.read_value(member, level)?;
+        let added = start..self.values.len();
+
+        // Replaced values are only marked: removing them would shift the ranges in `seen`.
+        let name_key = (member.prefix_len, member.exact, member.below.start);
+        if let Some(replaced) = seen.insert(name_key, added) {
+            for (path_index, _) in &mut self.values[replaced] {
+                *path_index = REPLACED;
+            }
         }
         Some(())
     }
 
-    /// The part of `wanted` that is inside the member `name` of an object.
-    fn wanted_of(&self, wanted: &Wanted, name: &str) -> Option<Wanted> {
-        let (places, used) = (&self.places[wanted.below.clone()], wanted.used);
-        let place = places.binary_search_by(|place| rest(place, used).cmp(name.as_bytes()));
-        let first =
-            places.partition_point(|place| with_dot(rest(place, used), name) == Ordering::Less);
-        let count = places[first..].partition_point(|place| {
-            let below = rest(place, used).strip_prefix(name.as_bytes());
-            below.is_some_and(|below| below.first() == Some(&b'.'))
+    /// Narrows the selection of an object to its member `name`; `None` if no path needs the member.
+    fn select_member(&self, object: &Selection, name: &str) -> Option<Selection> {
+        let paths = &self.paths[object.below.clone()];
+        let prefix_len = object.prefix_len;
+
+        // After the object's prefix, a path that ends at the member is exactly `name`.
+        let exact = paths.binary_search_by(|path| suffix(path, prefix_len).cmp(name.as_bytes()));
+
+        // The paths that lead through the member continue with `name` and a dot.
+        let first_below = paths.partition_point(|path| {
+            compare_with_dotted(suffix(path, prefix_len), name) == Ordering::Less
         });
-        let start = wanted.below.start;
-        let wanted = Wanted {
-            place: place.ok().map(|at| start + at),
-            below: start + first..start + first + count,
-            used: wanted.used + name.len() + 1,
-        };
-        (wanted.place.is_some() || count > 0).then_some(wanted)
+        let below_count = paths[first_below..].partition_point(|path| {
+            let after_name = suffix(path, prefix_len).strip_prefix(name.as_bytes());
+            after_name.is_some_and(|rest| rest.first() == Some(&b'.'))
+        });
+        if exact.is_err() && below_count == 0 {
+            return None;
+        }
+
+        // The searches gave indexes among the object's paths, not among all paths.
+        let offset = object.below.start;
+        Some(Selection {
+            exact: exact.ok().map(|index| offset + index),
+            below: offset + first_below..offset + first_below + below_count,
+            prefix_len: prefix_len + name.len() + 1,
+        })
     }
 }
 
-/// The rest of a place after its first `used` bytes, which are the path so far.
-fn rest(place: &str, used: usize) -> &[u8] {
-    &place.as_bytes()[used..]
+/// The rest of a path after its first `prefix_len` bytes.
+fn suffix(path: &str, prefix_len: usize) -> &[u8] {
+    &path.as_bytes()[prefix_len..]
 }
 
-/// Compares `rest` with `name` followed by a dot.
-fn with_dot(rest: &[u8], name: &str) -> Ordering {
-    let length = rest.len().min(name.len());
-    let begins = rest[..length].cmp(&name.as_bytes()[..length]);
-    begins.then_with(|| match rest.get(name.len()..) {
+/// Compares `path` with `name` followed by a dot, without building that text.
+fn compare_with_dotted(path: &[u8], name: &str) -> Ordering {
+    let common_len = path.len().min(name.len());
+    let common_order = path[..common_len].cmp(&name.as_bytes()[..common_len]);
+    common_order.then_with(|| match path.get(name.len()..) {
         None => Ordering::Less,
-        Some(behind) => behind.cmp(b"."),
+        Some(after_name) => after_name.cmp(b"."),
     })
 }

@@ -16,99 +16,116 @@ impl Queue {
         config.max_entries.or(config.max_bytes).is_some()
     }
 
-    /// Whether it rejects publishes when it is full, which ties it to its topics.
+    /// Whether it rejects publishes when it is full. It must then be in the group of its topics.
     #[must_use]
     pub fn is_limited(&self) -> bool {
         self.settings.config.overflow == Overflow::Refuse && self.is_bounded()
     }
 }
 
-/// The transitive closure of `next`, including `start`.
-fn closure(start: Movable, next: impl Fn(&Movable) -> Vec<Movable>) -> BTreeSet<Movable> {
-    let (mut all, mut open) = (BTreeSet::from([start.clone()]), vec![start]);
-    while let Some(resource) = open.pop() {
-        open.extend(
-            next(&resource)
-                .into_iter()
-                .filter(|it| all.insert(it.clone())),
-        );
+/// `start`, and all resources that can be reached from it by applying `neighbours` repeatedly.
+fn transitive_closure(
+    start: Movable,
+    neighbours: impl Fn(&Movable) -> Vec<Movable>,
+) -> BTreeSet<Movable> {
+    let mut reached = BTreeSet::from([start.clone()]);
+    let mut to_visit = vec![start];
+    while let Some(resource) = to_visit.pop() {
+        for neighbour in neighbours(&resource) {
+            if reached.insert(neighbour.clone()) {
+                to_visit.push(neighbour);
+            }
+        }
     }
-    all
+    reached
 }
 
 impl Catalog {
     /// The queues that the subscriptions of a topic lead to, also through other topics.
     #[must_use]
     pub fn reachable(&self, topic: &Name) -> Vec<&Arc<Queue>> {
-        let (mut queues, mut seen) = (Vec::new(), BTreeSet::new());
-        let mut next: Vec<_> = self.topics.get(topic).into_iter().collect();
-        while let Some(route) = next.pop() {
+        let mut queues = Vec::new();
+        let mut seen_topics = BTreeSet::new();
+        let mut to_visit: Vec<_> = self.topics.get(topic).into_iter().collect();
+
+        while let Some(route) = to_visit.pop() {
             let subscriptions = route.subscriptions.values();
-            for to in subscriptions.flat_map(|it| it.destinations_in_use()) {
-                match to {
+            for destination in
+                subscriptions.flat_map(|subscription| subscription.destinations_in_use())
+            {
+                match destination {
                     DestinationRef::Queue(name) => queues.extend(self.queues.get(name)),
-                    DestinationRef::Topic(name) if seen.insert(name) => {
-                        next.extend(self.topics.get(name));
+                    DestinationRef::Topic(name) => {
+                        if seen_topics.insert(name) {
+                            to_visit.extend(self.topics.get(name));
+                        }
                     }
-                    DestinationRef::Topic(_) => {}
                 }
             }
         }
         queues
     }
 
-    /// The resources that must share a group with this one, or a transaction or a queue's limit
-    /// would not work. A transaction may name any topic or queue of its account.
+    /// The other resources that must share a group with this one, or a queue's limit or a
+    /// transaction would not work. These are the direct constraints: [`Self::tied`] follows them.
     #[must_use]
     pub fn ties(&self, resource: &Movable) -> Vec<Movable> {
-        let name = resource.name();
-        let mut ties = match resource {
+        // A queue can reject a publish only in the group that accepts the publish. So it belongs
+        // with every topic that leads to it, directly or through other topics.
+        let mut colocated = match resource {
             Movable::Partition(..) => return Vec::new(),
-            Movable::Topic(_) => self
+            Movable::Topic(name) => self
                 .reachable(name)
                 .into_iter()
-                .filter(|it| it.is_limited())
-                .map(|it| Movable::Queue(it.name.clone()))
+                .filter(|queue| queue.is_limited())
+                .map(|queue| Movable::Queue(queue.name.clone()))
                 .collect(),
-            Movable::Queue(_) if self.queues.get(name).is_some_and(|it| it.is_limited()) => {
-                Vec::from_iter(closure(resource.clone(), |it| self.feeders(it)))
+            Movable::Queue(name)
+                if self
+                    .queues
+                    .get(name)
+                    .is_some_and(|queue| queue.is_limited()) =>
+            {
+                let upstream =
+                    transitive_closure(resource.clone(), |reached| self.feeders(reached));
+                Vec::from_iter(upstream)
             }
             Movable::Queue(_) => Vec::new(),
         };
-        // Tying everything to the account's first transaction queue avoids quadratic work.
-        match self
-            .transaction_queues(name)
-            .next()
-            .map(|it| Movable::Queue(it.name.clone()))
-        {
-            Some(first) if first == *resource => {
-                let is_own = |it: &&Name| it.account() == name.account();
-                ties.extend(
-                    self.topics
-                        .keys()
-                        .filter(is_own)
-                        .cloned()
-                        .map(Movable::Topic),
-                );
-                ties.extend(
-                    self.queues
-                        .keys()
-                        .filter(is_own)
-                        .cloned()
-                        .map(Movable::Queue),
-                );
-            }
-            first => ties.extend(first),
-        }
-        ties.retain(|it| it != resource);
-        ties
+
+        colocated.extend(self.colocated_for_transactions(resource));
+        colocated.retain(|other| other != resource);
+        colocated
     }
 
-    /// The resource and those connected to it by [`Self::ties`] or dead-letter settings.
+    /// A transaction may name any topic or queue of its account, so an account with a transaction
+    /// queue lives in one group. To avoid quadratic work, its first transaction queue is the hub:
+    /// this returns all resources of the account for the hub, and only the hub for any other.
+    fn colocated_for_transactions(&self, resource: &Movable) -> Vec<Movable> {
+        let name = resource.name();
+        let Some(first_queue) = self.transaction_queues(name).next() else {
+            return Vec::new();
+        };
+        let hub = Movable::Queue(first_queue.name.clone());
+        if hub != *resource {
+            return vec![hub];
+        }
+
+        let is_in_account = |other: &&Name| other.account() == name.account();
+        let topics = self.topics.keys().filter(is_in_account).cloned();
+        let queues = self.queues.keys().filter(is_in_account).cloned();
+        topics
+            .map(Movable::Topic)
+            .chain(queues.map(Movable::Queue))
+            .collect()
+    }
+
+    /// The resource, and all that must be in its group: those connected to it, in any number of
+    /// steps, by [`Self::ties`] or by dead-letter settings.
     #[must_use]
     pub fn tied(&self, resource: Movable) -> BTreeSet<Movable> {
-        closure(resource, |it| {
-            [self.ties(it), self.dead_letter_links(it)].concat()
+        transitive_closure(resource, |reached| {
+            [self.ties(reached), self.dead_letter_neighbours(reached)].concat()
         })
     }
 
@@ -120,89 +137,89 @@ impl Catalog {
         resource: Movable,
         is_idle: impl Fn(&Name, &Name) -> bool,
     ) -> BTreeSet<Movable> {
-        let group = |it: &Movable| it.place(self).ok().map(|(group, _)| group);
-        let home = group(&resource);
-        closure(resource, |it| {
-            let mut next = [
-                self.feeders(it),
-                self.destinations(it),
-                self.dead_letter_links(it),
+        let group_of = |movable: &Movable| movable.place(self).ok().map(|(group, _)| group);
+        let home_group = group_of(&resource);
+
+        transitive_closure(resource, |reached| {
+            let mut neighbours = [
+                self.feeders(reached),
+                self.destinations(reached),
+                self.dead_letter_neighbours(reached),
             ]
             .concat();
-            next.retain(|other| match (it, other) {
-                _ if group(other) != home => false,
+
+            neighbours.retain(|neighbour| group_of(neighbour) == home_group);
+            neighbours.retain(|neighbour| match (reached, neighbour) {
                 (Movable::Topic(topic), Movable::Queue(queue))
                 | (Movable::Queue(queue), Movable::Topic(topic)) => !is_idle(topic, queue),
                 _ => true,
             });
-            next
+            neighbours
         })
     }
 
-    /// The topics with a subscription that leads to the resource.
+    /// The topics with a subscription that leads directly to the resource.
     #[must_use]
     pub fn feeders(&self, resource: &Movable) -> Vec<Movable> {
         match resource {
-            Movable::Topic(name) => self
-                .uses
-                .leading_to(name)
-                .cloned()
-                .map(Movable::Topic)
-                .collect(),
-            Movable::Queue(name) => self
-                .uses
-                .keepers_of(name)
-                .chain(self.uses.visitors_of(name))
-                .cloned()
-                .map(Movable::Topic)
-                .collect(),
+            Movable::Topic(name) => {
+                let topics = self.uses.leading_to(name);
+                topics.cloned().map(Movable::Topic).collect()
+            }
+            Movable::Queue(name) => {
+                let topics = self
+                    .uses
+                    .keepers_of(name)
+                    .chain(self.uses.visitors_of(name));
+                topics.cloned().map(Movable::Topic).collect()
+            }
             Movable::Partition(..) => Vec::new(),
         }
     }
 
+    /// The destinations and dead-letter queues of a topic's subscriptions. Other resources have
+    /// none.
     fn destinations(&self, resource: &Movable) -> Vec<Movable> {
-        let Movable::Topic(name) = resource else {
+        let Movable::Topic(topic) = resource else {
             return Vec::new();
         };
-        let configs = self
-            .topics
-            .get(name)
-            .into_iter()
-            .flat_map(|it| it.subscriptions.values())
-            .map(|it| &it.settings.config);
-        let destinations = configs.flat_map(|it| {
-            it.to
-                .iter()
-                .map(|(_, to)| to)
-                .chain(it.dead_letter().map(DestinationRef::Queue))
-        });
+        let Some(route) = self.topics.get(topic) else {
+            return Vec::new();
+        };
+
+        let mut destinations = Vec::new();
+        for subscription in route.subscriptions.values() {
+            let config = &subscription.settings.config;
+            for (_, destination) in config.to.iter() {
+                destinations.push(match destination {
+                    DestinationRef::Queue(name) => Movable::Queue(name.clone()),
+                    DestinationRef::Topic(name) => Movable::Topic(name.clone()),
+                });
+            }
+            destinations.extend(config.dead_letter().cloned().map(Movable::Queue));
+        }
         destinations
-            .map(|to| match to {
-                DestinationRef::Queue(name) => Movable::Queue(name.clone()),
-                DestinationRef::Topic(name) => Movable::Topic(name.clone()),
-            })
-            .collect()
     }
 
-    /// The resource and the queues that dead-letter settings connect with it.
+    /// The resource and the queues that dead-letter settings connect with it, in any number of
+    /// steps and in either direction.
     #[must_use]
     pub fn family(&self, resource: Movable) -> BTreeSet<Movable> {
-        closure(resource, |it| self.dead_letter_links(it))
+        transitive_closure(resource, |reached| self.dead_letter_neighbours(reached))
     }
 
-    fn dead_letter_links(&self, resource: &Movable) -> Vec<Movable> {
+    /// The queues that send their dead letters to a queue, and its own dead-letter queue.
+    fn dead_letter_neighbours(&self, resource: &Movable) -> Vec<Movable> {
         let Movable::Queue(name) = resource else {
             return Vec::new();
         };
-        let rule = self
+
+        let sources = self.uses.sources_of(name);
+        let target = self
             .queues
             .get(name)
-            .and_then(|it| it.settings.config.dead_letter.as_ref());
-        self.uses
-            .sources_of(name)
-            .chain(rule.map(|it| &it.queue))
-            .cloned()
-            .map(Movable::Queue)
-            .collect()
+            .and_then(|queue| queue.settings.config.dead_letter.as_ref())
+            .map(|rule| &rule.queue);
+        sources.chain(target).cloned().map(Movable::Queue).collect()
     }
 }

@@ -13,7 +13,7 @@ impl Catalog {
     #[must_use]
     pub fn has_timers(&self, plugin: &PluginBinding) -> bool {
         let version = self.plugin(&plugin.name, &plugin.version);
-        version.is_some_and(|it| it.description.has_timers())
+        version.is_some_and(|version| version.description.has_timers())
     }
 
     /// The versions of a subscription. It stores none before format 5, or while its only version
@@ -35,23 +35,29 @@ impl Catalog {
         Cow::Owned(self.topic_with_versions(topic).versions)
     }
 
-    /// A subscription that has stored no versions, with those of its history.
+    /// A copy of a subscription that has stored no versions, with versions derived from its history.
     #[must_use]
     pub fn with_versions(&self, subscription: &Subscription) -> Subscription {
-        let (mut own, config) = (subscription.clone(), &subscription.settings.config);
-        let present = (config.routing(), config.canary.as_ref());
-        own.versions = Versions::derive(&mut own.deployments, present, &|it| self.has_timers(it));
-        own
+        let config = &subscription.settings.config;
+        let current = (config.routing(), config.canary.as_ref());
+        let has_timers = |plugin: &PluginBinding| self.has_timers(plugin);
+
+        let mut copy = subscription.clone();
+        copy.versions = Versions::derive(&mut copy.deployments, current, &has_timers);
+        copy
     }
 
     /// As [`Self::with_versions`], for a topic's admission.
     #[must_use]
     pub fn topic_with_versions(&self, topic: &Topic) -> Topic {
-        let (mut own, config) = (topic.clone(), &topic.settings.config);
-        let present = (config.routing(), config.admission_canary.as_ref());
-        own.deployments = topic.history().into_owned();
-        own.versions = Versions::derive(&mut own.deployments, present, &|_| false);
-        own
+        let config = &topic.settings.config;
+        let current = (config.routing(), config.admission_canary.as_ref());
+
+        // An admission has no timers.
+        let mut copy = topic.clone();
+        copy.deployments = topic.history().into_owned();
+        copy.versions = Versions::derive(&mut copy.deployments, current, &|_| false);
+        copy
     }
 }
 
@@ -70,24 +76,33 @@ impl Topic {
 impl Subscription {
     /// The plugins of all versions that can run, possibly with duplicates.
     pub fn plugins_in_use(&self) -> impl Iterator<Item = &PluginBinding> {
-        let held = self.versions.held().flat_map(|it| it.routing.stages.iter());
-        let other = self
+        let held_for_timers = self
+            .versions
+            .held()
+            .flat_map(|version| version.routing.stages.iter());
+        let other_side = self
             .other_rules()
             .into_iter()
             .flat_map(|rules| rules.version.stages.iter());
-        self.settings.config.all_plugins().chain(held).chain(other)
+        self.settings
+            .config
+            .all_plugins()
+            .chain(held_for_timers)
+            .chain(other_side)
     }
 
     /// The destinations of all versions that can run, possibly with duplicates.
     pub fn destinations_in_use(&self) -> impl Iterator<Item = DestinationRef<'_>> {
-        let held = self.versions.held().flat_map(|it| &it.routing.to);
-        let held = held.flat_map(Destinations::iter).map(|(_, to)| to);
-        let other = self.other_rules().into_iter().flat_map(Rules::destinations);
-        self.settings
-            .config
-            .all_destinations()
-            .chain(held)
-            .chain(other)
+        let held_for_timers = self
+            .versions
+            .held()
+            .flat_map(|version| &version.routing.to)
+            .flat_map(Destinations::iter)
+            .map(|(_, destination)| destination);
+        let other_side = self.other_rules().into_iter().flat_map(Rules::destinations);
+
+        let configured = self.settings.config.all_destinations();
+        configured.chain(held_for_timers).chain(other_side)
     }
 
     fn other_rules(&self) -> Option<&Rules> {

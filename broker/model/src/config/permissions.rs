@@ -36,11 +36,15 @@ impl Permissions {
     #[must_use]
     pub fn new(description: &Description, wishes: Option<Wishes>) -> Self {
         let destinations = description.destinations.iter();
-        let (attributes, data) = wishes.map(|it| (it.attributes, it.data)).unzip();
+        let (attributes, data) = wishes
+            .map(|wishes| (wishes.attributes, wishes.data))
+            .unzip();
         Self {
             world: description.world,
             imports: description.imports.clone(),
-            destinations: destinations.map(|one| one.name.clone()).collect(),
+            destinations: destinations
+                .map(|destination| destination.name.clone())
+                .collect(),
             attributes,
             data,
             migrates: description.migrates,
@@ -52,11 +56,12 @@ impl Permissions {
     /// The combined permissions of two stages of a pipeline.
     #[must_use]
     pub fn union(mut self, other: Self) -> Self {
-        let is_free = |it: &Self| it.world != World::Filter && it.destinations.is_empty();
-        match is_free(&self) || is_free(&other) {
-            true => self.destinations.clear(),
-            false => merge(&mut self.destinations, other.destinations),
+        if self.may_name_any_destination() || other.may_name_any_destination() {
+            self.destinations.clear();
+        } else {
+            merge(&mut self.destinations, other.destinations);
         }
+
         self.world = self.world.max(other.world);
         merge(&mut self.imports, other.imports);
         if let Some(attributes) = other.attributes {
@@ -67,48 +72,71 @@ impl Permissions {
         self
     }
 
+    /// Whether it routes events, and its configuration decides where to.
+    fn may_name_any_destination(&self) -> bool {
+        self.world != World::Filter && self.destinations.is_empty()
+    }
+
     /// Sets `added` to the permissions that `present` lacks.
     #[must_use]
     pub fn compared_with(mut self, present: &Self) -> Self {
-        let interface = |name: &str| name.split('@').next().unwrap_or(name).to_owned();
-        let interfaces = |all: &[String]| all.iter().map(|name| interface(name)).collect();
-        let (own, others): (Vec<String>, Vec<String>) =
-            (interfaces(&self.imports), interfaces(&present.imports));
         let mut added = Vec::new();
         if self.world > present.world {
             added.push(format!("world:{}", self.world));
         }
-        add_missing(&mut added, "import", &own, &others);
-        match (
-            self.destinations.is_empty(),
-            present.destinations.is_empty(),
-        ) {
-            (true, false) => added.push("destination:*".to_owned()),
-            (false, false) => {
-                let (own, others) = (&self.destinations, &present.destinations);
-                add_missing(&mut added, "destination", own, others);
+
+        // Another version of the same interface is no new permission.
+        add_missing(
+            &mut added,
+            "import",
+            &self.interfaces(),
+            &present.interfaces(),
+        );
+
+        // An empty list allows every destination, so nothing can be added to it.
+        if !present.destinations.is_empty() {
+            if self.destinations.is_empty() {
+                added.push("destination:*".to_owned());
+            } else {
+                add_missing(
+                    &mut added,
+                    "destination",
+                    &self.destinations,
+                    &present.destinations,
+                );
             }
-            (_, true) => {}
         }
-        let (own, others) = (self.attributes.as_deref(), present.attributes.as_deref());
-        let (own, others) = (own.unwrap_or_default(), others.unwrap_or_default());
-        add_missing(&mut added, "attribute", own, others);
+
+        let attributes = self.attributes.as_deref().unwrap_or_default();
+        let present_attributes = present.attributes.as_deref().unwrap_or_default();
+        add_missing(&mut added, "attribute", attributes, present_attributes);
         if self.data == Some(true) && present.data != Some(true) {
             added.push("data".to_owned());
         }
+
         self.added = added;
         self
     }
+
+    /// The names of the imported interfaces, without their versions.
+    fn interfaces(&self) -> Vec<String> {
+        self.imports
+            .iter()
+            .map(|import| import.split('@').next().unwrap_or(import).to_owned())
+            .collect()
+    }
 }
 
-fn merge(own: &mut Vec<String>, mut others: Vec<String>) {
-    others.retain(|one| !own.contains(one));
-    own.append(&mut others);
+/// Appends those of `others` that `names` lacks.
+fn merge(names: &mut Vec<String>, mut others: Vec<String>) {
+    others.retain(|name| !names.contains(name));
+    names.append(&mut others);
 }
 
-fn add_missing(added: &mut Vec<String>, kind: &str, own: &[String], others: &[String]) {
-    let missing = own.iter().filter(|one| !others.contains(one));
-    added.extend(missing.map(|one| format!("{kind}:{one}")));
+/// Adds `kind:NAME` for each of `requested` that is not in `granted`.
+fn add_missing(added: &mut Vec<String>, kind: &str, requested: &[String], granted: &[String]) {
+    let missing = requested.iter().filter(|name| !granted.contains(name));
+    added.extend(missing.map(|name| format!("{kind}:{name}")));
 }
 
 #[cfg(test)]

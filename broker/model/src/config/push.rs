@@ -153,8 +153,8 @@ impl Push {
     /// Validates the configuration. Pointers are relative to the queue's configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let secrets = self.secrets.as_ref().map_or(0, Vec::len) as u64;
-        let checks = [
+        let secret_count = self.secrets.as_ref().map_or(0, Vec::len) as u64;
+        let ranges = [
             (
                 "/push/max_in_flight",
                 u64::from(self.max_in_flight),
@@ -173,26 +173,35 @@ impl Push {
                 1,
                 limit::PUSH_TIMEOUT_SECONDS_MAX.into(),
             ),
-            ("/push/secrets", secrets, 0, limit::PUSH_SECRETS_MAX as u64),
+            (
+                "/push/secrets",
+                secret_count,
+                0,
+                limit::PUSH_SECRETS_MAX as u64,
+            ),
         ];
-        let wrong = out_of_range(checks);
-        let url = (!is_endpoint(&self.url))
-            .then(|| Problem::new("/push/url", "invalid_url", NO_ENDPOINT));
-        let headers = self.headers.iter().flat_map(Headers::problems);
-        let all = wrong.chain(url).chain(self.no_headers()).chain(headers);
-        all.chain(self.ca_problem())
-            .chain(self.oauth_problems())
-            .chain(self.reject_statuses_problem())
-            .collect()
+        let mut problems: Vec<_> = out_of_range(ranges).collect();
+
+        if !is_endpoint(&self.url) {
+            problems.push(Problem::new("/push/url", "invalid_url", NO_ENDPOINT));
+        }
+        problems.extend(self.header_setting_problems());
+        problems.extend(self.headers.iter().flat_map(Headers::problems));
+        problems.extend(self.ca_problem());
+        problems.extend(self.oauth_problems());
+        problems.extend(self.reject_statuses_problem());
+        problems
     }
 
     fn reject_statuses_problem(&self) -> Option<Problem> {
-        let (statuses, most) = (&self.reject_statuses, limit::PUSH_REJECT_STATUSES_MAX);
-        if statuses.len() <= most && statuses.iter().all(|status| (300..600).contains(status)) {
+        let statuses = &self.reject_statuses;
+        let count_max = limit::PUSH_REJECT_STATUSES_MAX;
+        if statuses.len() <= count_max && statuses.iter().all(|status| (300..600).contains(status))
+        {
             return None;
         }
 
-        let detail = format!("must have at most {most} statuses, each from 300 to 599");
+        let detail = format!("must have at most {count_max} statuses, each from 300 to 599");
         Some(Problem::new(
             "/push/reject_statuses",
             "out_of_range",
@@ -201,33 +210,39 @@ impl Push {
     }
 
     fn ca_problem(&self) -> Option<Problem> {
-        let (bytes, most) = (self.ca.as_ref()?.len(), limit::PUSH_CA_BYTES_MAX);
-        if bytes > most {
-            let detail = format!("must have at most {most} bytes, got {bytes}");
+        let bytes = self.ca.as_ref()?.len();
+        let bytes_max = limit::PUSH_CA_BYTES_MAX;
+        if bytes > bytes_max {
+            let detail = format!("must have at most {bytes_max} bytes, got {bytes}");
             return Some(Problem::new("/push/ca", "out_of_range", detail));
         }
-        let detail = "a certificate authority requires an https:// URL";
-        (!self.url.starts_with("https://"))
-            .then(|| Problem::new("/push/ca", "invalid_value", detail))
+
+        if !self.url.starts_with("https://") {
+            let detail = "a certificate authority requires an https:// URL";
+            return Some(Problem::new("/push/ca", "invalid_value", detail));
+        }
+        None
     }
 
-    /// The problems of settings that are not valid as header values.
-    fn no_headers(&self) -> impl Iterator<Item = Problem> {
-        let texts = [
+    /// The problems of the settings that are sent as header values.
+    fn header_setting_problems(&self) -> Vec<Problem> {
+        let settings = [
             ("subscription_arn", &self.subscription_arn),
             ("content_type", &self.content_type),
         ];
-        let is_plain = |text: &String| {
-            let is_letter = |it: u8| it == b' ' || it.is_ascii_graphic();
-            (1..=limit::PUSH_URL_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_letter)
-        };
-        let wrong = texts
-            .into_iter()
-            .filter(move |(_, text)| text.as_ref().is_some_and(|text| !is_plain(text)));
-        wrong.map(|(field, _)| {
-            let detail = "must be a valid header value: ASCII on one line";
-            Problem::new(format!("/push/{field}"), "invalid_value", detail)
-        })
+
+        let mut problems = Vec::new();
+        for (field, value) in settings {
+            if value.as_ref().is_some_and(|text| !is_header_value(text)) {
+                let detail = "must be a valid header value: ASCII on one line";
+                problems.push(Problem::new(
+                    format!("/push/{field}"),
+                    "invalid_value",
+                    detail,
+                ));
+            }
+        }
+        problems
     }
 
     /// Identifies the server that gets the requests, by scheme, host, port and `ca`.
@@ -237,6 +252,7 @@ impl Push {
         let default_port = if scheme == "https" { ":443" } else { ":80" };
         let authority = authority.strip_suffix(default_port).unwrap_or(authority);
         let authority = authority.to_ascii_lowercase();
+
         let ca = self.ca.as_deref().unwrap_or_default();
         let ca: String = ca.split_whitespace().collect();
         digest::of(format!("{scheme} {authority} {ca}").as_bytes()).to_string()
@@ -295,13 +311,22 @@ impl Push {
             self.secrets = before.and_then(|before| before.secrets.clone());
         }
         self.secrets = self.secrets.filter(|secrets| !secrets.is_empty());
+
         if self.signing_key.is_none() {
             self.signing_key = before.and_then(|before| before.signing_key.clone());
         }
+
         self.inherit_client_secret(before);
         self.headers = self.merged_headers(before).only_for(&self.server());
         self
     }
+}
+
+fn is_header_value(text: &str) -> bool {
+    (1..=limit::PUSH_URL_BYTES_MAX).contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| byte == b' ' || byte.is_ascii_graphic())
 }
 
 /// The error message for an invalid endpoint URL.
@@ -310,31 +335,44 @@ pub(crate) const NO_ENDPOINT: &str =
 
 /// Whether a text is a valid endpoint URL: scheme, host, and optionally port, path and query.
 pub(crate) fn is_endpoint(url: &str) -> bool {
-    let rest = url
+    if url.len() > limit::PUSH_URL_BYTES_MAX {
+        return false;
+    }
+    let after_scheme = url
         .strip_prefix("https://")
         .or_else(|| url.strip_prefix("http://"));
-    let Some(rest) = rest.filter(|_| url.len() <= limit::PUSH_URL_BYTES_MAX) else {
+    let Some(rest) = after_scheme else {
         return false;
     };
-    let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let is_plain = |letter: u8| letter.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&letter);
-    is_authority(authority) && target.bytes().all(is_plain)
+
+    let (authority, path_and_query) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&byte);
+    is_authority(authority) && path_and_query.bytes().all(is_allowed)
 }
 
+/// Whether a text is a host, optionally with a port.
 fn is_authority(authority: &str) -> bool {
+    // A colon inside the brackets of an IPv6 address does not begin a port.
     let (host, port) = match authority.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
         _ => (authority, None),
     };
-    let has_port = port.is_none_or(|port| port.parse::<u16>().is_ok_and(|port| port > 0));
-    let address = host
+
+    let is_port_valid = port.is_none_or(|port| port.parse::<u16>().is_ok_and(|port| port > 0));
+    is_port_valid && is_host(host)
+}
+
+/// Whether a text is a host name, an IPv4 address, or an IPv6 address in brackets.
+fn is_host(host: &str) -> bool {
+    let in_brackets = host
         .strip_prefix('[')
-        .and_then(|host| host.strip_suffix(']'));
-    let is_name = |host: &str| {
-        let letters = host.bytes();
-        !host.is_empty() && { letters }.all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it))
-    };
-    has_port && address.map_or_else(|| is_name(host), |it| it.parse::<Ipv6Addr>().is_ok())
+        .and_then(|rest| rest.strip_suffix(']'));
+    if let Some(address) = in_brackets {
+        return address.parse::<Ipv6Addr>().is_ok();
+    }
+
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    !host.is_empty() && host.bytes().all(is_allowed)
 }
 
 /// A key that signs requests, in the text form of Standard Webhooks: `whsec_`, and 24 to 64 bytes
@@ -377,12 +415,10 @@ impl TryFrom<String> for Secret {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let is_sealed = text.starts_with(SEALED_MARK);
-        match decode(&text) {
-            Some(_) => Ok(Self(text)),
-            None if is_sealed => Ok(Self(text)),
-            None => Err("a secret must be `whsec_` followed by 24 to 64 random bytes in base64"),
+        if text.starts_with(SEALED_MARK) || decode(&text).is_some() {
+            return Ok(Self(text));
         }
+        Err("a secret must be `whsec_` followed by 24 to 64 random bytes in base64")
     }
 }
 
@@ -437,13 +473,10 @@ impl TryFrom<String> for SigningKey {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let is_key = text.len() <= SIGNING_KEY_MAX && STANDARD.decode(&text).is_ok();
-        match is_key {
-            true => Ok(Self(text)),
-            false => {
-                Err("a signing key must be one generated by the broker: encrypted bytes in base64")
-            }
+        if text.len() <= SIGNING_KEY_MAX && STANDARD.decode(&text).is_ok() {
+            return Ok(Self(text));
         }
+        Err("a signing key must be one generated by the broker: encrypted bytes in base64")
     }
 }
 

@@ -101,13 +101,17 @@ impl SubscriptionConfig {
     /// Whether the consumer has yet to confirm the subscription.
     #[must_use]
     pub fn is_pending(&self) -> bool {
-        self.notification.as_ref().is_some_and(|it| it.pending)
+        self.notification
+            .as_ref()
+            .is_some_and(|notification| notification.pending)
     }
 
     /// Whether the queues that the subscription leads to may be missing.
     #[must_use]
     pub fn is_loose(&self) -> bool {
-        self.notification.as_ref().is_some_and(|it| it.loose)
+        self.notification
+            .as_ref()
+            .is_some_and(|notification| notification.loose)
     }
 
     /// The queue for events that arrive while the subscription's queue is missing.
@@ -126,22 +130,27 @@ impl SubscriptionConfig {
             .unwrap_or_default();
         problems.extend(self.to.problem(""));
         problems.extend(self.fields().problem(false));
+
         let plugins = self.located_plugins();
         problems.extend(plugins.filter_map(|(pointer, plugin)| plugin.problem(&pointer)));
-        if let Some(fuel) = self
-            .fuel_per_second
-            .filter(|it| *it < limit::FUEL_PER_SECOND_MIN)
+        if let Some(fuel) = self.fuel_per_second
+            && fuel < limit::FUEL_PER_SECOND_MIN
         {
             let detail = format!("must be {} or more, got {fuel}", limit::FUEL_PER_SECOND_MIN);
             problems.push(Problem::new("/fuel_per_second", "out_of_range", detail));
         }
+
         problems.extend(self.canary.iter().flat_map(Canary::problems));
         let notification = self.notification.as_deref().into_iter();
         problems.extend(notification.flat_map(Notification::problems));
         problems.extend(self.labels.problems());
+
         let has_plugins = self.all_plugins().next().is_some();
-        let is_bare = |it: &Canary| it.filter.is_none() && it.to.is_none();
-        if self.canary.as_ref().is_some_and(is_bare) && !has_plugins {
+        if let Some(canary) = &self.canary
+            && canary.filter.is_none()
+            && canary.to.is_none()
+            && !has_plugins
+        {
             let detail = "neither the subscription nor its canary has a plugin, and the canary has \
                  no filter or destinations of its own";
             problems.push(Problem::new("/canary", "invalid_value", detail));
@@ -151,6 +160,7 @@ impl SubscriptionConfig {
                  whose subscriptions have one";
             problems.push(Problem::new("/plugin", "conflicting_settings", detail));
         }
+
         problems.extend(self.run_problems());
         problems
     }
@@ -161,18 +171,20 @@ impl SubscriptionConfig {
         let mut conflict = |pointer: &str, detail: &str| {
             problems.push(Problem::new(pointer, "conflicting_settings", detail));
         };
-        let behind = matches!(self.on_failure, OnFailure::Retry | OnFailure::Stop);
+
         if self.run.is_at_publish() {
             if self.start.is_some() {
                 conflict("/start", "a start position requires `run: from_events`");
             }
-            if behind {
+            if matches!(self.on_failure, OnFailure::Retry | OnFailure::Stop) {
                 let detail =
                     "this setting would block publishers, so it requires `run: from_events`";
                 conflict("/on_failure", detail);
             }
             return problems;
         }
+
+        // An asynchronous subscription runs after the publish has been accepted.
         if self.on_failure == OnFailure::Reject {
             let detail = "the events are already published and cannot be rejected: use park, \
                  skip, retry or stop";
@@ -211,14 +223,17 @@ impl SubscriptionConfig {
     /// Converts both versions to their stored form, in which equal versions have equal fields.
     pub fn normalize(&mut self) {
         self.set_pipeline(self.stages().into());
-        if let Some(canary) = &mut self.canary {
-            (canary.plugin, canary.plugins) = Pipeline::from(canary.stages()).into_fields();
-            canary.to.take_if(|to| *to == self.to);
-            let stored = self.filter.as_ref();
-            let is_stored =
-                |own: Option<&_>| FilterConfig::following(own, stored).as_ref() == stored;
-            canary.filter.take_if(|own| is_stored(own.0.as_ref()));
-        }
+        let Some(canary) = &mut self.canary else {
+            return;
+        };
+        (canary.plugin, canary.plugins) = Pipeline::from(canary.stages()).into_fields();
+
+        // A canary stores only the destinations and the filter that differ from those in force.
+        canary.to.take_if(|to| *to == self.to);
+        let filter_in_force = self.filter.as_ref();
+        canary.filter.take_if(|filter| {
+            FilterConfig::following(filter.0.as_ref(), filter_in_force).as_ref() == filter_in_force
+        });
     }
 
     /// The content of the version in force, which remains if a trial fails.
@@ -234,9 +249,13 @@ impl SubscriptionConfig {
     /// The filter of the version whose share has an event.
     #[must_use]
     pub fn filter_for(&self, event: &Event) -> Option<&FilterConfig> {
-        let canary = self.canary.as_ref().filter(|it| it.takes(event));
-        let own = canary.and_then(|it| it.filter.as_ref());
-        own.map_or(&self.filter, |it| &it.0).as_ref()
+        if let Some(canary) = &self.canary
+            && canary.takes(event)
+            && let Some(canary_filter) = &canary.filter
+        {
+            return canary_filter.0.as_ref();
+        }
+        self.filter.as_ref()
     }
 
     /// Replaces the version in force.
@@ -251,15 +270,17 @@ impl SubscriptionConfig {
     /// The destinations of the version on trial, or else of the current one.
     #[must_use]
     pub fn canary_to(&self) -> &Destinations {
-        let own = self.canary.as_ref().and_then(|it| it.to.as_ref());
-        own.unwrap_or(&self.to)
+        let canary_to = self.canary.as_ref().and_then(|canary| canary.to.as_ref());
+        canary_to.unwrap_or(&self.to)
     }
 
     /// The destinations of both versions, possibly with duplicates.
     pub fn all_destinations(&self) -> impl Iterator<Item = DestinationRef<'_>> {
-        let canary = self.canary.iter().filter_map(|it| it.to.as_ref());
-        let both = std::iter::once(&self.to).chain(canary);
-        both.flat_map(Destinations::iter).map(|(_, to)| to)
+        let canary_to = self.canary.iter().filter_map(|canary| canary.to.as_ref());
+        std::iter::once(&self.to)
+            .chain(canary_to)
+            .flat_map(Destinations::iter)
+            .map(|(_, destination)| destination)
     }
 
     /// The plugins of the current version and of the canary.
@@ -277,7 +298,10 @@ impl SubscriptionConfig {
 
     /// As [`Self::all_plugins`], each with its JSON Pointer.
     pub fn located_plugins(&self) -> impl Iterator<Item = (String, &PluginBinding)> {
-        let canary = self.canary.iter().flat_map(|it| it.fields().located());
+        let canary = self
+            .canary
+            .iter()
+            .flat_map(|canary| canary.fields().located());
         self.fields().located().chain(canary)
     }
 

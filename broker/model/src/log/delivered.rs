@@ -1,9 +1,15 @@
-//! The record of a subscription's deliveries of an event. Redos, replays and redrives of parked
-//! events all read and extend it.
+//! The *delivery record*: the messages that one subscription has put into queues for one event.
 //!
-//! The record is part of the subscription's [`Decision`]: first the messages of that decision, then
-//! those of earlier ones that were not retracted, newest first. It has at most
-//! [`limit::DECISIONS_KEPT_MAX`] messages, and drops the oldest.
+//! A redo compares the record with the messages that a plugin wants today, in two steps: [`align`],
+//! then [`Difference::between`]. A replay, or the redrive of a parked event, makes a new decision,
+//! and carries the record over with [`Decisions::continue_record`].
+//!
+//! The record is not stored as one list. The queue and sequence of each message are in
+//! [`Decisions::entries`]. Its content hash and its [`Detail`] are at the same position in the
+//! subscription's [`Decision`]. [`Decision::messages`] joins the two.
+//!
+//! The messages of the last decision come first, then those of earlier decisions that were not
+//! retracted, newest first. Beyond [`limit::DECISIONS_KEPT_MAX`] messages, the oldest are dropped.
 
 use crate::base::id::QueueId;
 use crate::limit;
@@ -11,14 +17,14 @@ use crate::log::command::Delivery;
 use crate::messaging::decision::{Decision, Decisions, Detail, Edited, EventOutputs, Status};
 use crate::messaging::output::{Destination, Original, Output, UNTOUCHED};
 
-/// One message of a record.
+/// One message that a subscription has delivered for an event, or plans to deliver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The queue that it went to.
     pub queue: QueueId,
     /// Its sequence there; 0 if another group assigned it, or it is not sent yet.
     pub sequence: u64,
-    /// As [`Edited::forms`].
+    /// The hash of its content, or [`UNTOUCHED`] for the unchanged event. See [`Edited::forms`].
     pub form: u64,
     /// Its delay, piece number and status.
     pub detail: Detail,
@@ -38,59 +44,84 @@ impl Message {
         self.detail.status == Status::Current
     }
 
-    /// Whether it is this output. Format 1 recorded no delay, so there every delay matches.
-    fn is_output(&self, output: &Output, original: &Original<'_>) -> bool {
-        let is_same = || original.is_same_content(self.form, output.content);
-        output.to == Destination::Queue(self.queue)
-            && match (self.detail.is_format_1, self.form) {
-                (true, UNTOUCHED) => is_same(),
-                (true, hash) => hash == output.byte_hash,
-                (false, _) => self.detail.delay_ms == output.delay_ms && is_same(),
-            }
+    /// Whether `output` would repeat this message: it has the same queue, content and delay.
+    /// `original` is the event that the plugin was given.
+    fn matches_output(&self, output: &Output, original: &Original<'_>) -> bool {
+        if output.to != Destination::Queue(self.queue) {
+            return false;
+        }
+
+        // Format 1 recorded no delay, so every delay matches. Of an edited event it hashed the
+        // bytes instead of the content.
+        let is_format_1 = self.detail.is_format_1;
+        if is_format_1 && self.form != UNTOUCHED {
+            return self.form == output.byte_hash;
+        }
+
+        let delay_matches = is_format_1 || self.detail.delay_ms == output.delay_ms;
+        delay_matches && original.is_same_content(self.form, output.content)
     }
 
-    fn key(&self) -> (QueueId, u64, Option<u64>) {
-        (self.queue, self.form, self.detail.delay_ms)
+    /// Whether this recorded message makes it unnecessary to send `wanted`, which must be
+    /// [aligned](align). A message that is being retracted does not, since it may be gone.
+    fn satisfies(&self, wanted: &Self) -> bool {
+        self.detail.status != Status::Retracting
+            && self.queue == wanted.queue
+            && self.form == wanted.form
+            && self.detail.delay_ms == wanted.detail.delay_ms
     }
 }
 
 impl Decision {
-    /// The messages of the decision, given their queues and sequences.
+    /// Joins the queue and sequence of each message, given in `entries`, with the content hash and
+    /// the detail that the decision has at the same position.
     #[must_use]
     pub fn messages(&self, entries: impl Iterator<Item = (QueueId, u64)>) -> Vec<Message> {
-        let details = self.edited.as_ref().and_then(|it| it.details.as_deref());
-        let messages = entries.enumerate().map(|(at, (queue, sequence))| {
-            let form = self.form(at);
-            let detail = match details {
-                Some(details) => details.get(at).copied().unwrap_or_default(),
-                // Without a plugin there was no delay to record.
-                None => Detail {
-                    is_format_1: self.fuel > 0 || form != UNTOUCHED,
-                    ..Detail::default()
-                },
-            };
-            Message {
+        entries
+            .enumerate()
+            .map(|(index, (queue, sequence))| Message {
                 queue,
                 sequence,
-                form,
-                detail,
-            }
-        });
-        messages.collect()
+                form: self.form(index),
+                detail: self.detail(index),
+            })
+            .collect()
     }
 
-    /// The messages of a plan with this decision. Deliveries beyond its own are made by the
-    /// subscriptions of other topics.
+    /// The detail of the message at `index`, whether the decision stores one or not.
+    fn detail(&self, index: usize) -> Detail {
+        if let Some(edited) = &self.edited
+            && let Some(details) = &edited.details
+        {
+            return details.get(index).copied().unwrap_or_default();
+        }
+
+        // A decision has no details if no plugin ran, and then the default is exact. If one did
+        // run, the decision is from format 1, and the delay that the plugin asked for is unknown.
+        let plugin_ran = self.fuel > 0 || self.form(index) != UNTOUCHED;
+        Detail {
+            is_format_1: plugin_ran,
+            ..Detail::default()
+        }
+    }
+
+    /// The messages that a plan with this decision will send, one for each of `deliveries`. They
+    /// have no sequence yet. Those beyond the decision's own count are made by the subscriptions of
+    /// topics that the event is forwarded to.
     #[must_use]
     pub fn planned(&self, deliveries: &[Delivery]) -> Vec<Message> {
         self.messages(deliveries.iter().map(|delivery| (delivery.queue, 0)))
     }
 
-    /// Makes the decision describe these messages.
-    /// Needs [`Feature::DeliveryRecord`](crate::Feature).
+    /// Stores the number, the content hashes and the details of `messages` in the decision. The
+    /// caller stores their queues and sequences. Needs [`Feature::DeliveryRecord`](crate::Feature).
     pub fn set_messages(&mut self, messages: &[Message]) {
+        // Default details at the end are not stored: a reader fills them in.
         let mut details: Vec<_> = messages.iter().map(|message| message.detail).collect();
-        while details.pop_if(|it| *it == Detail::default()).is_some() {}
+        while details.last() == Some(&Detail::default()) {
+            details.pop();
+        }
+
         self.deliveries = u32::try_from(messages.len()).unwrap_or(u32::MAX);
         self.edited = Some(Edited {
             bytes: self.edited.as_ref().map_or(0, |edited| edited.bytes),
@@ -101,7 +132,7 @@ impl Decision {
 }
 
 impl EventOutputs {
-    /// The record.
+    /// The subscription's delivery record for the event.
     #[must_use]
     pub fn messages(&self) -> Vec<Message> {
         self.decision.messages(self.entries.iter().copied())
@@ -116,46 +147,72 @@ impl EventOutputs {
 }
 
 impl Decisions {
-    /// Adds the record of an earlier decision to the first decision, which replaces it.
-    /// Needs [`Feature::DeliveryRecord`](crate::Feature).
+    /// Carries a subscription's `earlier` record over to its new decision about the same event,
+    /// which must be the first in `self`. The earlier messages follow the new ones, as far as they
+    /// fit. Needs [`Feature::DeliveryRecord`](crate::Feature).
     pub fn continue_record(&mut self, earlier: &EventOutputs) {
-        let free = limit::DECISIONS_KEPT_MAX.saturating_sub(self.entries.len());
-        let mut added = earlier.messages();
-        added.truncate(free);
-        let Some(decision) = self.made.first_mut().filter(|_| !added.is_empty()) else {
+        let free_capacity = limit::DECISIONS_KEPT_MAX.saturating_sub(self.entries.len());
+        let mut earlier_messages = earlier.messages();
+        earlier_messages.truncate(free_capacity);
+        if earlier_messages.is_empty() {
+            return;
+        }
+        let Some(decision) = self.made.first_mut() else {
             return;
         };
-        for message in added.iter_mut().filter(|it| it.is_current()) {
-            message.detail.status = Status::Replayed;
+
+        // Only the messages of the new decision are current.
+        for message in &mut earlier_messages {
+            if message.is_current() {
+                message.detail.status = Status::Replayed;
+            }
         }
-        let own = decision.deliveries as usize;
-        let mut messages = decision.messages(self.entries.iter().copied().take(own));
-        let at = messages.len();
-        messages.extend(&added);
+
+        // The decision stores the content hashes and details: the new ones, then the earlier ones.
+        let new_entries = self.entries.iter().take(decision.deliveries as usize);
+        let mut messages = decision.messages(new_entries.copied());
+        let new_count = messages.len();
+        messages.extend(&earlier_messages);
         decision.set_messages(&messages);
-        let entries = added.iter().map(|it| (it.queue, it.sequence));
-        self.entries.splice(at..at, entries);
+
+        // The queues and sequences go to the same positions, before the entries of other decisions.
+        let earlier_entries = earlier_messages
+            .iter()
+            .map(|message| (message.queue, message.sequence));
+        self.entries.splice(new_count..new_count, earlier_entries);
         self.times.clone_from(&earlier.times);
     }
 }
 
-/// Copies the recorded form to each output that the record already has. The state machine reads no
-/// events, so it can only compare forms for equality. `wanted` has a message for each output.
+/// Prepares `wanted` for [`Difference::between`]. `wanted[i]` is the message that would be sent for
+/// `outputs[i]`, and `original` is the event that the plugin was given.
+///
+/// The same content can be recorded in three ways: as [`UNTOUCHED`], as a content hash, or as the
+/// byte hash of format 1. Recognizing that takes the event, which the state machine does not read.
+/// So a wanted message that repeats a recorded one gets the recorded hash and delay here, and the
+/// state machine only has to compare them for equality.
 pub fn align(
     original: &Original<'_>,
     record: &[Message],
     outputs: &[Output],
     wanted: &mut [Message],
 ) {
-    let mut unused: Vec<&Message> = record.iter().collect();
-    unused.retain(|it| it.detail.status != Status::Retracting);
-    for (output, wanted) in outputs.iter().zip(wanted) {
-        if let Some(at) = unused.iter().position(|it| it.is_output(output, original)) {
-            let known = unused.remove(at);
-            wanted.form = known.form;
-            wanted.detail.delay_ms = known.detail.delay_ms;
-            wanted.detail.is_format_1 = known.detail.is_format_1;
-        }
+    // A recorded message matches at most one output, and none if it is being retracted.
+    let mut unmatched: Vec<&Message> = record.iter().collect();
+    unmatched.retain(|recorded| recorded.detail.status != Status::Retracting);
+
+    for (output, wanted_message) in outputs.iter().zip(wanted) {
+        let matching = unmatched
+            .iter()
+            .position(|recorded| recorded.matches_output(output, original));
+        let Some(index) = matching else {
+            continue;
+        };
+
+        let recorded = unmatched.remove(index);
+        wanted_message.form = recorded.form;
+        wanted_message.detail.delay_ms = recorded.detail.delay_ms;
+        wanted_message.detail.is_format_1 = recorded.detail.is_format_1;
     }
 }
 
@@ -168,33 +225,49 @@ pub struct Difference {
     pub right: Vec<usize>,
     /// Indexes of the wanted messages that the record lacks.
     pub missing: Vec<usize>,
-    /// Whether the last decision was different. If not, the wrong messages were already known, and
-    /// matter only if they are waiting again.
+    /// Whether the wanted messages differ from those of the last decision. If not, an earlier redo
+    /// has already found the wrong messages, and they matter only if they wait in a queue again.
     pub is_change: bool,
 }
 
 impl Difference {
-    /// Compares a record with messages that were [aligned](align) to it. Copies that a replay made
-    /// of a wanted message are neither right nor wrong.
+    /// Pairs each recorded message with at most one of `wanted`, which must be [aligned](align) to
+    /// the record. A recorded message with a partner is right, and one without is wrong. A wanted
+    /// message without a partner is missing.
+    ///
+    /// The exception is a surplus copy of a wanted message from before a replay. The replay
+    /// duplicated it on purpose, so it is neither right nor wrong.
     #[must_use]
     pub fn between(record: &[Message], wanted: &[Message]) -> Self {
+        // Every wanted message is missing until it has a partner.
         let mut difference = Self {
             missing: (0..wanted.len()).collect(),
             ..Self::default()
         };
-        for (place, message) in record.iter().enumerate() {
-            let status = message.detail.status;
-            let is_same = |it: &Message| status != Status::Retracting && it.key() == message.key();
-            let mut missing = difference.missing.iter();
-            if let Some(at) = missing.position(|at| is_same(&wanted[*at])) {
-                difference.missing.remove(at);
-                difference.right.push(place);
+
+        for (record_index, recorded) in record.iter().enumerate() {
+            let status = recorded.detail.status;
+            let partner = difference
+                .missing
+                .iter()
+                .position(|wanted_index| recorded.satisfies(&wanted[*wanted_index]));
+            if let Some(position) = partner {
+                difference.missing.remove(position);
+                difference.right.push(record_index);
+                // If an earlier decision made the message, the last one did not want it.
                 difference.is_change |= status != Status::Current;
-            } else if status != Status::Replayed || !wanted.iter().any(is_same) {
-                difference.wrong.push(place);
+                continue;
+            }
+
+            let is_replayed_copy = status == Status::Replayed
+                && wanted.iter().any(|message| recorded.satisfies(message));
+            if !is_replayed_copy {
+                difference.wrong.push(record_index);
+                // A message that a replay or a finished redo has already replaced is no change.
                 difference.is_change |= status.is_uncounted();
             }
         }
+
         difference.is_change |= !difference.missing.is_empty();
         difference
     }

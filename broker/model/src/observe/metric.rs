@@ -71,7 +71,7 @@ impl Object {
     /// The kind with this name.
     #[must_use]
     pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|it| it.word() == word)
+        Self::ALL.into_iter().find(|kind| kind.word() == word)
     }
 
     /// Whether an object without a report has no stats, rather than zeros: a node that has not

@@ -78,17 +78,32 @@ impl PushHistory {
     /// Combines the histories of the nodes that have pushed a queue.
     #[must_use]
     pub fn merge(nodes: impl IntoIterator<Item = Self>) -> Self {
-        let (mut merged, mut attempts, mut starts) = (Self::default(), Vec::new(), Vec::new());
+        let mut attempts = Vec::new();
+        let mut failure_starts = Vec::new();
         for node in nodes {
-            starts.extend(node.failing_since);
+            failure_starts.extend(node.failing_since);
             attempts.extend(node.successes.into_iter().chain(node.failures).rev());
         }
-        attempts.sort_by_key(|it| it.at);
-        attempts.into_iter().for_each(|it| merged.add(it));
-        let success = merged.successes.front().map(|it| it.at);
-        starts.retain(|it| Some(*it) >= success);
-        merged.failing_since = starts.into_iter().chain(merged.failing_since).min();
+
+        // Replay all attempts in the order of time.
+        attempts.sort_by_key(|attempt| attempt.at);
+        let mut merged = Self::default();
+        for attempt in attempts {
+            merged.add(attempt);
+        }
+
+        // A node may have begun to fail before the oldest failure that it has kept. That start
+        // counts unless any node has succeeded since.
+        let last_success = merged.successes.front().map(|attempt| attempt.at);
+        failure_starts.retain(|start| Some(*start) >= last_success);
+        merged.failing_since = failure_starts.into_iter().chain(merged.failing_since).min();
         merged
+    }
+
+    /// When the newest attempt ended.
+    fn last_attempt_at(&self) -> Option<Timestamp> {
+        let attempts = self.successes.iter().chain(&self.failures);
+        attempts.map(|attempt| attempt.at).max()
     }
 }
 
@@ -117,7 +132,10 @@ impl PushStatus {
     /// Forgets the task of a queue, unless a newer one has replaced it.
     pub fn unregister(&self, queue: QueueId, task: &Weak<dyn ResumePush>) {
         let mut tasks = lock(&self.tasks);
-        if tasks.get(&queue).is_some_and(|known| known.ptr_eq(task)) {
+        if tasks
+            .get(&queue)
+            .is_some_and(|registered| registered.ptr_eq(task))
+        {
             tasks.remove(&queue);
         }
     }
@@ -147,19 +165,16 @@ impl PushStatus {
 
     /// Records an attempt. At the limit of queues, the less recently active half is evicted.
     pub fn record(&self, queue: QueueId, attempt: PushAttempt) {
-        let mut all = lock(&self.histories);
-        all.entry(queue).or_default().add(attempt);
-        if all.len() > limit::PUSH_HISTORIES_MAX {
-            let newest = |it: &PushHistory| {
-                it.successes
-                    .iter()
-                    .chain(&it.failures)
-                    .map(|it| it.at)
-                    .max()
-            };
-            let by_age: BTreeSet<_> = all.iter().map(|(id, it)| (newest(it), *id)).collect();
-            for (_, id) in by_age.iter().take(limit::PUSH_HISTORIES_MAX / 2) {
-                all.remove(id);
+        let mut histories = lock(&self.histories);
+        histories.entry(queue).or_default().add(attempt);
+
+        if histories.len() > limit::PUSH_HISTORIES_MAX {
+            let oldest_first: BTreeSet<_> = histories
+                .iter()
+                .map(|(id, history)| (history.last_attempt_at(), *id))
+                .collect();
+            for (_, id) in oldest_first.iter().take(limit::PUSH_HISTORIES_MAX / 2) {
+                histories.remove(id);
             }
         }
     }

@@ -50,7 +50,7 @@ pub struct Versions {
     pub kept: Vec<Version>,
     /// The highest number so far.
     pub last: u64,
-    /// The version that remains if the trial fails.
+    /// The version that handles the events outside the trial's share. It remains if the trial fails.
     pub in_force: u64,
     /// The version on trial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -58,7 +58,7 @@ pub struct Versions {
     /// The versions that may have timers, in the order in which they last handled events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timed: Vec<u64>,
-    /// The owner of the timers that name none of those.
+    /// The legacy owner: the version that owns the timers which name none of those versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heir: Option<Heir>,
 }
@@ -73,43 +73,66 @@ impl Versions {
     /// A version, if it is kept.
     #[must_use]
     pub fn get(&self, number: u64) -> Option<&Version> {
-        let at = self.kept.binary_search_by_key(&number, |it| it.number);
-        Some(&self.kept[at.ok()?])
+        let index = self
+            .kept
+            .binary_search_by_key(&number, |version| version.number)
+            .ok()?;
+        Some(&self.kept[index])
     }
 
-    /// The number of the kept version with this content.
+    /// The number of the newest kept version with this content.
     #[must_use]
     pub fn number_of(&self, routing: &Routing) -> Option<u64> {
-        let found = self.kept.iter().rfind(|it| it.routing == *routing);
-        found.map(|it| it.number)
+        let version = self
+            .kept
+            .iter()
+            .rfind(|version| version.routing == *routing)?;
+        Some(version.number)
     }
 
-    /// The versions that handle new events: one, or two during a canary. The trial is last.
+    /// The *active* versions, which handle new events: one, or two during a canary. The trial is
+    /// last. A version whose share is 0 % is not active.
     pub fn deciding(&self) -> impl Iterator<Item = u64> + use<> {
-        let share = self.trial.map_or(0, |it| it.share_percent);
-        let in_force = (share < 100).then_some(self.in_force);
-        let trial = self.trial.filter(|_| share > 0).map(|it| it.version);
-        in_force.into_iter().chain(trial)
+        let trial_percent = self.trial.map_or(0, |trial| trial.share_percent);
+        let in_force = (trial_percent < 100).then_some(self.in_force);
+        let on_trial = match self.trial {
+            Some(trial) if trial_percent > 0 => Some(trial.version),
+            _ => None,
+        };
+        in_force.into_iter().chain(on_trial)
     }
 
-    /// Puts `in_force` in force, and `canary` on trial.
-    pub fn select(&mut self, in_force: Routing, canary: Option<&Canary>, timers: HasTimers<'_>) {
-        let tried = canary.map(|it| (it.routing(&in_force), it.share_percent));
-        self.in_force = self.keep(in_force, timers);
-        self.trial = tried.map(|(routing, share_percent)| Trial {
-            version: self.keep(routing, timers),
+    /// Puts `in_force` in force, and `canary` on trial. Each gets the number of a kept version with
+    /// the same content, or else a new number.
+    pub fn select(
+        &mut self,
+        in_force: Routing,
+        canary: Option<&Canary>,
+        has_timers: HasTimers<'_>,
+    ) {
+        let on_trial = canary.map(|canary| (canary.routing(&in_force), canary.share_percent));
+
+        self.in_force = self.find_or_add(in_force, has_timers);
+        self.trial = on_trial.map(|(routing, share_percent)| Trial {
+            version: self.find_or_add(routing, has_timers),
             share_percent,
         });
         self.note_timed();
     }
 
-    fn keep(&mut self, routing: Routing, has_timers: HasTimers<'_>) -> u64 {
-        // A plugin can be deleted, and uploaded again with another component.
+    /// Returns the number of the kept version with this content, which is added if there is none.
+    fn find_or_add(&mut self, routing: Routing, has_timers: HasTimers<'_>) -> u64 {
+        // Equal routing is not enough: a plugin can be deleted, and uploaded again with a component
+        // that differs in whether it has timers.
         let timers_at = routing.stages.iter().position(has_timers);
-        let is_same = |it: &&Version| it.routing == routing && it.timers_at == timers_at;
-        if let Some(kept) = self.kept.iter().find(is_same) {
-            return kept.number;
+        let existing = self
+            .kept
+            .iter()
+            .find(|version| version.routing == routing && version.timers_at == timers_at);
+        if let Some(version) = existing {
+            return version.number;
         }
+
         self.last += 1;
         self.kept.push(Version {
             number: self.last,
@@ -119,55 +142,73 @@ impl Versions {
         self.last
     }
 
-    /// Records in a new deployment which versions it has selected. `before` was in force until
-    /// then.
-    pub fn describe(&self, deployment: &mut Deployment, before: Option<u64>) {
-        (deployment.version, deployment.previous_version) = match self.trial {
-            Some(trial) => (Some(trial.version), Some(self.in_force)),
-            None => (Some(self.in_force), before),
-        };
+    /// Records in a new deployment which version it introduces, and which one that replaces.
+    /// `in_force_before` is the version that was in force until this deployment.
+    pub fn describe(&self, deployment: &mut Deployment, in_force_before: Option<u64>) {
+        if let Some(trial) = self.trial {
+            deployment.version = Some(trial.version);
+            deployment.previous_version = Some(self.in_force);
+        } else {
+            deployment.version = Some(self.in_force);
+            deployment.previous_version = in_force_before;
+        }
     }
 
-    /// Drops the oldest versions that neither the history nor a timer needs. If the others are too
-    /// large, the oldest deployments go too; the last two stay.
+    /// Drops unneeded versions, oldest first, while there are too many of them, or all versions
+    /// together are too large. If the needed versions alone are too large, it drops the oldest
+    /// deployments of `history` to free their versions. The last two deployments always stay.
     pub fn trim(&mut self, history: &mut Vec<Deployment>) {
-        let mut sizes = Vec::from_iter(self.kept.iter().map(|it| it.routing.bytes()));
+        // Measured once, and kept parallel to the versions.
+        let mut sizes = Vec::from_iter(self.kept.iter().map(|version| version.routing.bytes()));
+
         loop {
-            let is_needed = |number: u64| {
-                let names = |it: &Deployment| [it.version, it.previous_version];
-                number == self.in_force
-                    || self.trial.is_some_and(|it| it.version == number)
-                    || self.timed.contains(&number)
-                    || history.iter().any(|it| names(it).contains(&Some(number)))
-            };
-            let others = (0..self.kept.len()).filter(|at| !is_needed(self.kept[*at].number));
-            let others = Vec::from_iter(others);
-            let is_large = sizes.iter().sum::<usize>() > limit::VERSIONS_BYTES_MAX;
-            match others.first() {
-                Some(at) if is_large || others.len() > limit::OTHER_VERSIONS_KEPT_MAX => {
-                    self.kept.remove(*at);
-                    sizes.remove(*at);
+            let unneeded_indexes: Vec<usize> = (0..self.kept.len())
+                .filter(|index| !self.is_needed(self.kept[*index].number, history))
+                .collect();
+            let are_too_many = unneeded_indexes.len() > limit::OTHER_VERSIONS_KEPT_MAX;
+            let are_too_large = sizes.iter().sum::<usize>() > limit::VERSIONS_BYTES_MAX;
+
+            match unneeded_indexes.first() {
+                Some(&oldest) if are_too_large || are_too_many => {
+                    self.kept.remove(oldest);
+                    sizes.remove(oldest);
                 }
-                None if is_large && history.len() > 2 => drop(history.remove(0)),
+                None if are_too_large && history.len() > 2 => {
+                    history.remove(0);
+                }
                 _ => return,
             }
         }
     }
 
-    /// Whether they say nothing that the configuration does not. Such versions are not stored.
+    /// Whether a version is in force, is on trial, may have timers, or is named by a deployment.
+    fn is_needed(&self, number: u64, history: &[Deployment]) -> bool {
+        number == self.in_force
+            || self.trial.is_some_and(|trial| trial.version == number)
+            || self.timed.contains(&number)
+            || history.iter().any(|deployment| {
+                deployment.version == Some(number) || deployment.previous_version == Some(number)
+            })
+    }
+
+    /// Whether the configuration implies them: there has only ever been one version, and it has no
+    /// plugin. Such versions are not stored.
     #[must_use]
     pub fn are_implied(&self) -> bool {
         self.last == 1 && self.trial.is_none() && self.kept[0].routing.stages.is_empty()
     }
 
-    /// Whether the roles are those of a configuration, and all their versions are kept.
+    /// Whether the versions in force and on trial have the content that a configuration gives them,
+    /// and every version that may have timers is kept.
     #[must_use]
     pub fn match_with(&self, in_force: &Routing, canary: Option<&Canary>) -> bool {
-        let routing = |number| self.get(number).map(|it| &it.routing);
-        let tried = canary.map(|it| it.routing(in_force));
-        routing(self.in_force) == Some(in_force)
-            && self.trial.and_then(|it| routing(it.version)) == tried.as_ref()
-            && self.timed.iter().all(|it| self.get(*it).is_some())
+        let routing_of = |number| self.get(number).map(|version| &version.routing);
+        let configured_trial = canary.map(|canary| canary.routing(in_force));
+        let stored_trial = self.trial.and_then(|trial| routing_of(trial.version));
+
+        routing_of(self.in_force) == Some(in_force)
+            && stored_trial == configured_trial.as_ref()
+            && self.timed.iter().all(|number| self.get(*number).is_some())
     }
 }
 

@@ -60,27 +60,31 @@ impl Account {
     ///
     /// # Errors
     /// [`Foreign`]. Some names may have been changed already.
-    pub fn expand(self, said: &mut impl Names) -> Result<(), Foreign> {
-        let mut foreign = None;
-        said.names(&mut |role, name| {
+    pub fn expand(self, value: &mut impl Names) -> Result<(), Foreign> {
+        let mut first_foreign = None;
+        value.names(&mut |role, name| {
             let account = name.account();
-            let is_own = account.is_none_or(|it| it == self);
+            let is_own = account.is_none_or(|account| account == self);
             match role {
                 Role::Part if account.is_none() => {}
                 Role::Policy if shipped().contains_key(name.as_str()) => {}
                 Role::Own | Role::Policy if is_own => *name = name.full(self),
                 Role::Any => *name = name.full(self),
                 Role::Own | Role::Policy | Role::Part => {
-                    foreign.get_or_insert_with(|| name.clone());
+                    first_foreign.get_or_insert_with(|| name.clone());
                 }
             }
         });
-        foreign.map_or(Ok(()), |name| Err(Foreign(name)))
+
+        match first_foreign {
+            Some(name) => Err(Foreign(name)),
+            None => Ok(()),
+        }
     }
 
     /// Replaces full names by the names that this account uses.
-    pub fn shorten(self, thing: &mut impl Names) {
-        thing.names(&mut |role, name| match role {
+    pub fn shorten(self, value: &mut impl Names) {
+        value.names(&mut |role, name| match role {
             Role::Part => {}
             Role::Policy if shipped().contains_key(name.as_str()) => {}
             Role::Own | Role::Policy | Role::Any => *name = name.short(self),
@@ -103,15 +107,17 @@ nameless!(AlarmStatus);
 
 impl Names for AlarmConfig {
     fn names(&mut self, change: Change<'_>) {
-        let notifiers = self.notify.iter_mut();
-        notifiers.for_each(|name| change(Role::Own, name));
+        for notifier in &mut self.notify {
+            change(Role::Own, notifier);
+        }
     }
 }
 
 impl Names for NotifierConfig {
     fn names(&mut self, change: Change<'_>) {
-        let places = self.topic.iter_mut().chain(&mut self.queue);
-        places.for_each(|name| change(Role::Own, name));
+        for destination in self.topic.iter_mut().chain(&mut self.queue) {
+            change(Role::Own, destination);
+        }
     }
 }
 
@@ -120,16 +126,20 @@ impl Names for Record {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Own, &mut self.alarm);
         self.rule.names(change);
-        let notifiers = self.telling.iter_mut();
-        notifiers.for_each(|telling| change(Role::Own, &mut telling.notifier));
+        for notification in &mut self.telling {
+            change(Role::Own, &mut notification.notifier);
+        }
     }
 }
 
 impl Names for QueueConfig {
     fn names(&mut self, change: Change<'_>) {
-        let sources = self.dead_letter_sources.iter_mut().flatten();
-        let dead_letter = self.dead_letter.iter_mut().map(|it| &mut it.queue);
-        (sources.chain(dead_letter)).for_each(|name| change(Role::Own, name));
+        for source in self.dead_letter_sources.iter_mut().flatten() {
+            change(Role::Own, source);
+        }
+        if let Some(rule) = &mut self.dead_letter {
+            change(Role::Own, &mut rule.queue);
+        }
     }
 }
 
@@ -142,22 +152,23 @@ impl Names for ScheduleConfig {
 
 impl Names for LinkConfig {
     fn names(&mut self, change: Change<'_>) {
-        let (Destination::Queue(name) | Destination::Topic(name)) = &mut self.local;
-        self.dead_letter
-            .iter_mut()
-            .chain([name])
-            .for_each(|name| change(Role::Own, name));
-        self.plugins.iter_mut().for_each(|it| it.names(change));
+        if let Some(queue) = &mut self.dead_letter {
+            change(Role::Own, queue);
+        }
+        let (Destination::Queue(local) | Destination::Topic(local)) = &mut self.local;
+        change(Role::Own, local);
+        visit_each(self.plugins.iter_mut(), change);
     }
 }
 
 impl Names for UserConfig {
     fn names(&mut self, change: Change<'_>) {
-        let policies = self.policies.iter_mut();
-        policies.for_each(|name| change(Role::Policy, name));
-        self.teams
-            .iter_mut()
-            .for_each(|name| change(Role::Own, name));
+        for policy in &mut self.policies {
+            change(Role::Policy, policy);
+        }
+        for team in &mut self.teams {
+            change(Role::Own, team);
+        }
     }
 }
 
@@ -169,8 +180,9 @@ impl Names for CollaboratorConfig {
 
 impl Names for TeamConfig {
     fn names(&mut self, change: Change<'_>) {
-        let policies = self.policies.iter_mut();
-        policies.for_each(|name| change(Role::Policy, name));
+        for policy in &mut self.policies {
+            change(Role::Policy, policy);
+        }
     }
 }
 
@@ -179,8 +191,8 @@ impl Names for Destinations {
         match self {
             Self::Queue(name) => change(Role::Any, name),
             Self::Topic(name) => change(Role::Own, name),
-            Self::Destinations(all) => {
-                for (label, to) in all {
+            Self::Destinations(destinations) => {
+                for (label, to) in destinations {
                     change(Role::Part, &mut label.clone());
                     match to {
                         Destination::Queue(name) => change(Role::Any, name),
@@ -200,58 +212,69 @@ impl Names for PluginBinding {
 
 impl Names for TopicConfig {
     fn names(&mut self, change: Change<'_>) {
-        let admission = self.admission.iter_mut();
-        (admission.flat_map(Admission::stages_mut)).for_each(|plugin| plugin.names(change));
-        let canary = self.admission_canary.iter_mut();
-        (canary.flat_map(Canary::stages_mut)).for_each(|plugin| plugin.names(change));
+        visit_each(
+            self.admission.iter_mut().flat_map(Admission::stages_mut),
+            change,
+        );
+        visit_each(
+            self.admission_canary
+                .iter_mut()
+                .flat_map(Canary::stages_mut),
+            change,
+        );
     }
 }
 
 impl Names for SubscriptionConfig {
     fn names(&mut self, change: Change<'_>) {
-        let plugins = self.all_plugins_mut();
-        plugins.for_each(|plugin| plugin.names(change));
-        let notification = self.notification.iter_mut();
-        let dead_letter = notification.flat_map(|it| &mut it.dead_letter);
-        dead_letter.for_each(|name| change(Role::Own, name));
+        visit_each(self.all_plugins_mut(), change);
+        if let Some(notification) = &mut self.notification
+            && let Some(queue) = &mut notification.dead_letter
+        {
+            change(Role::Own, queue);
+        }
+
         // Written out, since `Destinations` has a method `names` of its own.
         Names::names(&mut self.to, change);
-        let canary = self.canary.iter_mut().flat_map(|it| &mut it.to);
-        canary.for_each(|to| Names::names(to, change));
+        visit_each(
+            self.canary.iter_mut().flat_map(|canary| &mut canary.to),
+            change,
+        );
     }
 }
 
 impl Names for Deployment {
     fn names(&mut self, change: Change<'_>) {
-        let by = self.by.iter_mut().flat_map(|by| &mut by.user);
-        by.for_each(|user| change(Role::Any, user));
-        let canary = self.canary.iter_mut().flat_map(Canary::stages_mut);
-        let plugins = self.pipeline.iter_mut().chain(canary);
-        plugins.for_each(|plugin| plugin.names(change));
-        let canary = self.canary.iter_mut().flat_map(|it| &mut it.to);
-        let destinations = self
-            .to
-            .iter_mut()
-            .chain(&mut self.previous_to)
-            .chain(canary);
-        destinations.for_each(|to| Names::names(to, change));
+        if let Some(actor) = &mut self.by
+            && let Some(user) = &mut actor.user
+        {
+            change(Role::Any, user);
+        }
+
+        visit_each(self.pipeline.iter_mut(), change);
+        visit_each(self.canary.iter_mut().flat_map(Canary::stages_mut), change);
+
+        visit_each(&mut self.to, change);
+        visit_each(&mut self.previous_to, change);
+        visit_each(
+            self.canary.iter_mut().flat_map(|canary| &mut canary.to),
+            change,
+        );
     }
 }
 
 impl Names for Routing {
     fn names(&mut self, change: Change<'_>) {
-        self.stages
-            .iter_mut()
-            .for_each(|plugin| plugin.names(change));
-        self.to.iter_mut().for_each(|to| Names::names(to, change));
+        visit_each(self.stages.iter_mut(), change);
+        visit_each(&mut self.to, change);
     }
 }
 
 impl Names for Versions {
     fn names(&mut self, change: Change<'_>) {
-        self.kept
-            .iter_mut()
-            .for_each(|version| version.routing.names(change));
+        for version in &mut self.kept {
+            version.routing.names(change);
+        }
     }
 }
 
@@ -268,9 +291,9 @@ impl Names for Option<Arc<Membership>> {
 impl Names for MemberName {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Own, &mut self.topic);
-        self.subscription
-            .iter_mut()
-            .for_each(|name| change(Role::Part, name));
+        if let Some(subscription) = &mut self.subscription {
+            change(Role::Part, subscription);
+        }
     }
 }
 
@@ -287,14 +310,9 @@ impl Names for OpenChange {
     fn names(&mut self, change: Change<'_>) {
         for write in &mut self.writes {
             write.name.names(change);
-            write
-                .config
-                .iter_mut()
-                .for_each(|config| config.names(change));
+            visit_each(write.config.iter_mut(), change);
         }
-        self.hand_over
-            .iter_mut()
-            .for_each(|name| name.names(change));
+        visit_each(&mut self.hand_over, change);
     }
 }
 
@@ -312,8 +330,7 @@ impl Names for Subscription {
             change(Role::Own, owner);
         }
         self.settings.config.names(change);
-        let deployments = self.deployments.iter_mut();
-        deployments.for_each(|deployment| deployment.names(change));
+        visit_each(&mut self.deployments, change);
         self.versions.names(change);
         self.membership.names(change);
     }
@@ -329,8 +346,7 @@ impl Names for Topic {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Own, &mut self.name);
         self.settings.config.names(change);
-        let deployments = self.deployments.iter_mut();
-        deployments.for_each(|deployment| deployment.names(change));
+        visit_each(&mut self.deployments, change);
         self.versions.names(change);
         self.membership.names(change);
         if let Some(policy) = &mut self.policy {
@@ -342,14 +358,11 @@ impl Names for Topic {
 impl Names for TopicRoute {
     fn names(&mut self, change: Change<'_>) {
         Arc::make_mut(&mut self.topic).names(change);
-        let all = std::mem::take(&mut self.subscriptions);
-        self.subscriptions = all
-            .into_iter()
-            .map(|(name, mut one)| {
-                Arc::make_mut(&mut one).names(change);
-                (name, one)
-            })
-            .collect();
+
+        for (name, mut subscription) in std::mem::take(&mut self.subscriptions) {
+            Arc::make_mut(&mut subscription).names(change);
+            self.subscriptions.insert(name, subscription);
+        }
     }
 }
 
@@ -391,6 +404,13 @@ impl Names for PolicyOwner {
     fn names(&mut self, change: Change<'_>) {
         let (Self::Queue(name) | Self::Topic(name)) = self;
         change(Role::Own, name);
+    }
+}
+
+/// Visits the names in each of `values`.
+fn visit_each<'v, T: Names + 'v>(values: impl IntoIterator<Item = &'v mut T>, change: Change<'_>) {
+    for value in values {
+        value.names(change);
     }
 }
 
@@ -480,10 +500,11 @@ impl Names for CatalogCommand {
 impl Names for Outcome {
     fn names(&mut self, change: Change<'_>) {
         macro_rules! show {
-            ($thing:ident) => {
-                Arc::make_mut($thing).names(change)
+            ($resource:ident) => {
+                Arc::make_mut($resource).names(change)
             };
         }
+
         match self {
             Self::Topic { topic, .. } => show!(topic),
             Self::Subscription { subscription, .. } => show!(subscription),

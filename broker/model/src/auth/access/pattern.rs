@@ -13,7 +13,9 @@ use crate::filter::Wildcard;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ActionPattern {
+    /// `None` matches every kind.
     kind: Option<Kind>,
+    /// `None` matches every action.
     action: Option<Action>,
 }
 
@@ -21,13 +23,13 @@ impl ActionPattern {
     /// Whether it matches the action of the request.
     #[must_use]
     pub fn matches(self, access: &AccessRequest<'_>) -> bool {
-        self.kind.is_none_or(|it| it == access.kind)
-            && self.action.is_none_or(|it| it == access.action)
+        self.kind.is_none_or(|kind| kind == access.kind)
+            && self.action.is_none_or(|action| action == access.action)
     }
 
     /// Whether it matches an action of one of these kinds.
     pub(super) fn is_of(self, kinds: &[Kind]) -> bool {
-        self.kind.is_none_or(|it| kinds.contains(&it))
+        self.kind.is_none_or(|kind| kinds.contains(&kind))
     }
 
     /// The kind that it names; `None` for a wildcard.
@@ -37,15 +39,24 @@ impl ActionPattern {
 
     /// The actions of `kind` that it matches.
     pub(super) fn actions_of(self, kind: Kind) -> impl Iterator<Item = Action> {
-        let all = kind.actions().iter().copied();
-        all.filter(move |it| self.is_of(&[kind]) && self.action.is_none_or(|own| own == *it))
+        let matches_kind = self.is_of(&[kind]);
+        let actions = kind.actions().iter().copied();
+        actions
+            .filter(move |action| matches_kind && self.action.is_none_or(|named| named == *action))
     }
 
     /// The action, if the pattern is exactly one action of `kind`.
     pub(super) fn single(self, kind: Kind) -> Result<Action, String> {
-        let action = self.action.filter(|_| self.kind == Some(kind));
+        if self.kind == Some(kind)
+            && let Some(action) = self.action
+        {
+            return Ok(action);
+        }
+
         let word = kind.word();
-        action.ok_or_else(|| format!("specify one action of a {word}, such as `{word}:get`"))
+        Err(format!(
+            "specify one action of a {word}, such as `{word}:get`"
+        ))
     }
 }
 
@@ -59,55 +70,62 @@ impl FromStr for ActionPattern {
                 action: None,
             });
         }
-        let form = || {
-            format!(
-                "{text:?} is not an action: use a form such as `queue:receive`, `queue:*` or `*`"
-            )
-        };
-        let (kind, action) = text.split_once(':').ok_or_else(form)?;
-        let kind = match kind {
-            "*" => None,
-            _ => Some(kind_called(kind).ok_or_else(|| no_kind(kind))?),
-        };
-        let known = kind.map_or(Action::ALL, Kind::actions);
-        let found = known.iter().find(|it| it.word() == action).copied();
-        if found.is_none() && action != "*" {
-            let known: Vec<_> = known.iter().map(|it| it.word()).collect();
-            let known = known.join(", ");
+
+        let Some((kind_word, action_word)) = text.split_once(':') else {
             return Err(format!(
-                "{text:?} is not an action; expected one of {known}"
+                "{text:?} is not an action: use a form such as `queue:receive`, `queue:*` or `*`"
+            ));
+        };
+        let kind = match kind_word {
+            "*" => None,
+            word => Some(parse_kind(word).ok_or_else(|| unknown_kind_error(word))?),
+        };
+
+        // The action must be one that the kind has.
+        let valid_actions = kind.map_or(Action::ALL, Kind::actions);
+        let action = valid_actions
+            .iter()
+            .find(|action| action.word() == action_word)
+            .copied();
+        if action.is_none() && action_word != "*" {
+            let words: Vec<_> = valid_actions.iter().map(|action| action.word()).collect();
+            let expected = words.join(", ");
+            return Err(format!(
+                "{text:?} is not an action; expected one of {expected}"
             ));
         }
-        Ok(Self {
-            kind,
-            action: found,
-        })
+        Ok(Self { kind, action })
     }
 }
 
-/// The kind and the name in `queue/orders`; `cluster` and `audit` have no name.
+/// Splits a resource such as `queue/orders` into its kind and its name. The name is empty for
+/// `cluster` and `audit`, which have none.
 pub(super) fn thing(text: &str) -> Result<(Kind, &str), String> {
-    if let Some(kind) = kind_called(text).filter(|kind| !kind.has_names()) {
+    if let Some(kind) = parse_kind(text)
+        && !kind.has_names()
+    {
         return Ok((kind, ""));
     }
-    let form = || {
-        format!(
+
+    let Some((kind_word, name)) = text.split_once('/') else {
+        return Err(format!(
             "{text:?} is not a resource: use a form such as `queue/orders`, or `queue/*` for all"
-        )
+        ));
     };
-    let (kind, name) = text.split_once('/').ok_or_else(form)?;
-    let found = kind_called(kind).filter(|kind| kind.has_names());
-    Ok((found.ok_or_else(|| no_kind(kind))?, name))
+    match parse_kind(kind_word) {
+        Some(kind) if kind.has_names() => Ok((kind, name)),
+        _ => Err(unknown_kind_error(kind_word)),
+    }
 }
 
-fn kind_called(word: &str) -> Option<Kind> {
-    Kind::ALL.iter().find(|it| it.word() == word).copied()
+fn parse_kind(word: &str) -> Option<Kind> {
+    Kind::ALL.iter().find(|kind| kind.word() == word).copied()
 }
 
-fn no_kind(word: &str) -> String {
-    let known: Vec<_> = Kind::ALL.iter().map(|it| it.word()).collect();
-    let known = known.join(", ");
-    format!("{word:?} is not a resource type; expected one of {known}")
+fn unknown_kind_error(word: &str) -> String {
+    let words: Vec<_> = Kind::ALL.iter().map(|kind| kind.word()).collect();
+    let expected = words.join(", ");
+    format!("{word:?} is not a resource type; expected one of {expected}")
 }
 
 impl fmt::Display for ActionPattern {
@@ -129,12 +147,16 @@ impl fmt::Display for ActionPattern {
 #[serde(try_from = "String", into = "String")]
 pub struct ResourcePattern {
     text: Box<str>,
+    /// `None` for the pattern `*`.
     kind: Option<Kind>,
+    /// The account prefix, if the pattern has one.
     account: Option<Account>,
+    /// The name without that prefix.
     name: Wildcard,
-    /// The second interpretation of `collaborator/NUMBER:NAME`: the number is the collaborator's
-    /// home account, and the entry belongs to the account that has the policy.
-    guest: Option<Box<Wildcard>>,
+    /// `collaborator/NUMBER:NAME` has a second meaning, in which the number is no account prefix:
+    /// it is the collaborator's home account, and so a part of the name. That collaborator belongs
+    /// to the account that has the policy. This is the whole name, for that meaning.
+    collaborator_name: Option<Box<Wildcard>>,
 }
 
 /// Equality is reflexive: the text determines all other fields.
@@ -148,29 +170,48 @@ impl ResourcePattern {
         self.names(access.kind, access.owner, &access.name, access.reader)
     }
 
-    /// Whether it matches the resource of this kind, account and name, in a policy of `reader`.
-    pub(super) fn names(&self, kind: Kind, owner: Account, name: &str, reader: Account) -> bool {
-        self.wildcards(kind, owner, reader)
-            .any(|it| it.matches(name))
-    }
-
-    /// The patterns for names of this kind and account, in a policy of `reader`.
-    fn wildcards(
+    /// Whether it matches the resource with this kind and name in the account `owner`. The pattern
+    /// is part of a policy of `policy_account`.
+    pub(super) fn names(
         &self,
         kind: Kind,
         owner: Account,
-        reader: Account,
-    ) -> impl Iterator<Item = &Wildcard> {
-        let name = self.is_of(kind, owner, reader).then_some(&self.name);
-        let guest = self.guest.as_deref();
-        let guest = guest.filter(|_| kind == Kind::Collaborator && owner == reader);
-        name.into_iter().chain(guest)
+        name: &str,
+        policy_account: Account,
+    ) -> bool {
+        self.name_patterns(kind, owner, policy_account)
+            .any(|pattern| pattern.matches(name))
     }
 
-    /// Whether it can match resources of this kind and account. `*` alone matches in all accounts.
-    fn is_of(&self, kind: Kind, owner: Account, reader: Account) -> bool {
-        let is_theirs = || kind.is_of_broker() || self.account.unwrap_or(reader) == owner;
-        self.kind.is_none_or(|it| it == kind && is_theirs())
+    /// The patterns that apply to the names of `owner`'s resources of this kind: none, one, or for
+    /// a collaborator possibly two.
+    fn name_patterns(
+        &self,
+        kind: Kind,
+        owner: Account,
+        policy_account: Account,
+    ) -> impl Iterator<Item = &Wildcard> {
+        let name = self
+            .applies_to(kind, owner, policy_account)
+            .then_some(&self.name);
+        let collaborator_name = if kind == Kind::Collaborator && owner == policy_account {
+            self.collaborator_name.as_deref()
+        } else {
+            None
+        };
+        name.into_iter().chain(collaborator_name)
+    }
+
+    /// Whether it can match `owner`'s resources of this kind, whatever their names.
+    fn applies_to(&self, kind: Kind, owner: Account, policy_account: Account) -> bool {
+        // `*` alone matches every kind in every account.
+        let Some(pattern_kind) = self.kind else {
+            return true;
+        };
+
+        // The account does not matter for resources that belong to the whole broker.
+        let pattern_account = self.account.unwrap_or(policy_account);
+        pattern_kind == kind && (kind.is_of_broker() || pattern_account == owner)
     }
 
     /// The kind of the resources; `None` for `*`.
@@ -187,21 +228,22 @@ impl ResourcePattern {
     /// whether it may match any of the requested resources.
     #[must_use]
     pub fn touches(&self, access: &AccessRequest<'_>) -> bool {
-        let (Some((begin, _)), Some((_, end))) =
+        let (Some((prefix, _)), Some((_, suffix))) =
             (access.name.split_once('*'), access.name.rsplit_once('*'))
         else {
             return self.matches(access);
         };
-        self.wildcards(access.kind, access.owner, access.reader)
-            .any(|it| it.may_have_ends(begin, end))
+
+        // Only the text before the first wildcard and after the last one is compared.
+        self.name_patterns(access.kind, access.owner, access.reader)
+            .any(|pattern| pattern.may_have_ends(prefix, suffix))
     }
 
     /// Whether one of the actions applies to resources of its kind.
     pub(super) fn suits(&self, actions: &[ActionPattern]) -> bool {
-        let kinds = actions.iter().map(|action| action.kind);
-        let mut kinds =
-            kinds.filter(|kind| kind.is_none() || self.kind.is_none_or(|it| Some(it) == *kind));
-        kinds.next().is_some()
+        actions
+            .iter()
+            .any(|action| action.kind.is_none() || self.kind.is_none() || action.kind == self.kind)
     }
 }
 
@@ -209,29 +251,36 @@ impl FromStr for ResourcePattern {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (kind, name) = match text {
+        let (kind, full_name) = match text {
             "*" => (None, "*"),
             _ => thing(text).map(|(kind, name)| (Some(kind), name))?,
         };
-        let is_collaborator = kind == Some(Kind::Collaborator);
-        let parse = |name: &str| {
-            // The catalog has a dot between a collaborator's account and name.
-            let stored = is_collaborator.then(|| name.replace(':', "."));
-            let parsed = Wildcard::parse(stored.as_deref().unwrap_or(name));
-            parsed.map_err(|why| format!("{text:?} {why}"))
+        let (account, short_name) = Account::split(full_name);
+
+        let collaborator_name = if kind == Some(Kind::Collaborator) && account.is_some() {
+            Some(Box::new(parse_name(text, kind, full_name)?))
+        } else {
+            None
         };
-        let (account, short) = Account::split(name);
-        let guest = (is_collaborator && account.is_some()).then(|| parse(name));
-        let guest = guest.transpose()?.map(Box::new);
-        let name = parse(short)?;
         Ok(Self {
             text: text.into(),
             kind,
             account,
-            name,
-            guest,
+            name: parse_name(text, kind, short_name)?,
+            collaborator_name,
         })
     }
+}
+
+/// Parses the name in a resource pattern. An error quotes `text`, which is the whole pattern.
+fn parse_name(text: &str, kind: Option<Kind>, name: &str) -> Result<Wildcard, String> {
+    let parsed = if kind == Some(Kind::Collaborator) {
+        // The catalog has a dot between a collaborator's account and name.
+        Wildcard::parse(&name.replace(':', "."))
+    } else {
+        Wildcard::parse(name)
+    };
+    parsed.map_err(|why| format!("{text:?} {why}"))
 }
 
 impl fmt::Display for ResourcePattern {

@@ -1,7 +1,5 @@
 //! Policies attached to queues and topics, and their evaluation.
 
-use std::slice;
-
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -130,26 +128,34 @@ impl Requester<'_> {
         }
     }
 
-    /// Whether one of `principals`, in a policy of the account `reader`, matches the requester.
-    fn is_one_of(self, principals: &[ResourcePattern], reader: Account) -> bool {
-        let mut principals = principals.iter();
-        principals.any(|it| match self {
+    /// Whether one of `principals`, in a policy of `policy_account`, matches the requester.
+    fn is_one_of(self, principals: &[ResourcePattern], policy_account: Account) -> bool {
+        principals
+            .iter()
+            .any(|principal| self.is(principal, policy_account))
+    }
+
+    /// Whether `principal`, in a policy of `policy_account`, matches the requester. A user is
+    /// matched by name, by home account, or by one of their teams.
+    fn is(self, principal: &ResourcePattern, policy_account: Account) -> bool {
+        match self {
             Self::User {
                 account,
                 name,
                 teams,
             } => {
-                let mut teams = teams.iter();
-                it.names(Kind::User, account, name, reader)
-                    || is_account(it, account, reader)
-                    || teams.any(|team| {
-                        let (_, team) = Account::split(team.as_str());
-                        it.names(Kind::Team, reader, team, reader)
+                principal.names(Kind::User, account, name, policy_account)
+                    || names_whole_account(principal, account, policy_account)
+                    || teams.iter().any(|team| {
+                        let (_, short_name) = Account::split(team.as_str());
+                        principal.names(Kind::Team, policy_account, short_name, policy_account)
                     })
             }
-            Self::Topic(account, name) => it.names(Kind::Topic, account, name, reader),
-            Self::Subject => it.kind().is_none(),
-        })
+            Self::Topic(account, name) => {
+                principal.names(Kind::Topic, account, name, policy_account)
+            }
+            Self::Subject => principal.kind().is_none(),
+        }
     }
 }
 
@@ -165,25 +171,34 @@ pub(super) fn is_all_topics(principal: &ResourcePattern) -> bool {
 
 /// Whether `principal` names the requester's whole account. This applies only to other accounts: a
 /// grant to the policy's own account would give users rights that none of their policies grants.
-fn is_account(principal: &ResourcePattern, account: Account, reader: Account) -> bool {
+fn names_whole_account(
+    principal: &ResourcePattern,
+    account: Account,
+    policy_account: Account,
+) -> bool {
     let number = account.to_string();
-    account != reader
+    account != policy_account
         && principal.kind() == Some(Kind::Account)
-        && principal.names(Kind::Account, reader, &number, reader)
+        && principal.names(Kind::Account, policy_account, &number, policy_account)
 }
 
 impl ResourcePolicyConfig {
     /// Validates the policy for `owner`.
     #[must_use]
     pub fn problems(&self, owner: &PolicyOwner) -> Vec<Problem> {
-        let (most, count) = (limit::RESOURCE_POLICY_BYTES_MAX, self.bytes());
-        let detail = format!("a policy must be at most {most} bytes, got {count}");
-        let too_long = (count > most).then(|| Problem::new("", "out_of_range", detail));
-        let mut problems: Vec<_> = too_long.into_iter().collect();
+        let mut problems = Vec::new();
+
+        let bytes = self.bytes();
+        let bytes_max = limit::RESOURCE_POLICY_BYTES_MAX;
+        if bytes > bytes_max {
+            let detail = format!("a policy must be at most {bytes_max} bytes, got {bytes}");
+            problems.push(Problem::new("", "out_of_range", detail));
+        }
+
         // An empty list is valid: it means no policy.
         problems.extend(check("/statements".into(), self.statements.len().max(1)));
-        for (at, statement) in self.statements.iter().enumerate() {
-            problems.extend(statement.problems(&format!("/statements/{at}"), owner));
+        for (index, statement) in self.statements.iter().enumerate() {
+            problems.extend(statement.problems(&format!("/statements/{index}"), owner));
         }
         problems
     }
@@ -195,15 +210,17 @@ impl ResourcePolicyConfig {
     /// Whether a statement denies something.
     #[must_use]
     pub fn denies(&self) -> bool {
-        let mut statements = self.statements.iter();
-        statements.any(|it| it.effect == Effect::Deny)
+        self.statements
+            .iter()
+            .any(|statement| statement.effect == Effect::Deny)
     }
 
     /// Whether a deny lists a topic among its principals.
     #[must_use]
     pub fn denies_topics(&self) -> bool {
-        let mut statements = self.statements.iter();
-        statements.any(|it| it.denied_topics().next().is_some())
+        self.statements
+            .iter()
+            .any(|statement| statement.denied_topics().next().is_some())
     }
 
     /// Whether a deny that names the topic `requester` applies to `access`. Within an account, only
@@ -211,18 +228,20 @@ impl ResourcePolicyConfig {
     #[must_use]
     pub fn stops_topic(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
         self.statements.iter().any(|statement| {
-            let mut topics = statement.denied_topics();
-            topics.any(|it| {
-                is_all_topics(it) || requester.is_one_of(slice::from_ref(it), access.owner)
-            }) && statement.is_about(requester, access)
+            let names_topic = statement
+                .denied_topics()
+                .any(|principal| is_all_topics(principal) || requester.is(principal, access.owner));
+            names_topic && statement.applies_to(requester, access)
         })
     }
 
     /// Whether the policy uses anything that format 1 lacks.
     #[must_use]
     pub fn has_conditions(&self) -> bool {
-        let is_conditional = |it: &ResourceStatement| {
-            it.tls.is_some() || !it.except.is_empty() || !it.not_from.is_empty()
+        let is_conditional = |statement: &ResourceStatement| {
+            statement.tls.is_some()
+                || !statement.except.is_empty()
+                || !statement.not_from.is_empty()
         };
         self.statements.iter().any(is_conditional) || self.denies_topics()
     }
@@ -230,37 +249,41 @@ impl ResourcePolicyConfig {
 
 impl ResourceStatement {
     fn problems(&self, pointer: &str, owner: &PolicyOwner) -> Vec<Problem> {
-        let of = |list| format!("{pointer}/{list}");
-        let mut problems = check(of("principals"), self.principals.len());
-        problems.extend(check(of("actions"), self.actions.len()));
-        problems.extend(check(of("from"), self.from.len().max(1)));
-        problems.extend(check(of("not_from"), self.not_from.len().max(1)));
-        problems.extend(check(of("except"), self.except.len().max(1)));
+        let pointer_to = |list| format!("{pointer}/{list}");
+
+        // The size of each list. Only `principals` and `actions` must not be empty.
+        let mut problems = check(pointer_to("principals"), self.principals.len());
+        problems.extend(check(pointer_to("actions"), self.actions.len()));
+        problems.extend(check(pointer_to("from"), self.from.len().max(1)));
+        problems.extend(check(pointer_to("not_from"), self.not_from.len().max(1)));
+        problems.extend(check(pointer_to("except"), self.except.len().max(1)));
+
         for (list, principals) in [("principals", &self.principals), ("except", &self.except)] {
-            for (at, principal) in principals.iter().enumerate() {
+            for (index, principal) in principals.iter().enumerate() {
                 let kinds = [Kind::User, Kind::Team, Kind::Topic, Kind::Account];
                 if principal.kind().is_some_and(|kind| !kinds.contains(&kind)) {
                     let detail =
                         "must be `user/NAME`, `team/NAME`, `topic/NAME`, `account/NUMBER` or `*`";
-                    let pointer = format!("{}/{at}", of(list));
+                    let pointer = format!("{}/{index}", pointer_to(list));
                     problems.push(Problem::new(pointer, "unsupported_value", detail));
                 }
             }
         }
-        for (at, action) in self.actions.iter().enumerate() {
+
+        for (index, action) in self.actions.iter().enumerate() {
             if !action.is_of(owner.kinds()) {
                 let kind = owner.kinds()[0].word();
                 let detail = format!("{action} is not an action of a {kind}");
-                let pointer = format!("{}/{at}", of("actions"));
+                let pointer = format!("{}/{index}", pointer_to("actions"));
                 problems.push(Problem::new(pointer, "unsupported_value", detail));
             }
         }
         problems
     }
 
-    fn is_about(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
-        let mut actions = self.actions.iter();
-        actions.any(|it| it.matches(access))
+    /// Whether the statement's effect applies to a request: all its lists and conditions match.
+    fn applies_to(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
+        self.actions.iter().any(|action| action.matches(access))
             && self.covers(requester, access)
             && !self.exempts(requester, access)
             && is_near(&self.from, access)
@@ -268,69 +291,90 @@ impl ResourceStatement {
             && self.tls.is_none_or(|tls| tls == access.is_tls)
     }
 
+    /// Whether `principals` includes the requester. A deny includes more topics than an allow.
     fn covers(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
         requester.is_one_of(&self.principals, access.owner)
-            || self.bans_account(requester, access)
+            || self.denies_account_of_topic(requester, access)
             || (self.effect == Effect::Deny && is_among_all_topics(requester, &self.principals))
     }
 
-    /// A deny that exempts a topic also exempts subscribing the resource to that topic.
+    /// Whether `except` takes the request out of the statement.
     fn exempts(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
-        let topic = access.for_topic.filter(|_| self.effect == Effect::Deny);
-        let topic = topic.map(|(account, name)| Requester::Topic(account, name));
-        let is_listed = |it: Requester<'_>| {
-            it.is_one_of(&self.except, access.owner) || is_among_all_topics(it, &self.except)
-        };
-        is_listed(requester) || topic.is_some_and(is_listed)
+        if self.is_excepted(requester, access) {
+            return true;
+        }
+
+        // A deny that exempts a topic also exempts subscribing the resource to that topic.
+        self.effect == Effect::Deny
+            && access.for_topic.is_some_and(|(account, name)| {
+                self.is_excepted(Requester::Topic(account, name), access)
+            })
+    }
+
+    fn is_excepted(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
+        requester.is_one_of(&self.except, access.owner)
+            || is_among_all_topics(requester, &self.except)
     }
 
     /// An unknown address counts as outside for a deny, and as inside for an allow.
     fn is_outside_excluded_networks(&self, access: &AccessRequest<'_>) -> bool {
         match access.from {
-            Some(from) => !self.not_from.iter().any(|it| it.contains(&from)),
+            Some(from) => !self.not_from.iter().any(|network| network.contains(&from)),
             None => self.not_from.is_empty() || self.effect == Effect::Deny,
         }
     }
 
+    /// The principals that name topics, if the statement is a deny.
     fn denied_topics(&self) -> impl Iterator<Item = &ResourcePattern> {
         let principals = self.principals.iter();
-        principals.filter(|it| self.effect == Effect::Deny && it.kind() == Some(Kind::Topic))
+        principals.filter(|principal| {
+            self.effect == Effect::Deny && principal.kind() == Some(Kind::Topic)
+        })
     }
 
     /// A deny for an account also covers its topics. An allow does not: a topic must be named.
-    fn bans_account(&self, requester: Requester<'_>, access: &AccessRequest<'_>) -> bool {
-        let mut principals = self.principals.iter();
+    fn denies_account_of_topic(
+        &self,
+        requester: Requester<'_>,
+        access: &AccessRequest<'_>,
+    ) -> bool {
         self.effect == Effect::Deny
             && matches!(requester, Requester::Topic(..))
-            && principals.any(|it| is_account(it, requester.account(), access.owner))
+            && self
+                .principals
+                .iter()
+                .any(|principal| names_whole_account(principal, requester.account(), access.owner))
     }
 }
 
-/// Whether `requester`, who has `policies`, may perform `access` on a resource with the policy
-/// `own`: one of all their statements allows it, and none denies it.
+/// Whether `requester`, who has `policies`, may perform `access` on a resource that has
+/// `resource_policy`: one of all their statements allows it, and none denies it.
 pub fn decide<'p>(
     requester: Requester<'_>,
     policies: impl IntoIterator<Item = &'p PolicyConfig>,
-    own: Option<&ResourcePolicyConfig>,
+    resource_policy: Option<&ResourcePolicyConfig>,
     access: &AccessRequest<'_>,
 ) -> bool {
-    let own = own.into_iter().flat_map(|policy| &policy.statements);
-    let own = own.filter(|statement| statement.is_about(requester, access));
-    let own = own.map(|statement| statement.effect);
-    sum(effects(policies, access).chain(own))
+    let resource_effects = resource_policy
+        .into_iter()
+        .flat_map(|policy| &policy.statements)
+        .filter(|statement| statement.applies_to(requester, access))
+        .map(|statement| statement.effect);
+    sum(effects(policies, access).chain(resource_effects))
 }
 
 /// Whether `requester` may perform `access` in another account. Both accounts must allow it: the
-/// requester's through the policies `home`, and the other through the resource's policy `own` or
-/// the collaborator's policies `here`.
+/// requester's through `home_policies`, and the other through `resource_policy` or the policies
+/// that the requester has there as a collaborator.
 pub fn decide_across<'p>(
     requester: Requester<'_>,
-    home: impl IntoIterator<Item = &'p PolicyConfig>,
-    here: impl IntoIterator<Item = &'p PolicyConfig>,
-    own: Option<&ResourcePolicyConfig>,
+    home_policies: impl IntoIterator<Item = &'p PolicyConfig>,
+    collaborator_policies: impl IntoIterator<Item = &'p PolicyConfig>,
+    resource_policy: Option<&ResourcePolicyConfig>,
     access: &AccessRequest<'_>,
 ) -> bool {
-    allows(home, &access.read_by(requester.account())) && decide(requester, here, own, access)
+    allows(home_policies, &access.read_by(requester.account()))
+        && decide(requester, collaborator_policies, resource_policy, access)
 }
 
 #[cfg(test)]

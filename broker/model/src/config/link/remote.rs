@@ -69,6 +69,19 @@ fn invalid(field: &str, detail: &str) -> Problem {
     Problem::new(format!("/remote/{field}"), "invalid_value", detail)
 }
 
+/// Whether a text is an endpoint URL without a query.
+fn is_base_url(url: &str) -> bool {
+    is_endpoint(url) && !url.contains('?')
+}
+
+/// Whether a text has the form of an AWS region.
+fn is_region(text: &str) -> bool {
+    (1..=64).contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
+
 impl Remote {
     pub(super) fn problems(&self, is_inbound: bool) -> Vec<Problem> {
         [
@@ -81,71 +94,65 @@ impl Remote {
         .collect()
     }
 
+    /// The first problem of `urls`, `endpoint` or `ca`.
     fn url_problem(&self) -> Option<Problem> {
-        let most = if self.kind == RemoteKind::Sqs {
+        let urls_max = if self.kind == RemoteKind::Sqs {
             1
         } else {
             limit::LINK_URLS_MAX
         };
-        if !(1..=most).contains(&self.urls.len()) {
-            return Some(invalid(
-                "urls",
-                &format!(
-                    "must have at least one URL and at most {most}, got {}",
-                    self.urls.len()
-                ),
-            ));
+        let count = self.urls.len();
+        if !(1..=urls_max).contains(&count) {
+            let detail = format!("must have at least one URL and at most {urls_max}, got {count}");
+            return Some(invalid("urls", &detail));
         }
-        if let Some(at) = self
-            .urls
-            .iter()
-            .position(|it| !is_endpoint(it) || it.contains('?'))
-        {
+
+        if let Some(index) = self.urls.iter().position(|url| !is_base_url(url)) {
+            let pointer = format!("/remote/urls/{index}");
             let detail = "must be a URL such as https://example.com:7440, without a user or query";
-            return Some(Problem::new(
-                format!("/remote/urls/{at}"),
-                "invalid_url",
-                detail,
-            ));
+            return Some(Problem::new(pointer, "invalid_url", detail));
         }
-        match &self.endpoint {
-            Some(_) if self.kind != RemoteKind::Sqs => {
+
+        if let Some(endpoint) = &self.endpoint {
+            if self.kind != RemoteKind::Sqs {
                 return Some(invalid("endpoint", "only SQS has an endpoint: use `urls`"));
             }
-            Some(url) if !is_endpoint(url) || url.contains('?') => {
+            if !is_base_url(endpoint) {
                 return Some(invalid("endpoint", "must be a URL without a user or query"));
             }
-            _ => {}
         }
-        if self.ca.as_ref()?.len() > limit::PUSH_CA_BYTES_MAX {
-            return Some(invalid(
-                "ca",
-                &format!("must have at most {} bytes", limit::PUSH_CA_BYTES_MAX),
-            ));
-        }
-        let contacted = self
-            .endpoint
-            .as_ref()
-            .map_or(&self.urls[..], std::slice::from_ref);
-        contacted
-            .iter()
-            .any(|it| !it.starts_with("https://"))
-            .then(|| invalid("ca", "a certificate authority requires https:// URLs"))
+
+        self.ca_problem()
     }
 
-    fn resource_problem(&self, is_inbound: bool) -> Option<Problem> {
-        let is_region = |text: &String| {
-            (1..=64).contains(&text.len())
-                && text
-                    .bytes()
-                    .all(|it| it.is_ascii_alphanumeric() || it == b'-')
+    fn ca_problem(&self) -> Option<Problem> {
+        let ca = self.ca.as_ref()?;
+        if ca.len() > limit::PUSH_CA_BYTES_MAX {
+            let detail = format!("must have at most {} bytes", limit::PUSH_CA_BYTES_MAX);
+            return Some(invalid("ca", &detail));
+        }
+
+        let contacted_urls = match &self.endpoint {
+            Some(endpoint) => std::slice::from_ref(endpoint),
+            None => &self.urls,
         };
+        if contacted_urls.iter().all(|url| url.starts_with("https://")) {
+            return None;
+        }
+        Some(invalid(
+            "ca",
+            "a certificate authority requires https:// URLs",
+        ))
+    }
+
+    /// The first problem of the fields that name the remote topic or queue.
+    fn resource_problem(&self, is_inbound: bool) -> Option<Problem> {
         let is_sqs = self.kind == RemoteKind::Sqs;
         let (field, detail) = match (&self.topic, &self.queue) {
             _ if !is_inbound && self.kind != RemoteKind::Millrace => {
                 ("kind", "an outbound link leads to Millrace")
             }
-            _ if is_sqs && !self.region.as_ref().is_some_and(is_region) => {
+            _ if is_sqs && !self.region.as_deref().is_some_and(is_region) => {
                 ("region", "must be the queue's region, such as eu-west-1")
             }
             _ if !is_sqs && self.region.is_some() => ("region", "only SQS has a region"),
@@ -161,10 +168,11 @@ impl Remote {
 
     fn credentials_problem(&self) -> Option<Problem> {
         let credentials = self.credentials.as_ref()?;
-        let detail = match (
-            self.kind == RemoteKind::Millrace,
-            &Vec::from_iter(credentials.names())[..],
-        ) {
+        let is_millrace = self.kind == RemoteKind::Millrace;
+        let names = Vec::from_iter(credentials.names());
+
+        // With the right names, only a value can be wrong.
+        let detail = match (is_millrace, &names[..]) {
             (_, [])
             | (true, ["token"])
             | (false, ["key_id", "secret"] | ["key_id", "secret", "session_token"]) => {
@@ -181,7 +189,7 @@ impl Remote {
         let ca: String = self
             .ca
             .iter()
-            .flat_map(|it| it.split_whitespace())
+            .flat_map(|pem| pem.split_whitespace())
             .collect();
         let urls = Vec::from_iter(self.urls.iter().chain(&self.endpoint).map(String::as_str));
         digest::of(format!("link {} {ca}", urls.join(",")).as_bytes()).to_string()
@@ -215,37 +223,43 @@ impl Remote {
         self.credentials.iter_mut().for_each(Headers::hide);
     }
 
+    /// Its credentials on top of those of `before`.
     fn merged(&self, before: Option<&Self>) -> Headers {
         Headers::merged(
             self.credentials.as_ref(),
-            before.and_then(|it| it.credentials.as_ref()),
+            before.and_then(|before| before.credentials.as_ref()),
         )
     }
 
     /// The problem of credentials that would have no value if this replaced `before`.
     #[must_use]
     pub fn missing_credentials(&self, before: Option<&Self>) -> Option<Problem> {
+        let missing = self.merged(before).missing_values(&self.server());
+        if missing.is_empty() {
+            return None;
+        }
+
         let detail = "no credentials are stored for these `urls` and `ca`: provide them again";
-        self.merged(before)
-            .missing_values(&self.server())
-            .pop()
-            .map(|_| invalid("credentials", detail))
+        Some(invalid("credentials", detail))
     }
 
     /// Whether it supplies its own credentials, and so uses no stored ones.
     #[must_use]
     pub fn has_own_credentials(&self) -> bool {
-        let is_given = |it: &Headers| it.names().next().is_some();
-        self.credentials.as_ref().is_some_and(is_given) && self.missing_credentials(None).is_none()
+        let Some(credentials) = &self.credentials else {
+            return false;
+        };
+        credentials.names().next().is_some() && self.missing_credentials(None).is_none()
     }
 
     /// Takes the omitted credentials from `before`, with their expiry.
     pub fn inherit(&mut self, before: Option<&Self>) {
         let is_new = self.has_own_credentials();
         self.credentials = self.merged(before).only_for(&self.server());
+
         if !is_new && self.credentials.is_some() {
-            let stored = before.and_then(|it| it.credentials_expire_at);
-            self.credentials_expire_at = self.credentials_expire_at.or(stored);
+            let stored_expiry = before.and_then(|before| before.credentials_expire_at);
+            self.credentials_expire_at = self.credentials_expire_at.or(stored_expiry);
         }
     }
 }

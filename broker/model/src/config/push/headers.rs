@@ -60,7 +60,7 @@ impl Headers {
     pub fn has_stored_value(&self) -> bool {
         self.0
             .values()
-            .any(|it| matches!(it, Credential::Stored(_)))
+            .any(|value| matches!(value, Credential::Stored(_)))
     }
 
     /// Adds a header, replacing any with that name.
@@ -76,42 +76,24 @@ impl Headers {
 
     /// Removes a header.
     pub fn remove(&mut self, name: &str) {
-        self.0.retain(|own, _| !own.eq_ignore_ascii_case(name));
+        self.0
+            .retain(|existing, _| !existing.eq_ignore_ascii_case(name));
     }
 
     /// Validates names and values. No problem quotes a value.
     pub(crate) fn problems(&self) -> Vec<Problem> {
-        let (count, most) = (self.0.len(), limit::PUSH_HEADERS_MAX);
-        if count > most {
-            let detail = format!("must have at most {most} headers, got {count}");
+        let count = self.0.len();
+        let count_max = limit::PUSH_HEADERS_MAX;
+        if count > count_max {
+            let detail = format!("must have at most {count_max} headers, got {count}");
             return vec![Problem::new(POINTER, "out_of_range", detail)];
         }
-        let mut seen = BTreeSet::new();
-        let problem = |(name, value): (&String, &Credential)| {
-            if !is_name(name) {
-                // Not quoted: it may be a whole header line, with its value.
-                let detail = format!(
-                    "a header name must be 1 to {} letters, digits, `-`, `_` or `.`",
-                    limit::PUSH_HEADER_NAME_BYTES_MAX
-                );
-                return Some(Problem::new(POINTER, "invalid_value", detail));
-            }
-            let detail = if is_reserved(name) {
-                "this header is reserved for the broker: use another name".to_owned()
-            } else if !seen.insert(name.to_ascii_lowercase()) {
-                "duplicate header: names are case-insensitive".to_owned()
-            } else if matches!(value, Credential::Plain(text) if !is_value(text)) {
-                format!(
-                    "must be 1 to {} printable ASCII characters on one line, without a space at \
-                     either end",
-                    limit::PUSH_HEADER_VALUE_BYTES_MAX
-                )
-            } else {
-                return None;
-            };
-            Some(problem_at(name, detail))
-        };
-        self.0.iter().filter_map(problem).collect()
+
+        let mut seen_names = BTreeSet::new();
+        self.0
+            .iter()
+            .filter_map(|(name, value)| header_problem(name, value, &mut seen_names))
+            .collect()
     }
 
     /// Turns the values that a client gave into their stored form, for `server`. Invalid headers
@@ -139,7 +121,9 @@ impl Headers {
     }
 
     pub(crate) fn hide(&mut self) {
-        self.0.values_mut().for_each(|it| *it = Credential::Hidden);
+        for value in self.0.values_mut() {
+            *value = Credential::Hidden;
+        }
     }
 
     /// The headers of a request on top of the stored ones: absent headers and hidden values stay as
@@ -148,13 +132,15 @@ impl Headers {
         let Some(given) = given else {
             return before.cloned().unwrap_or_default();
         };
+
         let mut merged = given.clone();
         for (name, value) in &mut merged.0 {
             let mut stored = before.into_iter().flat_map(|before| &before.0);
             if *value == Credential::Hidden
-                && let Some((_, kept)) = stored.find(|(own, _)| own.eq_ignore_ascii_case(name))
+                && let Some((_, stored_value)) =
+                    stored.find(|(stored_name, _)| stored_name.eq_ignore_ascii_case(name))
             {
-                value.clone_from(kept);
+                value.clone_from(stored_value);
             }
         }
         merged
@@ -162,8 +148,12 @@ impl Headers {
 
     /// The problems of headers that have no value for `server`.
     pub(crate) fn missing_values(&self, server: &str) -> Vec<Problem> {
-        let missing = self.0.iter().filter(|(_, value)| !value.is_for(server));
-        let problem = |(name, value): (&String, &Credential)| {
+        let mut problems = Vec::new();
+        for (name, value) in &self.0 {
+            if value.is_for(server) {
+                continue;
+            }
+
             let detail = match value {
                 Credential::Stored(_) => {
                     "the stored value is for another scheme, host, port or `ca`: provide the \
@@ -171,9 +161,9 @@ impl Headers {
                 }
                 _ => "no value is stored for this header: provide one, or remove the header",
             };
-            problem_at(name, detail.to_owned())
-        };
-        missing.map(problem).collect()
+            problems.push(problem_at(name, detail.to_owned()));
+        }
+        problems
     }
 
     /// The headers that have a value for `server`, if there are any.
@@ -183,24 +173,60 @@ impl Headers {
     }
 }
 
+/// The first problem of one header. `seen_names` collects the valid names so far, in lowercase.
+fn header_problem(
+    name: &str,
+    value: &Credential,
+    seen_names: &mut BTreeSet<String>,
+) -> Option<Problem> {
+    if !is_name(name) {
+        // Not quoted: it may be a whole header line, with its value.
+        let detail = format!(
+            "a header name must be 1 to {} letters, digits, `-`, `_` or `.`",
+            limit::PUSH_HEADER_NAME_BYTES_MAX
+        );
+        return Some(Problem::new(POINTER, "invalid_value", detail));
+    }
+
+    let detail = if is_reserved(name) {
+        "this header is reserved for the broker: use another name".to_owned()
+    } else if !seen_names.insert(name.to_ascii_lowercase()) {
+        "duplicate header: names are case-insensitive".to_owned()
+    } else if matches!(value, Credential::Plain(text) if !is_value(text)) {
+        format!(
+            "must be 1 to {} printable ASCII characters on one line, without a space at \
+             either end",
+            limit::PUSH_HEADER_VALUE_BYTES_MAX
+        )
+    } else {
+        return None;
+    };
+    Some(problem_at(name, detail))
+}
+
 fn problem_at(name: &str, detail: String) -> Problem {
     Problem::new(problem::child(POINTER, name), "invalid_value", detail)
 }
 
 fn is_name(name: &str) -> bool {
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"-_.".contains(&it);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     (1..=limit::PUSH_HEADER_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
 }
 
 fn is_reserved(name: &str) -> bool {
     // CGI and its successors map `webhook_id` and `webhook-id` to the same variable.
     let name = name.to_ascii_lowercase().replace(['_', '.'], "-");
-    RESERVED.contains(&name.as_str()) || RESERVED_PREFIXES.iter().any(|it| name.starts_with(it))
+    RESERVED.contains(&name.as_str())
+        || RESERVED_PREFIXES
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
 }
 
 fn is_value(text: &str) -> bool {
     (1..=limit::PUSH_HEADER_VALUE_BYTES_MAX).contains(&text.len())
-        && text.bytes().all(|it| it == b' ' || it.is_ascii_graphic())
+        && text
+            .bytes()
+            .all(|byte| byte == b' ' || byte.is_ascii_graphic())
         && text.trim() == text
 }
 

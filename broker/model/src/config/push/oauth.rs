@@ -95,54 +95,47 @@ impl PushOAuth {
         format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")))
     }
 
-    /// No problem quotes a value.
+    /// Validates the settings. No problem quotes a value, which could be the secret.
     fn problems(&self) -> Vec<Problem> {
-        let secret = match &self.client_secret {
+        let mut problems = Vec::new();
+        let mut add = |field: &str, code, detail: &str| {
+            problems.push(Problem::new(format!("/push/oauth/{field}"), code, detail));
+        };
+
+        // A stored secret was validated before it was encrypted.
+        let new_secret = match &self.client_secret {
             Some(Credential::Plain(text)) => Some(text),
             _ => None,
         };
         let texts = [
             ("client_id", Some(&self.client_id)),
-            ("client_secret", secret),
+            ("client_secret", new_secret),
             ("scope", self.scope.as_ref()),
             ("audience", self.audience.as_ref()),
             ("resource", self.resource.as_ref()),
         ];
-        let (mut problems, most) = (Vec::new(), limit::PUSH_URL_BYTES_MAX);
-        let mut add = |field: &str, code, detail: &str| {
-            problems.push(Problem::new(format!("/push/oauth/{field}"), code, detail));
-        };
         for (field, text) in texts {
-            if text
-                .is_some_and(|it| !(1..=most).contains(&it.len()) || it.contains(char::is_control))
-            {
-                add(
-                    field,
-                    "invalid_value",
-                    &format!("must have 1 to {most} bytes, on one line"),
-                );
+            if text.is_some_and(|text| !is_valid_text(text)) {
+                let bytes_max = limit::PUSH_URL_BYTES_MAX;
+                let detail = format!("must have 1 to {bytes_max} bytes, on one line");
+                add(field, "invalid_value", &detail);
             }
         }
+
         if let Some(detail) = self.form_problem() {
             add("form", "invalid_value", &detail);
         }
         if !is_endpoint(&self.token_url) {
             add("token_url", "invalid_url", NO_ENDPOINT);
         }
-        let (most, is_https) = (
-            limit::PUSH_CA_BYTES_MAX,
-            self.token_url.starts_with("https://"),
-        );
-        if self
-            .ca
-            .as_ref()
-            .is_some_and(|it| it.len() > most || !is_https)
+
+        let ca_bytes_max = limit::PUSH_CA_BYTES_MAX;
+        if let Some(ca) = &self.ca
+            && (ca.len() > ca_bytes_max || !self.token_url.starts_with("https://"))
         {
-            add(
-                "ca",
-                "invalid_value",
-                &format!("must have at most {most} bytes, and needs an https:// URL"),
-            );
+            let detail =
+                format!("must have at most {ca_bytes_max} bytes, and needs an https:// URL");
+            add("ca", "invalid_value", &detail);
         }
         problems
     }
@@ -158,14 +151,13 @@ impl PushOAuth {
             ));
         }
 
-        let (fields_max, bytes_max) = (limit::OAUTH_FORM_FIELDS_MAX, limit::PUSH_URL_BYTES_MAX);
-        let is_valid = |text: &String| {
-            (1..=bytes_max).contains(&text.len()) && !text.contains(char::is_control)
-        };
-        if self.form.len() <= fields_max && self.form.keys().chain(self.form.values()).all(is_valid)
-        {
+        let fields_max = limit::OAUTH_FORM_FIELDS_MAX;
+        let mut names_and_values = self.form.keys().chain(self.form.values());
+        if self.form.len() <= fields_max && names_and_values.all(|text| is_valid_text(text)) {
             return None;
         }
+
+        let bytes_max = limit::PUSH_URL_BYTES_MAX;
         Some(format!(
             "must have at most {fields_max} fields, whose names and values have 1 to {bytes_max} \
              bytes on one line"
@@ -173,27 +165,41 @@ impl PushOAuth {
     }
 }
 
+/// Whether a text is neither empty nor too long, and is on one line.
+fn is_valid_text(text: &str) -> bool {
+    (1..=limit::PUSH_URL_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
+}
+
 impl Push {
     pub(super) fn oauth_problems(&self) -> Vec<Problem> {
-        self.oauth.iter().flat_map(|it| it.problems()).collect()
+        self.oauth
+            .iter()
+            .flat_map(|oauth| oauth.problems())
+            .collect()
     }
 
     /// Identifies who gets the secret, and who gets its tokens. A path can belong to another tenant,
     /// so the whole URLs count.
     fn oauth_servers(&self) -> String {
         let oauth = self.oauth.as_deref();
-        let token_url = oauth.map_or("", |it| &it.token_url);
-        let token_ca = oauth.and_then(|it| it.ca.as_deref()).unwrap_or_default();
+        let token_url = oauth.map_or("", |oauth| &oauth.token_url);
+        let token_ca = oauth
+            .and_then(|oauth| oauth.ca.as_deref())
+            .unwrap_or_default();
         let token_ca: String = token_ca.split_whitespace().collect();
+
         let parts = ["oauth", &self.server(), &self.url, token_url, &token_ca];
         digest::of(parts.join(" ").as_bytes()).to_string()
     }
 
-    /// An invalid secret stays as it is, so that its problem can be reported.
+    /// Encrypts a new client secret. With invalid settings it stays as it is, so that its problem
+    /// can be reported.
     pub(super) fn seal_client_secret(&mut self, encrypt: impl Fn(&[u8]) -> Option<Vec<u8>>) {
         let servers = self.oauth_servers();
-        let valid = self.oauth.as_mut().filter(|it| it.problems().is_empty());
-        if let Some(secret) = valid.and_then(|it| it.client_secret.as_mut()) {
+        if let Some(oauth) = &mut self.oauth
+            && oauth.problems().is_empty()
+            && let Some(secret) = &mut oauth.client_secret
+        {
             secret.seal(&servers, encrypt);
         }
     }
@@ -213,21 +219,25 @@ impl Push {
     /// The problem that `oauth` has if this push replaces `before`.
     pub(super) fn oauth_conflict(&self, before: Option<&Self>) -> Option<Problem> {
         self.oauth.as_ref()?;
+
         let headers = self.merged_headers(before);
         if headers
             .names()
-            .any(|it| it.eq_ignore_ascii_case("authorization"))
+            .any(|name| name.eq_ignore_ascii_case("authorization"))
         {
             let detail = "`oauth` sets the header Authorization: remove it from `headers`";
             return Some(Problem::new("/push/oauth", "conflicting_settings", detail));
         }
+
         let secret = self
             .client_secret()
             .or(before.and_then(Self::client_secret))?;
+        if secret.is_for(&self.oauth_servers()) {
+            return None;
+        }
         let detail =
             "the stored secret is for another token URL, push URL or `ca`: provide it again";
-        (!secret.is_for(&self.oauth_servers()))
-            .then(|| Problem::new(CLIENT_SECRET, "invalid_value", detail))
+        Some(Problem::new(CLIENT_SECRET, "invalid_value", detail))
     }
 
     /// Takes an omitted secret from `before`, unless that would give it to other servers.
@@ -236,7 +246,7 @@ impl Push {
         let secret = self
             .client_secret()
             .or(before.and_then(Self::client_secret));
-        let secret = secret.filter(|it| it.is_for(&servers)).cloned();
+        let secret = secret.filter(|secret| secret.is_for(&servers)).cloned();
         if let Some(oauth) = &mut self.oauth {
             oauth.client_secret = secret;
         }

@@ -117,55 +117,85 @@ impl WebhookHmac {
     }
 
     pub(super) fn problems(&self) -> Vec<Problem> {
-        let checks = self.signature_checks().into_iter();
-        let wrong = checks
-            .chain(self.event_checks())
-            .filter(|(_, is_valid, _)| !is_valid);
-        let problem = |(field, _, what)| {
-            let pointer = format!("/webhook/hmac/{field}");
-            Problem::new(pointer, "invalid_value", format!("must be {what}"))
-        };
-        wrong.map(problem).collect()
+        let checks = self
+            .signature_checks()
+            .into_iter()
+            .chain(self.event_checks());
+
+        let mut problems = Vec::new();
+        for (field, is_valid, expected) in checks {
+            if !is_valid {
+                let pointer = format!("/webhook/hmac/{field}");
+                problems.push(Problem::new(
+                    pointer,
+                    "invalid_value",
+                    format!("must be {expected}"),
+                ));
+            }
+        }
+        problems
     }
 
+    /// Whether `message` is absent, or ends with the body and has no unknown placeholder.
+    fn has_valid_message(&self) -> bool {
+        let Some(message) = &self.message else {
+            return true;
+        };
+        let literal_text = self.before_body().replace(TIMESTAMP, "");
+        is_short(message) && message.ends_with(BODY) && !literal_text.contains(['{', '}'])
+    }
+
+    /// Whether exactly one setting locates the timestamp if it is signed, and none if it is not.
+    fn has_matching_timestamp_source(&self) -> bool {
+        let has_header = self.timestamp_header.is_some();
+        let has_prefix = self.timestamp_prefix.is_some();
+        if self.before_body().contains(TIMESTAMP) {
+            has_header != has_prefix
+        } else {
+            !has_header && !has_prefix
+        }
+    }
+
+    /// Checks the settings that verify a signature.
     #[rustfmt::skip]
     fn signature_checks(&self) -> [Check; 7] {
-        let is_message = |text: &str| {
-            let rest = self.before_body().replace(TIMESTAMP, "");
-            is_short(text) && text.ends_with(BODY) && !rest.contains(['{', '}'])
-        };
         let is_separator = |text: &str| matches!(text, "," | ";" | " ");
-        let (time, item) = (self.timestamp_header.as_deref(), self.timestamp_prefix.as_deref());
-        let times = usize::from(time.is_some()) + usize::from(item.is_some());
-        let is_time_signed = self.before_body().contains(TIMESTAMP);
         [
             ("header", is_header(&self.header), HEADER),
             ("prefix", self.prefix.as_deref().is_none_or(is_prefix), PREFIX),
             ("separator", self.separator.as_deref().is_none_or(is_separator),
                 "a comma, a semicolon or a space"),
-            ("message", self.message.as_deref().is_none_or(is_message),
+            ("message", self.has_valid_message(),
                 "a short text that ends with {body}, and has no other placeholder but {timestamp}"),
-            ("timestamp_prefix", item.is_none_or(is_prefix), PREFIX),
-            ("timestamp_header", time.is_none_or(is_header), HEADER),
-            ("timestamp_header", times == usize::from(is_time_signed),
+            ("timestamp_prefix", self.timestamp_prefix.as_deref().is_none_or(is_prefix), PREFIX),
+            ("timestamp_header", self.timestamp_header.as_deref().is_none_or(is_header), HEADER),
+            ("timestamp_header", self.has_matching_timestamp_source(),
                 "set if and only if `message` has {timestamp}, unless `timestamp_prefix` is"),
         ]
     }
 
+    /// Checks the settings that turn a request into an event.
     #[rustfmt::skip]
     fn event_checks(&self) -> [Check; 6] {
-        let (attributes, challenge) = (&self.attributes, self.challenge.as_ref());
-        let has_names = attributes.len() <= ATTRIBUTES_MAX && attributes.keys().all(|it| is_name(it));
+        let has_valid_names = self.attributes.len() <= ATTRIBUTES_MAX
+            && self.attributes.keys().all(|name| is_attribute_name(name));
+        let has_valid_locations = self.attributes.values().all(|location| is_location(location));
+
+        let challenge = self.challenge.as_ref();
+        let has_valid_token = challenge.is_none_or(|challenge| is_location(&challenge.token_from));
+        let has_valid_type =
+            challenge.is_none_or(|challenge| is_short(&challenge.kind) && self.type_from.is_some());
+
         [
-            ("id_from", self.id_from.as_deref().is_none_or(is_place), PLACE),
-            ("type_from", self.type_from.as_deref().is_none_or(is_place), PLACE),
-            ("attributes", has_names,
+            ("id_from", self.id_from.as_deref().is_none_or(is_location), LOCATION),
+            ("type_from", self.type_from.as_deref().is_none_or(is_location), LOCATION),
+            ("attributes", has_valid_names,
                 "up to 16 of `source`, `subject`, and extension names of 1 to 20 lowercase letters \
                  and digits"),
-            ("attributes", attributes.values().all(|it| is_place(it)),
+            ("attributes", has_valid_locations,
                 "header names, or JSON Pointers such as /shop, by attribute"),
-            ("challenge/token_from", challenge.is_none_or(|it| is_place(&it.token_from)), PLACE),
-            ("challenge/type", challenge.is_none_or(|it| is_short(&it.kind) && self.type_from.is_some()),
+            ("challenge/token_from", has_valid_token, LOCATION),
+            ("challenge/type", has_valid_type,
                 "a short text, and `type_from` must say where it is"),
         ]
     }
@@ -175,7 +205,7 @@ impl WebhookHmac {
 type Check = (&'static str, bool, &'static str);
 
 const HEADER: &str = "a header name";
-const PLACE: &str = "a header name, or a JSON Pointer such as /id";
+const LOCATION: &str = "a header name, or a JSON Pointer such as /id";
 const PREFIX: &str = "a short ASCII text";
 
 fn is_short(text: &str) -> bool {
@@ -183,19 +213,23 @@ fn is_short(text: &str) -> bool {
 }
 
 fn is_header(text: &str) -> bool {
-    let is_letter = |it: u8| it.is_ascii_alphanumeric() || b"-_.".contains(&it);
-    is_short(text) && text.bytes().all(is_letter)
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    is_short(text) && text.bytes().all(is_allowed)
 }
 
-fn is_place(text: &str) -> bool {
+/// Whether a text locates a value in a request: it is a header name or a JSON Pointer.
+fn is_location(text: &str) -> bool {
     is_header(text) || (is_short(text) && text.starts_with('/'))
 }
 
 fn is_prefix(text: &str) -> bool {
-    is_short(text) && text.bytes().all(|it| it == b' ' || it.is_ascii_graphic())
+    is_short(text)
+        && text
+            .bytes()
+            .all(|byte| byte == b' ' || byte.is_ascii_graphic())
 }
 
-fn is_name(text: &str) -> bool {
-    let is_letter = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit();
-    (1..=20).contains(&text.len()) && text.bytes().all(is_letter) && !RESERVED.contains(&text)
+fn is_attribute_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    (1..=20).contains(&text.len()) && text.bytes().all(is_allowed) && !RESERVED.contains(&text)
 }

@@ -30,10 +30,10 @@ type Row = Metric<GroupFigures>;
 counted! { GroupFigures, "group", [
     ("has_leader", "1 if the group has a leader, otherwise 0."),
 ], [
-    Row::new("has_leader", State, Flag, Whole, |it| it.has_leader, "1 if the group has a leader, otherwise 0. Without one, its topics and queues accept nothing").export("has_leader", "", ""),
-    Row::new("lag_entries", State, Count, Whole, |it| it.lag_entries, "Replication lag of the slowest member, in log entries"),
-    Row::new("waiting", State, Requests, Whole, |it| it.waiting, "Commands waiting to be batched"),
-    Row::new("outbox", State, Messages, Whole, |it| it.outbox, "Deliveries waiting to be relayed to other groups"),
-    Row::new("commit_seconds", State, Seconds, Millionths, |it| it.commit_micros, "Recent average time to commit a batch of commands; 0 if there was none"),
-    Row::new("alarm_fill_ratio", State, Ratio, Millionths, |it| it.alarm_fill, "Group 0 only: share of the alarm evaluation limit in use; above 1, objects are skipped. Unmodified built-in alarms do not count"),
+    Row::new("has_leader", State, Flag, Whole, |stats| stats.has_leader, "1 if the group has a leader, otherwise 0. Without one, its topics and queues accept nothing").export("has_leader", "", ""),
+    Row::new("lag_entries", State, Count, Whole, |stats| stats.lag_entries, "Replication lag of the slowest member, in log entries"),
+    Row::new("waiting", State, Requests, Whole, |stats| stats.waiting, "Commands waiting to be batched"),
+    Row::new("outbox", State, Messages, Whole, |stats| stats.outbox, "Deliveries waiting to be relayed to other groups"),
+    Row::new("commit_seconds", State, Seconds, Millionths, |stats| stats.commit_micros, "Recent average time to commit a batch of commands; 0 if there was none"),
+    Row::new("alarm_fill_ratio", State, Ratio, Millionths, |stats| stats.alarm_fill, "Group 0 only: share of the alarm evaluation limit in use; above 1, objects are skipped. Unmodified built-in alarms do not count"),
 ]}

@@ -1,10 +1,17 @@
-//! Which version finishes a timer.
+//! Chooses the version of a subscription that fires a timer.
 //!
-//! A version with timers has three parts: what precedes its stateful stage, that stage, and what
-//! follows it. Two versions *fit* if they differ in at most one part, so that a window which both
-//! have handled is still the result of one whole version. A timer names the versions that have set
-//! it, its *setters*. Its firing, and any event that sets it again, runs in the newest version that
-//! fits them all.
+//! A version with timers has three *parts*:
+//!
+//! 1. the input: its filter, and the stages before its stateful stage;
+//! 2. the stateful stage, which sets the timers;
+//! 3. the output: the stages after it.
+//!
+//! Two versions *fit* if they differ in at most one part, so that a window which both have handled
+//! is still the result of one whole version. A timer names the versions that have set it, its
+//! *origins*. Its firing, and any event that sets it again, runs in the newest version that fits
+//! all its origins.
+//!
+//! A timer from before format 5 names no origin. It belongs to the *legacy owner*: see [`Heir`].
 
 use serde::{Deserialize, Serialize};
 
@@ -24,249 +31,360 @@ pub struct Heir {
     /// The canary that was open at the switch to format 5. It owns the timers of its share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Trial>,
-    /// Whether its timers may hold events that passed other earlier stages than its own. They then
-    /// need all its later stages, which may redact them. Since [`crate::Feature::Health`].
+    /// Whether its timers may hold events that passed the input stages of another version. They
+    /// then need all its output stages, which may redact them. Since [`crate::Feature::Health`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_mixed_input: bool,
 }
 
-/// Whether one result of [`Version::digest`] can stand for another. The first parts must be equal:
+/// The parts in which two versions with timers differ.
+#[derive(Clone, Copy)]
+struct ChangedParts {
+    input: bool,
+    stateful_stage: bool,
+    output: bool,
+}
+
+impl ChangedParts {
+    fn count(self) -> usize {
+        let parts = [self.input, self.stateful_stage, self.output];
+        parts.into_iter().filter(|is_changed| *is_changed).count()
+    }
+}
+
+/// Whether two versions fit, judged by their [`Version::digest`] alone. Their inputs must be equal:
 /// a later change would otherwise rely on a redaction that the timer has not passed.
 pub(super) fn digests_fit(one: &str, other: &str) -> bool {
-    let mut same = one.split('.').zip(other.split('.')).map(|(a, b)| a == b);
-    same.next() == Some(true) && same.any(|it| it)
+    let mut part_pairs = one.split('.').zip(other.split('.'));
+    let has_same_input = part_pairs.next().is_some_and(|(left, right)| left == right);
+
+    // Of the two remaining parts, one may differ.
+    has_same_input && part_pairs.any(|(left, right)| left == right)
+}
+
+/// Eight characters that identify a list of stages with their settings.
+fn digest_of_stages(stages: &[PluginBinding]) -> String {
+    let mut digester = Digester::default();
+    for stage in stages {
+        digester.row(
+            stage.to_string().as_bytes(),
+            stage.settings_text().as_bytes(),
+        );
+    }
+    digester.finish().to_string()[..8].to_owned()
 }
 
 impl Version {
-    /// Identifies the stages of its three parts, also in another subscription or cluster. `None`
-    /// without timers.
+    /// A digest of the stages of each of its three parts, joined by dots. Unlike its number, this
+    /// identifies the version in another subscription or cluster too. `None` without timers.
     #[must_use]
     pub fn digest(&self) -> Option<String> {
-        let (at, stages) = (self.timers_at?, &self.routing.stages);
-        let parts = [&stages[..at], &stages[at..=at], &stages[at + 1..]].map(|part| {
-            let mut digester = Digester::default();
-            for stage in part {
-                digester.row(
-                    stage.to_string().as_bytes(),
-                    stage.settings_text().as_bytes(),
-                );
-            }
-            digester.finish().to_string()[..8].to_owned()
-        });
-        Some(parts.join("."))
+        let stateful_index = self.timers_at?;
+        let stages = &self.routing.stages;
+        let parts = [
+            &stages[..stateful_index],
+            &stages[stateful_index..=stateful_index],
+            &stages[stateful_index + 1..],
+        ];
+        Some(parts.map(digest_of_stages).join("."))
     }
 
     /// The stages before the one with timers; `None` without timers.
-    fn earlier_stages(&self) -> Option<&[PluginBinding]> {
+    fn input_stages(&self) -> Option<&[PluginBinding]> {
         Some(&self.routing.stages[..self.timers_at?])
     }
 
+    /// The stage with timers, if there is one.
+    fn stateful_stage(&self) -> Option<&PluginBinding> {
+        Some(&self.routing.stages[self.timers_at?])
+    }
+
     /// The stages after the one with timers; `None` without timers.
-    fn later_stages(&self) -> Option<&[PluginBinding]> {
+    fn output_stages(&self) -> Option<&[PluginBinding]> {
         Some(&self.routing.stages[self.timers_at? + 1..])
     }
 
-    /// Whether each of the three parts differs; `None` unless both versions have timers. Other
-    /// destinations count only with another first part: they do not depend on the form of a window.
-    fn differences(&self, other: &Self) -> Option<[bool; 3]> {
-        let (one, two) = (&self.routing, &other.routing);
-        let (at, other_at) = (self.timers_at?, other.timers_at?);
-        let input = (&one.filter, &one.stages[..at]) != (&two.filter, &two.stages[..other_at]);
-        Some([
+    /// The parts in which it differs from `other`; `None` unless both have timers.
+    fn changed_parts(&self, other: &Self) -> Option<ChangedParts> {
+        let stateful_stage = self.stateful_stage()? != other.stateful_stage()?;
+        let input = self.routing.filter != other.routing.filter
+            || self.input_stages() != other.input_stages();
+
+        // Destinations do not depend on how the stateful stage stores a window, so a change of
+        // them counts only together with a change of the input.
+        let output = self.output_stages() != other.output_stages()
+            || (input && self.routing.to != other.routing.to);
+
+        Some(ChangedParts {
             input,
-            one.stages[at] != two.stages[other_at],
-            one.stages[at + 1..] != two.stages[other_at + 1..] || (input && one.to != two.to),
-        ])
+            stateful_stage,
+            output,
+        })
     }
 }
 
 impl Versions {
-    fn differences(&self, one: u64, other: u64) -> Option<[bool; 3]> {
-        self.get(one)?.differences(self.get(other)?)
+    /// The parts in which two versions differ; `None` unless both are kept and have timers.
+    fn changed_parts(&self, one: u64, other: u64) -> Option<ChangedParts> {
+        self.get(one)?.changed_parts(self.get(other)?)
     }
 
-    /// Whether a version has timers.
+    /// Whether a version has a stage with timers.
     #[must_use]
     pub fn has_timers(&self, number: u64) -> bool {
-        self.get(number).is_some_and(|it| it.timers_at.is_some())
+        self.get(number)
+            .is_some_and(|version| version.timers_at.is_some())
     }
 
-    /// Whether a version may finish a timer that `setters` have set.
+    /// Whether a version may fire a timer that the versions `origins` have set.
     #[must_use]
-    pub fn fits(&self, number: u64, setters: &[u64]) -> bool {
-        let fits = |other: &u64| {
-            let differences = || self.differences(number, *other);
-            *other == number
-                || differences().is_some_and(|it| it.map(u8::from).iter().sum::<u8>() <= 1)
-        };
+    pub fn fits(&self, number: u64, origins: &[u64]) -> bool {
         self.has_timers(number)
-            && setters.iter().all(fits)
-            && !setters
+            && origins
                 .iter()
-                .any(|setter| self.drops_needed_stage(number, *setter))
+                .all(|origin| self.differs_in_at_most_one_part(number, *origin))
+            && !origins
+                .iter()
+                .any(|origin| self.drops_needed_stage(number, *origin))
     }
 
-    /// Whether a version lacks a stage that the timers of `setter` need for their mixed input.
-    fn drops_needed_stage(&self, number: u64, setter: u64) -> bool {
-        if !self.owns_mixed_input(setter) {
+    fn differs_in_at_most_one_part(&self, number: u64, origin: u64) -> bool {
+        number == origin
+            || self
+                .changed_parts(number, origin)
+                .is_some_and(|changed| changed.count() <= 1)
+    }
+
+    /// Whether a version lacks an output stage that the timers of `origin` need, because they have
+    /// [mixed input](Heir::has_mixed_input).
+    fn drops_needed_stage(&self, number: u64, origin: u64) -> bool {
+        if !self.owns_mixed_input(origin) {
             return false;
         }
-        let later_stages = |version| self.get(version).and_then(Version::later_stages);
-        let needed = later_stages(setter).unwrap_or_default();
-        let present = later_stages(number).unwrap_or_default();
-        needed.iter().any(|stage| !present.contains(stage))
+
+        let output_stages = |version| self.get(version).and_then(Version::output_stages);
+        let needed_stages = output_stages(origin).unwrap_or_default();
+        let present_stages = output_stages(number).unwrap_or_default();
+        needed_stages
+            .iter()
+            .any(|stage| !present_stages.contains(stage))
     }
 
+    /// Whether a version is the legacy owner, or its canary, of timers with mixed input.
     fn owns_mixed_input(&self, number: u64) -> bool {
-        self.heir.is_some_and(|heir| {
-            let is_canary = heir.canary.is_some_and(|trial| trial.version == number);
-            heir.has_mixed_input && (heir.version == number || is_canary)
-        })
+        let Some(owner) = self.heir else {
+            return false;
+        };
+        let is_canary = owner.canary.is_some_and(|trial| trial.version == number);
+        owner.has_mixed_input && (owner.version == number || is_canary)
     }
 
-    /// Sets [`Heir::has_mixed_input`] for a history from before format 5, in which any version may
-    /// have set the timers.
+    /// Sets [`Heir::has_mixed_input`] for a history from before format 5. Any of its versions may
+    /// have set the timers, so their input is mixed unless all have the same input stages.
     pub fn note_mixed_input(&mut self) {
-        let mut inputs = self.kept.iter().filter_map(Version::earlier_stages);
-        if let Some(heir) = &mut self.heir
-            && let Some(first) = inputs.next()
+        let mut inputs = self.kept.iter().filter_map(Version::input_stages);
+        if let Some(owner) = &mut self.heir
+            && let Some(first_input) = inputs.next()
         {
-            heir.has_mixed_input = inputs.any(|stages| stages != first);
+            owner.has_mixed_input = inputs.any(|input| input != first_input);
         }
     }
 
-    /// Whether one of `setters` has another filter or other earlier stages than a version, so that
+    /// Whether one of `origins` has another filter or other input stages than a version, so that
     /// new events may no longer find its timers.
     #[must_use]
-    pub fn has_other_input(&self, number: u64, setters: &[u64]) -> bool {
-        let mut differences = setters
+    pub fn has_other_input(&self, number: u64, origins: &[u64]) -> bool {
+        origins
             .iter()
-            .filter_map(|it| self.differences(number, *it));
-        differences.any(|[input, ..]| input)
+            .filter_map(|origin| self.changed_parts(number, *origin))
+            .any(|changed| changed.input)
     }
 
-    /// The versions that have set a timer, given its event.
+    /// The origins of a timer, given its event: the versions that it names, as far as they may
+    /// still have timers. The legacy owner stands in for the others, and if it names none.
     #[must_use]
     pub fn setters(&self, timer: &Event) -> Vec<u64> {
-        let mut all = timer::versions(timer);
-        let named = all.len();
-        all.retain(|it| self.timed.contains(it));
-        if all.is_empty() || all.len() < named {
-            all.extend(self.heir_of(timer).filter(|it| !all.contains(it)));
+        let mut origins = timer::versions(timer);
+        let named_count = origins.len();
+        origins.retain(|origin| self.timed.contains(origin));
+
+        let needs_legacy_owner = origins.is_empty() || origins.len() < named_count;
+        if needs_legacy_owner
+            && let Some(owner) = self.legacy_owner_of(timer)
+            && !origins.contains(&owner)
+        {
+            origins.push(owner);
         }
-        all
+        origins
     }
 
-    fn heir_of(&self, timer: &Event) -> Option<u64> {
-        let heir = self.heir?;
-        let canary = heir.canary.filter(|it| self.takes(*it, timer));
-        Some(canary.map_or(heir.version, |it| it.version))
+    /// The legacy owner, or its canary if the timer is in the canary's share.
+    fn legacy_owner_of(&self, timer: &Event) -> Option<u64> {
+        let owner = self.heir?;
+        match owner.canary {
+            Some(trial) if self.is_in_share(trial, timer) => Some(trial.version),
+            _ => Some(owner.version),
+        }
     }
 
-    fn takes(&self, trial: Trial, event: &Event) -> bool {
-        self.get(trial.version).is_some_and(|it| {
-            let stages = it.routing.stages.clone();
-            Canary::new(stages, trial.share_percent, Guard::default()).takes(event)
-        })
+    /// Whether an event is in the share of a trial.
+    fn is_in_share(&self, trial: Trial, event: &Event) -> bool {
+        let Some(version) = self.get(trial.version) else {
+            return false;
+        };
+        let stages = version.routing.stages.clone();
+        Canary::new(stages, trial.share_percent, Guard::default()).takes(event)
     }
 
-    /// The setters of an imported timer, given the digests of those that it had. It keeps the ones
-    /// that still have timers here. `None` if the version in force does not fit the others.
+    /// The origins that an imported timer gets here, given the digests of those that it had.
+    ///
+    /// An origin maps to the version with the same digest, if that may have timers. Otherwise it
+    /// maps to the first active version with timers, and the result is `None` if that does not fit
+    /// it. The list is empty if no active version has timers.
     #[must_use]
     pub fn imported_setters(&self, digests: &[String]) -> Option<Vec<u64>> {
-        let digest = |number: u64| self.get(number)?.digest();
-        let Some((owner, own)) = self.deciding().find_map(|it| Some((it, digest(it)?))) else {
+        let digest_of = |number: u64| self.get(number)?.digest();
+        let active_with_timers = self
+            .deciding()
+            .find_map(|number| Some((number, digest_of(number)?)));
+        let Some((active, active_digest)) = active_with_timers else {
             return Some(Vec::new());
         };
-        let fitting = digests.iter().map(|wanted| {
-            let mut timed = std::iter::once(owner).chain(self.timed.iter().rev().copied());
-            let same = timed.find(|it| digest(*it).as_ref() == Some(wanted));
-            same.or(digests_fit(wanted, &own).then_some(owner))
-        });
-        let mut all = fitting.collect::<Option<Vec<_>>>()?;
-        all.extend(digests.is_empty().then_some(owner));
-        all.sort_unstable();
-        all.dedup();
-        Some(all)
-    }
+        if digests.is_empty() {
+            return Some(vec![active]);
+        }
 
-    /// Whether the trial comes first for a timer: it has set the timer, or its share has the key.
-    #[must_use]
-    pub fn is_for_trial(&self, timer: &Event, setters: &[u64]) -> bool {
-        let trial = self.trial.filter(|it| it.share_percent > 0);
-        trial.is_some_and(|it| setters.contains(&it.version) || self.takes(it, timer))
-    }
-
-    /// Whether a stateful canary draws by the key that its stateful stage gets. One that was open
-    /// at the switch to format 5 keeps drawing by the published event.
-    #[must_use]
-    pub fn draws_by_stateful_key(&self) -> bool {
-        self.trial.is_some() && self.heir.and_then(|it| it.canary) != self.trial
-    }
-
-    /// The versions that can finish a timer of `setters`, the best first. `drawn` is the version
-    /// that handles new events of its key.
-    pub fn finishers<'v>(&'v self, drawn: u64, setters: &'v [u64]) -> impl Iterator<Item = u64> {
-        // A trial handles no more than its share.
-        let is_allowed = move |number: &u64| {
-            self.trial.is_none_or(|it| it.version != *number) || setters.contains(number)
-        };
-        let others = self.timed.iter().rev().copied().filter(is_allowed);
-        let all = std::iter::once(drawn).chain(others);
-        all.filter(move |number| self.fits(*number, setters))
-    }
-
-    /// Whether a timer can need another version than those that handle new events.
-    #[must_use]
-    pub fn may_hold_timers_back(&self) -> bool {
-        let mut deciding = self.deciding().filter(|it| self.has_timers(*it));
-        self.timed.len() > 1 && deciding.any(|it| !self.fits(it, &self.timed))
-    }
-
-    /// The versions in which timers may have to finish. Their plugins and queues stay in use.
-    pub fn held(&self) -> impl Iterator<Item = &Version> {
-        let timed = self.may_hold_timers_back().then_some(&self.timed);
-        timed.into_iter().flatten().filter_map(|it| self.get(*it))
-    }
-
-    /// The versions that may have timers, but set no new ones.
-    pub fn former_timed(&self) -> impl Iterator<Item = u64> {
-        let timed = self.timed.iter().copied();
-        timed.filter(|number| self.deciding().all(|it| it != *number))
-    }
-
-    /// Adds the deciding versions to those that may have timers.
-    pub(super) fn note_timed(&mut self) {
-        for number in self.deciding() {
-            if self.has_timers(number) {
-                self.timed.retain(|it| *it != number);
-                self.timed.push(number);
+        let mut origins = Vec::new();
+        for digest in digests {
+            let newest_first = self.timed.iter().rev().copied();
+            let identical = std::iter::once(active)
+                .chain(newest_first)
+                .find(|number| digest_of(*number).as_ref() == Some(digest));
+            match identical {
+                Some(number) => origins.push(number),
+                None if digests_fit(digest, &active_digest) => origins.push(active),
+                None => return None,
             }
         }
-        let is_timed = |number: &u64| self.timed.contains(number);
-        let mut heir = self.heir.filter(|it| is_timed(&it.version));
-        if let Some(heir) = &mut heir {
-            heir.canary.take_if(|it| !is_timed(&it.version));
+
+        origins.sort_unstable();
+        origins.dedup();
+        Some(origins)
+    }
+
+    /// Whether the trial is the first choice for a timer: it has a share, and either it has set the
+    /// timer, or the timer's key is in that share.
+    #[must_use]
+    pub fn is_for_trial(&self, timer: &Event, origins: &[u64]) -> bool {
+        let Some(trial) = self.trial else {
+            return false;
+        };
+        trial.share_percent > 0
+            && (origins.contains(&trial.version) || self.is_in_share(trial, timer))
+    }
+
+    /// Whether a stateful canary selects its share by the key that its stateful stage gets. One
+    /// that was open at the switch to format 5 keeps selecting by the published event.
+    #[must_use]
+    pub fn draws_by_stateful_key(&self) -> bool {
+        let legacy_canary = self.heir.and_then(|owner| owner.canary);
+        self.trial.is_some() && self.trial != legacy_canary
+    }
+
+    /// The versions that can fire a timer which `origins` have set, the best first: `preferred`,
+    /// which handles new events of the timer's key, and then the others from newest to oldest.
+    pub fn finishers<'v>(
+        &'v self,
+        preferred: u64,
+        origins: &'v [u64],
+    ) -> impl Iterator<Item = u64> {
+        // A trial handles no more than its share, so it is a fallback only for its own timers.
+        let newest_first = self.timed.iter().rev().copied();
+        let fallbacks = newest_first.filter(move |number| {
+            let is_trial = self.trial.is_some_and(|trial| trial.version == *number);
+            !is_trial || origins.contains(number)
+        });
+
+        std::iter::once(preferred)
+            .chain(fallbacks)
+            .filter(move |number| self.fits(*number, origins))
+    }
+
+    /// Whether a timer may have to fire in an older version, because an active version does not fit
+    /// all versions that may have timers.
+    #[must_use]
+    pub fn may_hold_timers_back(&self) -> bool {
+        self.timed.len() > 1
+            && self
+                .deciding()
+                .any(|active| self.has_timers(active) && !self.fits(active, &self.timed))
+    }
+
+    /// The versions in which timers may have to fire, or none if the active versions can fire them
+    /// all. Their plugins and queues stay in use.
+    pub fn held(&self) -> impl Iterator<Item = &Version> {
+        let numbers: &[u64] = if self.may_hold_timers_back() {
+            &self.timed
+        } else {
+            &[]
+        };
+        numbers.iter().filter_map(|number| self.get(*number))
+    }
+
+    /// The versions that may have timers, but are not active, and so set no new ones.
+    pub fn former_timed(&self) -> impl Iterator<Item = u64> {
+        let with_timers = self.timed.iter().copied();
+        with_timers.filter(|number| self.deciding().all(|active| active != *number))
+    }
+
+    /// Moves the active versions with timers to the end of those that may have timers, and makes
+    /// sure that the legacy owner is in that list.
+    pub(super) fn note_timed(&mut self) {
+        for active in self.deciding() {
+            if self.has_timers(active) {
+                self.timed.retain(|number| *number != active);
+                self.timed.push(active);
+            }
         }
+
+        self.heir = self.next_legacy_owner();
+    }
+
+    /// Chooses the legacy owner among the versions that may have timers.
+    fn next_legacy_owner(&self) -> Option<Heir> {
+        // The present owner stays for as long as it may have timers, and so does its canary.
+        if let Some(mut owner) = self.heir
+            && self.timed.contains(&owner.version)
+        {
+            owner
+                .canary
+                .take_if(|trial| !self.timed.contains(&trial.version));
+            return Some(owner);
+        }
+
         // If only the canary's share of those timers is left, that version owns them all.
-        let canary = self.heir.and_then(|it| it.canary).map(|it| it.version);
-        let version = canary.filter(is_timed).or(self.timed.first().copied());
-        self.heir = heir.or(version.map(|version| Heir {
+        // Otherwise the oldest version does.
+        let version = match self.heir.and_then(|owner| owner.canary) {
+            Some(trial) if self.timed.contains(&trial.version) => trial.version,
+            _ => *self.timed.first()?,
+        };
+        Some(Heir {
             version,
             canary: None,
             has_mixed_input: self.owns_mixed_input(version),
-        }));
+        })
     }
 
-    /// Assigns all timers to the deciding version.
+    /// Assigns all timers to the active version, whichever versions have set them.
     pub fn adopt_timers(&mut self) {
-        (self.timed, self.heir) = (Vec::new(), None);
+        self.timed = Vec::new();
+        self.heir = None;
         self.note_timed();
     }
 
     /// Notes that no timer needs these versions any more.
     pub fn release(&mut self, numbers: &[u64]) {
-        self.timed.retain(|it| !numbers.contains(it));
+        self.timed.retain(|number| !numbers.contains(number));
         self.note_timed();
     }
 }
