@@ -31,8 +31,8 @@ impl NamedRules for AlarmConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
 
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
-        let exists = |name: &&Name| catalog.notifiers.contains_key(*name);
-        match self.notify.iter().find(|name| !exists(name)) {
+        let mut notifiers = self.notify.iter();
+        match notifiers.find(|name| !catalog.notifiers.contains_key(*name)) {
             Some(missing) => Err(Refusal::NotifierNotFound(missing.to_string())),
             None => Ok(()),
         }
@@ -88,9 +88,10 @@ impl CatalogEdit<'_> {
             Some(alarm.settings.version),
         )?;
         let status = self.catalog.standing.get(&evaluation.alarm);
-        if status.map_or(0, |it| it.last) != evaluation.last {
+        if status.map_or(0, |status| status.last) != evaluation.last {
             return Err(Refusal::PreconditionFailed(Some(alarm.settings.version)));
         }
+
         let name = &evaluation.alarm;
         let rule = &alarm.settings.config;
         let firing = evaluation.firing;
@@ -111,13 +112,16 @@ impl CatalogEdit<'_> {
                 format!("alarm {name:?} is built in and cannot be deleted: set `enabled` to false");
             return Err(Refusal::AlreadyExists(detail));
         }
+
         let deleted = self.delete_named::<AlarmConfig>(name, expect)?;
         if let Some(alarm) = before {
             self.clear(&alarm);
         }
+
         let account = name.account().unwrap_or_default();
         let defaults = alarm::shipped(self.catalog.version);
-        if let Some(default) = built_in_alarms(&defaults, account).find(|it| it.name == *name) {
+        if let Some(default) = built_in_alarms(&defaults, account).find(|alarm| alarm.name == *name)
+        {
             let alarms = &mut Arc::make_mut(self.catalog).alarms;
             alarms.insert(name.clone(), default);
         }
@@ -130,7 +134,7 @@ impl CatalogEdit<'_> {
             return;
         };
         let defaults = alarm::shipped(self.catalog.version);
-        let alarms = built_in_alarms(&defaults, account).map(|it| (it.name.clone(), it));
+        let alarms = built_in_alarms(&defaults, account).map(|alarm| (alarm.name.clone(), alarm));
         Arc::make_mut(self.catalog).alarms.extend(alarms);
     }
 
@@ -138,7 +142,10 @@ impl CatalogEdit<'_> {
     pub(super) fn remove_alarm_state(&mut self, account: &Name) {
         let mut alarms: Vec<_> = self.catalog.standing.keys().cloned().collect();
         alarms.retain(|alarm| belongs_to(alarm, account));
-        alarms.iter().for_each(|alarm| self.set_status(alarm, None));
+        for alarm in &alarms {
+            self.set_status(alarm, None);
+        }
+
         let records = self.catalog.alarm_log.values();
         let records = records.filter(|record| belongs_to(&record.alarm, account));
         for number in Vec::from_iter(records.map(|record| record.number)) {
@@ -151,13 +158,19 @@ impl CatalogEdit<'_> {
         let Some(status) = self.catalog.standing.get(&alarm.name).cloned() else {
             return;
         };
-        let announced = status.firing.iter().filter(|(_, it)| it.told_at.is_some());
-        let objects = Vec::from_iter(announced.map(|(name, it)| ObjectValue::new(name, it)));
+
+        let announced = status
+            .firing
+            .iter()
+            .filter(|(_, firing)| firing.told_at.is_some());
+        let objects =
+            Vec::from_iter(announced.map(|(name, firing)| ObjectValue::new(name, firing)));
         if !objects.is_empty() {
             let changes = AlarmChanges::new(NewsKind::Cleared, false, objects);
             let rule = &alarm.settings.config;
             self.append_record(&alarm.name, rule, self.at(), changes, &rule.notify);
         }
+
         self.set_status(&alarm.name, None);
     }
 
@@ -183,7 +196,8 @@ impl CatalogEdit<'_> {
         let record = self.catalog.alarm_log.get(&number);
         if let Some(mut record) = record.map(|record| Record::clone(record)) {
             let mut deliveries = record.telling.iter_mut();
-            let pending = deliveries.find(|it| it.notifier == *notifier && it.waits());
+            let pending =
+                deliveries.find(|delivery| delivery.notifier == *notifier && delivery.waits());
             if let Some(delivery) = pending {
                 delivery.ended_at = Some(self.at());
                 delivery.failure = failure;
@@ -204,6 +218,7 @@ impl CatalogEdit<'_> {
     ) -> u64 {
         let newest = self.catalog.alarm_log.get_max();
         let number = newest.map_or(0, |(number, _)| *number) + 1;
+
         let notifiers = if changes.silenced { &[] } else { notify };
         let deliveries = notifiers.iter().map(|notifier| AlarmDelivery {
             notifier: notifier.clone(),
@@ -218,6 +233,7 @@ impl CatalogEdit<'_> {
             telling: deliveries.collect(),
             news: changes,
         });
+
         if self.catalog.alarm_log.len() > limit::ALARM_RECORDS_MAX {
             self.remove_alarm_record(record_to_drop(&self.catalog.alarm_log).unwrap_or(number));
         }
@@ -244,6 +260,7 @@ impl CatalogEdit<'_> {
             self.edit_alarm_state().standing.remove(alarm);
             return;
         };
+
         let alarm = alarm.clone();
         let row = StatusRow { alarm, status };
         self.tables.put(&key, row::encode_json(&row));
@@ -262,7 +279,7 @@ impl CatalogEdit<'_> {
     pub(super) fn notifier_to(&self, to: DestinationRef<'_>) -> Option<String> {
         let notifier = self.catalog.notifiers.values().find(|notifier| {
             let destination = notifier.settings.config.inside();
-            destination.is_some_and(|it| it.as_ref() == to)
+            destination.is_some_and(|destination| destination.as_ref() == to)
         })?;
         Some(format!("notifier {:?}", notifier.name))
     }
@@ -276,9 +293,15 @@ fn record_to_drop(log: &SharedMap<u64, Arc<Record>>) -> Option<u64> {
         *counts.entry(record.alarm.account()).or_default() += 1;
     }
     let (account, _) = counts.into_iter().max_by_key(|(_, count)| *count)?;
-    let records = || log.values().filter(move |it| it.alarm.account() == account);
+
+    let records = || {
+        log.values()
+            .filter(move |record| record.alarm.account() == account)
+    };
     let finished = records().find(|record| !record.waits());
-    finished.or_else(|| records().next()).map(|it| it.number)
+    finished
+        .or_else(|| records().next())
+        .map(|record| record.number)
 }
 
 /// Returns an account's built-in alarms. Only the default account gets those on the broker itself.
@@ -308,10 +331,14 @@ pub(super) fn open(
     format: FormatVersion,
 ) -> Result<ByName<AlarmConfig>, Fault> {
     let defaults = alarm::shipped(format);
-    let accounts = accounts.keys().filter_map(|it| it.as_str().parse().ok());
+    let accounts = accounts
+        .keys()
+        .filter_map(|name| name.as_str().parse().ok());
     let accounts = accounts.chain([Account::DEFAULT]);
     let built_in = accounts.flat_map(|account| built_in_alarms(&defaults, account));
-    let mut alarms: ByName<AlarmConfig> = built_in.map(|it| (it.name.clone(), it)).collect();
+    let mut alarms: ByName<AlarmConfig> =
+        built_in.map(|alarm| (alarm.name.clone(), alarm)).collect();
+
     alarms.extend(named::open::<AlarmConfig>(tables)?);
     Ok(alarms)
 }
@@ -340,6 +367,7 @@ pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
             violations.push(format!("notifier {}: {missing}", notifier.name));
         }
     }
+
     let mut with_status = catalog.standing.keys();
     if let Some(name) = with_status.find(|name| !catalog.alarms.contains_key(*name)) {
         violations.push(format!("alarm {name} is firing but does not exist"));

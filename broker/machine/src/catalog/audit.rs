@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
-use millrace_model::{Catalog, Fault, Tables, limit};
+use millrace_model::{Catalog, Fault, Name, Tables, limit};
 
 use super::{
     CatalogState, account, alarm, audit_log, check_exists, component, cursor, deployment,
@@ -20,10 +21,12 @@ impl CatalogState {
         violations: &mut Vec<String>,
     ) -> Result<(), Fault> {
         let catalog = &self.catalog;
+
         // Loading derives each `owner` from the links again, so this checks the owners too.
         if Self::open(tables, state.revision)?.catalog != *catalog {
             violations.push("the catalog in memory differs from its rows".to_owned());
         }
+
         audit_ids(catalog, state, violations);
         audit_dead_letters(catalog, violations);
         audit_moves(catalog, violations);
@@ -52,6 +55,7 @@ fn audit_ids(catalog: &Catalog, state: &GroupState, violations: &mut Vec<String>
     }
 }
 
+/// Checks that each dead-letter queue exists, is another queue, and is in the group of its source.
 fn audit_dead_letters(catalog: &Catalog, violations: &mut Vec<String>) {
     for queue in catalog.queues.values() {
         let Some(dead_letter) = &queue.settings.config.dead_letter else {
@@ -65,40 +69,59 @@ fn audit_dead_letters(catalog: &Catalog, violations: &mut Vec<String>) {
     }
 }
 
+/// Checks that the placement index and the group of each queue agree with the queue's moves.
 fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
-    for queue in catalog.queues.values().flat_map(|it| it.partitions()) {
+    for queue in catalog.queues.values().flat_map(|queue| queue.partitions()) {
         let name = &queue.name;
         if queue.delivered_to() != catalog.placement.queue(queue.id) {
             violations.push(format!("the placement index is wrong for {name}"));
         }
-        // A moving queue belongs to the target group from the start of the handover (`leaves`).
+
+        // A moving queue belongs to the target group from the start of the handover.
         let matches_move = queue.moving.is_none_or(|moving| {
-            let group = if moving.leaves {
+            let expected_group = if moving.leaves {
                 moving.to
             } else {
                 moving.from
             };
-            moving.from != moving.to && queue.group == group
+            moving.from != moving.to && queue.group == expected_group
         });
-        if !matches_move || queue.left.contains(&queue.group) {
+        let has_left_own_group = queue.left.contains(&queue.group);
+        if !matches_move || has_left_own_group {
             violations.push(format!("the group of {name} contradicts its moves"));
         }
     }
 }
 
-/// Checks that the archive of replaced and deleted subscriptions ends with the number `last` and
-/// has no gap, and that no subscription changed after the last change that its topic has recorded.
-fn audit_archive(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
-    let first = 1 + last.saturating_sub(limit::FORMER_SUBSCRIPTIONS_MAX);
-    if !catalog.former.keys().copied().eq(first..=last) {
+/// Checks the archive of replaced and deleted subscriptions, whose newest row is `last_number`.
+fn audit_archive(catalog: &Catalog, last_number: u64, violations: &mut Vec<String>) {
+    // The archive has exactly the newest rows, without a gap.
+    let first_number = 1 + last_number.saturating_sub(limit::FORMER_SUBSCRIPTIONS_MAX);
+    if !catalog
+        .former
+        .keys()
+        .copied()
+        .eq(first_number..=last_number)
+    {
         violations.push("the archive of subscriptions has missing or extra rows".to_owned());
     }
-    let archive = catalog.former.values();
-    let archived_at: BTreeMap<_, _> = archive.map(|it| (it.topic, it.until)).collect();
+
+    // The rows are in the order of their numbers, so each topic keeps the revision of its newest.
+    let last_archived_at: BTreeMap<_, _> = catalog
+        .former
+        .values()
+        .map(|archived| (archived.topic, archived.until))
+        .collect();
+
+    // No subscription was written or archived after the last change that its topic has recorded.
     for (name, route) in &catalog.topics {
-        let versions = route.subscriptions.values().map(|it| it.settings.version);
-        let mut changes = versions.chain(archived_at.get(&route.topic.id).copied());
-        if changes.any(|revision| revision > route.since) {
+        let subscriptions = route.subscriptions.values();
+        let written_at = subscriptions.map(|subscription| subscription.settings.version);
+        let archived_at = last_archived_at.get(&route.topic.id).copied();
+        if written_at
+            .chain(archived_at)
+            .any(|revision| revision > route.since)
+        {
             violations.push(format!(
                 "topic {name} has not recorded a subscription's change"
             ));
@@ -106,6 +129,7 @@ fn audit_archive(catalog: &Catalog, last: u64, violations: &mut Vec<String>) {
     }
 }
 
+/// Checks that the destination of each schedule exists.
 fn audit_schedules(catalog: &Catalog, violations: &mut Vec<String>) {
     for schedule in catalog.schedules.values() {
         if check_exists(catalog, schedule.settings.config.to.as_ref()).is_err() {
@@ -115,43 +139,78 @@ fn audit_schedules(catalog: &Catalog, violations: &mut Vec<String>) {
     }
 }
 
-/// Checks the references, versions and deployments of each admission and subscription.
+/// Checks the admission and the subscriptions of each topic.
 fn audit_subscriptions(catalog: &Catalog, violations: &mut Vec<String>) {
-    let plugin_exists = |stage: &PluginBinding| catalog.check_stage_exists(stage).is_ok();
-    for (topic, route) in &catalog.topics {
-        let config = &route.topic.settings.config;
-        if !route.topic.plugins_in_use().all(plugin_exists) {
-            violations.push(format!("topic {topic} has a missing admission plugin"));
-        }
-        if !deployment::matches_last(&route.topic.history(), config) {
-            violations.push(format!("topic {topic} differs from its last deployment"));
-        }
-        let versions = catalog.versions_of_topic(&route.topic);
-        if !versions.match_with(&config.routing(), config.admission_canary.as_ref()) {
-            violations.push(format!("topic {topic} differs from its versions"));
-        }
+    for (name, route) in &catalog.topics {
+        audit_admission(catalog, name, &route.topic, violations);
         for subscription in route.subscriptions.values() {
-            let config = &subscription.settings.config;
-            // A queue may be missing if the subscription is loose or another account owns it.
-            let may_be_missing = |to: DestinationRef<'_>| {
-                matches!(to, DestinationRef::Queue(queue)
-                    if config.is_loose() || queue.account() != topic.account())
-            };
-            let is_valid = |to| may_be_missing(to) || check_exists(catalog, to).is_ok();
-            let name = qualified_name(topic, &subscription.name);
-            if !config.all_destinations().all(is_valid) || !config.all_plugins().all(plugin_exists)
-            {
-                violations.push(format!("subscription {name} refers to a missing resource"));
-            }
-            let versions = catalog.versions_of(subscription);
-            if !versions.match_with(&config.routing(), config.canary.as_ref()) {
-                violations.push(format!("subscription {name} differs from its versions"));
-            }
-            if !deployment::matches_last(&subscription.deployments, config) {
-                violations.push(format!(
-                    "subscription {name} differs from its last deployment"
-                ));
-            }
+            audit_subscription(catalog, name, subscription, violations);
         }
     }
+}
+
+/// Checks that a topic's admission plugins exist, and that its configuration agrees with its last
+/// deployment and its versions.
+fn audit_admission(catalog: &Catalog, name: &Name, topic: &Topic, violations: &mut Vec<String>) {
+    if !topic
+        .plugins_in_use()
+        .all(|stage| plugin_exists(catalog, stage))
+    {
+        violations.push(format!("topic {name} has a missing admission plugin"));
+    }
+
+    let config = &topic.settings.config;
+    if !deployment::matches_last(&topic.history(), config) {
+        violations.push(format!("topic {name} differs from its last deployment"));
+    }
+
+    let versions = catalog.versions_of_topic(topic);
+    if !versions.match_with(&config.routing(), config.admission_canary.as_ref()) {
+        violations.push(format!("topic {name} differs from its versions"));
+    }
+}
+
+/// Checks that a subscription's destinations and plugins exist, and that its configuration agrees
+/// with its versions and its last deployment.
+fn audit_subscription(
+    catalog: &Catalog,
+    topic: &Name,
+    subscription: &Subscription,
+    violations: &mut Vec<String>,
+) {
+    let config = &subscription.settings.config;
+    let name = qualified_name(topic, &subscription.name);
+
+    // A queue may be missing if the subscription allows that, or if another account owns it.
+    let destinations_exist = config
+        .all_destinations()
+        .all(|destination| match destination {
+            DestinationRef::Queue(queue)
+                if config.is_loose() || queue.account() != topic.account() =>
+            {
+                true
+            }
+            _ => check_exists(catalog, destination).is_ok(),
+        });
+    let plugins_exist = config
+        .all_plugins()
+        .all(|stage| plugin_exists(catalog, stage));
+    if !destinations_exist || !plugins_exist {
+        violations.push(format!("subscription {name} refers to a missing resource"));
+    }
+
+    let versions = catalog.versions_of(subscription);
+    if !versions.match_with(&config.routing(), config.canary.as_ref()) {
+        violations.push(format!("subscription {name} differs from its versions"));
+    }
+
+    if !deployment::matches_last(&subscription.deployments, config) {
+        violations.push(format!(
+            "subscription {name} differs from its last deployment"
+        ));
+    }
+}
+
+fn plugin_exists(catalog: &Catalog, stage: &PluginBinding) -> bool {
+    catalog.check_stage_exists(stage).is_ok()
 }

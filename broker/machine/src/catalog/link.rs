@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use millrace_model::auth::access::Resource;
-use millrace_model::config::link::LinkConfig;
+use millrace_model::config::link::{LinkConfig, Parts};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
@@ -18,17 +18,17 @@ impl NamedRules for LinkConfig {
     const IS_LIMITED_BY_ACCOUNT: bool = true;
 
     fn inherit_from(mut self, before: Option<&Self>) -> Self {
-        self.remote.inherit(before.map(|it| &it.remote));
+        self.remote.inherit(before.map(|old| &old.remote));
         // A client that predates the setting must not reset it.
-        self.drop_oldest = self.drop_oldest.or(before.and_then(|it| it.drop_oldest));
-        let old_filter = before.and_then(|it| it.filter.as_ref());
+        self.drop_oldest = self.drop_oldest.or(before.and_then(|old| old.drop_oldest));
+        let old_filter = before.and_then(|old| old.filter.as_ref());
         self.filter = FilterConfig::following(self.filter.as_ref(), old_filter);
         self
     }
 
     fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
         self.uses()
-            .try_for_each(|it| super::check_exists(catalog, it))
+            .try_for_each(|resource| super::check_exists(catalog, resource))
     }
 }
 
@@ -49,26 +49,14 @@ impl CatalogEdit<'_> {
                     "link {name:?} cannot change its direction or its ends: create another link"
                 )));
             }
+
             let Some(parts) = config.parts(name) else {
                 return Ok(outcome);
             };
             if before.is_none() {
-                let route = Arc::clone(&edit.catalog.topics[&parts.topic]);
-                if edit.catalog.queues.contains_key(&parts.buffer)
-                    || route.subscriptions.contains_key(&parts.subscription)
-                {
-                    return Err(Refusal::AlreadyExists(format!(
-                        "a queue or subscription {:?} exists: choose another name for the link",
-                        parts.subscription
-                    )));
-                }
-                if route.topic.moving.is_some() {
-                    return Err(Refusal::TopicMoving);
-                }
-                let buffer = parts.buffer.clone();
-                let group = route.topic.group;
-                edit.put_queue(buffer, LinkConfig::buffer(), group, &[], Expect::Any)?;
+                edit.create_link_buffer(&parts)?;
             }
+
             let mut subscription = config.subscription(&parts);
             subscription.normalize();
             edit.put_subscription(
@@ -86,8 +74,30 @@ impl CatalogEdit<'_> {
         })
     }
 
+    /// Creates the buffer of a new link in the group of its topic, if the names of both parts are
+    /// free.
+    fn create_link_buffer(&mut self, parts: &Parts) -> Result<(), Refusal> {
+        let route = Arc::clone(&self.catalog.topics[&parts.topic]);
+        if self.catalog.queues.contains_key(&parts.buffer)
+            || route.subscriptions.contains_key(&parts.subscription)
+        {
+            return Err(Refusal::AlreadyExists(format!(
+                "a queue or subscription {:?} exists: choose another name for the link",
+                parts.subscription
+            )));
+        }
+        if route.topic.moving.is_some() {
+            return Err(Refusal::TopicMoving);
+        }
+
+        let buffer = parts.buffer.clone();
+        let group = route.topic.group;
+        self.put_queue(buffer, LinkConfig::buffer(), group, &[], Expect::Any)?;
+        Ok(())
+    }
+
     pub(super) fn delete_link(&mut self, name: &Name, expect: Expect) -> ChangeResult {
-        let parts = self.catalog.links.get(name).and_then(|it| it.parts());
+        let parts = self.catalog.links.get(name).and_then(|link| link.parts());
         self.atomically(|edit| {
             let outcome = edit.delete_named::<LinkConfig>(name, expect)?;
             if let Some(parts) = &parts {
@@ -110,8 +120,11 @@ impl CatalogEdit<'_> {
             }
             _ => return Ok(()),
         };
-        let owner = self.catalog.owner(resource);
-        owner.map_or(Ok(()), |link| Err(link.reserved()))
+
+        match self.catalog.owner(resource) {
+            Some(link) => Err(link.reserved()),
+            None => Ok(()),
+        }
     }
 
     /// Names a link that uses a queue or topic, if there is one.

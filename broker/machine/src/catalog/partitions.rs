@@ -28,6 +28,8 @@ impl CatalogEdit<'_> {
                 "queue {name:?} cannot both have `partitions` and take dead letters"
             ))
         };
+
+        // A dead-letter queue has no partitions, whichever of the two settings comes first.
         if let Some(target) = self.dead_letter_queue(config)
             && target.settings.config.partitions_max() > 1
         {
@@ -36,6 +38,7 @@ impl CatalogEdit<'_> {
         if config.partitions_max() > 1 && self.catalog.uses.sources_of(name).next().is_some() {
             return refuse_dead_letters(name);
         }
+
         let Some(before) = before else { return Ok(()) };
         let old_count = before.partition_count();
         if config.partitions_max() < old_count {
@@ -43,6 +46,7 @@ impl CatalogEdit<'_> {
                 "queue {name:?} has {old_count} partitions, and `partitions` cannot be lowered"
             ));
         }
+
         let is_growing = count > old_count || before.partitioning.raised_from.is_some();
         if is_growing && config.kind == QueueKind::Fifo && config.rewind_seconds > 0 {
             // A rewind would restore messages in the old partition of their key.
@@ -50,6 +54,7 @@ impl CatalogEdit<'_> {
                 "FIFO queue {name:?} cannot have `rewind_seconds` while its partitions are raised"
             ));
         }
+
         if count > old_count {
             before.partitions().try_for_each(check_not_moving)?;
         }
@@ -57,7 +62,7 @@ impl CatalogEdit<'_> {
     }
 
     /// Adds partitions until the queue has `count`, and copies its settings to all of them.
-    /// Spreads them over `candidates`, and prefers less loaded ones on a tie.
+    /// Each new one goes to the candidate with the fewest of them, and on a tie to the least loaded.
     pub(super) fn with_partitions(
         &mut self,
         mut queue: Queue,
@@ -69,19 +74,21 @@ impl CatalogEdit<'_> {
         if count > old_count && !is_new {
             queue.partitioning.raised_from.get_or_insert(old_count);
         }
+
         let mut others = std::mem::take(&mut queue.partitioning.others).into_vec();
         let catalog = Arc::make_mut(self.catalog);
         for index in old_count..count {
             let partitions_in = |group: GroupId| {
-                let groups = others.iter().map(|it| it.group).chain([queue.group]);
-                groups.filter(|it| *it == group).count()
+                let used_groups = others.iter().map(|other| other.group).chain([queue.group]);
+                used_groups.filter(|used| *used == group).count()
             };
-            let open_groups = candidates
+            let group = candidates
                 .iter()
-                .filter(|it| !catalog.layout.is_closed(**it));
-            let group = *open_groups
-                .min_by_key(|it| (partitions_in(**it), catalog.placement.load(**it)))
-                .unwrap_or(&queue.group);
+                .copied()
+                .filter(|group| !catalog.layout.is_closed(*group))
+                .min_by_key(|group| (partitions_in(*group), catalog.placement.load(*group)))
+                .unwrap_or(queue.group);
+
             self.state.last_queue_id += 1;
             let id = QueueId(self.state.last_queue_id);
             let placement = &mut catalog.placement;
@@ -100,6 +107,7 @@ impl CatalogEdit<'_> {
                 ..queue.clone()
             }));
         }
+
         for other in others.iter_mut().map(Arc::make_mut) {
             other.settings = queue.settings.clone();
             other.partitioning.raised_from = queue.partitioning.raised_from;
@@ -108,6 +116,7 @@ impl CatalogEdit<'_> {
         queue
     }
 
+    /// Raises a queue's partitions to `count`, as far as its configuration allows.
     pub(super) fn raise_partitions(
         &mut self,
         name: &Name,
@@ -147,22 +156,26 @@ impl CatalogEdit<'_> {
 /// Returns the settings that the group of partition `index` stores.
 pub(crate) fn settings_of(catalog: &Catalog, queue: &Queue, index: u32) -> Settings {
     let config = queue.settings.config.clone();
-    let dead_letter = config.dead_letter.as_ref();
-    let dead_letter = dead_letter.and_then(|it| catalog.queues.get(&it.queue));
+    let rule = config.dead_letter.as_ref();
+    let dead_letter_queue = rule.and_then(|rule| catalog.queues.get(&rule.queue));
+
     let partition = queue.is_partitioned().then(|| {
-        let locations = queue.partitions().map(|it| (it.id, it.delivered_to()));
+        let locations = queue
+            .partitions()
+            .map(|partition| (partition.id, partition.delivered_to()));
         let count_before_raise = queue.partitioning.raised_from;
         Box::new(Partition {
             index,
             all: locations.collect(),
             settled: count_before_raise.unwrap_or(queue.partition_count()),
-            dead_letter_group: dead_letter.map(|it| it.delivered_to()),
+            dead_letter_group: dead_letter_queue.map(|target| target.delivered_to()),
         })
     });
+
     Settings {
         name: queue.name.clone(),
         config,
-        dead_letter: dead_letter.map(|it| it.id),
+        dead_letter: dead_letter_queue.map(|target| target.id),
         partition,
     }
 }

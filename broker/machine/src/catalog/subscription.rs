@@ -37,7 +37,8 @@ impl CatalogEdit<'_> {
         if !self.is_restoring() {
             inherit(&mut config, old_settings.map(|old| &old.config));
         }
-        check_precondition(expect, old_settings.map(|it| it.version))?;
+        check_precondition(expect, old_settings.map(|settings| settings.version))?;
+
         // Moving the timers of earlier versions is a change even if the configuration is the same.
         if let Some(subscription) = &before
             && self.is_unchanged(&subscription.settings, &config)
@@ -49,10 +50,12 @@ impl CatalogEdit<'_> {
                 created: false,
             });
         }
+
         let membership =
             self.next_membership(before.as_ref().and_then(|old| old.membership.as_ref()));
         self.check_subscription(&route, before.as_deref(), &config, membership.is_some())?;
         let selected = self.select_versions(before.as_deref(), &config, &cause)?;
+
         let id = match &before {
             Some(before) => before.id,
             None => self.assign_subscription_id(&route)?,
@@ -73,6 +76,7 @@ impl CatalogEdit<'_> {
             versions: selected.finish(&mut deployments),
             deployments,
         });
+
         if let Some(before) = &before {
             self.archive_subscription(route.topic.id, before);
         }
@@ -80,6 +84,7 @@ impl CatalogEdit<'_> {
         // Without this reference, the route can be changed in place instead of copied.
         drop(route);
         self.store_subscription(topic, before.as_deref(), Arc::clone(&subscription));
+
         let catalog = Arc::make_mut(self.catalog);
         let created = before.is_none();
         catalog.placement.add_subscription(id, group);
@@ -129,18 +134,23 @@ impl CatalogEdit<'_> {
         settings: &Versioned<SubscriptionConfig>,
         mut cause: Cause,
     ) -> Vec<Deployment> {
-        let history = before.map(|it| &it.deployments[..]).unwrap_or_default();
+        let history = before
+            .map(|before| &before.deployments[..])
+            .unwrap_or_default();
         let config = &settings.config;
+
         let mut destinations = None;
         let mut has_new_filter = false;
-        if let Some(old_config) = before.map(|it| &it.settings.config) {
-            let (from, to) = (&old_config.to, &config.to);
+        if let Some(old_config) = before.map(|before| &before.settings.config) {
+            let from = &old_config.to;
+            let to = &config.to;
             if self.catalog.has(Feature::VersionedDestinations) && from != to {
                 destinations = Some(DestinationChange { from, to });
             }
             has_new_filter =
                 self.catalog.has(Feature::Versions) && old_config.filter != config.filter;
         }
+
         cause.deploys_routing &= destinations.is_some() || has_new_filter;
         let actor = self.actor.take();
         let mut new_history = deployment::record(history, settings, destinations, actor, cause);
@@ -182,6 +192,7 @@ impl CatalogEdit<'_> {
         let subscription = subscription
             .ok_or_else(|| Refusal::SubscriptionNotFound(qualified_name(topic, name)))?;
         check_precondition(expect, Some(subscription.settings.version))?;
+
         let id = subscription.id;
         self.start_revision();
         let uses = &mut Arc::make_mut(self.catalog).uses;
@@ -193,6 +204,7 @@ impl CatalogEdit<'_> {
         self.change_route(topic, |subscriptions| {
             subscriptions.remove(name);
         });
+
         let catalog = Arc::make_mut(self.catalog);
         catalog.placement.remove_subscription(id);
         catalog.sizes.change(topic, |size| size.subscriptions -= 1);
@@ -241,7 +253,9 @@ impl CatalogEdit<'_> {
     /// Called when the queue is created or deleted, or its policy changes.
     pub(super) fn invalidate_plans_for_queue(&mut self, queue: &Name) {
         let topics: Vec<_> = self.catalog.uses.visitors_of(queue).cloned().collect();
-        topics.iter().for_each(|topic| self.invalidate_plans(topic));
+        for topic in &topics {
+            self.invalidate_plans(topic);
+        }
     }
 
     /// Archives a subscription as it was before this revision, and drops the oldest archived one.
@@ -268,6 +282,7 @@ impl CatalogEdit<'_> {
         // `check_limit` takes the count before the last item is added.
         let count = config.to.iter().count().saturating_sub(1);
         super::check_limit("destinations", count, limit::DESTINATIONS_MAX)?;
+
         let mut topics = Vec::new();
         for to in config.all_destinations() {
             match to {
@@ -305,6 +320,7 @@ fn check_chain(catalog: &Catalog, topic: &Name, targets: &[&Name]) -> Result<(),
     if targets.is_empty() {
         return Ok(());
     }
+
     let mut hops_after = 0;
     for target in targets {
         let lengths = chain_lengths(target, |from| forwards_to(catalog, from));
@@ -313,6 +329,7 @@ fn check_chain(catalog: &Catalog, topic: &Name, targets: &[&Name]) -> Result<(),
         }
         hops_after = hops_after.max(lengths[*target]);
     }
+
     let hops_before = chain_lengths(topic, |to| catalog.uses.leading_to(to).collect())[topic];
     if hops_before + 1 + hops_after > limit::TOPIC_HOPS_MAX {
         return Err(Refusal::TooManyHops(limit::TOPIC_HOPS_MAX as u64));
@@ -324,7 +341,9 @@ fn check_chain(catalog: &Catalog, topic: &Name, targets: &[&Name]) -> Result<(),
 pub(super) fn audit_chains(catalog: &Catalog) -> Vec<String> {
     let mut chain_ends: BTreeSet<&Name> = catalog.topics.keys().collect();
     for _ in 0..=limit::TOPIC_HOPS_MAX {
-        let targets = chain_ends.iter().flat_map(|it| forwards_to(catalog, it));
+        let targets = chain_ends
+            .iter()
+            .flat_map(|topic| forwards_to(catalog, topic));
         chain_ends = targets.collect();
     }
     let describe = |topic: &Name| format!("topic {topic} ends a chain that is too long");
@@ -335,7 +354,7 @@ pub(super) fn audit_chains(catalog: &Catalog) -> Vec<String> {
 fn forwards_to<'t>(catalog: &'t Catalog, topic: &Name) -> Vec<&'t Name> {
     let route = catalog.topics.get(topic).into_iter();
     let subscriptions = route.flat_map(|route| route.subscriptions.values());
-    let destinations = subscriptions.flat_map(|it| it.destinations_in_use());
+    let destinations = subscriptions.flat_map(|subscription| subscription.destinations_in_use());
     let topics = destinations.filter_map(|to| match to {
         DestinationRef::Topic(to) => Some(to),
         DestinationRef::Queue(_) => None,

@@ -35,8 +35,10 @@ impl CatalogEdit<'_> {
         let before = self.catalog.topics.get(name).cloned();
         let old_topic = before.as_ref().map(|route| &route.topic);
         check_precondition(expect, old_topic.map(|topic| topic.settings.version))?;
+
         if let Some(webhook) = &mut config.webhook {
-            webhook.inherit_secrets(old_topic.and_then(|it| it.settings.config.webhook.as_deref()));
+            let old_webhook = old_topic.and_then(|topic| topic.settings.config.webhook.as_deref());
+            webhook.inherit_secrets(old_webhook);
         }
         if let Some(topic) = old_topic
             && self.is_unchanged(&topic.settings, &config)
@@ -47,6 +49,7 @@ impl CatalogEdit<'_> {
                 created: false,
             });
         }
+
         self.check_plugins(config.all_plugins())?;
         self.check_secret_switches(config.stages(), config.admission_canary.as_ref())?;
         let old_stages = old_topic.map(|topic| OldStages::of_topic(topic));
@@ -54,6 +57,7 @@ impl CatalogEdit<'_> {
         if let Some(route) = &before {
             self.check_retention(route, config.retention_bytes)?;
         }
+
         let has_new_admission = old_topic.is_some_and(|topic| {
             let old_config = &topic.settings.config;
             old_config.pipeline() != config.pipeline() || old_config.canary() != config.canary()
@@ -65,10 +69,12 @@ impl CatalogEdit<'_> {
                 (self.assign_topic_id(name)?, group)
             }
         };
-        let old_retention =
-            old_topic.map_or_else(Retention::default, |it| it.settings.config.retention());
+        let old_retention = old_topic.map_or_else(Retention::default, |topic| {
+            topic.settings.config.retention()
+        });
         let retention = config.retention();
-        let selected = self.select_admission(old_topic.map(|it| &**it), &config);
+
+        let selected = self.select_admission(old_topic.map(|topic| &**topic), &config);
         let settings = self.next_version(old_topic.map(|topic| &topic.settings), config);
         let mut deployments = self.record_admission(old_topic, &settings, cause);
         let topic = Arc::new(Topic {
@@ -84,6 +90,7 @@ impl CatalogEdit<'_> {
             membership: self.next_membership(old_topic.and_then(|old| old.membership.as_ref())),
             is_other_side: false,
         });
+
         if retention != old_retention {
             self.push_topic_update(&topic, Change::TopicKeeps { id, retention });
         }
@@ -168,6 +175,7 @@ impl CatalogEdit<'_> {
         let route = self.route(name)?;
         let topic = &route.topic;
         check_precondition(expect, Some(topic.settings.version))?;
+
         if let Some(user) = self.describe_topic_user(name) {
             let reason = format!("topic {name:?} is used by {user}: change or delete it first");
             return Err(Refusal::InUse(reason));
@@ -178,6 +186,7 @@ impl CatalogEdit<'_> {
                 "topic {name:?} has {count} subscriptions: delete them{OR_CASCADE}"
             )));
         }
+
         self.start_revision();
         for subscription in route.subscriptions.values() {
             let id = subscription.id;
@@ -185,12 +194,15 @@ impl CatalogEdit<'_> {
             self.push_topic_update(topic, Change::SubscriptionDeleted { id });
             self.archive_subscription(topic.id, subscription);
         }
+
         self.tables
             .remove(&keys::numbered(keys::ROUTED, topic.id.0));
         self.tables.remove(&keys::numbered(keys::TOPIC, topic.id.0));
+        // The groups that the topic has left may still have a record of its move.
         for group in topic.left.iter().chain([&topic.group]) {
             self.push_update(*group, Change::TopicDeleted { id: topic.id });
         }
+
         let catalog = Arc::make_mut(self.catalog);
         catalog.topics.remove(name);
         catalog.placement.replace_topic(Some(topic), None);
@@ -228,10 +240,17 @@ impl CatalogEdit<'_> {
         let user = subscriptions.find(|subscription| {
             let config = &subscription.settings.config;
             let blocks_deletion = matches!(to, DestinationRef::Topic(_)) || !config.is_loose();
-            blocks_deletion && subscription.destinations_in_use().any(|it| it == to)
+            blocks_deletion
+                && subscription
+                    .destinations_in_use()
+                    .any(|destination| destination == to)
         });
         let user = user.expect("the index of uses is up to date");
-        let is_current = user.settings.config.all_destinations().any(|it| it == to);
+        let is_current = user
+            .settings
+            .config
+            .all_destinations()
+            .any(|destination| destination == to);
         describe_user(topic, user, is_current)
     }
 }
@@ -239,7 +258,7 @@ impl CatalogEdit<'_> {
 /// Names a subscription that uses a resource, in its current versions or only in an earlier one.
 pub(super) fn describe_user(topic: &Name, user: &Subscription, is_current: bool) -> String {
     let name = qualified_name(topic, &user.name);
-    if let Some(number) = user.open_change().filter(|_| !is_current) {
+    if !is_current && let Some(number) = user.open_change() {
         format!("subscription {name:?}, until {EARLIER_VERSIONS} of change {number} have ended")
     } else if user.is_dormant() {
         format!("the dormant subscription {name:?}")

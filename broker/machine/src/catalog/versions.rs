@@ -24,7 +24,7 @@ pub(super) struct SelectedVersions {
 impl SelectedVersions {
     fn new(before: Option<Versions>) -> Self {
         Self {
-            previous: before.as_ref().map(|it| it.in_force),
+            previous: before.as_ref().map(|versions| versions.in_force),
             versions: before.unwrap_or_default(),
         }
     }
@@ -34,10 +34,14 @@ impl SelectedVersions {
         if self.versions.is_empty() {
             return self.versions;
         }
-        if let Some(deployment) = history.last_mut().filter(|it| it.version.is_none()) {
+
+        if let Some(deployment) = history.last_mut()
+            && deployment.version.is_none()
+        {
             self.versions.describe(deployment, self.previous);
         }
         self.versions.trim(history);
+
         // Versions that follow from the configuration alone are not stored.
         if self.versions.are_implied() {
             Versions::default()
@@ -60,19 +64,25 @@ impl CatalogEdit<'_> {
         if !catalog.has(Feature::Versions) {
             return Ok(SelectedVersions::default());
         }
-        let mut selected =
-            SelectedVersions::new(before.map(|it| catalog.versions_of(it).into_owned()));
+
+        let old_versions = before.map(|before| catalog.versions_of(before).into_owned());
+        let mut selected = SelectedVersions::new(old_versions);
         let versions = &mut selected.versions;
         let last_old_number = versions.last;
-        let has_timers = |it: &_| catalog.has_timers(it);
+        let has_timers = |plugin: &_| catalog.has_timers(plugin);
         versions.select(config.routing(), config.canary.as_ref(), &has_timers);
+
         let replaces_state = cause.old_state != OldState::Keep && config.canary.is_none();
         if cause.adopts_timers || replaces_state {
             versions.adopt_timers();
         }
+
         let max = limit::TIMED_VERSIONS_MAX;
-        let is_new_version_timed = versions.timed.iter().any(|it| *it > last_old_number);
-        if versions.timed.len() > max && is_new_version_timed {
+        let new_version_has_timers = versions
+            .timed
+            .iter()
+            .any(|number| *number > last_old_number);
+        if versions.timed.len() > max && new_version_has_timers {
             let what = "versions with pending timers";
             return Err(Refusal::LimitReached(what.to_owned(), max as u64));
         }
@@ -88,8 +98,9 @@ impl CatalogEdit<'_> {
         if !self.catalog.has(Feature::Versions) {
             return SelectedVersions::default();
         }
-        let before = before.map(|it| self.catalog.versions_of_topic(it).into_owned());
-        let mut selected = SelectedVersions::new(before);
+
+        let old_versions = before.map(|before| self.catalog.versions_of_topic(before).into_owned());
+        let mut selected = SelectedVersions::new(old_versions);
         let canary = config.admission_canary.as_ref();
         let has_timers = |_: &_| false;
         let versions = &mut selected.versions;
@@ -106,10 +117,13 @@ impl CatalogEdit<'_> {
         expect: Expect,
     ) -> ChangeResult {
         let route = self.catalog.topics.get(topic);
-        let before = route.and_then(|it| it.subscriptions.get(name)).cloned();
+        let before = route
+            .and_then(|route| route.subscriptions.get(name))
+            .cloned();
         let before =
             before.ok_or_else(|| Refusal::SubscriptionNotFound(qualified_name(topic, name)))?;
         check_precondition(expect, Some(before.settings.version))?;
+
         let mut subscription = Subscription::clone(&before);
         subscription.versions.release(numbers);
         if subscription.versions != before.versions {
@@ -127,8 +141,10 @@ impl CatalogEdit<'_> {
                 let topic = Arc::new(catalog.topic_with_versions(&route.topic));
                 self.store_topic(&topic, Some(route));
             }
+
             let subscriptions = route.subscriptions.values();
-            for before in subscriptions.filter(|it| !it.deployments.is_empty()) {
+            for before in subscriptions.filter(|subscription| !subscription.deployments.is_empty())
+            {
                 let mut subscription = catalog.with_versions(before);
                 if catalog.has(Feature::Health) {
                     subscription.versions.note_mixed_input();

@@ -78,16 +78,24 @@ impl Machine<dyn Tables> {
         topic: TopicId,
         start: Option<Start>,
     ) -> Result<(), Fault> {
-        let (first, end) = (self.topics.first(topic), self.topics.last(topic) + 1);
-        let next = match start.map(|it| (it.sequence, it.time)) {
+        let first = self.topics.first(topic);
+        let end = self.topics.last(topic) + 1;
+        let next = match start {
             None => end,
-            Some((Some(sequence), _)) => sequence.clamp(first, end),
-            Some((None, time)) => {
+            Some(Start {
+                sequence: Some(sequence),
+                ..
+            }) => sequence.clamp(first, end),
+            Some(Start {
+                sequence: None,
+                time,
+            }) => {
                 let since = EventsWanted::Since(time.unwrap_or_default());
                 let events = self.topics.page(&self.tables, topic, since, 1)?.events;
                 events.first().map_or(end, |event| event.sequence)
             }
         };
+
         let cursor = Cursor {
             topic,
             next,
@@ -140,6 +148,7 @@ impl Machine<dyn Tables> {
         if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &advance.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
+
         let id = advance.subscription;
         let can_advance = |cursor: &&Cursor| {
             let is_next_retained = cursor.next >= self.topics.first(cursor.topic);
@@ -148,15 +157,22 @@ impl Machine<dyn Tables> {
         let Some(cursor) = self.cursors.get(id).filter(can_advance).cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
+
         self.topics.write_pending(&mut self.tables);
         let mut updated = cursor.clone();
         let progress = self.run_events(advance, &cursor, &mut updated.state, payloads)?;
+
         // The event that blocks the plugin counts as reached, since expiry may unblock it.
         let is_plugin_blocked = progress.stop.is_none() && advance.obstacle.is_some();
-        let last_reached = progress.last_done + u64::from(is_plugin_blocked);
+        let last_reached = if is_plugin_blocked {
+            progress.last_done + 1
+        } else {
+            progress.last_done
+        };
         if last_reached >= cursor.next {
             self.expire_values(&mut updated.state, cursor.topic, id, last_reached)?;
         }
+
         updated.go_to(cursor.next.max(progress.last_done + 1));
         updated.obstacle = match progress.stop {
             Some(Stop::Refused(refusal)) => Some(to_obstacle(&refusal)),
@@ -166,8 +182,10 @@ impl Machine<dyn Tables> {
         if updated != cursor || progress.fired > 0 {
             self.set_cursor(id, updated)?;
         }
+
         let cursor = self.cursors.get(id).expect("the cursor exists").clone();
-        Ok(if advance.events.iter().any(|it| it.fired().is_some()) {
+        let has_timers = advance.events.iter().any(|event| event.fired().is_some());
+        Ok(if has_timers {
             Outcome::Fired(cursor, progress.fired)
         } else {
             Outcome::Cursor(cursor)
@@ -186,11 +204,13 @@ impl Machine<dyn Tables> {
         if state.keys == 0 {
             return Ok(());
         }
+
         let wanted = EventsWanted::From(sequence);
         let events = self.topics.page(&self.tables, topic, wanted, 1)?.events;
         let Some(until) = events.first().map(|event| event.accepted_at) else {
             return Ok(());
         };
+
         // A timer that has yet to fire before the event needs the values of its own time.
         let timer = self.timer_page(id, &TimerSelection::Due { until, limit: 1 })?;
         let at = timer.first_due().unwrap_or(until);
@@ -207,6 +227,8 @@ impl Machine<dyn Tables> {
     ) -> Result<Progress, Fault> {
         let topic = cursor.topic;
         let next = cursor.next;
+
+        // Read the events that the step covers, and the delivery records that they already have.
         let last_planned = advance.events.last().map_or(0, |event| event.sequence);
         let count = (last_planned + 1).saturating_sub(next);
         let count = count.min(limit::PAGE_ITEMS_MAX.into()) as usize;
@@ -218,64 +240,74 @@ impl Machine<dyn Tables> {
             from: next,
             limit: count as u32,
         })?;
-        let mut rest = payloads;
+
+        let mut remaining_payloads = payloads;
         let mut decided = Vec::new();
         let newest = self.topics.last(topic);
-        let mut last_done = advance.upto.min(newest);
-        let mut fired = 0;
-        let mut stop = None;
+        let mut progress = Progress {
+            last_done: advance.upto.min(newest),
+            fired: 0,
+            stop: None,
+        };
         for event in &advance.events {
-            let own_payloads = take_payloads(&mut rest, event.payloads)?;
+            let event_payloads = take_payloads(&mut remaining_payloads, event.payloads)?;
             let offset = event.sequence.checked_sub(next);
-            let stored = offset.and_then(|it| retained.events.get(usize::try_from(it).ok()?));
-            // An event that has yet to be published will have at least the group's current time.
-            let future_time = (event.sequence == newest + 1).then_some(self.state.time);
-            let event_at = stored.map(|it| it.accepted_at).or(future_time);
-            stop = match (event.fired(), stored) {
-                (Some(timer), _) if event_at.is_none_or(|at| at < timer.due) => Some(Stop::NotDue),
-                (Some(timer), _) => {
-                    let intake = self.intake_for_step(advance.subscription, own_payloads);
-                    let result = self.fire(advance, intake, event, timer, state, own_payloads)?;
-                    fired += u64::from(result.is_ok());
-                    result.err().map(Stop::Refused)
-                }
-                (None, Some(stored)) => {
-                    let payloads = [&[stored.payload], own_payloads].concat();
-                    let earlier = records.get(&event.sequence);
-                    match self.run_event(advance, topic, event, &payloads, earlier)? {
-                        Ok(decisions) => {
-                            self.write_state(state, &event.writes, stored.accepted_at)?;
-                            self.write_timers(advance.subscription, event.timer_writes())?;
-                            if !decisions.made.is_empty() {
-                                decided.push((event.sequence, decisions));
-                            }
-                            None
-                        }
-                        Err(refusal) => Some(Stop::Refused(refusal)),
+            let stored =
+                offset.and_then(|offset| retained.events.get(usize::try_from(offset).ok()?));
+
+            if let Some(timer) = event.fired() {
+                // A timer fires only if it is due by the time of the event after it. An event that
+                // has yet to be published will have at least the group's current time.
+                let future_time = (event.sequence == newest + 1).then_some(self.state.time);
+                let next_event_at = stored.map(|stored| stored.accepted_at).or(future_time);
+                if next_event_at.is_none_or(|at| at < timer.due) {
+                    progress.stop = Some(Stop::NotDue);
+                } else {
+                    let intake = self.intake_for_step(advance.subscription, event_payloads);
+                    match self.fire(advance, intake, event, timer, state, event_payloads)? {
+                        Ok(()) => progress.fired += 1,
+                        Err(refusal) => progress.stop = Some(Stop::Refused(refusal)),
                     }
                 }
-                (None, None) => return Err(Fault::new("apply a plan", NOT_THE_NEXT_EVENT)),
-            };
-            if stop.is_some() {
-                last_done = event.sequence - 1;
+            } else {
+                let stored =
+                    stored.ok_or_else(|| Fault::new("apply a plan", NOT_THE_NEXT_EVENT))?;
+                let payloads = [&[stored.payload], event_payloads].concat();
+                let earlier = records.get(&event.sequence);
+                match self.run_event(advance, topic, event, &payloads, earlier)? {
+                    Ok(decisions) => {
+                        self.write_state(state, &event.writes, stored.accepted_at)?;
+                        self.write_timers(advance.subscription, event.timer_writes())?;
+                        if !decisions.made.is_empty() {
+                            decided.push((event.sequence, decisions));
+                        }
+                    }
+                    Err(refusal) => progress.stop = Some(Stop::Refused(refusal)),
+                }
+            }
+
+            if progress.stop.is_some() {
+                progress.last_done = event.sequence - 1;
                 break;
             }
         }
+
+        // A replay may have taken events from the head of the parked list.
         if records.values().any(|record| record.parked.is_some()) {
             self.parked.advance(&self.tables, advance.subscription)?;
         }
         self.topics
             .add_decisions(&mut self.tables, topic, self.state.time, decided)?;
-        Ok(Progress {
-            last_done,
-            fired,
-            stop,
-        })
+        Ok(progress)
     }
 
     /// Returns how a step's deliveries enter their queues. A replay must not displace messages.
     fn intake_for_step(&self, id: SubscriptionId, payloads: &[PayloadRef]) -> Intake {
-        if self.cursors.get(id).is_some_and(|it| it.replay.is_some()) {
+        if self
+            .cursors
+            .get(id)
+            .is_some_and(|cursor| cursor.replay.is_some())
+        {
             self.intake_for_repair(payloads)
         } else {
             Intake::New
@@ -303,12 +335,15 @@ impl Machine<dyn Tables> {
             topic,
             sequence: event.sequence,
         };
+
+        // An event that still waits in the parked list is delivered from there.
         let result = match parked {
             Some((sequence, parked)) => {
                 self.replan_parked(id, sequence, &parked, plan, payloads)?
             }
             None => self.execute_if_fits(plan, payloads, Some(retained), intake)?,
         };
+
         // An event that was parked without a plugin call comes without a decision. It gets one
         // here, so that a replay can find it in the parked list.
         let needs_decision = event.decisions.is_empty() && self.format.has(Feature::DeliveryRecord);
@@ -320,6 +355,7 @@ impl Machine<dyn Tables> {
             Some(decision) => std::slice::from_ref(decision),
             None => &event.decisions[..],
         };
+
         Ok(result.map(|sequences| {
             let mut decisions = sequences.into_decisions(new_decisions, plan, self.state.revision);
             if let Some(earlier) = earlier {
@@ -334,12 +370,17 @@ impl Machine<dyn Tables> {
         let Some(mut cursor) = self.cursors.get(replay.subscription).cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        let resume_at = cursor.replay.map_or(cursor.next, |it| it.then);
+
+        // A replay ends before the event at which the cursor then resumes.
+        let resume_at = cursor
+            .replay
+            .map_or(cursor.next, |replaying| replaying.then);
         let to = replay.to.unwrap_or(u64::MAX).min(resume_at - 1);
         let topic_end = self.topics.last(cursor.topic) + 1;
         let from = replay
             .from
             .clamp(self.topics.first(cursor.topic), topic_end);
+
         cursor.replay = (from <= to).then_some(Replaying {
             number: cursor.step + 1,
             to,
@@ -353,6 +394,7 @@ impl Machine<dyn Tables> {
             from.max(resume_at)
         };
         cursor.obstacle = None;
+
         self.set_cursor(replay.subscription, cursor)?;
         Ok(self.cursor_outcome(replay.subscription))
     }

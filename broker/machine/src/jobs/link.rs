@@ -26,6 +26,7 @@ impl Machine<dyn Tables> {
         payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         let scope = transfer.events.scope();
+
         let mut mark = Mark::default();
         if let Some(head) = &transfer.head {
             if let Some(refusal) = self.refusal_if_moving(scope) {
@@ -41,10 +42,13 @@ impl Machine<dyn Tables> {
                 return Ok(Outcome::Refused(refusal));
             }
         }
+
         let outcome = match &transfer.events {
             Transferred::Publish(publish) => self.publish(publish, payloads, BatchMode::InOrder)?,
             Transferred::Send(send) => self.send(send, payloads, BatchMode::InOrder)?,
         };
+
+        // Move the mark past the accepted events, which are the first ones.
         if let (Some(head), Outcome::Accepted(results)) = (&transfer.head, &outcome) {
             let is_new_stream = mark.count == 0;
             for (sequence, _) in head.sequences.iter().zip(results.iter().flatten()) {
@@ -70,6 +74,7 @@ impl Machine<dyn Tables> {
             Transferred::Publish(publish) => self.publish(publish, payloads, BatchMode::InOrder)?,
             Transferred::Send(send) => self.send(send, payloads, BatchMode::Pulled(pull))?,
         };
+
         let scope = pull.events.scope();
         // During a move, the stored count may still be in the other group, so it is left alone.
         if let (Some(link), Outcome::Accepted(results)) = (pull.link, &outcome)
@@ -78,7 +83,7 @@ impl Machine<dyn Tables> {
         {
             let key = Marker::Link.key(link);
             let [count] = self.link_record(scope, key)?;
-            let new_events = results.iter().filter(|it| is_new(it)).count() as u64;
+            let new_events = results.iter().filter(|result| is_new(result)).count() as u64;
             self.write_link_record(scope, key, &[count.saturating_add(new_events)])?;
         }
         Ok(outcome)
@@ -88,7 +93,7 @@ impl Machine<dyn Tables> {
     pub(crate) fn mark_pulled(&self, arrival: &mut Arrival, pull: &Pull, index: usize) {
         let origin = pull.origins.get(index).cloned().unwrap_or_default();
         // The other clock may be ahead.
-        arrival.accepted_at = origin.accepted_at.map(|it| it.min(self.state.time));
+        arrival.accepted_at = origin.accepted_at.map(|time| time.min(self.state.time));
         arrival.letter = origin.letter;
         arrival.is_repair = pull.kind != PullKind::Dropping;
         if pull.kind == PullKind::Rejected {
@@ -103,8 +108,13 @@ impl Machine<dyn Tables> {
     ) -> Result<Option<Refusal>, Fault> {
         let [count] = self.link_record(scope, Marker::Streams.key(0))?;
         let what = "link streams and import origins of one topic or queue";
-        let refusal = || Refusal::LimitReached(what.to_owned(), limit::LINK_STREAMS_MAX);
-        Ok((count >= limit::LINK_STREAMS_MAX).then(refusal))
+        if count < limit::LINK_STREAMS_MAX {
+            return Ok(None);
+        }
+        Ok(Some(Refusal::LimitReached(
+            what.to_owned(),
+            limit::LINK_STREAMS_MAX,
+        )))
     }
 
     /// Counts a new link stream or import origin towards the limit.
@@ -124,12 +134,15 @@ impl Machine<dyn Tables> {
         if let Some(refusal) = self.refusal_if_moving(scope) {
             return Ok(Outcome::Refused(refusal));
         }
+
         let key = Marker::Link.key(0);
         if Progress::from(self.link_record(scope, key)?).step + 1 != confirm.progress.step {
             return Ok(Outcome::Refused(Refusal::LinkMoved));
         }
+
         let numbers = [&confirm.progress.values()[..], tally].concat();
         self.write_link_record(scope, key, &numbers)?;
+
         let buffer = self.queues.touch(confirm.queue);
         let buffer = buffer.expect("the queue is local");
         let deleted = buffer.delete_upto(&mut self.tables, confirm.upto)?;
@@ -141,7 +154,7 @@ impl Machine<dyn Tables> {
             return Ok(Answer::Refused(refusal));
         }
         let record = Deduplications::stored(&self.tables, scope, Marker::Link.key(stream))?;
-        Ok(Answer::Remembered(record.map(|it| it.outcome)))
+        Ok(Answer::Remembered(record.map(|record| record.outcome)))
     }
 
     pub(crate) fn query_link_buffer(
@@ -179,9 +192,12 @@ impl Machine<dyn Tables> {
         key: [u8; 16],
     ) -> Result<[u64; N], Fault> {
         let record = Deduplications::stored(&self.tables, scope, key)?;
-        let mut numbers = record.into_iter().flat_map(|it| it.outcome).flatten();
+        let mut numbers = record
+            .into_iter()
+            .flat_map(|record| record.outcome)
+            .flatten();
         Ok(std::array::from_fn(|_| {
-            numbers.next().map_or(0, |it| it.sequence)
+            numbers.next().map_or(0, |accepted| accepted.sequence)
         }))
     }
 

@@ -6,6 +6,7 @@ use millrace_model::{Fault, Outcome, Refusal, Tables};
 use crate::Machine;
 
 impl Machine<dyn Tables> {
+    /// Leases ready entries. Those that turn out to have expired may become dead letters.
     pub(crate) fn receive(
         &mut self,
         receive: &Receive,
@@ -17,12 +18,15 @@ impl Machine<dyn Tables> {
         if queue.is_closed_to_receives() {
             return Ok(super::close::refuse_closed(receive.queue));
         }
+
         let at = self.state.time;
         let (leases, mut dead_entries) = queue.receive(&mut self.tables, at, receive, after)?;
+
         // A lease of zero length ends at once.
         let zero_leases = leases.iter().filter(|lease| lease.visible_at <= at);
         let sequences = zero_leases.map(|lease| lease.receipt.sequence);
         dead_entries.extend(queue.end_zero_leases(&mut self.tables, at, sequences)?);
+
         self.move_dead_letters(dead_entries)?;
         Ok(Outcome::Received(leases))
     }
@@ -32,9 +36,11 @@ impl Machine<dyn Tables> {
         let Some(queue) = self.queues.touch(settle.queue) else {
             return Ok(self.refuse_queue(settle.queue));
         };
+
         let result = queue.settle(&mut self.tables, self.state.time, settle)?;
         let mut settled = result.settled;
         self.move_dead_letters(result.dead)?;
+
         // An acked entry that is gone may have become a dead letter, which the ack then deletes.
         for (ordinal, receipt) in result.gone {
             if let Err(refusal) = self.ack_dead_letter(&receipt)? {
@@ -42,6 +48,7 @@ impl Machine<dyn Tables> {
                 settled.failed.push((ordinal, refusal));
             }
         }
+
         settled.failed.sort_by_key(|(ordinal, _)| *ordinal);
         Ok(Outcome::Settled(settled))
     }
@@ -76,10 +83,14 @@ impl Machine<dyn Tables> {
         let Some(queue) = self.queues.touch(id) else {
             return Ok(self.refuse_queue(id));
         };
+
         if let Some(sequence) = purge.sequence {
-            let was_there = queue.cancel(&mut self.tables, sequence, false)?;
-            return Ok(was_there.map_or_else(Outcome::Refused, |it| Outcome::Purged(it.into())));
+            return Ok(match queue.cancel(&mut self.tables, sequence, false)? {
+                Ok(was_there) => Outcome::Purged(was_there.into()),
+                Err(refusal) => Outcome::Refused(refusal),
+            });
         }
+
         let purged = queue.purge();
         self.sweeps.add_entries(&mut self.tables, id, purged.rows);
         self.sweeps.add_turns(&mut self.tables, id, purged.turns);

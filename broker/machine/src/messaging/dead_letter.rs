@@ -1,9 +1,11 @@
 //! Moves entries to dead-letter queues, and lets a late ack delete a dead letter that has not been
 //! received yet.
 //!
-//! The last lease of a dead letter is stored as an idempotency record of its source queue, so it
-//! expires and moves like one. Its nonce must match, because the right to ack in the source queue
-//! must not be enough to delete arbitrary dead letters.
+//! An ack is *late* if its lease has ended. If the end of that lease made the entry a dead letter,
+//! the ack finds it through the *last-lease record*, which maps the lease to the dead letter's
+//! sequence. That is stored as an idempotency record of the source queue, so it expires and moves
+//! like one. Its nonce must match, because the right to ack in the source queue must not be enough
+//! to delete arbitrary dead letters.
 
 use millrace_model::log::command::{CarriedTo, EventDeduplication};
 use millrace_model::log::outcome::Accepted;
@@ -17,7 +19,7 @@ use crate::deduplication::{Deduplications, Marker};
 use crate::queue::{Arrival, DeadEntry};
 
 impl Machine<dyn Tables> {
-    /// Moves entries to their dead-letter queues.
+    /// Moves entries to their dead-letter queues, through the outbox if one is in another group.
     pub(crate) fn move_dead_letters(&mut self, entries: Vec<DeadEntry>) -> Result<(), Fault> {
         for dead in entries {
             if let Some(group) = self.remote_dead_letter_group(&dead) {
@@ -27,31 +29,53 @@ impl Machine<dyn Tables> {
                     letter: dead.letter,
                 };
                 self.send_to_group(group, dead.payload, self.state.time, to);
-                continue;
-            }
-            let scope = KeyScope::Queue(dead.from);
-            let key = dead
-                .nonce
-                .map(|it| last_lease_key(dead.letter.sequence, it));
-            let sequence =
-                self.queues
-                    .append_dead_letter(&mut self.tables, self.state.time, dead)?;
-            if let Some(key) = key
-                && self.format.has(Feature::LateSettlement)
-            {
-                let window_ms = limit::LATE_ACK_MS;
-                let letter = Accepted {
-                    sequence,
-                    deliveries: 1,
-                    is_duplicate: false,
-                    stamp: Stamp::None,
-                };
-                let once = EventDeduplication { key, window_ms };
-                let result = [Ok(letter)];
-                self.deduplications
-                    .record(&mut self.tables, &self.state, scope, &once, &result)?;
+            } else {
+                self.append_local_dead_letter(dead)?;
             }
         }
+        Ok(())
+    }
+
+    /// Appends an entry to its dead-letter queue in this group. If the end of a lease made it a dead
+    /// letter, also writes its last-lease record.
+    fn append_local_dead_letter(&mut self, dead: DeadEntry) -> Result<(), Fault> {
+        let source = dead.from;
+        let lease_key = dead
+            .nonce
+            .map(|nonce| last_lease_key(dead.letter.sequence, nonce));
+        let sequence = self
+            .queues
+            .append_dead_letter(&mut self.tables, self.state.time, dead)?;
+
+        if let Some(key) = lease_key
+            && self.format.has(Feature::LateSettlement)
+        {
+            self.record_last_lease(source, key, sequence)?;
+        }
+        Ok(())
+    }
+
+    /// Writes a last-lease record. Like every idempotency record it has the shape of a send's
+    /// result, of which only the sequence is used.
+    fn record_last_lease(
+        &mut self,
+        source: QueueId,
+        key: DeduplicationKey,
+        dead_letter_sequence: u64,
+    ) -> Result<(), Fault> {
+        let scope = KeyScope::Queue(source);
+        let once = EventDeduplication {
+            key,
+            window_ms: limit::LATE_ACK_MS,
+        };
+        let results = [Ok(Accepted {
+            sequence: dead_letter_sequence,
+            deliveries: 1,
+            is_duplicate: false,
+            stamp: Stamp::None,
+        })];
+        self.deduplications
+            .record(&mut self.tables, &self.state, scope, &once, &results)?;
         Ok(())
     }
 
@@ -87,16 +111,20 @@ impl Machine<dyn Tables> {
         Ok(sequence)
     }
 
-    /// Returns the group of a partition's dead-letter queue, if that is another group.
+    /// Returns the group of the entry's dead-letter queue, if that is another group. Only a
+    /// partition can be in another group than its dead-letter queue.
     fn remote_dead_letter_group(&self, dead: &DeadEntry) -> Option<GroupId> {
         let source = self.queues.get(dead.from)?;
         let partition = source.rules().partition.as_ref()?;
         let group = self.route_to(dead.to, partition.dead_letter_group?);
-        (group != self.group && self.queues.get(dead.to).is_none()).then_some(group)
+
+        let is_remote = group != self.group && self.queues.get(dead.to).is_none();
+        is_remote.then_some(group)
     }
 
-    /// Deletes the dead letter that resulted from the receipt's lease, unless it was received
-    /// since. Refuses while the dead letter or its record is in transit.
+    /// Handles the late ack of an entry that has left its queue: deletes the dead letter that
+    /// resulted from the receipt's lease, unless it was received since. The ack also succeeds if
+    /// there is nothing to delete. It is refused while the dead letter or its record is in transit.
     pub(crate) fn ack_dead_letter(
         &mut self,
         receipt: &Receipt,
@@ -106,9 +134,15 @@ impl Machine<dyn Tables> {
             Some(rule) if self.format.has(Feature::LateSettlement) => rule,
             _ => return Ok(Ok(())),
         };
+
         // A dead letter names a partitioned queue by the id of its first partition.
-        let partition = source.rules().partition.as_ref();
-        let source_id = partition.map_or(receipt.queue, |it| it.all[0].0);
+        let source_id = match &source.rules().partition {
+            Some(partition) => partition.all[0].0,
+            None => receipt.queue,
+        };
+
+        // Find the dead letter's sequence. While the source queue is moving here, the record that
+        // its last allowed receive would have left may not have arrived yet.
         let scope = KeyScope::Queue(receipt.queue);
         let key = last_lease_key(receipt.sequence, receipt.nonce);
         let record = Deduplications::lookup(&self.tables, self.state.time, scope, &key)?;
@@ -116,23 +150,33 @@ impl Machine<dyn Tables> {
         if record.is_none() && source.incoming().is_some() && was_last_receive {
             return Ok(Err(Refusal::QueueMoving(receipt.queue.into())));
         }
-        let results = record.and_then(Result::ok).unwrap_or_default();
+        let Some(Ok(results)) = record else {
+            return Ok(Ok(()));
+        };
         let Some(Accepted { sequence, .. }) = results.into_iter().find_map(Result::ok) else {
             return Ok(Ok(()));
         };
-        let Some(queue) = self.queues.touch(rule.queue) else {
+
+        // Read the dead letter. Once it has been received, the ack leaves it alone.
+        let Some(dead_letter_queue) = self.queues.touch(rule.queue) else {
             return Ok(Ok(()));
         };
-        let entry = match queue.find(&self.tables, sequence)? {
-            Ok(entry) => entry.filter(|entry| entry.receive_count == 0),
+        let entry = match dead_letter_queue.find(&self.tables, sequence)? {
+            Ok(Some(entry)) if entry.receive_count == 0 => entry,
+            Ok(_) => return Ok(Ok(())),
             Err(refusal) => return Ok(Err(refusal)),
         };
-        // The source may have another dead-letter queue by now.
-        let origin = entry.and_then(|it| it.letter.map(|it| (it.queue, it.sequence)));
-        if origin != Some((source_id, receipt.sequence)) {
+
+        // The source may have another dead-letter queue by now, where the sequence is unrelated.
+        let is_acked_entry = entry
+            .letter
+            .is_some_and(|origin| origin.queue == source_id && origin.sequence == receipt.sequence);
+        if !is_acked_entry {
             return Ok(Ok(()));
         }
-        Ok(queue.cancel(&mut self.tables, sequence, false)?.map(drop))
+
+        let cancelled = dead_letter_queue.cancel(&mut self.tables, sequence, false)?;
+        Ok(cancelled.map(drop))
     }
 }
 

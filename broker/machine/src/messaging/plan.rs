@@ -104,6 +104,7 @@ impl<'a> SplitPlan<'a> {
             self.remote.push(RemoteStep { group, payload, to });
             false
         });
+
         self.parked.to_mut().retain(|park| {
             let Some(group) = elsewhere.subscription(park.subscription) else {
                 return true;
@@ -158,8 +159,8 @@ impl PlanSequences {
         sequence: u64,
     ) {
         let is_local = |park: &&Park| elsewhere.subscription(park.subscription).is_none();
-        let at = before.iter().filter(is_local).count();
-        self.parked.insert(at, sequence);
+        let position = before.iter().filter(is_local).count();
+        self.parked.insert(position, sequence);
     }
 
     /// Returns the queue and sequence of each delivery. Remote ones get sequence 0.
@@ -181,28 +182,37 @@ impl PlanSequences {
         plan: Plan<'_>,
         revision: Revision,
     ) -> Decisions {
-        let elsewhere = plan.elsewhere;
         if decisions.is_empty() {
             return Decisions {
                 revision,
                 ..Decisions::default()
             };
         }
-        let mut parked = self.parked.iter().copied();
-        let park_sequence = |park: &Park| match elsewhere.subscription(park.subscription) {
-            Some(_) => 0,
-            None => parked.next().unwrap_or(0),
-        };
-        // The record may cover only the first decisions and deliveries.
-        let delivery_count: usize = decisions.iter().map(|it| it.deliveries as usize).sum();
+
+        // The record may cover only the first decisions, and so only the first deliveries and parks.
+        let delivery_count: usize = decisions
+            .iter()
+            .map(|decision| decision.deliveries as usize)
+            .sum();
         let delivery_count = delivery_count.min(limit::DECISIONS_KEPT_MAX);
-        let park_decisions = decisions.iter().filter(|it| it.outcome == Verdict::Parked);
-        let recorded_parks = plan.parked.iter().take(park_decisions.count());
+        let park_count = decisions
+            .iter()
+            .filter(|decision| decision.outcome == Verdict::Parked)
+            .count();
+
+        let mut local_sequences = self.parked.iter().copied();
+        let park_sequences = plan.parked.iter().take(park_count).map(|park| {
+            match plan.elsewhere.subscription(park.subscription) {
+                Some(_) => 0,
+                None => local_sequences.next().unwrap_or(0),
+            }
+        });
+
         Decisions {
             revision,
             made: decisions.to_vec(),
             entries: self.entries(plan).take(delivery_count).collect(),
-            parked: recorded_parks.map(park_sequence).collect(),
+            parked: park_sequences.collect(),
             redone_by: None,
             times: Vec::new(),
         }
@@ -228,7 +238,9 @@ impl Machine<dyn Tables> {
 
     fn check_lists_and_outboxes(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
         self.parked.check_capacity(&plan.parked)?;
-        let remote_groups = plan.remote.iter().map(|it| it.group);
+
+        // A delivery needs an outbox if it was planned for another group, or its queue has moved.
+        let remote_groups = plan.remote.iter().map(|step| step.group);
         let local_queues = plan.deliveries.iter().map(Delivery::target);
         let forwarding_groups = local_queues.filter_map(|id| self.moves.forward_to(id));
         let groups: BTreeSet<_> = remote_groups.chain(forwarding_groups).collect();
@@ -239,14 +251,16 @@ impl Machine<dyn Tables> {
     fn admit_all(&self, plan: &SplitPlan<'_>) -> Result<(), Refusal> {
         // Usually each queue could take all deliveries, and they need not be counted by queue.
         let total = plan.deliveries.len() as u64;
-        let takes_all = |delivery: &Delivery| {
+        let has_capacity_for_all = |delivery: &Delivery| {
             let queue = self.queues.get(delivery.target());
-            queue.is_some_and(|it| it.vacancy().takes(plan.intake, total))
+            queue.is_some_and(|queue| queue.vacancy().takes(plan.intake, total))
         };
-        if self.vacancies.is_empty() && plan.deliveries.iter().all(takes_all) {
+        if self.vacancies.is_empty() && plan.deliveries.iter().all(has_capacity_for_all) {
             return Ok(());
         }
+
         let mut counts = BTreeMap::<QueueId, u64>::new();
+
         let mut admit = |id| {
             let count = counts.entry(id).or_default();
             *count += 1;
@@ -258,8 +272,9 @@ impl Machine<dyn Tables> {
             }
             admit(id)?;
         }
-        let mut remote = plan.remote.iter().filter_map(|it| it.to.queue());
-        remote.try_for_each(admit)
+
+        let mut remote_queues = plan.remote.iter().filter_map(|step| step.to.queue());
+        remote_queues.try_for_each(admit)
     }
 
     /// Executes a new plan of a stored event, if all of it fits.
@@ -306,6 +321,7 @@ impl Machine<dyn Tables> {
             let sequence = self.deliver(&delivery, payload, plan.intake)?;
             sequences.entries.push(sequence);
         }
+
         for park in plan.parked.iter() {
             let payload = payload_at(payloads, park.payload)?;
             let parked = ParkedRow::new(park, payload, self.state.time, plan.retained);
@@ -314,6 +330,7 @@ impl Machine<dyn Tables> {
                 .park(&mut self.tables, park.subscription, &parked);
             sequences.parked.push(sequence);
         }
+
         for RemoteStep { group, payload, to } in &plan.remote {
             let outgoing = OutboxRow {
                 payload: payload_at(payloads, *payload)?,

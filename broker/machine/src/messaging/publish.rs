@@ -95,11 +95,13 @@ impl Machine<dyn Tables> {
         if let Some(outcome) = self.earlier_outcome(scope, publish.deduplication.as_ref())? {
             return Ok(outcome);
         }
+
         let deliveries = publish.events.iter().flat_map(|event| &event.deliveries);
         let revisions = publish.since..=publish.revision;
         if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &publish.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
+
         if mode.checks_capacity_first()
             && let Some(refusal) = self.refusal_of_whole_publish(publish)?
         {
@@ -109,22 +111,25 @@ impl Machine<dyn Tables> {
 
         let in_order = matches!(mode, BatchMode::InOrder);
         let mut accepted = Vec::with_capacity(publish.events.len());
-        let mut rest = payloads;
-        let (mut new_events, mut new_bytes) = (0, 0);
+        let mut remaining_payloads = payloads;
+        let mut new_events = 0;
+        let mut new_bytes = 0;
         for event in &publish.events {
-            let own_payloads = take_payloads(&mut rest, event.payloads)?;
+            let event_payloads = take_payloads(&mut remaining_payloads, event.payloads)?;
             let result = self.accept_once(scope, &event.options, |machine| {
-                machine.accept(publish, event, own_payloads, mode)
+                machine.accept(publish, event, event_payloads, mode)
             })?;
             if is_new(&result) {
                 new_events += 1;
-                new_bytes += u64::from(payload_at(own_payloads, 0)?.len);
+                new_bytes += u64::from(payload_at(event_payloads, 0)?.len);
             }
+
             accepted.push(result);
             if in_order && repeat_last_refusal(&mut accepted, publish.events.len()) {
                 break;
             }
         }
+
         let is_batch = publish.events.len() > 1;
         self.topics
             .note_publish(publish.topic, new_events, new_bytes, is_batch);
@@ -176,6 +181,7 @@ impl Machine<dyn Tables> {
         let Some(once) = &options.once else {
             return accept(self);
         };
+
         let earlier = Deduplications::lookup(&self.tables, self.state.time, scope, &once.key)?;
         let is_purged = self.release_if_purged(scope, once.key.key, earlier.is_some())?;
         if !is_purged && let Some(earlier) = earlier {
@@ -186,6 +192,7 @@ impl Machine<dyn Tables> {
                 ..accepted
             }));
         }
+
         let result = accept(self)?;
         let results = std::slice::from_ref(&result);
         self.deduplications
@@ -251,6 +258,7 @@ impl Machine<dyn Tables> {
         let PlannedEvent { topic, event, .. } = planned;
         // Retain first, because a full `drop_oldest` queue may drop entries of this same event.
         self.retain_all(event, payloads, plan.is_retained())?;
+
         let sequences = self.execute(plan, planned.revision, payloads)?;
         let sequence = match topic {
             Some(topic) => {
@@ -262,6 +270,7 @@ impl Machine<dyn Tables> {
             }
             None => sequences.first_entry(),
         };
+
         let stamp = match (topic, event.deliveries.first()) {
             (None, Some(delivery)) => delivery.marks.stamp,
             _ => Stamp::default(),
@@ -286,6 +295,7 @@ impl Machine<dyn Tables> {
         let parked = event.parked.iter().map(|park| park.payload);
         // The topic retains the event as it was published, which is payload 0.
         let retained = is_retained.then_some(0).into_iter();
+
         let mut ordinals = retained.chain(delivered).chain(parked).peekable();
         while let Some(ordinal) = ordinals.next() {
             let mut references = 1;
@@ -312,6 +322,7 @@ impl Machine<dyn Tables> {
             self.send_to_group(group, payload, self.state.time, to);
             return Ok(0);
         }
+
         let arrival = Arrival {
             payload,
             delay_ms: delivery.delay_ms,
@@ -335,19 +346,28 @@ impl Machine<dyn Tables> {
             let reason = "it has not one payload for each event";
             return Err(Fault::new("apply a send", reason));
         }
+
         let Some(queue) = self.queues.get(send.queue) else {
             return Ok(self.refuse_queue(send.queue));
         };
         if queue.is_closed_to_entries() {
             return Ok(refuse_closed(send.queue));
         }
-        if queue.rules().partition.as_ref().map(|it| it.count()) != send.partitions {
+        // The sender chose this partition by the number of partitions that it knew.
+        let partitions = queue
+            .rules()
+            .partition
+            .as_ref()
+            .map(|partition| partition.count());
+        if partitions != send.partitions {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
+
         let scope = KeyScope::Queue(send.queue);
         if let Some(outcome) = self.earlier_outcome(scope, send.deduplication.as_ref())? {
             return Ok(outcome);
         }
+
         if mode.checks_capacity_first()
             && let Some(refusal) = self.refusal_of_whole_send(send)?
         {
@@ -362,6 +382,7 @@ impl Machine<dyn Tables> {
             // A partition may refuse an event that another partition owns, and accept the next one.
             BatchMode::Pulled(_) => send.partitions.is_none(),
         };
+
         let mut accepted = Vec::with_capacity(payloads.len());
         for (index, (options, payload)) in send.events.iter().zip(payloads).enumerate() {
             let mut arrival = Arrival {
@@ -376,13 +397,16 @@ impl Machine<dyn Tables> {
             if let BatchMode::Pulled(pull) = mode {
                 self.mark_pulled(&mut arrival, pull, index);
             }
-            accepted.push(self.accept_once(scope, options, |machine| {
+
+            let result = self.accept_once(scope, options, |machine| {
                 machine.send_one(send.queue, arrival, options, mode)
-            })?);
+            })?;
+            accepted.push(result);
             if in_order && repeat_last_refusal(&mut accepted, payloads.len()) {
                 break;
             }
         }
+
         if accepted.iter().any(is_new)
             && let Some(queue) = self.queues.touch(send.queue)
         {
@@ -391,6 +415,7 @@ impl Machine<dyn Tables> {
         self.record_outcome(scope, send.deduplication.as_ref(), accepted)
     }
 
+    /// Appends one event to a queue, unless it belongs to another partition or the queue is full.
     fn send_one(
         &mut self,
         id: QueueId,
@@ -400,23 +425,27 @@ impl Machine<dyn Tables> {
     ) -> Result<EventResult, Fault> {
         let queue = self.queues.touch(id);
         let queue = queue.expect("a send to an unknown queue was refused");
-        let deduplication_key = options.once.map(|it| it.key);
+
+        let deduplication_key = options.once.map(|once| once.key);
         let key = partition::routing_key(queue.rules().kind, arrival.marks, deduplication_key);
         if let Some(key) = key
             && let Some(owner) = queue.redirect_partition(&self.tables, key)?
         {
             return Ok(Err(Refusal::OtherPartition(owner)));
         }
+
         let bytes = arrival.payload.len.into();
         let intake = if arrival.is_repair {
             Intake::Repair { bytes }
         } else {
             Intake::New
         };
+        // A dead letter is never refused, and a whole request is not checked event by event.
         let has_limits = arrival.entrance != Entrance::DeadLetter && !mode.is_whole();
         if has_limits && !queue.vacancy().takes(intake, 1) {
             return Ok(Err(queue.full_refusal()));
         }
+
         let payload = arrival.payload;
         let stamp = arrival.marks.stamp;
         let sequence = queue.append(&mut self.tables, self.state.time, arrival)?;

@@ -43,6 +43,7 @@ impl Queue {
             // After a restore, the sequences of transactions that were lost must not be reused.
             self.skip_to(self.rules.first_transaction);
         }
+
         let sequence = self.row.tail;
         let delay_ms = arrival.delay_ms.unwrap_or(self.rules.delay_ms);
         let enqueued_at = arrival.accepted_at.unwrap_or(at);
@@ -53,17 +54,23 @@ impl Queue {
         if self.rules.kind.has_lanes() {
             entry.lane = Some(arrival.marks.lane.unwrap_or_default());
         }
+
         let due = enqueued_at.plus_ms(delay_ms);
+        // Without a usable expiry time of its own, the queue's time to live counts from the moment
+        // when the entry is ready.
         entry.expires_at = match arrival.marks.expires_at {
             Some(expiry) if !arrival.is_repair || expiry > at => Some(expiry),
-            _ => self.rules.ttl_ms.map(|ms| due.max(at).plus_ms(ms)),
+            _ => self.rules.ttl_ms.map(|ttl_ms| due.max(at).plus_ms(ttl_ms)),
         };
+
         if due > at {
             self.delay(tables, sequence, &mut entry, due);
         }
         self.track_age(tables, sequence, &mut entry);
         tables.insert(&keys::entry(self.id, sequence), entry.encode());
         self.index_expiry(tables, sequence, &entry);
+
+        // A ready entry waits in its lane, or in the window of a queue without lanes.
         match entry.lane {
             Some(lane) if due <= at => self.wait_in_lane(tables, lane, sequence)?,
             // While a move brings earlier entries, the window (a cache) must not skip them.
@@ -72,6 +79,7 @@ impl Queue {
             }
             _ => {}
         }
+
         self.row.tail += 1;
         self.row.entries += 1;
         self.row.bytes += entry.bytes();
@@ -90,7 +98,9 @@ impl Queue {
     ) {
         entry.due = Some(due);
         self.delays.insert(sequence, due);
-        self.delayed_behind += u64::from(self.is_behind_gap(sequence));
+        if self.is_behind_gap(sequence) {
+            self.delayed_behind += 1;
+        }
         let key = keys::timed(keys::DELAY, self.id, (due, sequence));
         tables.insert(&key, Vec::new());
     }

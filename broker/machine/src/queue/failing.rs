@@ -47,7 +47,9 @@ impl FailingCache {
 
     /// Must be called for each entry that becomes ready anywhere but at the end of the queue.
     pub(super) fn note_ready(&mut self, lane: Option<Lane>, sequence: u64) {
-        if let Some(front) = self.0.get_mut(&lane).filter(|it| sequence < it.until) {
+        if let Some(front) = self.0.get_mut(&lane)
+            && sequence < front.until
+        {
             front.others.insert(sequence);
         }
     }
@@ -101,6 +103,7 @@ impl Queue {
                 healthy => break healthy,
             }
         };
+
         let receivable_end = self.receivable_end();
         let Some(front) = self.failing.0.get_mut(&lane) else {
             return Ok(healthy);
@@ -110,11 +113,15 @@ impl Queue {
             None => (receivable_end, Timestamp::MAX),
         };
         front.until = front.until.max(healthy_sequence);
+
         // A failing entry goes first if it was ready before the healthy one arrived. It must also
         // have a lower sequence, because only those are sure to be cached on every replica.
-        let failing = front.failing.iter();
-        let mut ready_earlier = failing.take_while(|it| it.ready_at < healthy_since);
-        match ready_earlier.find(|it| it.sequence < healthy_sequence) {
+        let overtaking = front
+            .failing
+            .iter()
+            .take_while(|position| position.ready_at < healthy_since)
+            .find(|position| position.sequence < healthy_sequence);
+        match overtaking {
             Some(&Position { sequence, .. }) => Ok(Some((sequence, self.read(tables, sequence)?))),
             None => Ok(healthy),
         }
@@ -128,21 +135,23 @@ impl Queue {
         from: u64,
     ) -> Result<Option<(u64, Entry)>, Fault> {
         let front = self.failing.0.get(&lane);
-        let first_cached = front.and_then(|it| it.others.first().copied());
-        let uncached_from = front.map_or(from, |it| it.until.max(from));
+        let first_cached = front.and_then(|front| front.others.first().copied());
+        let uncached_from = front.map_or(from, |front| front.until.max(from));
+
         let first = match lane {
             Some(_) if first_cached.is_some() => first_cached,
             Some(lane) => {
                 let first = self.waiting(tables, lane, uncached_from, 1)?.pop();
-                first.filter(|it| *it < self.receivable_end())
+                first.filter(|sequence| *sequence < self.receivable_end())
             }
             None => match self.next_ready(tables, uncached_from)? {
-                Some((sequence, entry)) if first_cached.is_none_or(|it| sequence < it) => {
+                Some((sequence, entry)) if first_cached.is_none_or(|cached| sequence < cached) => {
                     return Ok(Some((sequence, entry)));
                 }
                 _ => first_cached,
             },
         };
+
         let Some(first) = first else { return Ok(None) };
         Ok(Some((first, self.read(tables, first)?)))
     }

@@ -110,7 +110,10 @@ impl Incoming {
     /// Stops waiting for the remaining entries.
     fn drop_rest(&mut self) {
         self.next = self.until;
-        (self.ready, self.leased, self.delayed, self.bytes) = (0, 0, 0, 0);
+        self.ready = 0;
+        self.leased = 0;
+        self.delayed = 0;
+        self.bytes = 0;
     }
 }
 
@@ -132,6 +135,7 @@ impl Queue {
         };
         let has_two_passes = rules.format.has(Feature::TwoPassMoves)
             && (rules.kind.has_lanes() || departure.delayed > 0);
+
         let mut queue = Self::with_row(departure.queue, rules, row);
         queue.incoming = Some(Box::new(Incoming {
             revision,
@@ -143,7 +147,10 @@ impl Queue {
             bytes: departure.bytes,
             keys_after: None,
             positions: Positions {
-                acked_from: departure.history.as_ref().and_then(|it| it.acked_from),
+                acked_from: departure
+                    .history
+                    .as_ref()
+                    .and_then(|history| history.acked_from),
                 urgent: has_two_passes.then_some(departure.head),
             },
         }));
@@ -179,6 +186,7 @@ impl Queue {
                 incoming.drop_rest();
             }
         }
+
         if self.blocking_gap().is_none() {
             self.delayed_behind = 0;
         }
@@ -211,9 +219,13 @@ impl Queue {
 
     /// Returns the queue's progress in the move that `revision` began.
     pub(crate) fn move_progress(&self, revision: Revision) -> Taken {
-        let Some(incoming) = self.incoming().filter(|it| it.revision == revision) else {
+        let Some(incoming) = self
+            .incoming()
+            .filter(|incoming| incoming.revision == revision)
+        else {
             return Taken::Done;
         };
+
         let next = incoming.next;
         if next < incoming.until {
             match self.urgent_from() {
@@ -231,7 +243,8 @@ impl Queue {
 
     /// Returns the state of the move while entries are in transit.
     pub(super) fn gap(&self) -> Option<&Incoming> {
-        self.incoming().filter(|it| it.next < it.until)
+        self.incoming()
+            .filter(|incoming| incoming.next < incoming.until)
     }
 
     /// Returns the end of the sequences that may be received now.
@@ -255,10 +268,13 @@ impl Queue {
     /// Raises the tail to `sequence`, unless entries were already appended behind a gap.
     pub(super) fn skip_to(&mut self, sequence: u64) {
         let tail = self.row.tail;
-        if tail >= sequence || self.gap().is_some_and(|it| it.until < tail) {
+        if tail >= sequence || self.gap().is_some_and(|gap| gap.until < tail) {
             return;
         }
-        if let Some(gap) = self.incoming.as_mut().filter(|it| it.next < it.until) {
+
+        if let Some(gap) = &mut self.incoming
+            && gap.next < gap.until
+        {
             // A first pass that has ended stays at the end of the gap.
             if gap.positions.urgent == Some(tail) {
                 gap.positions.urgent = Some(sequence);
@@ -283,12 +299,12 @@ impl Queue {
     /// Whether the entry with this sequence may still be in transit.
     pub(super) fn may_be_in_transit(&self, sequence: u64) -> bool {
         self.gap()
-            .is_some_and(|it| (it.next..it.until).contains(&sequence))
+            .is_some_and(|gap| (gap.next..gap.until).contains(&sequence))
     }
 
     /// Whether the gap blocks the entry with this sequence.
     pub(super) fn is_behind_gap(&self, sequence: u64) -> bool {
-        self.blocking_gap().is_some_and(|it| sequence >= it.until)
+        self.blocking_gap().is_some_and(|gap| sequence >= gap.until)
     }
 
     /// Stores a chunk of entries. Skips duplicates, and ignores a chunk that starts after the next
@@ -305,10 +321,12 @@ impl Queue {
         if chunk.from > next {
             return Ok(());
         }
+
         assert!(chunk.until <= until, "a chunk ends within the gap");
         if let Some(incoming) = &mut self.incoming {
             incoming.next = next.max(chunk.until);
         }
+
         // Wake the lanes first, or the lanes of this chunk's entries would stay dormant.
         self.wake_lanes(tables)?;
         for (moved, payload) in chunk.entries.iter().zip(chunk.payloads) {
@@ -316,6 +334,7 @@ impl Queue {
                 self.store_moved_entry(tables, at, moved, *payload)?;
             }
         }
+
         self.end_finished_passes();
         if self.gap().is_none() {
             assert_eq!(
@@ -327,6 +346,7 @@ impl Queue {
         Ok(())
     }
 
+    /// Stores and indexes an entry in the state that it had in the source: ready, leased or delayed.
     fn store_moved_entry(
         &mut self,
         tables: &mut dyn Tables,
@@ -347,6 +367,7 @@ impl Queue {
         if let Some((nonce, visible_at)) = moved.lease {
             entry.lease = Some(LeaseTerm { nonce, visible_at });
         }
+
         if moved.is_late {
             self.index_late(tables, (entry.enqueued_at, sequence));
         }
@@ -355,19 +376,23 @@ impl Queue {
             // The delay may have ended in transit.
             self.row.delayed_from = self.row.delayed_from.min(due);
         }
+
         if let Some(incoming) = &mut self.incoming {
             incoming.uncount(&entry);
         }
         entry.due = entry.due.or(moved.ready_at);
+
         tables.insert(&keys::entry(self.id, sequence), entry.encode());
         self.index_expiry(tables, sequence, &entry);
         tables.retain(payload, 1);
+
         if self.row.entries == 0 || entry.enqueued_at < self.row.oldest {
             // The clock of the other group may be ahead.
             self.row.oldest = entry.enqueued_at.min(at);
         }
         self.row.entries += 1;
         self.row.bytes += entry.bytes();
+
         match entry.lane {
             Some(lane) => self.index_moved_in_lane(tables, lane, sequence, entry)?,
             None => self.index_moved(sequence, entry),

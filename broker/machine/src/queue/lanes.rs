@@ -104,8 +104,12 @@ impl Lanes {
 
     /// Returns the scan hint of a lane that is in memory, which keeps scans off tombstones.
     fn waiting_from(&mut self, lane: Lane) -> Option<&mut u64> {
-        let lock = self.locks.get_mut(&lane).map(|it| &mut it.waiting_from);
-        lock.or_else(|| self.leased.get_mut(&lane).map(|it| &mut it.waiting_from))
+        if let Some(lock) = self.locks.get_mut(&lane) {
+            return Some(&mut lock.waiting_from);
+        }
+        self.leased
+            .get_mut(&lane)
+            .map(|leases| &mut leases.waiting_from)
     }
 
     fn hold(&mut self, lane: Lane, sequence: u64) {
@@ -135,9 +139,11 @@ impl Queue {
         if !self.rules.kind.has_lanes() {
             return Ok(());
         }
+
         if self.gap().is_some() {
             self.lanes.dormant = self.dormant_lanes(tables, self.row.tail)?.len() as u64;
         }
+
         let from = keys::sequenced(keys::HELD, self.id.0, self.row.head);
         let until = keys::sequenced(keys::HELD, self.id.0, u64::MAX);
         each_row(tables, &from, &until, |key, _| {
@@ -165,18 +171,23 @@ impl Queue {
         tables.insert(&keys::waiting(self.id, lane, sequence), Vec::new());
         self.lanes.prefetch.get_mut().note_insert(lane, sequence);
         self.failing.note_ready(Some(lane), sequence);
+
         if self.row.timers.review.is_some() && self.is_full(lane) {
             // The lane may still be open, with a row that would skip this entry.
             self.refresh_lane(tables, lane)?;
         }
+
+        // The scan hint must not skip the entry.
         let mut from = sequence;
         if let Some(waiting_from) = self.lanes.waiting_from(lane) {
             from = sequence.min(*waiting_from);
             *waiting_from = from;
         }
+
         if sequence >= self.lanes.first_held(lane) || self.is_full(lane) {
             return Ok(());
         }
+
         // Normally the new entry is receivable. In a locked lane it may have to wait, and a lane
         // under review can be closed although earlier entries wait in it. Those need a scan.
         if !self.is_exclusive(lane) && self.row.timers.review.is_none() {
@@ -228,6 +239,7 @@ impl Queue {
         if !self.rules.is_fifo() {
             return self.uncount_lease(tables, lane);
         }
+
         let waiting_from = self.lanes.release(lane, sequence);
         if let Some(first) = self.first_waiting(tables, lane, waiting_from)? {
             self.open_lane(tables, lane, first)?;
@@ -261,10 +273,12 @@ impl Queue {
         limit: usize,
     ) -> Result<Vec<u64>, Fault> {
         // Entries before the head were purged, and wait to be swept.
-        let (from, until) = (from.max(self.row.head), self.lanes.first_held(lane));
+        let from = from.max(self.row.head);
+        let until = self.lanes.first_held(lane);
         if from >= until {
             return Ok(Vec::new());
         }
+
         let scan = |limit| {
             let from = keys::waiting(self.id, lane, from);
             let rows = tables.scan(&from, &keys::waiting(self.id, lane, until), limit)?;
@@ -272,11 +286,17 @@ impl Queue {
             let sequences = sequences.collect::<Option<Vec<_>>>();
             sequences.ok_or_else(|| damaged("a waiting entry"))
         };
+
         let mut prefetch = self.lanes.prefetch.borrow_mut();
         if let Some(cached) = prefetch.get(lane, from, until, limit) {
-            debug_assert!(scan(limit).map_or(true, |it| it == cached), "a stale cache");
+            debug_assert!(
+                scan(limit).map_or(true, |stored| stored == cached),
+                "a stale cache"
+            );
             return Ok(cached);
         }
+
+        // Read ahead, and cache the result if it has more than was asked for.
         let mut sequences = scan(prefetch.scan_limit(lane, limit))?;
         if sequences.len() > limit {
             prefetch.set(lane, from, &sequences);
@@ -294,8 +314,9 @@ impl Queue {
     /// Gives a lane the last turn, unless it has one. `first` is its first receivable entry.
     fn open_lane(&mut self, tables: &mut dyn Tables, lane: Lane, first: u64) -> Result<(), Fault> {
         let mut open = self.read_open_lane(tables, lane)?;
-        let first = open.map_or(first, |it| first.min(it.from));
+        let first = open.map_or(first, |open| first.min(open.from));
         let dormant_turn = self.dormant_turn(first);
+
         // A dormant turn follows from the first entry, so the lane may now need another turn.
         if let Some(OpenLane { turn, .. }) = open
             && self.row.turns.is_dormant(turn)
@@ -304,38 +325,50 @@ impl Queue {
             self.close_lane(tables, lane, turn);
             open = None;
         }
+
         let turn = match open {
             Some(open) if open.from <= first => return Ok(()),
             Some(open) => open.turn,
-            None => {
-                let turns = &mut self.row.turns;
-                let turn = dormant_turn.unwrap_or(turns.next);
-                match dormant_turn {
-                    Some(_) => self.lanes.dormant += 1,
-                    None => turns.next += 1,
-                }
-                turns.open += 1;
-                let key = keys::sequenced(keys::TURN, self.id.0, turn);
-                tables.insert(&key, lane.0.to_be_bytes().to_vec());
-                turn
-            }
+            None => self.assign_turn(tables, lane, dormant_turn),
         };
+
         self.write_open_lane(tables, lane, Some(OpenLane { turn, from: first }));
         Ok(())
     }
 
+    /// Gives a closed lane `dormant_turn`, or else the last turn, and returns that turn.
+    fn assign_turn(
+        &mut self,
+        tables: &mut dyn Tables,
+        lane: Lane,
+        dormant_turn: Option<u64>,
+    ) -> u64 {
+        let turns = &mut self.row.turns;
+        let turn = dormant_turn.unwrap_or(turns.next);
+        match dormant_turn {
+            Some(_) => self.lanes.dormant += 1,
+            None => turns.next += 1,
+        }
+        turns.open += 1;
+
+        let key = keys::sequenced(keys::TURN, self.id.0, turn);
+        tables.insert(&key, lane.0.to_be_bytes().to_vec());
+        turn
+    }
+
     /// Reads the row of a lane, if it is open.
     fn read_open_lane(&self, tables: &dyn Tables, lane: Lane) -> Result<Option<OpenLane>, Fault> {
-        let stored = || {
+        let read_stored = || {
             let value = tables.get(&keys::open_lane(self.id, lane))?;
             value.map(|value| OpenLane::decode(&value)).transpose()
         };
         let cached = self.lanes.prefetch.borrow().row(lane);
         debug_assert!(
-            cached.is_none_or(|row| stored().map_or(true, |it| it == row)),
+            cached.is_none_or(|row| read_stored().map_or(true, |stored| stored == row)),
             "a stale cache"
         );
-        let open = cached.map_or_else(stored, Ok)?;
+
+        let open = cached.map_or_else(read_stored, Ok)?;
         // A lane with an earlier turn was purged, and its row waits to be swept.
         Ok(open.filter(|open| open.turn >= self.row.turns.first))
     }
@@ -353,10 +386,13 @@ impl Queue {
     fn close_lane(&mut self, tables: &mut dyn Tables, lane: Lane, turn: u64) {
         tables.remove(&keys::sequenced(keys::TURN, self.id.0, turn));
         self.write_open_lane(tables, lane, None);
+
         let turns = &mut self.row.turns;
         assert!(turns.open > 0, "queue {} counts its open lanes", self.id);
         turns.open -= 1;
-        self.lanes.dormant -= u64::from(turns.is_dormant(turn));
+        if turns.is_dormant(turn) {
+            self.lanes.dormant -= 1;
+        }
         if turns.first == turn {
             turns.first = turn + 1;
         }
@@ -427,7 +463,9 @@ impl Queue {
             Some((key, _)) => keys::sequence(key).ok_or_else(|| damaged("an entry"))?,
             None => receivable_end,
         };
-        (self.row.head, self.row.fresh) = (head, head);
+
+        self.row.head = head;
+        self.row.fresh = head;
         self.window = Window::new(head);
         Ok(())
     }

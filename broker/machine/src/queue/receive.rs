@@ -60,16 +60,19 @@ impl Queue {
         if self.rules.is_temporary {
             self.row.used_at = at;
         }
+
         let max = u64::from(receive.max.min(limit::RECEIVE_MESSAGES_MAX));
         let visibility_ms = receive.visibility_ms.unwrap_or(self.rules.visibility_ms);
         let term = LeaseTerm {
             nonce: receive.nonce,
             visible_at: at.plus_ms(visibility_ms),
         };
+
         // A retried receive gets the leases of its first attempt again.
         if receive.is_again() && self.extend_leases_of(tables, receive.nonce, term.visible_at) {
             return Ok((self.leases_of(at, receive.nonce), Vec::new()));
         }
+
         let mut batch = ReceiveBatch {
             at,
             max: max.min(self.leases_left()),
@@ -85,6 +88,7 @@ impl Queue {
             }
             return Ok((batch.leases, batch.dead));
         }
+
         // Fresh entries are never skipped: they are taken in order.
         let from = after.map(|after| after.saturating_add(1).min(self.row.fresh));
         while batch.remaining() > 0 {
@@ -96,6 +100,7 @@ impl Queue {
             if !self.can_take(&mut batch, &entry) {
                 break;
             }
+
             self.detach_next(sequence);
             self.lease_or_expire(tables, &mut batch, sequence, entry, term);
         }
@@ -134,6 +139,7 @@ impl Queue {
             self.begin_lease(tables, sequence, entry, term);
             return;
         }
+
         batch.skipped += 1;
         if entry.has_expired(at) && self.rules.dead_letters_expired() {
             self.delete_row(tables, sequence, &entry, Exit::DeadLettered);
@@ -218,6 +224,7 @@ impl Queue {
         if returned.is_none() {
             self.fill_window(tables)?;
         }
+
         if let Some(fresh) = self.window.front()
             && returned.is_none_or(|sequence| fresh.sequence < sequence)
         {
@@ -231,11 +238,8 @@ impl Queue {
 
     /// Detaches the next ready entry from the window or from `returned`.
     pub(super) fn detach_next(&mut self, sequence: u64) {
-        if self
-            .window
-            .front()
-            .is_some_and(|it| it.sequence == sequence)
-        {
+        let next_fresh = self.window.front();
+        if next_fresh.is_some_and(|fresh| fresh.sequence == sequence) {
             self.window.pop();
         } else {
             let was_returned = self.remove_returned(sequence);
@@ -293,6 +297,7 @@ impl Queue {
             let from = keys::entry(self.id, first_undelayed.min(receivable_end));
             let until = keys::entry(self.id, receivable_end);
             let rows = tables.scan(&from, &until, WINDOW_SCAN)?;
+
             // A full page covers only the sequences up to its last row.
             let mut covered = receivable_end;
             for (key, value) in &rows {

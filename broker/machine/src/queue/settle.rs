@@ -70,6 +70,7 @@ impl Queue {
     ) -> Result<SettleResult, Fault> {
         let mut result = SettleResult::default();
         let settled = &mut result.settled;
+
         // With `receives_max`, the last failure of a push resolves to a rejection. Newer formats
         // resolve it to a nack, which then makes the dead letter.
         let receives_max = if self.rules.format.has(Feature::FailingMessages) {
@@ -77,25 +78,31 @@ impl Queue {
         } else {
             self.rules.dead_letter.map(|rule| rule.receives_max)
         };
+
         let mut has_ack = false;
         for (ordinal, &Settlement { receipt, verb }) in (0..).zip(&settle.items) {
             let verb = verb.resolve(receipt.receive_count, self.rules.transactions, receives_max);
             let item = &Settlement { receipt, verb };
             has_ack |= verb == SettleVerb::Ack;
+
+            // A late ack or extend may still apply, although its lease has ended.
             let mut validity = self.check_receipt(at, &item.receipt);
             if settle.is_late && validity == Err(Refusal::ReceiptExpired) {
                 match self.settle_late(tables, at, item)? {
                     LateResult::Refused => {}
                     LateResult::Leased => validity = Ok(()),
-                    late @ (LateResult::Acked | LateResult::Gone) => {
-                        if late == LateResult::Gone {
-                            result.gone.push((ordinal, receipt));
-                        }
+                    LateResult::Acked => {
+                        settled.done += 1;
+                        continue;
+                    }
+                    LateResult::Gone => {
+                        result.gone.push((ordinal, receipt));
                         settled.done += 1;
                         continue;
                     }
                 }
             }
+
             match validity {
                 Ok(()) => {
                     let dead = self.settle_one(tables, at, item, settle.reason.as_deref())?;
@@ -105,6 +112,7 @@ impl Queue {
                 Err(refusal) => settled.failed.push((ordinal, refusal)),
             }
         }
+
         if has_ack && settled.done > 0 {
             self.row.totals.ack(settle.items.len() > 1);
         }
@@ -152,6 +160,7 @@ impl Queue {
         if entry.receive_count == 0 {
             entry.first_received_at = None;
         }
+
         // Write first, because a FIFO lane reads the count to decide whether the entry is
         // receivable.
         tables.put(&keys::entry(self.id, sequence), entry.encode());
@@ -193,12 +202,14 @@ impl Queue {
         if receipt.queue != self.id || receipt.receive_count == 0 {
             return Err(Refusal::ReceiptInvalid);
         }
+
         let entry = self.leases.get(receipt.sequence);
         let is_current = entry.is_some_and(|entry| {
             let term = entry.lease.filter(|term| term.nonce == receipt.nonce);
             entry.receive_count == receipt.receive_count
-                && term.is_some_and(|it| at < it.visible_at)
+                && term.is_some_and(|term| at < term.visible_at)
         });
+
         if is_current {
             Ok(())
         } else if self.may_be_in_transit(receipt.sequence) {
@@ -222,11 +233,13 @@ impl Queue {
         let reason = retry.reason;
         let entry = self.leases.remove(sequence);
         let mut entry = entry.expect("a lease that ends is listed");
+
         let rule = self.rules.dead_letter;
         if rule.is_some_and(|rule| entry.receive_count >= rule.receives_max) {
             let cause = DeadLetterReason::Receives;
             return self.remove_as_dead_letter(tables, at, sequence, &entry, cause, reason);
         }
+
         if entry.has_expired(at) && !self.rules.is_held {
             if self.rules.dead_letters_expired() {
                 let cause = DeadLetterReason::Expired;
@@ -235,6 +248,7 @@ impl Queue {
             self.delete_leased(tables, sequence, &entry, Exit::Expired)?;
             return Ok(None);
         }
+
         // In a queue of transactions, a receive asks the producer for its decision.
         if let Some(transactions) = self.rules.transactions
             && entry.receive_count >= transactions.max_queries
@@ -245,9 +259,14 @@ impl Queue {
             }
             delay_ms = Some(UNDECIDED_DELAY_MS);
         }
+
         // A lease can end long before this command, such as while its entry moves.
-        let ended_at = entry.lease.take().map_or(at, |it| it.visible_at.min(at));
+        let ended_at = entry
+            .lease
+            .take()
+            .map_or(at, |term| term.visible_at.min(at));
         self.index_expiry(tables, sequence, &entry);
+
         let retry_delay_ms =
             delay_ms.unwrap_or_else(|| self.rules.retry_delay_ms(entry.receive_count));
         // A FIFO lane stays locked during the retry delay.
@@ -296,7 +315,12 @@ impl Queue {
             _ => None,
         };
         // A redrive returns the entry to the first partition, in the dead-letter queue's group.
-        let first_partition = self.rules.partition.as_ref().map(|it| it.all[0]);
+        let first_partition = self
+            .rules
+            .partition
+            .as_ref()
+            .map(|partition| partition.all[0]);
+
         let letter = DeadLetterOrigin {
             queue: first_partition.map_or(self.id, |(id, _group)| id),
             name: self.rules.name.to_string(),

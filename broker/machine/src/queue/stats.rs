@@ -11,21 +11,23 @@ impl Queue {
     /// Returns the statistics as of the last batch. While the queue moves to this group, they
     /// include the entries in transit, which are still in the source group.
     pub(crate) fn stats(&self) -> QueueFigures {
-        let in_transit = self.incoming();
-        let total = |arrived: u64, in_transit: Option<u64>| arrived + in_transit.unwrap_or(0);
-        let state = QueueState {
-            ready: total(
-                self.ready() + self.blocked_count(),
-                in_transit.map(|it| it.ready),
-            ),
-            leased: total(self.leases.len(), in_transit.map(|it| it.leased)),
-            delayed: total(self.delays.len(), in_transit.map(|it| it.delayed)),
+        let mut state = QueueState {
+            ready: self.ready() + self.blocked_count(),
+            leased: self.leases.len(),
+            delayed: self.delays.len(),
             rewindable: self.row.acked.count,
-            bytes: total(self.row.bytes, in_transit.map(|it| it.bytes)),
+            bytes: self.row.bytes,
             fill: self.fill_ratio(),
             // When the oldest waiting entry began to wait, in Unix seconds, or 0 if none waits.
-            oldest: self.waiting_since.map_or(0, |it| it.0 / 1_000),
+            oldest: self.waiting_since.map_or(0, |since| since.0 / 1_000),
         };
+        if let Some(in_transit) = self.incoming() {
+            state.ready += in_transit.ready;
+            state.leased += in_transit.leased;
+            state.delayed += in_transit.delayed;
+            state.bytes += in_transit.bytes;
+        }
+
         QueueFigures {
             state,
             totals: self.row.totals,

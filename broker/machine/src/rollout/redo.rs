@@ -77,10 +77,12 @@ impl Machine<dyn Tables> {
             let refusal = Refusal::SubscriptionNotFound(id.to_string());
             return Ok(Outcome::Refused(refusal));
         }
+
         let previous = self.redos.get(id).and_then(|last| last.0.as_ref());
         if let Some(running) = previous.filter(|task| task.is_running()) {
             return Ok(Outcome::Refused(Refusal::RedoRunning(running.id)));
         }
+
         let task = RedoTask {
             id: previous.map_or(1, |task| task.id + 1),
             topic: start.topic,
@@ -145,11 +147,14 @@ impl Machine<dyn Tables> {
         if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &redo.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
+
         let last = self.redos.get(redo.subscription);
         let mut task = match last.and_then(LastRedo::running) {
             Some(task) if task.id == redo.id && task.next == redo.next => task.clone(),
             _ => return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision))),
         };
+
+        // Assume that the whole step succeeds. An event that must be revisited corrects this below.
         self.topics.write_pending(&mut self.tables);
         let first_retained = self.topics.first(task.topic);
         let counts_before = task.found.clone();
@@ -160,15 +165,23 @@ impl Machine<dyn Tables> {
         for (queue, remote_counts) in &redo.away {
             task.found.add(*queue, remote_counts);
         }
-        let mut rest = payloads;
+
+        let mut remaining_payloads = payloads;
         let mut decided = Vec::new();
         let mut revisit_from = None;
         for event in &redo.events {
-            let own_payloads = take_payloads(&mut rest, event.payloads)?;
+            let event_payloads = take_payloads(&mut remaining_payloads, event.payloads)?;
             if !(redo.next..=task.to).contains(&event.sequence) {
                 continue;
             }
-            match self.redo_event(redo, event, own_payloads, &mut task, revisit_from.is_some())? {
+
+            match self.redo_event(
+                redo,
+                event,
+                event_payloads,
+                &mut task,
+                revisit_from.is_some(),
+            )? {
                 Ok(outcome) => {
                     if let Some(decisions) = outcome.decisions {
                         decided.push((event.sequence, decisions));
@@ -184,12 +197,14 @@ impl Machine<dyn Tables> {
                 Err(_) => {}
             }
         }
+
         task.next = revisit_from.unwrap_or(task.next);
         if task.mode.is_dry() && revisit_from.is_some() {
             // A dry run repeats the whole step, so its counts must not be added twice.
             task.next = redo.next;
             task.found = counts_before;
         }
+
         self.topics
             .add_decisions(&mut self.tables, task.topic, self.state.time, decided)?;
         self.parked.advance(&self.tables, redo.subscription)?;
@@ -206,7 +221,7 @@ impl Machine<dyn Tables> {
         &mut self,
         redo: &Redo,
         event: &Replanned,
-        own_payloads: &[PayloadRef],
+        event_payloads: &[PayloadRef],
         task: &mut RedoTask,
         will_revisit: bool,
     ) -> Result<Result<EventOutcome, Refusal>, Fault> {
@@ -222,6 +237,7 @@ impl Machine<dyn Tables> {
                 return Ok(Ok(EventOutcome::default()));
             }
         };
+
         let needs_revisit = correction.needs_revisit();
         if task.mode.is_dry() {
             if !needs_revisit {
@@ -232,18 +248,22 @@ impl Machine<dyn Tables> {
                 needs_revisit,
             }));
         }
+
+        // Check the capacity before anything is retracted, so that a refusal changes nothing.
         let added_deliveries = needing_capacity(correction.missing(), correction.waiting());
-        let payloads = [&[correction.payload], own_payloads].concat();
+        let payloads = [&[correction.payload], event_payloads].concat();
         let intake = self.intake_for_repair(&payloads);
         let split = SplitPlan::new(build_plan(redo, &added_deliveries), intake, None, None);
         if let Err(refusal) = self.check_fits(&split) {
             return Ok(Err(refusal));
         }
+
         correction.count(&mut task.found);
         self.retract(&correction)?;
         let sent_record = self.send_missing(&correction, &payloads)?;
+
         let details = redo.details.as_ref();
-        let redone_by = match details.and_then(|it| it.config_digest.as_ref()) {
+        let redone_by = match details.and_then(|details| details.config_digest.as_ref()) {
             Some(digest) => format!("{}#{digest}", task.pipeline),
             None => task.pipeline.to_string(),
         };
@@ -265,6 +285,7 @@ impl Machine<dyn Tables> {
         if let Some(park) = parks.find(|park| park.subscription == redo.subscription) {
             return Ok(Comparison::Fails(park));
         }
+
         let selection = MadeWanted {
             topic: task.topic,
             subscription: redo.subscription,
@@ -281,10 +302,12 @@ impl Machine<dyn Tables> {
         else {
             return Ok(Comparison::Right);
         };
+
         let is_too_many = event.deliveries.len() > limit::DECISIONS_KEPT_MAX;
         if !outputs.is_complete() || !decision.topics.is_empty() || is_too_many {
             return Ok(Comparison::Unknown);
         }
+
         let record = outputs.messages();
         let planned = decision.planned(&event.deliveries);
         let difference = Difference::between(&record, &planned);
@@ -294,6 +317,7 @@ impl Machine<dyn Tables> {
             Ok(states) => states,
             Err(refusal) => return Ok(Comparison::Blocked(refusal)),
         };
+
         let correction = Correction {
             redo,
             event,
@@ -307,6 +331,7 @@ impl Machine<dyn Tables> {
             keeps_record: self.format.has(Feature::DeliveryRecord),
             mode: task.mode,
         };
+
         Ok(if !correction.is_needed() {
             Comparison::Right
         } else if task.mode.options().is_waiting_only && correction.is_consumed() {
@@ -342,11 +367,14 @@ impl Machine<dyn Tables> {
                 Ok(MessageState::Remote)
             } else if self.format.has(Feature::DeliveryRecord) {
                 let recorded = (message.queue, message.sequence, message.form);
-                let index = locations.iter().position(|it| it.recorded == recorded);
+                let index = locations
+                    .iter()
+                    .position(|location| location.recorded == recorded);
                 self.located_state(message, index.map(|index| locations.remove(index)))?
             } else {
                 self.state_at(message.queue, message.sequence)?
             };
+
             // Two equal messages may have been matched to the same entry.
             if matches!(state, Ok(state @ MessageState::Waiting(..)) if states.contains(&state)) {
                 state = Ok(MessageState::Gone);
@@ -369,10 +397,13 @@ impl Machine<dyn Tables> {
         if !matches!(recorded, Ok(MessageState::Gone | MessageState::Remote)) {
             return Ok(recorded);
         }
+
         let Some(located) = located else {
             return Ok(Ok(MessageState::Gone));
         };
-        let (queue, sequence) = (located.queue, located.sequence);
+        let Located {
+            queue, sequence, ..
+        } = located;
         if self.queues.get(queue).is_none() {
             return Ok(Ok(MessageState::WaitingRemotely(queue, sequence)));
         }
@@ -445,11 +476,14 @@ fn build_plan<'a>(redo: &'a Redo, deliveries: &'a [Delivery]) -> Plan<'a> {
 
 /// Returns where the service found the wrong messages of an event.
 fn locations_of(redo: &Redo, event: u64) -> Vec<Located> {
-    let locations = redo.details.as_ref().map_or(&[][..], |it| &it.located);
-    let start = locations.partition_point(|it| it.event < event);
+    let locations = redo
+        .details
+        .as_ref()
+        .map_or(&[][..], |details| &details.located);
+    let start = locations.partition_point(|location| location.event < event);
     let from_event = locations[start..].iter();
     from_event
-        .take_while(|it| it.event == event)
+        .take_while(|location| location.event == event)
         .copied()
         .collect()
 }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::config::queue::DeadLetter;
+use millrace_model::config::topic::Retention;
 use millrace_model::log::command::{CatalogCommand, Change, Expect};
 use millrace_model::rollout::deployment::Cause;
 use millrace_model::{
@@ -52,13 +53,17 @@ impl Salvage<'_> {
             while revision < self.machine(CATALOG_GROUP).revision() {
                 let mut updates = self.machine(CATALOG_GROUP).updates(revision, group)?;
                 revision = updates.revision;
-                updates.changes.iter().for_each(|it| moves.note(group, it));
+                for change in &updates.changes {
+                    moves.note(group, change);
+                }
+
                 updates.changes.retain(changes_plugin_state);
                 let mut changes = updates.changes.into_iter();
                 self.step(group, |machine| {
-                    changes.try_for_each(|it| machine.change(it))
+                    changes.try_for_each(|change| machine.change(change))
                 })?;
             }
+
             // The loss of a whole group is reported elsewhere.
             let has_survived = self.groups[&group] > Revision(0);
             if has_survived && (moves.has_return || revision < newest_revision) {
@@ -76,26 +81,32 @@ impl Salvage<'_> {
     /// and recovers the topics and queues that it lacks.
     pub(super) fn repair_catalog(&mut self) -> Result<(), Fault> {
         let old_state = self.machine(CATALOG_GROUP).state.clone();
+
+        // The groups that are ahead, the newest last.
         let mut ahead = self.data_groups();
-        ahead.retain(|it| self.groups[it] > old_state.revision);
-        ahead.sort_by_key(|it| self.groups[it]);
+        ahead.retain(|group| self.groups[group] > old_state.revision);
+        ahead.sort_by_key(|group| self.groups[group]);
         let revision = ahead
             .last()
-            .map_or(old_state.revision, |it| self.groups[it]);
-        let mut at = old_state.time;
+            .map_or(old_state.revision, |newest| self.groups[newest]);
+
+        let mut time = old_state.time;
         let mut format = self.machine(CATALOG_GROUP).format;
         for group in self.data_groups() {
-            at = at.max(self.machine(group).at());
+            time = time.max(self.machine(group).at());
             format = format.max(self.machine(group).format);
         }
         self.step(CATALOG_GROUP, |machine| {
-            (machine.state.revision, machine.state.time) = (revision, at);
+            machine.state.revision = revision;
+            machine.state.time = time;
             machine.state.write(&mut machine.tables);
             machine.reload()
         })?;
         self.require_catalog_command(CatalogCommand::RaiseVersion { to: format })?;
+
         self.end_moves()?;
         self.recover_topics(&ahead, TopicId(old_state.last_topic_id))?;
+
         let lost_count = revision.0 - old_state.revision.0;
         if lost_count > 0 {
             let text = format!(
@@ -104,23 +115,29 @@ impl Salvage<'_> {
             );
             self.report("configuration_missing", lost_count, text);
             self.recover_queues(&ahead, QueueId(old_state.last_queue_id))?;
-
-            // Skip all ids that the lost changes may have assigned, since rows may still name them.
-            let lost_count = u32::try_from(lost_count).map_err(unexpected)?;
-            let mut lost_ids = lost_count;
-            if format.has(Feature::Changes) {
-                let members = lost_count.saturating_mul(limit::CHANGE_MEMBERS_MAX as u32);
-                lost_ids += members.min(LOST_MEMBERS_MAX);
-            }
-            self.step(CATALOG_GROUP, |machine| {
-                machine.state.last_queue_id += lost_count * limit::PARTITIONS_MAX;
-                machine.state.last_topic_id += lost_ids;
-                machine.state.last_subscription_id += lost_ids;
-                Ok(())
-            })?;
+            self.skip_lost_ids(lost_count, format.has(Feature::Changes))?;
         }
+
         let upto = self.machine(CATALOG_GROUP).revision();
         self.require_catalog_command(CatalogCommand::Forget { upto })
+    }
+
+    /// Skips all ids that `lost_count` lost revisions may have assigned, since rows may still name
+    /// them. With `has_changes`, one revision may have created many topics and subscriptions.
+    fn skip_lost_ids(&mut self, lost_count: u64, has_changes: bool) -> Result<(), Fault> {
+        let lost_count = u32::try_from(lost_count).map_err(unexpected)?;
+        let mut lost_ids = lost_count;
+        if has_changes {
+            let members = lost_count.saturating_mul(limit::CHANGE_MEMBERS_MAX as u32);
+            lost_ids += members.min(LOST_MEMBERS_MAX);
+        }
+
+        self.step(CATALOG_GROUP, |machine| {
+            machine.state.last_queue_id += lost_count * limit::PARTITIONS_MAX;
+            machine.state.last_topic_id += lost_ids;
+            machine.state.last_subscription_id += lost_ids;
+            Ok(())
+        })
     }
 
     /// Runs a catalog command that may be refused.
@@ -138,10 +155,11 @@ impl Salvage<'_> {
         }
     }
 
+    /// Completes all moves in the catalog, oldest first.
     fn end_moves(&mut self) -> Result<(), Fault> {
         let catalog = self.machine(CATALOG_GROUP).catalog();
-        let partitions = catalog.queues.values().flat_map(|it| it.partitions());
-        let queue_moves = partitions.filter_map(|it| Some(it.moving?.revision));
+        let partitions = catalog.queues.values().flat_map(|queue| queue.partitions());
+        let queue_moves = partitions.filter_map(|partition| Some(partition.moving?.revision));
         let topic_moves = catalog.placement.topic_moves().keys().copied();
         for revision in BTreeSet::from_iter(queue_moves.chain(topic_moves)) {
             self.require_catalog_command(CatalogCommand::Leave { revision })?;
@@ -157,7 +175,10 @@ impl Salvage<'_> {
             let tables = &self.machine(*group).tables;
             each_tagged(tables, keys::QUEUE_CONFIG, |key, value| {
                 let settings = Settings::decode(value)?;
-                let partitions = settings.partition.iter().flat_map(|it| &it.all);
+                let partitions = settings
+                    .partition
+                    .iter()
+                    .flat_map(|partition| &partition.all);
                 let partition_ids = partitions.map(|(id, _)| *id);
                 let ids = partition_ids.chain(keys::number(key).map(QueueId));
                 queues.extend(ids.map(|id| (id, settings.clone())));
@@ -171,6 +192,7 @@ impl Salvage<'_> {
     fn recover_queues(&mut self, ahead: &[GroupId], last: QueueId) -> Result<(), Fault> {
         let mut known_queues = self.newer_queues(ahead)?;
         let unknown_queues = known_queues.split_off(&QueueId(last.0 + 1));
+
         let mut full_configs = BTreeMap::new();
         for (id, settings) in unknown_queues {
             if self.recreate_queue(id, &settings)? {
@@ -178,6 +200,8 @@ impl Salvage<'_> {
             }
         }
         self.update_queues(known_queues)?;
+
+        // All queues and partitions exist, so each can get the settings that were left out.
         for (name, config) in full_configs {
             let missing_parts =
                 match self.try_catalog_command(put_queue(&name, config, Expect::Present))? {
@@ -201,37 +225,45 @@ impl Salvage<'_> {
             machine.state.last_queue_id = id.0 - 1;
             Ok(())
         })?;
+
         let catalog = self.machine(CATALOG_GROUP).catalog();
         // A partition is added to its parent, which is the queue with the id of partition 0.
-        let first_partition = settings.partition.as_ref().map(|it| it.all[0]);
+        let first_partition = settings
+            .partition
+            .as_ref()
+            .map(|partition| partition.all[0]);
         let parent = first_partition.and_then(|(id, _)| catalog.queue(id));
         let (name, expect) = match parent {
             Some(parent) => (&parent.name, Expect::Present),
             None => (&settings.name, Expect::Absent),
         };
         let keeps_name = *name == settings.name;
-        let has_target = |it: &DeadLetter| catalog.queues.contains_key(&it.queue);
+
+        let has_target = |rule: &DeadLetter| catalog.queues.contains_key(&rule.queue);
         let mut config = QueueConfig {
             dead_letter: settings.config.dead_letter.clone().filter(has_target),
             dead_letter_sources: None,
             rewind_seconds: 0,
             max_partitions: None,
-            partitions: parent.map(|it| it.partition_count() + 1),
+            partitions: parent.map(|parent| parent.partition_count() + 1),
             ..settings.config.clone()
         };
         if !keeps_name {
             config.push = None;
         }
-        let Outcome::Refused(_) =
-            self.try_catalog_command(put_queue(name, config.clone(), expect))?
-        else {
+
+        let outcome = self.try_catalog_command(put_queue(name, config.clone(), expect))?;
+        if !matches!(outcome, Outcome::Refused(_)) {
             return Ok(keeps_name);
-        };
+        }
+
         // Fall back to a standalone queue with a generated name.
         config.partitions = None;
         config.push = None;
         config.dead_letter = None;
-        let account = name.account().filter(|it| catalog.account(*it).is_some());
+        let account = name
+            .account()
+            .filter(|account| catalog.account(*account).is_some());
         let new_name = recovered_name(id.0).full(account.unwrap_or_default());
         self.require_catalog_command(put_queue(&new_name, config, Expect::Absent))?;
         let text =
@@ -265,44 +297,66 @@ impl Salvage<'_> {
             let topics = &self.machine(group).topics;
             retentions.extend(topics.retentions().filter(|(id, _)| *id > last));
         }
+
         for group in ahead {
             retentions.extend(self.machine(*group).topics.retentions());
         }
+
         let catalog = self.machine(CATALOG_GROUP).catalog();
         let routes = catalog.topics.values();
-        let known_topics = BTreeMap::from_iter(routes.map(|it| (it.topic.id, &it.topic)));
+        let known_topics = BTreeMap::from_iter(routes.map(|route| (route.topic.id, &route.topic)));
         for (id, retention) in retentions {
-            let put = |name, config| CatalogCommand::PutTopic {
-                name,
-                config: TopicConfig {
-                    retention_seconds: retention.ms.map(|it| it / 1_000),
-                    retention_bytes: retention.bytes,
-                    ..config
-                },
-                cause: Cause::default(),
-                among: Vec::new(),
-                expect: if id > last {
-                    Expect::Absent
-                } else {
-                    Expect::Present
-                },
+            let is_new = id > last;
+            let expect = if is_new {
+                Expect::Absent
+            } else {
+                Expect::Present
             };
+
             if let Some(topic) = known_topics.get(&id) {
                 // This is refused only if it turns off retention that a subscription needs.
-                self.try_catalog_command(put(topic.name.clone(), topic.settings.config.clone()))?;
-            } else if id > last {
+                let config = topic.settings.config.clone();
+                self.try_catalog_command(put_topic(topic.name.clone(), config, retention, expect))?;
+            } else if is_new {
+                // The next put then assigns `id`.
                 self.step(CATALOG_GROUP, |machine| {
                     machine.state.last_topic_id = id.0 - 1;
                     Ok(())
                 })?;
+
                 let name = recovered_name(id.0);
                 let text =
                     format!("A topic that is newer than the catalog was restored as {name}.");
                 self.report("topic_recovered", 1, text);
-                self.require_catalog_command(put(name, TopicConfig::default()))?;
+                self.require_catalog_command(put_topic(
+                    name,
+                    TopicConfig::default(),
+                    retention,
+                    expect,
+                ))?;
             }
         }
         Ok(())
+    }
+}
+
+/// Builds the put of a topic that has `config`, but with `retention`.
+fn put_topic(
+    name: Name,
+    config: TopicConfig,
+    retention: Retention,
+    expect: Expect,
+) -> CatalogCommand {
+    CatalogCommand::PutTopic {
+        name,
+        config: TopicConfig {
+            retention_seconds: retention.ms.map(|ms| ms / 1_000),
+            retention_bytes: retention.bytes,
+            ..config
+        },
+        cause: Cause::default(),
+        among: Vec::new(),
+        expect,
     }
 }
 

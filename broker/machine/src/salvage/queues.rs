@@ -55,6 +55,7 @@ impl Salvage<'_> {
                 }
             }
         }
+
         // The remaining copies belong to deleted queues.
         for (id, copies) in candidates {
             for copy in copies {
@@ -85,8 +86,11 @@ impl Salvage<'_> {
         let mut copies = BTreeMap::<_, Vec<_>>::new();
         for (group, adopted) in self.groups.clone() {
             let departures = self.machine(group).departures();
-            let frozen = BTreeMap::from_iter(departures.map(|it| (it.queue, (it.revision, it.to))));
+            let frozen = BTreeMap::from_iter(
+                departures.map(|departure| (departure.queue, (departure.revision, departure.to))),
+            );
             self.step(group, unfreeze)?;
+
             for (id, queue) in self.machine(group).queues.iter() {
                 let totals = queue.stats().totals;
                 let (frozen_by, frozen_for) = frozen.get(&id).copied().unzip();
@@ -125,12 +129,14 @@ impl Salvage<'_> {
         let mut previous_copy = None;
         // The most messages in transit of any broken move since the last complete copy.
         let mut in_transit = None;
+
         for copy in copies {
             if copy.is_complete {
                 in_transit = None;
             } else if let Some(count) = self.complete(id, copy.group, previous_copy)? {
                 in_transit = Some(count.max(in_transit.unwrap_or(0)));
             }
+
             if let Some(older) = previous_copy.replace(copy) {
                 // Unless the queue moved directly between the copies, part of its history is lost.
                 let count = copy.passed_on.saturating_sub(older.passed_on);
@@ -145,6 +151,7 @@ impl Salvage<'_> {
                 self.drop_queue(id, older.group)?;
             }
         }
+
         if let Some(count) = in_transit {
             let text = format!(
                 "Queue {name} was moving with {count} messages in transit. Those \
@@ -153,7 +160,7 @@ impl Salvage<'_> {
             );
             self.report("move_incomplete", count, text);
         }
-        Ok(previous_copy.map(|it| it.group))
+        Ok(previous_copy.map(|copy| copy.group))
     }
 
     /// Completes an incoming queue from `source`. If that is not the copy that the move froze,
@@ -170,6 +177,7 @@ impl Salvage<'_> {
         let incoming = queue.incoming().expect("the copy is incomplete");
         let mut incoming = incoming.without_entries();
         let revision = incoming.revision;
+
         if let Some(source) = source {
             self.step(source.group, |machine| {
                 machine.freeze_queue(id, group, revision)
@@ -178,6 +186,7 @@ impl Salvage<'_> {
                 self.copy_queue(id, source.group, group, revision, false)?;
                 return Ok(None);
             }
+
             // The source is only a substitute. Count the entries that it can supply.
             let mut next = incoming.next;
             while let Some(part) =
@@ -191,6 +200,7 @@ impl Salvage<'_> {
                 next = until;
             }
         }
+
         self.step(group, |machine| {
             let queue = machine.queues.touch(id).expect("the queue is local");
             queue.replace_incoming(incoming);
@@ -269,8 +279,9 @@ impl Salvage<'_> {
     ) -> Result<(), Fault> {
         let queue = self.machine(to).queues.get(id);
         let incoming = queue.as_deref().and_then(Queue::incoming);
-        let end = incoming.map_or(u64::MAX, |it| it.until);
-        let mut progress = queue.map_or(Taken::Begin, |it| it.move_progress(revision));
+        let end = incoming.map_or(u64::MAX, |incoming| incoming.until);
+        let mut progress = queue.map_or(Taken::Begin, |queue| queue.move_progress(revision));
+
         loop {
             let part = match progress {
                 Taken::Entries { next } | Taken::Rest { next } if is_substitute => {
@@ -278,9 +289,11 @@ impl Salvage<'_> {
                 }
                 _ => self.machine(from).next_part(id, progress)?,
             };
+
             let Some(part) = part else { return Ok(()) };
             let payloads = self.survivors.copy(from, to, &part.payloads)?;
             let outcome = self.step(to, |machine| machine.take_over(part.take_over, &payloads))?;
+
             // Each part must advance the move, or this loop would not end.
             if let Outcome::TakenOver(positions) = &outcome
                 && let [position] = positions[..]

@@ -31,22 +31,28 @@ struct Candidate {
 type BrokenMoves = BTreeMap<(TopicId, GroupId), TopicMove>;
 
 impl Salvage<'_> {
+    /// Keeps the best copy of each topic, moves it home, and configures it as the catalog says.
     pub(super) fn place_topics(&mut self, catalog: &Catalog) -> Result<(), Fault> {
         let broken = self.end_topic_moves()?;
         self.drop_unknown(catalog)?;
+
         for route in catalog.topics.values() {
             let id = route.topic.id;
             let name = &route.topic.name;
             let home = route.topic.group;
+
             let best = self.best_copy(route, &broken)?;
             if best.is_none() && self.may_be_lost(route, &broken) {
                 let text = format!("Topic {name} has moved, and has no surviving copy.");
                 self.report("topic_empty", 1, text);
             }
+
             if best != Some(home) {
                 self.sweep(home)?;
             }
-            if let Some(from) = best.filter(|it| *it != home) {
+            if let Some(from) = best
+                && from != home
+            {
                 for group in [from, home] {
                     self.step(group, |machine| {
                         machine.change(topic_freeze_change(route, home, catalog.revision))
@@ -59,6 +65,7 @@ impl Salvage<'_> {
                 );
                 self.report("relocated", 1, text);
             }
+
             self.step(home, |machine| configure(machine, route))?;
         }
         Ok(())
@@ -70,10 +77,11 @@ impl Salvage<'_> {
         let home = route.topic.group;
         let moves = Vec::from_iter(broken.iter().filter(|((topic, _), _)| *topic == id));
         let has_moved = !route.topic.left.is_empty() || !moves.is_empty();
+
         let is_home_current = self.groups.get(&home) == Some(&self.catalog_revision);
-        let have_all_sources_finished = moves
-            .iter()
-            .all(|((_, group), it)| *group != home && matches!(it.phase, Phase::Left(_)));
+        let have_all_sources_finished = moves.iter().all(|((_, group), topic_move)| {
+            *group != home && matches!(topic_move.phase, Phase::Left(_))
+        });
         has_moved && !(is_home_current && have_all_sources_finished)
     }
 
@@ -85,6 +93,7 @@ impl Salvage<'_> {
                 moves.insert((*id, group), moving.clone());
             }
         }
+
         // Freeze the sources whose replicas end before the move, but can still complete it.
         for ((id, to), target) in moves.clone() {
             if let Some(from) = self.unfrozen_source(id, to) {
@@ -99,6 +108,8 @@ impl Salvage<'_> {
                 })?;
             }
         }
+
+        // Complete the moves that have both sides.
         for ((id, from), source) in moves.clone() {
             if let Phase::Leaving(to) = source.phase
                 && let Some(target) = moves.get(&(id, to))
@@ -110,6 +121,8 @@ impl Salvage<'_> {
                 moves.remove(&(id, from));
             }
         }
+
+        // Abandon the others. A target that has accepted events keeps its copy.
         for (&(id, group), moving) in &moves {
             self.step(group, |machine| {
                 if moving.phase.accepts_events() {
@@ -125,13 +138,18 @@ impl Salvage<'_> {
     /// Finds a source replica from before the freeze that has all rows the target still needs.
     fn unfrozen_source(&mut self, id: TopicId, to: GroupId) -> Option<GroupId> {
         let cursor_steps = |machine: &Machine<dyn Tables>| {
-            let cursors = machine.cursors.iter().filter(|(_, it)| it.topic == id);
+            let cursors = machine
+                .cursors
+                .iter()
+                .filter(|(_, cursor)| cursor.topic == id);
             Vec::from_iter(cursors.map(|(subscription, cursor)| (subscription, cursor.step)))
         };
+
         let target = self.machine(to);
         let stage = target.topic_moves.arrival(id)?.stage.clone();
         let target_first = target.topics.first(id);
         let target_steps = cursor_steps(target);
+
         self.data_groups().into_iter().find(|group| {
             let is_older = self.groups[group] < self.groups[&to];
             let source = self.machine(*group);
@@ -171,9 +189,14 @@ impl Salvage<'_> {
 
     /// Deletes the topics and subscriptions that the catalog does not have.
     fn drop_unknown(&mut self, catalog: &Catalog) -> Result<(), Fault> {
-        let topics: BTreeSet<_> = catalog.topics.values().map(|it| it.topic.id).collect();
+        let known_topics: BTreeSet<_> = catalog
+            .topics
+            .values()
+            .map(|route| route.topic.id)
+            .collect();
         let routes = catalog.topics.values();
-        let known_ids: BTreeSet<_> = routes.flat_map(|it| subscriptions(it)).collect();
+        let known_ids: BTreeSet<_> = routes.flat_map(|route| subscriptions(route)).collect();
+
         let mut parked = 0;
         for group in self.data_groups() {
             self.step(group, |machine| {
@@ -184,12 +207,13 @@ impl Salvage<'_> {
                     parked += machine.parked.count(id);
                     machine.change(Change::SubscriptionDeleted { id })?;
                 }
-                for id in Vec::from_iter(machine.topics().filter(|id| !topics.contains(id))) {
+                for id in Vec::from_iter(machine.topics().filter(|id| !known_topics.contains(id))) {
                     machine.change(Change::TopicDeleted { id })?;
                 }
                 Ok(())
             })?;
         }
+
         if parked > 0 {
             let text = format!(
                 "{parked} parked events were dropped, because the catalog does not have \
@@ -207,29 +231,11 @@ impl Salvage<'_> {
         route: &TopicRoute,
         broken: &BrokenMoves,
     ) -> Result<Option<GroupId>, Fault> {
-        let (id, name) = (route.topic.id, &route.topic.name);
-        let mut copies = Vec::new();
-        for (group, adopted) in self.groups.clone() {
-            let machine = self.machine(group);
-            let phase = broken.get(&(id, group)).map(|it| &it.phase);
-            let has_rows = |subscription| {
-                machine.cursors.get(subscription).is_some()
-                    || machine.parked.get(subscription).is_some()
-                    || machine.redos.get(subscription).is_some()
-            };
-            if machine.topic_stats(id).is_some() || subscriptions(route).any(has_rows) {
-                let is_complete =
-                    !matches!(phase, Some(Phase::Arriving(it)) if it.stage != TopicStage::Finish);
-                let is_served = !matches!(phase, Some(Phase::Leaving(_)));
-                copies.push(Candidate {
-                    is_complete,
-                    last_sequence: machine.topics.last(id),
-                    is_served,
-                    adopted,
-                    group,
-                });
-            }
-        }
+        let id = route.topic.id;
+        let name = &route.topic.name;
+
+        let mut copies = self.topic_copies(route, broken);
+
         copies.sort_unstable();
         let Some(best) = copies.pop() else {
             return Ok(None);
@@ -242,9 +248,12 @@ impl Salvage<'_> {
             );
             self.report("move_incomplete", first - 1, text);
         }
+
+        // Delete the others, as if the topic had moved from them to the best.
         for copy in copies {
             if copy.last_sequence > best.last_sequence {
-                let (first, last) = (best.last_sequence + 1, copy.last_sequence);
+                let first = best.last_sequence + 1;
+                let last = copy.last_sequence;
                 let text = format!(
                     "Topic {name} was moving, and no longer retains or parks its events {first} \
                      to {last}."
@@ -258,10 +267,41 @@ impl Salvage<'_> {
         }
         Ok(Some(best.group))
     }
+
+    /// Returns the copies of a topic: one for each group with rows of it or of its subscriptions.
+    fn topic_copies(&mut self, route: &TopicRoute, broken: &BrokenMoves) -> Vec<Candidate> {
+        let id = route.topic.id;
+        let mut copies = Vec::new();
+        for (group, adopted) in self.groups.clone() {
+            let machine = self.machine(group);
+            let has_rows = |subscription| {
+                machine.cursors.get(subscription).is_some()
+                    || machine.parked.get(subscription).is_some()
+                    || machine.redos.get(subscription).is_some()
+            };
+            if machine.topic_stats(id).is_none() && !subscriptions(route).any(has_rows) {
+                continue;
+            }
+
+            let phase = broken.get(&(id, group)).map(|topic_move| &topic_move.phase);
+            let was_arriving = matches!(phase, Some(Phase::Arriving(arrival)) if arrival.stage != TopicStage::Finish);
+            copies.push(Candidate {
+                is_complete: !was_arriving,
+                last_sequence: machine.topics.last(id),
+                is_served: !matches!(phase, Some(Phase::Leaving(_))),
+                adopted,
+                group,
+            });
+        }
+        copies
+    }
 }
 
 fn subscriptions(route: &TopicRoute) -> impl Iterator<Item = SubscriptionId> {
-    route.subscriptions.values().map(|it| it.id)
+    route
+        .subscriptions
+        .values()
+        .map(|subscription| subscription.id)
 }
 
 /// Builds the change that freezes a topic in its group, and makes the group `to` expect it.
@@ -290,6 +330,7 @@ fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<()
             retention,
         })?;
     }
+
     for subscription in route.subscriptions.values() {
         let id = subscription.id;
         let settings = &subscription.settings;
@@ -297,11 +338,13 @@ fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<()
         if machine.tables.get(&deletion_mark)?.is_some() {
             machine.tables.remove(&deletion_mark);
         }
+
         if !subscription.is_follower() {
             machine.drop_cursor(id);
         } else if machine.cursors.get(id).is_none() {
             machine.begin_cursor(id, topic, settings.config.start)?;
         }
+
         if settings.config.migration().is_none() {
             machine.end_migration(id, false)?;
         } else if let Some(cursor) = machine.cursors.get(id)

@@ -1,4 +1,8 @@
-//! Applies the catalog updates that move a topic.
+//! Applies the catalog updates that move a topic from one data group to another.
+//!
+//! Both groups keep a record of the move, a [`TopicMove`]. In the source group its phase is
+//! `Leaving` while the topic is frozen, and `Left` once its rows are deleted. In the target group it
+//! is `Arriving`, and holds the updates that must wait for the topic's rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +14,8 @@ use super::{IncomingTopic, Phase, TopicMove};
 use crate::Machine;
 
 impl Machine<dyn Tables> {
-    /// Freezes a topic in the source group, or prepares for its arrival if this group is `to`.
+    /// Records the start of a move: this group prepares for the topic's arrival if it is `to`, and
+    /// otherwise freezes the topic.
     pub(crate) fn begin_topic_move(
         &mut self,
         id: TopicId,
@@ -18,14 +23,16 @@ impl Machine<dyn Tables> {
         to: GroupId,
         revision: Revision,
     ) {
-        if let Some(earlier) = self.topic_moves.remove(&mut self.tables, id) {
-            let current: BTreeSet<_> = subscriptions.iter().collect();
-            for subscription in &earlier.subscriptions {
-                if !current.contains(subscription) {
+        // The record of an earlier move is replaced. It may list subscriptions that are gone.
+        if let Some(earlier_move) = self.topic_moves.remove(&mut self.tables, id) {
+            let current_subscriptions: BTreeSet<_> = subscriptions.iter().collect();
+            for subscription in &earlier_move.subscriptions {
+                if !current_subscriptions.contains(subscription) {
                     self.drop_parked(*subscription);
                 }
             }
         }
+
         let phase = if to == self.group {
             Phase::Arriving(IncomingTopic {
                 stage: TopicStage::Begin,
@@ -45,7 +52,8 @@ impl Machine<dyn Tables> {
         self.topic_moves.put(&mut self.tables, id, topic_move);
     }
 
-    /// Deletes the rows of a frozen topic. Its idempotency keys expire by themselves.
+    /// In the source group, deletes the rows of a frozen topic and of its subscriptions, and notes
+    /// that it has left. Does nothing in any other phase. Idempotency keys expire by themselves.
     pub(crate) fn finish_topic_departure(&mut self, id: TopicId) {
         let Some(TopicMove {
             subscriptions,
@@ -55,6 +63,7 @@ impl Machine<dyn Tables> {
         else {
             return;
         };
+
         for subscription in subscriptions {
             self.drop_cursor(subscription);
             self.redos.remove(&mut self.tables, subscription);
@@ -63,13 +72,15 @@ impl Machine<dyn Tables> {
                     .add_parked(&mut self.tables, subscription, sequences);
             }
         }
+
         let sequences = self.topics.remove(&mut self.tables, id);
         self.sweeps.add_retained(&mut self.tables, id, sequences);
         self.topic_moves
             .set_phase(&mut self.tables, id, Phase::Left(to));
     }
 
-    /// Applies a change now if the rows that it needs are here, and otherwise when they are.
+    /// Applies a catalog update of a topic that may be arriving in this group. If the update needs
+    /// rows that may not be here yet, it is deferred until [`Self::end_topic_move`].
     pub(crate) fn change_moving_topic(
         &mut self,
         id: TopicId,
@@ -78,42 +89,53 @@ impl Machine<dyn Tables> {
         let Some(mut arrival) = self.topic_moves.arrival(id).cloned() else {
             return self.change(change);
         };
+
         match &mut change {
             // The topic's own row has not arrived, so every change must wait.
             _ if arrival.stage == TopicStage::Begin => {}
+            // A change of the retention needs only that row.
             Change::TopicKeeps { .. } => return self.change(change),
-            // The cursor must see all events published from now on, however late it is created.
+            // A cursor must see all events published from now on, however late it is created. So
+            // unless it starts at a time, its start is fixed here, at the next event at the latest.
             Change::SubscriptionFollows { start, .. }
-                if start.is_none_or(|it| it.sequence.is_some()) =>
+                if start.is_none_or(|start| start.sequence.is_some()) =>
             {
-                let end = self.topics.last(id) + 1;
-                let requested = start.and_then(|it| it.sequence);
-                let sequence = requested.unwrap_or(end).min(end);
+                let next_sequence = self.topics.last(id) + 1;
+                let requested = start.and_then(|start| start.sequence);
+                let sequence = requested.unwrap_or(next_sequence).min(next_sequence);
                 *start = Some(Start {
                     sequence: Some(sequence),
                     time: None,
                 });
             }
+            // All other changes wait as they are.
             _ => {}
         }
+
         arrival.deferred.push(change);
         self.topic_moves
             .set_phase(&mut self.tables, id, Phase::Arriving(arrival));
         Ok(())
     }
 
-    /// Removes the move record of a topic that has arrived or is being deleted.
+    /// Removes the move record of a topic that has arrived or is being deleted, and completes what
+    /// the move had left open in this group.
     pub(crate) fn end_topic_move(&mut self, id: TopicId) -> Result<(), Fault> {
         self.finish_topic_departure(id);
+
         let Some(topic_move) = self.topic_moves.remove(&mut self.tables, id) else {
             return Ok(());
         };
+
+        // The source group has only the parked lists left to clean up.
         let Phase::Arriving(arrival) = topic_move.phase else {
             for subscription in topic_move.subscriptions {
                 self.drop_parked(subscription);
             }
             return Ok(());
         };
+
+        // The target group has all rows, so the deferred changes can be applied, in their order.
         self.skip_dropped_events(&[id])?;
         for change in arrival.deferred {
             self.change(change)?;

@@ -3,10 +3,15 @@
 use millrace_model::log::command::{
     Elsewhere, ImportTarget, Park, Publish, Replanned, Transferred,
 };
-use millrace_model::{Command, KeyScope, Query, Tables};
+use millrace_model::{Command, KeyScope, Query, SubscriptionId, Tables};
 
 use super::Phase;
 use crate::Machine;
+
+/// Whether a topic is in a phase of a move in which this group accepts no events for it.
+fn is_closed(phase: Option<&Phase>) -> bool {
+    phase.is_some_and(|phase| !phase.accepts_events())
+}
 
 impl Machine<dyn Tables> {
     /// Whether a command needs rows of a moving topic. Publishes work as soon as the topic accepts
@@ -16,58 +21,84 @@ impl Machine<dyn Tables> {
         if moves.is_empty() {
             return false;
         }
-        let topic_moves = |id| moves.phase(id).is_some();
-        let its_topic_moves = |subscription| moves.phase_of(subscription).is_some();
-        let is_closed = |phase: Option<&Phase>| phase.is_some_and(|it| !it.accepts_events());
-        // A plan can park an event for a subscription of another topic, which may be closed here.
-        let parks_in_closed = |parks: &[Park], elsewhere: &Elsewhere| {
-            parks.iter().any(|park| {
-                let id = park.subscription;
-                is_closed(moves.phase_of(id)) && elsewhere.subscription(id).is_none()
-            })
-        };
-        let blocks_publish = |publish: &Publish| {
-            let mut events = publish.events.iter();
-            is_closed(moves.phase(publish.topic))
-                || events.any(|it| parks_in_closed(&it.parked, &publish.elsewhere))
-        };
-        let blocks_plans = |subscription, events: &[Replanned], elsewhere: &Elsewhere| {
-            its_topic_moves(subscription)
-                || events
-                    .iter()
-                    .any(|it| parks_in_closed(&it.parked, elsewhere))
-        };
-        let blocks_link =
-            |events: &Transferred| matches!(events, Transferred::Publish(it) if blocks_publish(it));
+
+        let is_topic_moving = |topic| moves.phase(topic).is_some();
         match command {
-            Command::Publish(it) => blocks_publish(it),
-            Command::Transfer(it) => blocks_link(&it.events),
-            Command::SplitPart(part) => blocks_link(&part.events),
-            Command::Pull(it) => blocks_link(&it.events),
-            Command::Conclude(conclude) => conclude.events.iter().any(|it| {
-                it.topic.is_some_and(topic_moves)
-                    || parks_in_closed(&it.event.parked, &conclude.elsewhere)
+            Command::Publish(publish) => self.move_blocks_publish(publish),
+            Command::Transfer(transfer) => self.move_blocks_transfer(&transfer.events),
+            Command::SplitPart(part) => self.move_blocks_transfer(&part.events),
+            Command::Pull(pull) => self.move_blocks_transfer(&pull.events),
+            Command::Conclude(conclude) => conclude.events.iter().any(|concluded| {
+                concluded.topic.is_some_and(is_topic_moving)
+                    || self.move_blocks_parks(&concluded.event.parked, &conclude.elsewhere)
             }),
-            Command::RedriveParked(it) => blocks_plans(it.subscription, &it.events, &it.elsewhere),
-            Command::Advance(it) => blocks_plans(it.subscription, &it.events, &it.elsewhere),
-            Command::Redo(it) => blocks_plans(it.subscription, &it.events, &it.elsewhere),
+            Command::RedriveParked(redrive) => {
+                self.move_blocks_plans(redrive.subscription, &redrive.events, &redrive.elsewhere)
+            }
+            Command::Advance(advance) => {
+                self.move_blocks_plans(advance.subscription, &advance.events, &advance.elsewhere)
+            }
+            Command::Redo(redo) => {
+                self.move_blocks_plans(redo.subscription, &redo.events, &redo.elsewhere)
+            }
             Command::CorrectEvents(command) => {
                 let mut parks = command.events.iter().flat_map(|event| &event.unparked);
-                topic_moves(command.topic) || parks.any(|(list, _)| its_topic_moves(*list))
+                is_topic_moving(command.topic)
+                    || parks.any(|(list, _)| self.is_subscription_moving(*list))
             }
-            Command::Discard(it) => its_topic_moves(it.subscription),
-            Command::Replay(it) => its_topic_moves(it.subscription),
-            Command::SetState(it) => its_topic_moves(it.subscription),
-            Command::StageState(it) => its_topic_moves(it.subscription),
-            Command::Migrate(it) => its_topic_moves(it.subscription),
-            Command::StartRedo(it) => topic_moves(it.topic),
-            Command::StopRedo(it) => its_topic_moves(it.subscription),
-            Command::Import(it) => {
-                matches!(it.target, ImportTarget::Parked(id, ..) if topic_moves(id))
+            Command::Discard(discard) => self.is_subscription_moving(discard.subscription),
+            Command::Replay(replay) => self.is_subscription_moving(replay.subscription),
+            Command::SetState(set) => self.is_subscription_moving(set.subscription),
+            Command::StageState(stage) => self.is_subscription_moving(stage.subscription),
+            Command::Migrate(migrate) => self.is_subscription_moving(migrate.subscription),
+            Command::StartRedo(start) => is_topic_moving(start.topic),
+            Command::StopRedo(stop) => self.is_subscription_moving(stop.subscription),
+            Command::Import(import) => {
+                matches!(import.target, ImportTarget::Parked(id, ..) if is_topic_moving(id))
             }
-            Command::Keyed(it) => matches!(it.scope, KeyScope::Topic(id) if topic_moves(id)),
+            Command::Keyed(keyed) => {
+                matches!(keyed.scope, KeyScope::Topic(id) if is_topic_moving(id))
+            }
             _ => false,
         }
+    }
+
+    /// Whether the topic of a subscription has a move in this group.
+    fn is_subscription_moving(&self, subscription: SubscriptionId) -> bool {
+        self.topic_moves.phase_of(subscription).is_some()
+    }
+
+    fn move_blocks_publish(&self, publish: &Publish) -> bool {
+        is_closed(self.topic_moves.phase(publish.topic))
+            || publish
+                .events
+                .iter()
+                .any(|event| self.move_blocks_parks(&event.parked, &publish.elsewhere))
+    }
+
+    fn move_blocks_transfer(&self, events: &Transferred) -> bool {
+        matches!(events, Transferred::Publish(publish) if self.move_blocks_publish(publish))
+    }
+
+    /// Whether a subscription's new plans for stored events must wait.
+    fn move_blocks_plans(
+        &self,
+        subscription: SubscriptionId,
+        events: &[Replanned],
+        elsewhere: &Elsewhere,
+    ) -> bool {
+        self.is_subscription_moving(subscription)
+            || events
+                .iter()
+                .any(|event| self.move_blocks_parks(&event.parked, elsewhere))
+    }
+
+    /// A plan can park an event for a subscription of another topic, which may be closed here.
+    fn move_blocks_parks(&self, parks: &[Park], elsewhere: &Elsewhere) -> bool {
+        parks.iter().any(|park| {
+            let id = park.subscription;
+            is_closed(self.topic_moves.phase_of(id)) && elsewhere.subscription(id).is_none()
+        })
     }
 
     /// Whether a query reads rows that a move may have left incomplete in this group.
@@ -78,10 +109,10 @@ impl Machine<dyn Tables> {
             | Query::Decisions { topic, .. }
             | Query::Records { topic, .. }
             | Query::Acceptances { topic, .. } => moves.phase(*topic).is_some(),
-            Query::EventsSoFar { topic, .. } => moves
-                .phase(*topic)
-                .is_some_and(|it| !it.accepts_events() && !matches!(it, Phase::Leaving(_))),
-            Query::Made(it) => moves.phase(it.topic).is_some(),
+            Query::EventsSoFar { topic, .. } => moves.phase(*topic).is_some_and(|phase| {
+                !phase.accepts_events() && !matches!(phase, Phase::Leaving(_))
+            }),
+            Query::Made(selection) => moves.phase(selection.topic).is_some(),
             Query::Parked { subscription, .. }
             | Query::State { subscription, .. }
             | Query::Timers { subscription, .. }

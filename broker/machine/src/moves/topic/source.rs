@@ -41,7 +41,11 @@ impl Part {
         let mut payloads = Vec::new();
         references(key, value, &mut |payload| payloads.push(payload))?;
         self.bytes += key.len() + value.len();
-        self.bytes += payloads.iter().map(|it| it.len as usize).sum::<usize>();
+        self.bytes += payloads
+            .iter()
+            .map(|payload| payload.len as usize)
+            .sum::<usize>();
+
         let fits = self.rows.is_empty()
             || (self.bytes <= limit::CARRY_BYTES_MAX && self.rows.len() < limit::CARRY_ROWS_MAX);
         if fits {
@@ -70,25 +74,15 @@ impl Machine<dyn Tables> {
         if moving.revision != revision || !matches!(moving.phase, Phase::Leaving(_)) {
             return Ok(None);
         }
+
+        // Each stage fills the part, and names the stage of the next part.
         let mut part = Part::default();
         let next = match &stage {
             TopicStage::Begin => {
                 part.rows = self.headers(topic, &moving.subscriptions)?;
                 TopicStage::Keys(None)
             }
-            TopicStage::Keys(after) => {
-                let RecordPage { records, is_last } =
-                    Deduplications::page(&self.tables, KeyScope::Topic(topic), *after)?;
-                // The target rebuilds the keys of these rows, so only their kind is sent.
-                for record in &records {
-                    part.rows
-                        .push((vec![keys::IDEMPOTENCY], row::encode(record)));
-                }
-                match records.last() {
-                    Some(last) if !is_last => TopicStage::Keys(Some(last.key)),
-                    _ => TopicStage::Rows(Vec::new()),
-                }
-            }
+            TopicStage::Keys(after) => self.add_idempotency_records(&mut part, topic, *after)?,
             TopicStage::Rows(from) => {
                 match self.add_rows(&mut part, &moving.subscriptions, from)? {
                     Some(next_key) => TopicStage::Rows(next_key),
@@ -99,6 +93,7 @@ impl Machine<dyn Tables> {
             TopicStage::Finish => TopicStage::Done,
             TopicStage::Ask(_) | TopicStage::Done => return Ok(None),
         };
+
         let command = TakeTopic {
             topic,
             revision,
@@ -108,6 +103,28 @@ impl Machine<dyn Tables> {
             rows: part.rows,
         };
         Ok(Some((command, part.payloads)))
+    }
+
+    /// Adds the topic's idempotency records after the key `after`. Returns the next stage.
+    fn add_idempotency_records(
+        &self,
+        part: &mut Part,
+        topic: TopicId,
+        after: Option<[u8; 16]>,
+    ) -> Result<TopicStage, Fault> {
+        let RecordPage { records, is_last } =
+            Deduplications::page(&self.tables, KeyScope::Topic(topic), after)?;
+
+        // The target rebuilds the keys of these rows, so only their kind is sent.
+        for record in &records {
+            part.rows
+                .push((vec![keys::IDEMPOTENCY], row::encode(record)));
+        }
+
+        Ok(match records.last() {
+            Some(last) if !is_last => TopicStage::Keys(Some(last.key)),
+            _ => TopicStage::Rows(Vec::new()),
+        })
     }
 
     /// Reads the rows that the target needs before it accepts events.
@@ -135,27 +152,37 @@ impl Machine<dyn Tables> {
         let key_range = |tag, number| (key(tag, number), key(tag, number + 1));
         let SubscriptionRows { headers, ranges } = rows;
         let cursor = self.cursors.get(id);
+
         match kind {
             TopicRow::ParkedList => {
-                let list = self.parked.get(id);
-                headers.extend(list.map(|it| (key(keys::PARKED_LIST, id.0), row::encode(it))));
+                if let Some(list) = self.parked.get(id) {
+                    headers.push((key(keys::PARKED_LIST, id.0), row::encode(list)));
+                }
             }
             TopicRow::Cursor => {
-                headers.extend(cursor.map(|it| (key(keys::CURSOR, id.0), row::encode(it))));
+                if let Some(cursor) = cursor {
+                    headers.push((key(keys::CURSOR, id.0), row::encode(cursor)));
+                }
             }
             TopicRow::Timers => {
-                let timers = self.timers.get(id);
-                headers.extend(timers.map(|it| (key(keys::TIMERS, id.0), row::encode(it))));
+                if let Some(timers) = self.timers.get(id) {
+                    headers.push((key(keys::TIMERS, id.0), row::encode(timers)));
+                }
             }
             TopicRow::Value => {
-                let migration = cursor.and_then(|it| it.migration.as_ref());
-                let sizes = migration
-                    .iter()
-                    .map(|it| it.size)
-                    .chain(cursor.map(|it| it.state));
-                let sizes = sizes.chain([self.timers_size(id)]);
-                let spaces = sizes.filter(|it| it.keys > 0);
-                ranges.extend(spaces.map(|it| key_range(keys::VALUE, it.space)));
+                // The state that a migration builds, the plugin's state and its timers each have
+                // a key range of their own.
+                let migration = cursor.and_then(|cursor| cursor.migration.as_ref());
+                let sizes = [
+                    migration.map(|migration| migration.size),
+                    cursor.map(|cursor| cursor.state),
+                    Some(self.timers_size(id)),
+                ];
+                for size in sizes.into_iter().flatten() {
+                    if size.keys > 0 {
+                        ranges.push(key_range(keys::VALUE, size.space));
+                    }
+                }
             }
             TopicRow::Redo => {
                 if self.redos.get(id).is_some() {
@@ -209,12 +236,15 @@ impl Machine<dyn Tables> {
         if before <= first {
             return Ok(TopicStage::Finish);
         }
+
         let from = first.max(before.saturating_sub(limit::CARRY_ROWS_MAX as u64));
-        let (start, end) = (keys::retained(topic, from), keys::retained(topic, before));
+        let start = keys::retained(topic, from);
+        let end = keys::retained(topic, before);
         let rows = self.tables.scan(&start, &end, limit::CARRY_ROWS_MAX)?;
         if rows.is_empty() {
             return Err(damaged("events of a topic"));
         }
+
         for row in rows.into_iter().rev() {
             if !part.add(row)? {
                 break;

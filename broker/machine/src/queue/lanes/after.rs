@@ -26,6 +26,7 @@ impl Queue {
         if self.are_lanes_blocked() {
             return Ok(());
         }
+
         let mut heads = self.heads_after(tables, after)?;
         while batch.remaining() > 0
             && let Some((sequence, lane)) = heads.pop_first()
@@ -35,11 +36,14 @@ impl Queue {
             if !self.can_take(batch, &entry) {
                 break;
             }
+
             self.stop_waiting(tables, lane, sequence);
             self.lease_or_expire(tables, batch, sequence, entry, term);
             if let Some(lock) = self.lanes.locks.get_mut(&lane) {
                 lock.waiting_from = sequence + 1;
             }
+
+            // The lane's next entry competes with the heads of the other lanes.
             self.refresh_lane(tables, lane)?;
             if let Some(next) = self.first_waiting(tables, lane, sequence + 1)? {
                 heads.insert((next, lane));
@@ -53,6 +57,7 @@ impl Queue {
         let Turns { first, next, .. } = self.row.turns;
         let from = keys::sequenced(keys::TURN, self.id.0, first);
         let until = keys::sequenced(keys::TURN, self.id.0, next);
+
         let mut heads = BTreeSet::new();
         for (_, value) in tables.scan(&from, &until, ReceiveAfter::LANES_MAX)? {
             let lane = decode_turn(&value)?;

@@ -28,9 +28,13 @@ struct Run {
 impl Prefetch {
     /// Returns the first `limit` entries in `from..until`, if all of them are cached.
     pub(super) fn get(&self, lane: Lane, from: u64, until: u64, limit: usize) -> Option<Vec<u64>> {
-        let run = self.0.get(&lane).filter(|it| it.from <= from)?;
-        let sequences = run.sequences.iter().copied().skip_while(|it| *it < from);
-        let in_range = sequences.take_while(|it| *it < until);
+        let run = self.0.get(&lane).filter(|run| run.from <= from)?;
+        let sequences = run
+            .sequences
+            .iter()
+            .copied()
+            .skip_while(|sequence| *sequence < from);
+        let in_range = sequences.take_while(|sequence| *sequence < until);
         let page: Vec<_> = in_range.take(limit).collect();
         let covers_range = run.sequences.back().is_some_and(|last| *last >= until);
         (page.len() == limit || covers_range).then_some(page)
@@ -38,8 +42,8 @@ impl Prefetch {
 
     /// Returns how many entries to scan when `limit` are needed.
     pub(super) fn scan_limit(&self, lane: Lane, limit: usize) -> usize {
-        let others = self.0.len() - usize::from(self.0.contains_key(&lane));
-        let step = READ_AHEAD.iter().find(|(lanes, _)| others < *lanes);
+        let other_lanes = self.0.len() - usize::from(self.0.contains_key(&lane));
+        let step = READ_AHEAD.iter().find(|(lanes, _)| other_lanes < *lanes);
         step.map_or(limit, |(_, entries)| limit.max(*entries))
     }
 
@@ -81,8 +85,8 @@ impl Prefetch {
         let Some(run) = self.0.get_mut(&lane) else {
             return;
         };
-        if let Some(at) = run.sequences.iter().position(|it| *it == sequence) {
-            run.sequences.remove(at);
+        if let Some(index) = run.sequences.iter().position(|cached| *cached == sequence) {
+            run.sequences.remove(index);
         }
         if run.sequences.is_empty() {
             self.0.remove(&lane);

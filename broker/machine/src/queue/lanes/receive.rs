@@ -70,6 +70,7 @@ impl Queue {
                 batch.skipped += 1;
                 continue;
             }
+
             let max = batch.remaining().min(share);
             let turn = Turn {
                 lane,
@@ -80,6 +81,8 @@ impl Queue {
             let TurnResult::Leased { next } = self.serve_lane(tables, batch, turn)? else {
                 break;
             };
+
+            // A lane that has more entries is opened again, and so gets the last turn.
             self.close_lane(tables, lane, open.turn);
             if let Some(next) = next {
                 self.open_lane(tables, lane, next)?;
@@ -99,10 +102,12 @@ impl Queue {
         if self.failing.has(lane) {
             return self.serve_failing_lane(tables, batch, turn, 0);
         }
+
         let is_exclusive = self.is_exclusive(lane);
         let was_locked = self.lanes.locks.contains_key(&lane);
         let receivable_end = self.receivable_end();
         let mut last_leased = None;
+
         // One extra entry shows whether the lane has more, without a second scan.
         let waiting = self.waiting(tables, lane, turn.from, max + 1)?;
         for (leased, &sequence) in waiting.iter().take(max).enumerate() {
@@ -110,6 +115,7 @@ impl Queue {
             if self.is_failing(&entry) {
                 return self.serve_failing_lane(tables, batch, turn, leased);
             }
+
             // The first entry is always allowed, since its lane may have been opened at format 1.
             let must_wait = is_exclusive && last_leased.is_some() && entry.receive_count == 0;
             if must_wait || sequence >= receivable_end || !self.can_take(batch, &entry) {
@@ -119,16 +125,21 @@ impl Queue {
             self.lease_or_expire(tables, batch, sequence, entry, turn.term);
             last_leased = Some(sequence);
         }
+
         let Some(last) = last_leased else {
             return Ok(TurnResult::Empty);
         };
-        let next_waiting = waiting.iter().copied().find(|it| *it > last);
+
+        // Tell later scans where to start.
+        let next_waiting = waiting.iter().copied().find(|sequence| *sequence > last);
         // An emptied lane needs no further scan, now or at its release.
         let is_emptied = !was_locked && next_waiting.is_none();
         let from = if is_emptied { u64::MAX } else { last + 1 };
         if let Some(waiting_from) = self.lanes.waiting_from(lane) {
             *waiting_from = from;
         }
+
+        // In a FIFO queue, the new leases lock the lane, which changes what is receivable.
         let next = if self.rules.is_fifo() {
             self.first_waiting(tables, lane, from)?
         } else if self.is_full(lane) {
@@ -156,6 +167,7 @@ impl Queue {
             self.lease_or_expire(tables, batch, sequence, entry, turn.term);
             leased += 1;
         }
+
         if leased == 0 {
             return Ok(TurnResult::Empty);
         }
@@ -171,7 +183,7 @@ impl Queue {
     fn share_of_turn(&self, batch: &ReceiveBatch, receive: &Receive) -> usize {
         let is_crowded = self.awake_lanes() > u64::from(limit::RECEIVE_MESSAGES_MAX);
         let share = match self.rules.kind {
-            QueueKind::Fifo => receive.max_per_key.map_or(usize::MAX, |it| it as usize),
+            QueueKind::Fifo => receive.max_per_key.map_or(usize::MAX, |max| max as usize),
             QueueKind::Fair if is_crowded && self.rules.format.has(Feature::LongerTurns) => {
                 CROWDED_TURN
             }
@@ -194,6 +206,7 @@ impl Queue {
         if self.rules.kind != QueueKind::Priority || nonce.is_multiple_of(PICKS_BY_TURN) {
             return self.next_lane(tables, ahead);
         }
+
         // The lanes of a priority queue are sorted by urgency.
         let from = keys::open_lane(self.id, Lane(0));
         let until = keys::open_lane(self.id, Lane(limit::PRIORITY_MAX + 1));
@@ -221,12 +234,14 @@ impl Queue {
             ahead.scan_limit = (ahead.scan_limit * 2).clamp(1, TURNS_AHEAD_MAX);
             ahead.turns = tables.scan(&from, &until, ahead.scan_limit)?.into_iter();
         }
+
         let Some((key, value)) = &ahead.turns.next() else {
             self.lanes.turns_from.set(next);
             return Ok(None);
         };
         let turn = keys::sequence(key).ok_or_else(|| damaged("a turn"))?;
         self.lanes.turns_from.set(turn);
+
         let lane = decode_turn(value)?;
         let open = self.read_open_lane(tables, lane)?;
         Ok(Some((lane, open.ok_or_else(|| damaged("an open lane"))?)))
