@@ -30,6 +30,7 @@ impl Machine<dyn Tables> {
         if GroupState::open(&self.tables)? != self.state {
             violations.push("the row of the group is out of sync with memory".to_owned());
         }
+
         // Only deliveries from other groups can arrive out of the order of acceptance.
         let is_ordered = self.inboxes.is_empty();
         for (id, queue) in self.queues.iter() {
@@ -42,10 +43,12 @@ impl Machine<dyn Tables> {
         self.audit_settings(&mut violations)?;
         self.audit_moves(&mut violations)?;
         self.audit_owners(&mut violations)?;
+
         if self.group == GroupId::CATALOG {
             self.catalog
                 .audit(&self.tables, &self.state, &mut violations)?;
         }
+
         self.topics.audit(&self.tables, &mut violations)?;
         self.cursors.audit(&self.tables, &mut violations)?;
         self.timers.audit(&self.tables, &mut violations)?;
@@ -53,15 +56,18 @@ impl Machine<dyn Tables> {
         self.audit_cursors(&mut violations)?;
         self.parked.audit(&self.tables, &mut violations)?;
         self.parked.audit_events(&self.tables, &mut violations)?;
+
         self.sweeps.audit(&self.tables, &mut violations)?;
         self.outboxes.audit(&self.tables, &mut violations)?;
         self.outboxes.audit_rows(&self.tables, &mut violations)?;
         self.inboxes.audit(&self.tables, &mut violations)?;
         self.redrives.audit(&self.tables, &mut violations)?;
         self.redos.audit(&self.tables, &mut violations)?;
+
         if self.outboxes.get(self.group).is_some() || self.inboxes.get(self.group).is_some() {
             violations.push("the group has an outbox or inbox for itself".to_owned());
         }
+
         self.deduplications
             .audit(&self.tables, &self.state, &mut violations)?;
         Ok(violations)
@@ -145,10 +151,12 @@ impl Machine<dyn Tables> {
                 stored_sizes.insert(space, size);
             }
         }
+
+        // Cursors, migrations, timers and imports each own a state.
         let mut sizes = Vec::new();
         for (_, cursor) in self.cursors.iter() {
             sizes.push(cursor.state);
-            sizes.extend(cursor.migration.as_ref().map(|it| it.size));
+            sizes.extend(cursor.migration.as_ref().map(|migration| migration.size));
         }
         sizes.extend(self.timers.iter().map(|(_, timers)| timers.size));
         let mut timer_owners = self.timers.iter().map(|(id, _)| id);
@@ -159,12 +167,14 @@ impl Machine<dyn Tables> {
             sizes.extend([import.values, import.timers]);
         }
         sizes.retain(|size| size.keys > 0);
-        let recorded_sizes: BTreeMap<_, _> = sizes.iter().map(|it| (it.space, *it)).collect();
+        let recorded_sizes: BTreeMap<_, _> = sizes.iter().map(|size| (size.space, *size)).collect();
         if recorded_sizes != stored_sizes {
             violations.push(format!(
                 "plugin states have {stored_sizes:?}, but their owners record {recorded_sizes:?}"
             ));
         }
+
+        // Each value that expires has a row in the index.
         let mut index_rows = 0;
         each_tagged(&self.tables, keys::VALUE_EXPIRES, |_, _| {
             index_rows += 1;
@@ -185,6 +195,7 @@ impl Machine<dyn Tables> {
             let dead_range = self.sweeps.unswept_range(tag, id);
             dead_range.is_some_and(|range| range.contains(&sequence))
         };
+
         for tag in [keys::ENTRY, keys::DELAY, keys::LATE, keys::EXPIRES] {
             each_tagged(&self.tables, tag, |key, _| {
                 let (id, sequence) = owner_and_sequence(key, "an entry")?;
@@ -196,6 +207,7 @@ impl Machine<dyn Tables> {
                 Ok(())
             })?;
         }
+
         each_tagged(&self.tables, keys::DELETED_SUBSCRIPTION, |key, _| {
             let id = keys::number(key).ok_or_else(|| damaged("a deleted subscription"))?;
             let id = SubscriptionId(id);
@@ -206,6 +218,7 @@ impl Machine<dyn Tables> {
             }
             Ok(())
         })?;
+
         each_tagged(&self.tables, keys::RETAINED, |key, _| {
             let (id, sequence) = owner_and_sequence(key, "events of a topic")?;
             if !is_dead(keys::RETAINED, id, sequence) && !self.topics.retains(TopicId(id), sequence)
@@ -214,6 +227,7 @@ impl Machine<dyn Tables> {
             }
             Ok(())
         })?;
+
         each_tagged(&self.tables, keys::PARKED, |key, _| {
             let (id, sequence) = owner_and_sequence(key, "a parked event")?;
             let list = self.parked.extent(SubscriptionId(id));

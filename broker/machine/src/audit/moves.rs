@@ -20,11 +20,14 @@ impl Machine<dyn Tables> {
         let stored = Moves::open(&self.tables)?;
         let departed_rows = |moves: &Moves| -> Vec<(QueueId, OutgoingMoveRow)> {
             let departed = moves.outgoing().iter();
-            departed.map(|(id, it)| (*id, it.record.clone())).collect()
+            departed
+                .map(|(id, outgoing)| (*id, outgoing.record.clone()))
+                .collect()
         };
         if departed_rows(&stored) != departed_rows(moves) || stored.awaited() != moves.awaited() {
             violations.push(format!("moves are {moves:?}, but their rows {stored:?}"));
         }
+
         for (id, departed) in self.moves.outgoing() {
             // A queue may be awaited back, but not while its old copy is still frozen here.
             let returns_early = moves.awaited().contains_key(id) && departed.frozen.is_some();
@@ -37,6 +40,7 @@ impl Machine<dyn Tables> {
                 violations.extend(frozen.audit(&self.tables, dead.as_ref(), false)?);
             }
         }
+
         for (id, awaited) in self.moves.awaited() {
             let is_local = self.queues.get(*id).is_some();
             let has_row = self
@@ -47,6 +51,7 @@ impl Machine<dyn Tables> {
                 violations.push(format!("queue {id} is awaited, but is in this group"));
             }
         }
+
         if TopicMoves::open(&self.tables)? != self.topic_moves {
             violations.push("the moves of topics differ from their rows".to_owned());
         }
@@ -66,7 +71,11 @@ impl Machine<dyn Tables> {
             }
             Ok(())
         })?;
-        let incoming = self.queues.iter().filter(|(_, it)| it.incoming().is_some());
+
+        let incoming = self
+            .queues
+            .iter()
+            .filter(|(_, queue)| queue.incoming().is_some());
         if incoming.count() != rows {
             violations.push("an incoming queue has no row".to_owned());
         }

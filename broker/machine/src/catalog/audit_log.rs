@@ -24,10 +24,12 @@ impl CatalogEdit<'_> {
         let old_revision = self.state.revision;
         let access = command
             .access_request()
-            .map(|it| (it.action_text(), it.thing_text()));
+            .map(|request| (request.action_text(), request.thing_text()));
+
         self.actor = Some(actor.clone());
         let result = self.run(command, payloads, body)?;
         self.append_notes(&actor)?;
+
         if self.state.revision > old_revision
             && let Some((action, resource)) = access
         {
@@ -102,8 +104,10 @@ pub(crate) fn page(
 ) -> Result<Vec<ChainedRecord>, Fault> {
     let end = before.unwrap_or(u64::MAX).min(state.audit_sequence + 1);
     let begin = end.saturating_sub(limit.into()).max(1);
+
     let mut page = Vec::new();
-    let (from, until) = (keys::audit_record(begin), keys::audit_record(end));
+    let from = keys::audit_record(begin);
+    let until = keys::audit_record(end);
     each_row(tables, &from, &until, |_, row| {
         page.push(decode(row)?);
         Ok(())

@@ -27,6 +27,7 @@ impl CatalogEdit<'_> {
                 return Err(chain_refusal(topic, to));
             }
         }
+
         let was_asynchronous = before.is_some_and(Subscription::is_follower);
         if config.run.is_at_publish() {
             if !was_asynchronous {
@@ -36,6 +37,7 @@ impl CatalogEdit<'_> {
                  publish, because it would miss the events in between: create another one";
             return Err(Refusal::AlreadyExists(detail.to_owned()));
         }
+
         if route.topic.settings.config.retention_bytes == 0 {
             return Err(Refusal::EventsNotStored(format!(
                 "topic {topic:?} retains no events: raise its `retention_bytes` first"
@@ -44,7 +46,12 @@ impl CatalogEdit<'_> {
         if let Some(from) = self.catalog.uses.leading_to(topic).next() {
             return Err(chain_refusal(from, topic));
         }
-        let count = route.followers().count() - usize::from(was_asynchronous);
+
+        // A subscription that is being replaced does not count against the limit.
+        let mut count = route.followers().count();
+        if was_asynchronous {
+            count -= 1;
+        }
         let what = "subscriptions of a topic that run from events";
         super::check_limit(what, count, limit::TOPIC_CURSORS_MAX)
     }
@@ -76,23 +83,30 @@ impl CatalogEdit<'_> {
         if config.run.is_at_publish() {
             return;
         }
+
         let topic = &route.topic;
         if !before.is_some_and(Subscription::is_follower) {
             let change = Change::SubscriptionFollows {
                 id,
                 topic: topic.id,
-                start: config.start.filter(|_| !self.is_restoring()),
+                start: if self.is_restoring() {
+                    None
+                } else {
+                    config.start
+                },
             };
             self.push_topic_update(topic, change);
         } else if old_state == OldState::Reset {
             self.push_topic_update(topic, Change::SubscriptionForgets { id });
         }
+
         let old_config = before.map(|before| &before.settings.config);
         if old_config
             .is_some_and(|old| old.stages() == config.stages() && old.canary == config.canary)
         {
             return;
         }
+
         // Other plugins end the running migration. Its result replaces the state only if the new
         // plugins ask for it and are not on trial.
         if old_config.is_some_and(|old| old.migration().is_some()) {

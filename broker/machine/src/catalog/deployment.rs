@@ -66,6 +66,7 @@ pub(super) fn record(
         }
         return history;
     }
+
     // A new deployment ends the trial of a canary, which gets its final score.
     if let Some(trial) = history.last_mut().filter(|last| last.canary.is_some()) {
         trial.score = cause.score;
@@ -81,11 +82,12 @@ pub(super) fn record(
         score: None,
         old_state: cause.old_state,
         follows_no_plugin: false,
-        to: destinations.map(|it| it.to.clone()),
-        previous_to: destinations.map(|it| it.from.clone()),
+        to: destinations.map(|change| change.to.clone()),
+        previous_to: destinations.map(|change| change.from.clone()),
         version: None,
         previous_version: None,
     });
+
     let is_full = |history: &[Deployment]| {
         let bytes: usize = history.iter().map(config_bytes).sum();
         history.len() > limit::DEPLOYMENTS_KEPT_MAX || bytes > limit::CONFIG_BYTES_MAX
@@ -112,10 +114,11 @@ fn config_bytes(deployment: &Deployment) -> usize {
     let canary_plugins = deployment.canary.iter().flat_map(Canary::stages);
     let plugins = deployment.pipeline.iter().chain(canary_plugins);
     let plugin_bytes: usize = plugins.map(|stage| stage.settings_text().len()).sum();
-    let canary_destinations = deployment.canary.iter().flat_map(|it| &it.to);
+
+    let canary_destinations = deployment.canary.iter().flat_map(|canary| &canary.to);
     let destinations = deployment.to.iter().chain(&deployment.previous_to);
     let destinations = destinations.chain(canary_destinations);
-    let destination_count: usize = destinations.map(|it| it.iter().count()).sum();
+    let destination_count: usize = destinations.map(|to| to.iter().count()).sum();
     plugin_bytes + destination_count * DESTINATION_BYTES
 }
 

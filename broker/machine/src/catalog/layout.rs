@@ -17,11 +17,13 @@ impl CatalogEdit<'_> {
         if layout.version != old_version + 1 {
             return Err(Refusal::PreconditionFailed(Some(Revision(old_version))));
         }
+
         let mut dissolved = layout.dissolved.iter();
-        if let Some(group) = dissolved.find(|it| self.catalog.placement.load(**it) > 0) {
+        if let Some(group) = dissolved.find(|group| self.catalog.placement.load(**group) > 0) {
             let reason = format!("group {group} is not empty");
             return Err(Refusal::MoveInProgress(reason));
         }
+
         self.tables.put(keys::LAYOUT, row::encode_json(&layout));
         Arc::make_mut(self.catalog).layout = Arc::new(layout);
         Ok(Outcome::Adopted(self.state.revision))
@@ -45,9 +47,13 @@ pub fn restore_layout(tables: &mut dyn Tables, node: u64, entry: NodeEntry) -> R
     if old == Layout::default() {
         return Ok(());
     }
+
     // A group that was still forming has no data to restore.
-    let forming = old.forming.map(|it| it.group);
-    let groups = old.replicas.into_keys().filter(|it| Some(*it) != forming);
+    let forming = old.forming.map(|forming| forming.group);
+    let groups = old
+        .replicas
+        .into_keys()
+        .filter(|group| Some(*group) != forming);
     let layout = Layout {
         // A joining node notices a layout by its version.
         version: 1,

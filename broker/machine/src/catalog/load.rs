@@ -32,6 +32,7 @@ impl CatalogState {
         let lookups = json_rows(tables, keys::LOOKUP, "a version of a lookup", name)?;
         let accounts = named::open(tables)?;
         let number = |record: &Record| record.number;
+
         let mut catalog = Catalog {
             revision,
             version: format::open(tables)?,
@@ -62,6 +63,7 @@ impl CatalogState {
             former: load_archive(tables)?,
             changes: super::changes::records::load(tables)?,
         };
+
         each_tagged(tables, keys::CATALOG_QUEUE, |_, value| {
             let queue = row::decode_json("a queue of the catalog", value)?;
             add_queue(&mut catalog, queue);
@@ -93,9 +95,14 @@ fn index_placement(topics: &ByName<TopicRoute>) -> Placement {
 fn add_queue(catalog: &mut Catalog, queue: Queue) {
     let placement = &mut catalog.placement;
     if queue.is_partitioned() {
-        let other_ids = queue.partitions().skip(1).map(|it| it.id).collect();
+        let other_ids = queue
+            .partitions()
+            .skip(1)
+            .map(|partition| partition.id)
+            .collect();
         placement.partitions.insert(queue.id, other_ids);
     }
+
     for partition in queue.partitions() {
         let id = partition.id;
         catalog.queue_names.insert(id, partition.name.clone());
@@ -104,6 +111,7 @@ fn add_queue(catalog: &mut Catalog, queue: Queue) {
             placement.begin_move(id, moving);
         }
     }
+
     catalog.uses.add_queue(&queue.name, &queue.settings.config);
     catalog.sizes.change(&queue.name, |size| size.queues += 1);
     catalog.queues.insert(queue.name.clone(), Arc::new(queue));

@@ -66,20 +66,21 @@ impl CatalogEdit<'_> {
             sibling.check_same_kind(new.is_secret())?;
         }
 
-        let all = &self.catalog.lookups;
-        check_limit("lookup versions", all.len(), limit::CATALOG_ITEMS_MAX)?;
+        let lookups = &self.catalog.lookups;
+        check_limit("lookup versions", lookups.len(), limit::CATALOG_ITEMS_MAX)?;
 
         let account = new.name.account();
-        let own_sizes = Vec::from_iter(
-            all.values()
+        let sizes_in_account = Vec::from_iter(
+            lookups
+                .values()
                 .filter(|stored| stored.name.account() == account)
                 .map(|stored| stored.bytes),
         );
         let versions_max = limit::ACCOUNT_LOOKUP_VERSIONS_MAX;
-        check_limit("lookup versions", own_sizes.len(), versions_max)?;
+        check_limit("lookup versions", sizes_in_account.len(), versions_max)?;
 
         let bytes_max = limit::ACCOUNT_LOOKUP_BYTES_MAX;
-        if own_sizes.iter().sum::<u64>() + new.bytes > bytes_max {
+        if sizes_in_account.iter().sum::<u64>() + new.bytes > bytes_max {
             let what = "MiB of stored lookups".to_owned();
             return Err(Refusal::LimitReached(what, bytes_max >> 20));
         }

@@ -155,6 +155,7 @@ impl CatalogEdit<'_> {
         {
             return Ok(Err(refusal));
         }
+
         Ok(match command {
             C::PutTopic {
                 name,
@@ -395,7 +396,7 @@ impl CatalogEdit<'_> {
         // Drop a project record that is already stored. Otherwise it would pass from an unchanged
         // link to the link's subscription, which is put next.
         self.project
-            .take_if(|it| before.project.as_ref() == Some(it));
+            .take_if(|project| before.project.as_ref() == Some(project));
         self.project.is_none() && self.member_put.is_none() && before.config == *config
     }
 

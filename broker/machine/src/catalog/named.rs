@@ -95,12 +95,16 @@ fn check_kind_limit<C: NamedRules>(name: &Name, resources: &ByName<C>) -> Result
     if !C::IS_LIMITED_BY_ACCOUNT {
         return super::check_limit(C::PLURAL, resources.len(), C::MAX);
     }
+
     let account = name.account();
-    let in_account = resources.values().filter(|it| it.name.account() == account);
+    let in_account = resources
+        .values()
+        .filter(|resource| resource.name.account() == account);
     // The built-in alarms, which have version 0, do not count.
     let count = in_account
-        .filter(|it| it.settings.version > Revision(0))
+        .filter(|resource| resource.settings.version > Revision(0))
         .count();
+
     // The default account gets the full limit, and each other account a fraction of it.
     let Some(account) = account else {
         return super::check_limit(C::PLURAL, count, C::MAX);
@@ -111,5 +115,7 @@ fn check_kind_limit<C: NamedRules>(name: &Name, resources: &ByName<C>) -> Result
 
 /// Reads the rows of a kind.
 pub(super) fn open<C: NamedConfig>(tables: &dyn Tables) -> Result<ByName<C>, Fault> {
-    json_rows(tables, C::TAG, C::PLURAL, |it: &Named<C>| it.name.clone())
+    json_rows(tables, C::TAG, C::PLURAL, |named: &Named<C>| {
+        named.name.clone()
+    })
 }

@@ -62,7 +62,7 @@ impl CatalogEdit<'_> {
     }
 
     /// Adds partitions until the queue has `count`, and copies its settings to all of them.
-    /// Each new one goes to the candidate with the fewest of them, and on a tie to the least loaded.
+    /// Each new one goes to the candidate with the fewest of them, on a tie to the least loaded.
     pub(super) fn with_partitions(
         &mut self,
         mut queue: Queue,

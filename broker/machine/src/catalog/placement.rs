@@ -20,13 +20,17 @@ pub(super) fn choose_group(
     let related_group = group_of_prefix(catalog, name)
         .or_else(|| group_of_extension(catalog, name))
         .filter(|group| !catalog.layout.is_closed(*group));
+
     if catalog.layout.balancing.is_some() && !candidates.is_empty() {
         // Balancing moves the resource once it has load. Until then, it stays with the account's
         // transaction queue, with a related resource, or in the first data group.
         let transaction_queue = catalog.transaction_queues(name).next();
-        let group = transaction_queue.map(|it| it.target()).or(related_group);
+        let group = transaction_queue
+            .map(|queue| queue.target())
+            .or(related_group);
         return Some(group.unwrap_or(GroupId::DATA));
     }
+
     if related_group.is_some_and(|group| candidates.contains(&group)) {
         return related_group;
     }

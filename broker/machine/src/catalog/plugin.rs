@@ -32,20 +32,24 @@ impl CatalogEdit<'_> {
                 created: false,
             }));
         }
+
         let count = self.catalog.plugins.len();
         if let Err(refusal) = super::check_limit("plugin versions", count, limit::CATALOG_ITEMS_MAX)
         {
             return Ok(Err(refusal));
         }
+
         // Newer uploads may have evicted the earlier parts. The caller must then start again.
         if !self.complete_upload(&version.digest, version.bytes, last_part)? {
             return Ok(Err(Refusal::StalePlan(self.state.revision)));
         }
+
         self.start_revision();
         version.uploaded_at = self.at();
         let version = Arc::new(version);
         let row_key = keys::plugin(version.name.as_str(), &version.version);
         self.tables.insert(&row_key, row::encode_json(&*version));
+
         let catalog = Arc::make_mut(self.catalog);
         catalog.plugins.insert(key, version.clone());
         catalog

@@ -32,6 +32,7 @@ impl CatalogEdit<'_> {
     ) -> ChangeResult {
         let before = self.catalog.queues.get(&name).cloned();
         let config = with_secrets(config, before.as_deref());
+
         // `Unlike` requires that no queue has this name in any letter case.
         let precondition_subject = match expect {
             Expect::Unlike => before.as_ref().or_else(|| self.queue_ignoring_case(&name)),
@@ -39,6 +40,7 @@ impl CatalogEdit<'_> {
         };
         let current_version = precondition_subject.map(|queue| queue.settings.version);
         check_precondition(expect, current_version)?;
+
         if let Some(queue) = &before
             && self.is_unchanged(&queue.settings, &config)
         {
@@ -48,6 +50,7 @@ impl CatalogEdit<'_> {
                 created: false,
             });
         }
+
         let group = match &before {
             Some(queue) => queue.group,
             None => self.place_queue(&name, &config, candidate_groups, default_group),
@@ -60,6 +63,7 @@ impl CatalogEdit<'_> {
         self.check_moves(&config, before.as_deref())?;
         // This check is last: if it alone fails, the service moves the queues and tries again.
         self.check_dead_letter_group(&config, group)?;
+
         let id = self.get_or_assign_queue_id(&name, before.as_deref())?;
         let settings = self.next_version(before.as_ref().map(|before| &before.settings), config);
         let mut queue = build_queue(id, group, name, settings, before.as_deref());
@@ -69,6 +73,7 @@ impl CatalogEdit<'_> {
         let is_new = before.is_none();
         let queue =
             Arc::new(self.with_partitions(queue, partition_count, candidate_groups, is_new));
+
         self.push_queue_updates(&queue);
         self.write_queue(&queue);
         self.insert_queue(&queue, before.as_deref());
@@ -152,14 +157,19 @@ impl CatalogEdit<'_> {
         };
         let target = &dead_letter.queue;
         self.check_cycle(name, target)?;
+
         let queue = self.queue(target)?;
         let sources = &queue.settings.config.dead_letter_sources;
-        if sources.as_ref().is_some_and(|it| !it.contains(name)) {
+        if sources
+            .as_ref()
+            .is_some_and(|allowed| !allowed.contains(name))
+        {
             return Err(Refusal::DeadLetterNotAllowed {
                 to: target.to_string(),
                 from: name.to_string(),
             });
         }
+
         if queue.settings.config.kind != config.kind {
             let reason = format!(
                 "queue {name:?} and its dead-letter queue {target:?} must be of the same `kind`"
@@ -246,10 +256,14 @@ impl CatalogEdit<'_> {
         let queue = self.queue(name)?;
         check_precondition(expect, Some(queue.settings.version))?;
         self.check_unused(name)?;
+
         self.start_revision();
-        queue.partitions().for_each(|it| self.delete_partition(it));
+        for partition in queue.partitions() {
+            self.delete_partition(partition);
+        }
         let key = keys::numbered(keys::CATALOG_QUEUE, queue.id.0);
         self.tables.remove(&key);
+
         let catalog = Arc::make_mut(self.catalog);
         catalog.queues.remove(name);
         catalog.placement.partitions.remove(&queue.id);
@@ -327,10 +341,12 @@ fn build_queue(
         name,
         settings,
         moving: before.and_then(|before| before.moving),
-        left: before.map_or_else(Vec::new, |it| it.left.clone()),
+        left: before.map_or_else(Vec::new, |before| before.left.clone()),
         policy: before.and_then(|before| before.policy.clone()),
         owner: before.and_then(|before| before.owner.clone()),
-        partitioning: before.map(|it| it.partitioning.clone()).unwrap_or_default(),
+        partitioning: before
+            .map(|before| before.partitioning.clone())
+            .unwrap_or_default(),
         tracked_since: None,
     }
 }

@@ -166,17 +166,19 @@ impl CatalogEdit<'_> {
     /// Freezes the resources of a move. From now on, the target group serves their requests.
     pub(super) fn begin_handover(&mut self, revision: Revision) -> Outcome {
         self.freeze_topic(revision);
+
         let mut queues = self.moving_queues(revision);
         queues.retain(|(_, moving)| !moving.leaves);
         if !queues.is_empty() {
             self.start_revision();
         }
+
         for (queue, moving) in queues {
             let id = queue.id;
             let to = moving.to;
             self.push_update(moving.from, Change::QueueLeaves { id, to, revision });
             self.placement().leave(id, revision);
-            let former_groups = queue.left.iter().copied().filter(|it| *it != to);
+            let former_groups = queue.left.iter().copied().filter(|group| *group != to);
             self.store_queue(Queue {
                 group: to,
                 moving: Some(Moving {
@@ -193,12 +195,14 @@ impl CatalogEdit<'_> {
     /// Ends a move whose rows have all arrived. From now on, deliveries go to the target group.
     pub(super) fn end_move(&mut self, revision: Revision) -> Outcome {
         self.end_topic_move(revision);
+
         let mut queues = self.moving_queues(revision);
         queues.retain(|(_, moving)| moving.leaves);
         if !queues.is_empty() {
             self.start_revision();
         }
-        let names: Vec<_> = queues.iter().map(|(it, _)| it.name.clone()).collect();
+
+        let names: Vec<_> = queues.iter().map(|(queue, _)| queue.name.clone()).collect();
         for (queue, moving) in queues {
             let id = queue.id;
             self.push_update(moving.from, Change::QueueLeft { id, revision });
@@ -208,6 +212,7 @@ impl CatalogEdit<'_> {
             queue.left.push(moving.from);
             self.store_queue(queue);
         }
+
         // Partitions deliver to each other and to their dead-letter queue, which moves with
         // them. They must not depend on the old group, since that may be dissolved.
         for name in names {
@@ -243,10 +248,14 @@ impl CatalogEdit<'_> {
     ) -> Result<(), Refusal> {
         let old_target = before.and_then(|before| before.settings.config.dead_letter.as_ref());
         let old_target = old_target.map(|dead_letter| &dead_letter.queue);
-        let new_target = config.dead_letter.as_ref().map(|it| &it.queue);
+        let new_target = config
+            .dead_letter
+            .as_ref()
+            .map(|dead_letter| &dead_letter.queue);
         if old_target == new_target {
             return Ok(());
         }
+
         before.map_or(Ok(()), check_not_moving)?;
         let target = new_target.and_then(|name| self.catalog.queues.get(name));
         target.map_or(Ok(()), |queue| check_not_moving(queue))

@@ -73,9 +73,10 @@ impl CatalogEdit<'_> {
         let before = self.resource_policy(owner).ok().flatten();
         // Only a policy that denies topics affects plans. Format 1 has no such policies.
         let mut old_and_new = before.iter().chain(&policy);
-        if old_and_new.any(|it| it.settings.config.denies_topics()) {
+        if old_and_new.any(|policy| policy.settings.config.denies_topics()) {
             self.invalidate_sources(owner);
         }
+
         match owner {
             PolicyOwner::Queue(name) => {
                 let queue = Queue::clone(&self.catalog.queues[name]);

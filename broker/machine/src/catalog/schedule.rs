@@ -17,7 +17,7 @@ impl CatalogEdit<'_> {
     /// Names a schedule that publishes to `to`, for an error message.
     pub(super) fn schedule_to(&self, to: DestinationRef<'_>) -> Option<String> {
         let mut schedules = self.catalog.schedules.values();
-        let schedule = schedules.find(|it| it.settings.config.to.as_ref() == to)?;
+        let schedule = schedules.find(|schedule| schedule.settings.config.to.as_ref() == to)?;
         Some(format!("schedule {:?}", schedule.name))
     }
 }

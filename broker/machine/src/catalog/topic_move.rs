@@ -17,7 +17,7 @@ impl CatalogEdit<'_> {
     pub(super) fn move_topic(&mut self, name: &Name, to: GroupId) {
         let mut topic = Topic::clone(&self.catalog.topics[name].topic);
         let from = topic.group;
-        let current_target = topic.moving.map_or(from, |it| it.to);
+        let current_target = topic.moving.map_or(from, |moving| moving.to);
         if current_target != to {
             let revision = self.start_revision();
             topic.moving = (from != to).then_some(Moving {
@@ -32,20 +32,29 @@ impl CatalogEdit<'_> {
 
     /// Assigns the topic of the move that `revision` began to its target group.
     pub(super) fn freeze_topic(&mut self, revision: Revision) {
-        let Some((mut topic, moving)) = self.moving_topic(revision).filter(|(_, it)| !it.leaves)
-        else {
+        let Some((mut topic, moving)) = self.moving_topic(revision) else {
             return;
         };
+        if moving.leaves {
+            return;
+        }
+
         self.start_revision();
         // The new group must not follow a plan before it knows that the topic is coming.
         self.invalidate_plans(&topic.name);
+
         let catalog = Arc::make_mut(self.catalog);
         let route = &catalog.topics[&topic.name];
-        let subscriptions: Vec<_> = route.subscriptions.values().map(|it| it.id).collect();
+        let subscriptions: Vec<_> = route
+            .subscriptions
+            .values()
+            .map(|subscription| subscription.id)
+            .collect();
         for id in &subscriptions {
             catalog.placement.remove_subscription(*id);
             catalog.placement.add_subscription(*id, moving.to);
         }
+
         let change = Change::TopicLeaves {
             id: topic.id,
             subscriptions,
@@ -54,18 +63,21 @@ impl CatalogEdit<'_> {
         };
         self.push_update(moving.from, change.clone());
         self.push_update(moving.to, change);
+
         topic.group = moving.to;
         topic.moving = Some(Moving {
             leaves: true,
             ..moving
         });
-        topic.left.retain(|it| *it != moving.to);
+        topic.left.retain(|group| *group != moving.to);
         topic.left.push(moving.from);
         self.replace_topic(topic);
     }
 
     pub(super) fn end_topic_move(&mut self, revision: Revision) {
-        if let Some((topic, moving)) = self.moving_topic(revision).filter(|(_, it)| it.leaves) {
+        if let Some((topic, moving)) = self.moving_topic(revision)
+            && moving.leaves
+        {
             self.start_revision();
             self.push_update(moving.from, Change::TopicLeft { id: topic.id });
             self.replace_topic(Topic {

@@ -25,8 +25,10 @@ pub(crate) fn updates(
     after: Revision,
     group: GroupId,
 ) -> Result<Adopt, Fault> {
-    let (mut changes, mut bytes) = (Vec::new(), 0);
+    let mut changes = Vec::new();
+    let mut bytes = 0;
     let mut last_revision = state.revision;
+
     let from = keys::update(Revision(after.0.saturating_add(1)), 0);
     let until = keys::after_tag(keys::UPDATE);
     each_row(tables, &from, &until, |key, value| {
@@ -34,6 +36,7 @@ pub(crate) fn updates(
         if revision > last_revision {
             return Ok(());
         }
+
         let update: Update = row::decode_json("a catalog update", value)?;
         if update.group == group {
             changes.push(update.change);
@@ -45,6 +48,7 @@ pub(crate) fn updates(
         }
         Ok(())
     })?;
+
     Ok(Adopt {
         revision: last_revision,
         after,

@@ -34,7 +34,7 @@ impl CatalogEdit<'_> {
         let before = Arc::clone(self.catalog);
         for (topic, route) in &before.topics {
             let subscriptions = route.subscriptions.values();
-            for subscription in subscriptions.filter_map(|it| upgrade_filter(it, from)) {
+            for subscription in subscriptions.filter_map(|stored| upgrade_filter(stored, from)) {
                 let key = keys::subscription(route.topic.id, subscription.id);
                 self.tables.put(&key, row::encode_json(&subscription));
                 self.change_route(topic, |subscriptions| {
@@ -42,6 +42,7 @@ impl CatalogEdit<'_> {
                 });
             }
         }
+
         // The explanation of a past event uses the archived filter of that time.
         for (number, former) in &before.former {
             let Some(subscription) = upgrade_filter(&former.subscription, from) else {
@@ -68,7 +69,9 @@ impl CatalogEdit<'_> {
             {
                 config.drop_oldest = Some(true);
             }
-            if let Some(filter) = config.filter.as_mut().filter(|it| it.depends_on_absence()) {
+            if let Some(filter) = &mut config.filter
+                && filter.depends_on_absence()
+            {
                 filter.absence = Some(Absence::Lenient);
             }
             self.store_named(Arc::new(link));
@@ -80,7 +83,8 @@ impl CatalogEdit<'_> {
 /// its filter is not affected.
 fn upgrade_filter(subscription: &Subscription, from: FormatVersion) -> Option<Subscription> {
     let filter = subscription.settings.config.filter.as_ref();
-    let filter = filter.filter(|it| it.depends_on_absence())?;
+    let filter = filter.filter(|filter| filter.depends_on_absence())?;
+
     let mut upgraded = subscription.clone();
     if from.has(Feature::StrictAbsence) {
         upgraded.has_filter_of_format_3 = true;

@@ -45,7 +45,9 @@ fn all_users(catalog: &Catalog) -> impl Iterator<Item = (&Name, &UserConfig)> {
     let users = catalog.users.values();
     let users = users.map(|user| (&user.name, &user.settings.config));
     let collaborators = catalog.collaborators.values();
-    users.chain(collaborators.map(|it| (&it.name, &it.settings.config.0)))
+    users.chain(
+        collaborators.map(|collaborator| (&collaborator.name, &collaborator.settings.config.0)),
+    )
 }
 
 fn check_policies(policies: &[Name], catalog: &Catalog) -> Result<(), Refusal> {

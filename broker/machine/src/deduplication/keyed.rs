@@ -26,10 +26,12 @@ impl Machine<dyn Tables> {
         {
             return Ok(self.refuse_queue(id));
         }
+
         let now = self.state.time;
         if let Some(earlier) = Deduplications::lookup(&self.tables, now, scope, &request_key.key)? {
             return Ok(earlier.map_or_else(Outcome::Refused, Outcome::Accepted));
         }
+
         let outcome = match keyed.command {
             None => Outcome::Accepted(to_results(&record)),
             Some(command) => {
@@ -38,6 +40,7 @@ impl Machine<dyn Tables> {
                     _ => None,
                 };
                 let outcome = self.run(*command, payloads, body)?;
+
                 // A rewind that a full queue stopped before any progress must run again on retry.
                 if let Outcome::Rewound(step) = &outcome
                     && step.next.map(|(from, _)| from) == rewinds_from
@@ -51,6 +54,7 @@ impl Machine<dyn Tables> {
                 outcome
             }
         };
+
         let tables = &mut self.tables;
         let results = to_results(&record);
         self.deduplications

@@ -123,8 +123,10 @@ pub(crate) fn merge_declined(
     if declined.is_empty() {
         return accepted;
     }
+
     let event_count = accepted.len() + declined.len();
-    let (mut accepted, mut declined) = (accepted.into_iter(), declined.iter().peekable());
+    let mut accepted = accepted.into_iter();
+    let mut declined = declined.iter().peekable();
     let result_at = |position| match declined.next_if(|(index, _)| *index as usize == position) {
         Some((_, reason)) => Some(Err(Refusal::Declined(Box::new(reason.clone())))),
         None => accepted.next(),
@@ -221,6 +223,7 @@ impl Deduplications {
         if request_key.window_ms == 0 || outcome.iter().all(Result::is_err) {
             return Ok(());
         }
+
         let key = record_key(scope, &request_key.key.key);
         if let Some(before) = read(tables, &key)? {
             assert!(
@@ -230,6 +233,7 @@ impl Deduplications {
             tables.remove(&expiry_key(before.expires, &key));
             self.find_next(tables, state)?;
         }
+
         let expires = state.time.plus_ms(request_key.window_ms);
         let record = RecordRow {
             request: request_key.key.request,
@@ -271,12 +275,16 @@ impl Deduplications {
     /// dense all of them are.
     pub(crate) fn estimate_bytes(tables: &dyn Tables, scope: KeyScope) -> Result<u64, Fault> {
         const SAMPLE_ROWS: usize = 256;
+
         // Sample the middle of the range, to avoid the markers, whose keys are not digests.
-        let (start, end) = ([0x80; 16], record_key(scope, &[0xf0; 16]));
+        let start = [0x80; 16];
+        let end = record_key(scope, &[0xf0; 16]);
         let rows = tables.scan(&record_key(scope, &start), &end, SAMPLE_ROWS)?;
+
         // Each record has a second row, for its expiry.
         let row_bytes = rows.iter().map(|(key, value)| 2 * key.len() + value.len());
         let sample_bytes = row_bytes.sum::<usize>() as u128;
+
         let sample_end = unscoped_key(rows.get(SAMPLE_ROWS - 1).map_or(&end[..], |(key, _)| key))?;
         // The sample's share of all possible keys, in units of 2^-64.
         let share = (u128::from_be_bytes(sample_end) - u128::from_be_bytes(start)) >> 64;
@@ -386,6 +394,7 @@ impl Deduplications {
             let key = key
                 .try_into()
                 .map_err(|_| damaged("an idempotency record"))?;
+
             let mut report = |text| violations.push(format!("idempotency record {key:?} {text}"));
             if tables.get(&expiry_key(expires, key))?.is_none() {
                 report("has no expiry");
@@ -398,6 +407,7 @@ impl Deduplications {
             }
             Ok(())
         })?;
+
         let mut expiries = 0_u64;
         each_tagged(tables, keys::EXPIRY, |_, _| {
             expiries += 1;

@@ -30,6 +30,7 @@ impl Machine<dyn Tables> {
         let KeyScope::Queue(id) = scope else {
             return Ok(false);
         };
+
         // Sequences start at 1, so a watermark of 1 releases nothing.
         let purged_to = self.queues.get(id).map_or(1, |queue| queue.purged_to());
         let has_watermark = purged_to > 1;
@@ -37,6 +38,7 @@ impl Machine<dyn Tables> {
         if !has_watermark && !checks_entries {
             return Ok(false);
         }
+
         let Some(record) = Deduplications::stored(&self.tables, scope, key)? else {
             return Ok(false);
         };
@@ -47,6 +49,7 @@ impl Machine<dyn Tables> {
                 return Ok(false);
             }
         }
+
         self.deduplications
             .remove(&mut self.tables, &self.state, scope, &record)?;
         Ok(true)

@@ -55,6 +55,7 @@ impl Machine<dyn Tables> {
                     // The origin's mark arrives only at the end of a move.
                     return Ok(Outcome::Refused(Refusal::QueueMoving((*id).into())));
                 }
+
                 let scope = KeyScope::Queue(*id);
                 self.import_items(scope, import.origin, items, |machine, message| {
                     machine.import_message(*id, message, payload_at(payloads, message.payload)?)
@@ -65,6 +66,7 @@ impl Machine<dyn Tables> {
                 if self.tables.get(&deleted_key)?.is_some() {
                     return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
                 }
+
                 let scope = KeyScope::Topic(*topic);
                 self.import_items(scope, import.origin, items, |machine, copy| {
                     Ok(machine.import_parked(*id, copy, payload_at(payloads, copy.park.payload)?))
@@ -85,6 +87,7 @@ impl Machine<dyn Tables> {
         if is_new_origin && let Some(refusal) = self.refusal_at_stream_limit(scope)? {
             return Ok(Outcome::Refused(refusal));
         }
+
         let mut progress = Imported {
             position: mark.value,
             refused: mark.refused,
@@ -94,7 +97,12 @@ impl Machine<dyn Tables> {
             if item.sequence <= progress.position {
                 continue;
             }
-            match item.copy.as_ref().map(|it| store(self, it)).transpose()? {
+            match item
+                .copy
+                .as_ref()
+                .map(|copy| store(self, copy))
+                .transpose()?
+            {
                 None => progress.refused = progress.refused.saturating_add(1),
                 Some(ItemResult::Stored) => progress.stored += 1,
                 Some(ItemResult::Known) => {}
@@ -105,6 +113,7 @@ impl Machine<dyn Tables> {
             }
             progress.position = item.sequence;
         }
+
         if progress.position > mark.value {
             self.raise_mark(scope, origin, progress.position, progress.refused)?;
             if is_new_origin {
@@ -123,6 +132,7 @@ impl Machine<dyn Tables> {
         if self.was_copied_while_leased(message)? {
             return Ok(ItemResult::Known);
         }
+
         let at = self.state.time;
         let queue = self.queues.touch(id).expect("the queue is local");
         let is_repair = self.format.has(Feature::SafeRepairs);
@@ -135,6 +145,7 @@ impl Machine<dyn Tables> {
         if !vacancy.takes(Intake::Repair { bytes }, 1) {
             return Ok(ItemResult::Full);
         }
+
         let may_dead_letter = queue.rules().dead_letter.is_some();
         let arrival = Arrival {
             payload,
@@ -147,6 +158,7 @@ impl Machine<dyn Tables> {
         };
         queue.append(&mut self.tables, at, arrival)?;
         self.tables.retain(payload, 1);
+
         // A leased message may later be imported again, as a dead letter. Its mark detects that.
         if may_dead_letter
             && let (Some(digest), Some(until)) = (message.digest, message.leased_until)
@@ -188,9 +200,9 @@ impl Machine<dyn Tables> {
         let Some(Ok(results)) = record else {
             return Ok(None);
         };
-        Ok(results.into_iter().flatten().next().map(|it| Mark {
-            value: it.sequence,
-            refused: it.deliveries,
+        Ok(results.into_iter().flatten().next().map(|accepted| Mark {
+            value: accepted.sequence,
+            refused: accepted.deliveries,
         }))
     }
 

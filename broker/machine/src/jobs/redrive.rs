@@ -125,6 +125,7 @@ impl Machine<dyn Tables> {
             }
             Availability::Ready => {}
         }
+
         let queue = dead_letter_queue(&mut self.queues, redrive);
         queue.detach(&mut self.tables, sequence, entry)?;
         let is_moved = self.move_detached(redrive, sequence, entry)?;
@@ -269,10 +270,12 @@ impl Machine<dyn Tables> {
         let Some(to) = target else {
             return Ok(false);
         };
+
         let is_repair = self.intake_for_repair(&[entry.payload]).is_repair();
         let marks = entry.marks().without_expiry();
         let queue = dead_letter_queue(&mut self.queues, redrive);
         let payload = queue.remove_redriven(&mut self.tables, sequence, entry);
+
         if let Some(group) = redrive.group {
             self.fill_vacancy(to, entry.payload);
             let outgoing = OutboxRow {

@@ -32,6 +32,7 @@ impl Machine<dyn Tables> {
         if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &redrive.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
+
         // Only a stateful plugin's redrive names a step of the cursor. Its plans are stale if the
         // state has changed since that step, or is being migrated.
         let mut stateful_cursor = match (redrive.step, self.cursors.get(redrive.subscription)) {
@@ -41,13 +42,14 @@ impl Machine<dyn Tables> {
             }
             _ => return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision))),
         };
+
         let mut outcome = ParkedRedriven::default();
-        let mut rest = payloads;
+        let mut remaining_payloads = payloads;
         for event in &redrive.events {
-            let own_payloads = take_payloads(&mut rest, event.payloads)?;
+            let event_payloads = take_payloads(&mut remaining_payloads, event.payloads)?;
             let parked = self.parked_event(redrive.subscription, event.sequence)?;
             let Some(parked) = parked else { continue };
-            if self.redrive_one(redrive, event, &parked, own_payloads)? {
+            if self.redrive_one(redrive, event, &parked, event_payloads)? {
                 outcome.redriven += 1;
                 if let Some(cursor) = &mut stateful_cursor {
                     self.write_state(&mut cursor.state, &event.writes, EXPIRE_NOTHING)?;
@@ -61,6 +63,7 @@ impl Machine<dyn Tables> {
                 }
             }
         }
+
         self.parked.advance(&self.tables, redrive.subscription)?;
         if let Some(cursor) = stateful_cursor {
             self.set_cursor(redrive.subscription, cursor)?;
@@ -107,11 +110,13 @@ impl Machine<dyn Tables> {
             parked: &other_parks,
             ..plan
         };
+
         let intake = self.intake_for_repair(payloads);
         let result = self.execute_if_fits(remaining_plan, payloads, parked.retained, intake)?;
         let Ok(mut sequences) = result else {
             return Ok(result);
         };
+
         if let Some((index, park)) = own_park {
             sequences.insert_kept_park(&plan.parked[..index], plan.elsewhere, sequence);
             let payload = payload_at(payloads, park.payload)?;
@@ -137,7 +142,9 @@ impl Machine<dyn Tables> {
         self.topics.write_pending(&mut self.tables);
         let page = self.topics.subscription_outputs(&self.tables, selection)?;
         let records = page.events.into_iter();
-        Ok(records.map(|(event, it)| (event.sequence, it)).collect())
+        Ok(records
+            .map(|(event, outputs)| (event.sequence, outputs))
+            .collect())
     }
 
     /// Adds the new decisions to the event's record, if its topic retains it in this group.

@@ -109,8 +109,10 @@ pub(crate) type Redrives = Records<QueueRedrives>;
 impl Redrives {
     /// Returns the queues with a running task, and the time of each next step.
     pub(crate) fn due(&self) -> impl Iterator<Item = (Timestamp, QueueId)> {
-        let running = self.iter().filter(|(_, it)| it.running().is_some());
-        running.map(|(id, it)| (it.next_at, id))
+        let running = self
+            .iter()
+            .filter(|(_, redrives)| redrives.running().is_some());
+        running.map(|(id, redrives)| (redrives.next_at, id))
     }
 }
 
@@ -130,10 +132,14 @@ impl Machine<dyn Tables> {
         if let Err(refusal) = self.check_redrive(&self.step_command(id, to, 0)) {
             return Outcome::Refused(refusal);
         }
-        let running = self.redrives.get(id).and_then(|it| it.running());
+        let running = self
+            .redrives
+            .get(id)
+            .and_then(|redrives| redrives.running());
         if let Some(running) = running {
             return Outcome::Refused(Refusal::RedriveRunning(running.id));
         }
+
         let queue = self.queues.get(id).expect("the queue is local");
         let (ready, cursor) = if self.format.has(Feature::RedriveCursor) {
             // The stats include entries that are still in transit.
@@ -152,6 +158,7 @@ impl Machine<dyn Tables> {
             ended_at: None,
             state: JobState::Running,
         };
+
         let redrives = self.redrives.touch(id);
         redrives.cursor = cursor;
         Outcome::RedriveTask(redrives.begin(task).clone())
@@ -162,8 +169,9 @@ impl Machine<dyn Tables> {
         if self.queues.get(stop.queue).is_none() {
             return self.refuse_queue(stop.queue);
         }
+
         let redrives = self.redrives.touch_known(stop.queue);
-        let Some(task) = redrives.and_then(|it| it.task_mut(stop.id)) else {
+        let Some(task) = redrives.and_then(|redrives| redrives.task_mut(stop.id)) else {
             return Outcome::Refused(Refusal::RedriveNotFound(stop.id));
         };
         if task.is_running() {
@@ -197,6 +205,7 @@ impl Machine<dyn Tables> {
         if redrives.cursor.is_none() && !self.format.has(Feature::RedriveCursor) {
             return self.step_from_front(id, budget);
         }
+
         let task = redrives.running().expect("a due task is running").clone();
         let queue = self.queues.get(id).expect("a task's queue is local");
         let at = self.state.time;
@@ -207,12 +216,14 @@ impl Machine<dyn Tables> {
             redrives.record_step(at, 0, None, ARRIVAL_PAUSE_MS);
             return Ok(1);
         }
+
         let remaining = task.total - task.moved;
         let paced_max = pace(task.per_second).messages;
         let max = paced_max.min(u32::try_from(remaining).unwrap_or(u32::MAX));
         let step = self.step_command(id, task.to.map(|(queue, _)| queue), max);
         // If the target is gone, the first ready entry ends the task.
         let counts = self.redrive_from(&step, &mut cursor, budget as u64)?;
+
         let rate = task.per_second.map(|rate| u64::from(rate.max(1)));
         let mut pause_ms = rate.map_or(0, |rate| (counts.moved * 1_000).div_ceil(rate));
         let end = if counts.moved == remaining {
@@ -231,6 +242,7 @@ impl Machine<dyn Tables> {
         } else {
             Some(JobState::Done)
         };
+
         let redrives = self.redrives.touch(id);
         redrives.cursor = end.is_none().then_some(cursor);
         redrives.record_step(at, counts.moved, end, pause_ms);
@@ -240,7 +252,10 @@ impl Machine<dyn Tables> {
     /// Takes a step of format 1, which has no cursor. A step that moves fewer entries than
     /// requested ends the task.
     fn step_from_front(&mut self, id: QueueId, budget: usize) -> Result<usize, Fault> {
-        let running = self.redrives.get(id).and_then(|it| it.running());
+        let running = self
+            .redrives
+            .get(id)
+            .and_then(|redrives| redrives.running());
         let task = running.expect("a due task is running");
         let Pace { messages, pause_ms } = pace(task.per_second);
         let remaining = task.total - task.moved;

@@ -16,6 +16,7 @@ impl Machine<dyn Tables> {
         if self.needs_moving_topic(&command) {
             return Ok(Outcome::Refused(Refusal::TopicMoving));
         }
+
         Ok(match command {
             Command::Catalog(command) => return self.run_catalog(*command, payloads, body),
             Command::Adopt(adopt) => return self.adopt(adopt),
@@ -25,10 +26,14 @@ impl Machine<dyn Tables> {
             Command::Transfer(transfer) => return self.transfer(&transfer, payloads),
             Command::SplitPart(part) => return self.accept_split_part(&part, payloads),
             Command::Confirm(confirm) => return self.confirm(&confirm, &[]),
-            Command::ConfirmWithTally(it) => return self.confirm(&it.confirm, &it.tally.values()),
+            Command::ConfirmWithTally(tallied) => {
+                return self.confirm(&tallied.confirm, &tallied.tally.values());
+            }
             Command::Pull(pull) => return self.pull(&pull, payloads),
             Command::Receive(receive) => return self.receive(&receive, None),
-            Command::ReceiveAfter(it) => return self.receive(&it.receive, Some(it.after)),
+            Command::ReceiveAfter(ranged) => {
+                return self.receive(&ranged.receive, Some(ranged.after));
+            }
             Command::Rewind(rewind) => return self.rewind(&rewind),
             Command::RetryNow(retry) => return self.retry_now(retry),
             Command::Settle(settle) => return self.settle(&settle),
@@ -36,7 +41,7 @@ impl Machine<dyn Tables> {
             Command::Purge(purge) => return self.purge(purge),
             Command::Redrive(redrive) => return self.redrive(&redrive),
             Command::RedriveStep(step) => return self.redrive_step(step),
-            Command::RedriveSelected(it) => return self.redrive_selected(&it),
+            Command::RedriveSelected(redrive) => return self.redrive_selected(&redrive),
             Command::StartRedrive(start) => self.start_redrive(start),
             Command::StopRedrive(stop) => self.stop_redrive(stop),
             Command::RedriveParked(redrive) => return self.redrive_parked(&redrive, payloads),

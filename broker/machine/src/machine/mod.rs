@@ -106,6 +106,7 @@ impl<T: Tables + 'static> Machine<T> {
         let conditions = Conditions::open(&tables, format)?;
         let moves = Moves::open(&tables)?;
         let cursors = Cursors::open(&tables)?;
+
         Ok(Self {
             group,
             format,
@@ -169,16 +170,21 @@ impl Machine<dyn Tables> {
     pub fn apply(&mut self, index: u64, body: &[u8]) -> Result<Applied, Fault> {
         let (batch, payloads_start) = Batch::decode(body)?;
         let before = self.state.clone();
-        let (old_format, old_layout) = (self.format, self.catalog.layout_version());
+        let old_format = self.format;
+        let old_layout = self.catalog.layout_version();
         self.state.time = self.state.time.max(batch.at);
+
         let batch_payloads: Vec<_> = batch.payloads(index, payloads_start).collect();
         let mut remaining_payloads = &batch_payloads[..];
         let mut outcomes = Vec::with_capacity(batch.items.len());
         let mut copied = Vec::new();
         let mean_command_bytes = (payloads_start as usize / batch.items.len().max(1)) as u64;
+
         for item in batch.items {
             let (payloads, later_payloads) = remaining_payloads.split_at(item.payload_lens.len());
-            let payload_bytes = payloads.iter().map(|it| u64::from(it.len));
+
+            // Note how many bytes each part of a move has taken in the log.
+            let payload_bytes = payloads.iter().map(|payload| u64::from(payload.len));
             let log_bytes = || mean_command_bytes + payload_bytes.sum::<u64>();
             match &item.command {
                 Command::TakeTopic(part) if part.next == TopicStage::Finish => {
@@ -188,9 +194,11 @@ impl Machine<dyn Tables> {
                 Command::TakeOver(part) => copied.push((part.revision, log_bytes())),
                 _ => {}
             }
+
             outcomes.push(self.run(item.command, payloads, body)?);
             remaining_payloads = later_payloads;
         }
+
         let (receivable, topics) = self.finish(&before)?;
         let catalog_changed = self.group == GroupId::CATALOG
             && (self.catalog.layout_version() != old_layout
@@ -229,6 +237,7 @@ impl Machine<dyn Tables> {
             "time and revision of group {} do not go back",
             self.group
         );
+
         // On hold, topics drop events only to keep their size limit. No event is too old at time 0.
         let expiry_at = if self.is_held() {
             Timestamp(0)
@@ -237,6 +246,7 @@ impl Machine<dyn Tables> {
         };
         let topics = self.topics.finish(&mut self.tables, expiry_at)?;
         self.skip_dropped_events(&topics)?;
+
         self.cursors.finish(&mut self.tables);
         self.timers.finish(&mut self.tables);
         self.state_imports.finish(&mut self.tables);
@@ -245,6 +255,7 @@ impl Machine<dyn Tables> {
         self.inboxes.finish(&mut self.tables);
         self.redrives.finish(&mut self.tables);
         self.redos.finish(&mut self.tables);
+
         if self.state != *before {
             self.state.write(&mut self.tables);
         }

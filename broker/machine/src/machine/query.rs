@@ -28,6 +28,7 @@ impl Machine<dyn Tables> {
         if self.reads_moving_topic(query) {
             return Ok(Answer::Refused(Refusal::TopicMoving));
         }
+
         match query {
             Query::Catalog => Ok(Answer::Catalog(self.catalog())),
             Query::Component(digest) => Ok(match self.catalog.component(&self.tables, digest)? {
@@ -85,7 +86,7 @@ impl Machine<dyn Tables> {
             }
             Query::Redrives(queue) => self.with_queue(*queue, |_| {
                 let redrives = self.redrives.get(*queue);
-                let redrives = redrives.map_or(Vec::new(), |it| it.tasks().to_vec());
+                let redrives = redrives.map_or(Vec::new(), |redrives| redrives.tasks().to_vec());
                 Ok(Answer::Redrives(redrives))
             }),
             Query::Leased { queue, receipts } => self.with_queue(*queue, |queue| {
@@ -143,7 +144,9 @@ impl Machine<dyn Tables> {
                 after,
                 limit,
             } => self.query_link_buffer(*queue, *after, *limit),
-            Query::Vacancy(id) => self.with_queue(*id, |it| Ok(Answer::Vacancy(it.vacancy()))),
+            Query::Vacancy(id) => {
+                self.with_queue(*id, |queue| Ok(Answer::Vacancy(queue.vacancy())))
+            }
             Query::QueueFootprint(id) => self.with_queue(*id, |queue| {
                 self.queue_footprint(*id, queue).map(Answer::Footprint)
             }),
@@ -168,7 +171,7 @@ impl Machine<dyn Tables> {
     /// Returns a subscription's cursor, unless `step` is given and the cursor is at another step.
     fn cursor_at(&self, id: SubscriptionId, step: Option<u64>) -> Option<&Cursor> {
         let cursor = self.cursors.get(id);
-        cursor.filter(|it| step.is_none_or(|step| step == it.step))
+        cursor.filter(|cursor| step.is_none_or(|step| step == cursor.step))
     }
 
     /// Reads the state of a subscription's plugin, or with `of_next` the state that a migration is
@@ -183,9 +186,13 @@ impl Machine<dyn Tables> {
         let Some(cursor) = self.cursor_at(subscription, step) else {
             return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
         };
+
         // A space holds the values of one state. Space 0 is always empty.
         let space = if of_next {
-            cursor.migration.as_ref().map_or(0, |it| it.size.space)
+            cursor
+                .migration
+                .as_ref()
+                .map_or(0, |migration| migration.size.space)
         } else {
             cursor.state.space
         };

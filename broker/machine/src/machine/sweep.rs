@@ -183,6 +183,7 @@ impl Sweep {
             }
             return Ok(budget.min(removed * VALUE_WORK));
         }
+
         let from = keys::sequenced(kind, id, self.next);
         let until = keys::sequenced(kind, id, self.until);
         // A row of events costs as much as many other rows.
@@ -193,6 +194,7 @@ impl Sweep {
         };
         let max = budget.div_ceil(row_work);
         let rows = tables.scan(&from, &until, max)?;
+
         for (key, value) in &rows {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("a sweep"))?;
             remove_dependents(tables, kind, id, sequence, value)?;
@@ -202,6 +204,7 @@ impl Sweep {
             }
             self.next = sequence + 1;
         }
+
         if rows.len() < max {
             self.next = self.until;
         }
@@ -239,7 +242,9 @@ fn remove_dependents(
         keys::ACKED => tables.release(AckedEntry::decode(value)?.payload, 1),
         keys::RETAINED => {
             let events = EventRow::decode(value)?;
-            events.payloads().for_each(|it| tables.release(it, 1));
+            for payload in events.payloads() {
+                tables.release(payload, 1);
+            }
         }
         keys::TURN => remove_lane(tables, QueueId(id), sequence, value)?,
         _ => release_entry(tables, id, sequence, &Entry::decode(value)?),

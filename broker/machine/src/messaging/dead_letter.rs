@@ -36,8 +36,8 @@ impl Machine<dyn Tables> {
         Ok(())
     }
 
-    /// Appends an entry to its dead-letter queue in this group. If the end of a lease made it a dead
-    /// letter, also writes its last-lease record.
+    /// Appends an entry to its dead-letter queue in this group. If the end of a lease made it a
+    /// dead letter, also writes its last-lease record.
     fn append_local_dead_letter(&mut self, dead: DeadEntry) -> Result<(), Fault> {
         let source = dead.from;
         let lease_key = dead

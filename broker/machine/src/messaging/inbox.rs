@@ -81,7 +81,7 @@ impl Machine<dyn Tables> {
             CarriedTo::Parked { subscription, .. } => {
                 let phase = self.topic_moves.phase_of(*subscription);
                 // A moving topic without a forwarding target is arriving here.
-                phase.is_some_and(|it| it.forward_to().is_none() && !it.accepts_events())
+                phase.is_some_and(|phase| phase.forward_to().is_none() && !phase.accepts_events())
             }
         }
     }
@@ -121,6 +121,7 @@ impl Machine<dyn Tables> {
             entrance: Entrance::Delivered,
             is_repair,
         };
+
         let is_stored = match carried.to {
             CarriedTo::Queue {
                 queue,
@@ -162,6 +163,7 @@ impl Machine<dyn Tables> {
                 self.apply_park(at, &park, payload)?
             }
         };
+
         if is_stored {
             self.tables.retain(payload, 1);
         }
@@ -209,11 +211,15 @@ impl Machine<dyn Tables> {
 
     /// Returns the last sequence that was applied from each other group.
     pub fn inboxes(&self) -> impl Iterator<Item = (GroupId, u64)> {
-        self.inboxes.iter().map(|(source, it)| (source, it.last))
+        self.inboxes
+            .iter()
+            .map(|(source, inbox)| (source, inbox.last))
     }
 
     /// Returns the number of deliveries from each group whose destination had been deleted.
     pub fn dropped_deliveries(&self) -> impl Iterator<Item = (GroupId, u64)> {
-        self.inboxes.iter().map(|(source, it)| (source, it.dropped))
+        self.inboxes
+            .iter()
+            .map(|(source, inbox)| (source, inbox.dropped))
     }
 }

@@ -160,6 +160,7 @@ impl Outboxes {
             outbox.bytes += bytes;
             Ok(())
         })?;
+
         let from_counters = self.iter().filter(|(_, outbox)| outbox.rows() > 0);
         if !from_counters.eq(from_rows.iter().map(|(to, outbox)| (*to, outbox))) {
             violations.push(format!("outboxes hold {from_rows:?}, and count {self:?}"));
@@ -224,6 +225,7 @@ impl Machine<dyn Tables> {
         if first >= outbox.next {
             return Ok(None);
         }
+
         let rows = self.tables.scan(&from, &until, limit::CARRY_ROWS_MAX)?;
         let mut batch = OutboxBatch {
             deliver: Deliver {
@@ -234,6 +236,7 @@ impl Machine<dyn Tables> {
             },
             payloads: Vec::new(),
         };
+
         let mut bytes = 0;
         for (_, value) in &rows {
             let outgoing = OutboxRow::decode(value)?;
@@ -251,8 +254,8 @@ impl Machine<dyn Tables> {
 
     /// Drops the deliveries that the target group has confirmed.
     pub(crate) fn drop_delivered(&mut self, delivered: &Delivered) -> Result<Outcome, Fault> {
-        let (to, upto) = (delivered.to, delivered.upto);
-        self.outboxes.drop_upto(&mut self.tables, to, upto)?;
-        Ok(Outcome::Carried(self.outbox(to).first - 1))
+        self.outboxes
+            .drop_upto(&mut self.tables, delivered.to, delivered.upto)?;
+        Ok(Outcome::Carried(self.outbox(delivered.to).first - 1))
     }
 }

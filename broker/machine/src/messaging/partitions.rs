@@ -63,23 +63,25 @@ impl Machine<dyn Tables> {
     ) -> Result<Answer, Fault> {
         let queue = self.queues.get(id).filter(|queue| {
             let partition = queue.rules().partition.as_ref();
-            queue.incoming().is_none() && partition.is_some_and(|it| it.count() == count)
+            queue.incoming().is_none()
+                && partition.is_some_and(|partition| partition.count() == count)
         });
         let Some(queue) = queue else {
             return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
         };
+
         Ok(Answer::Handover(match from {
             Handover::Entries(from) => queue.find_foreign(&self.tables, from)?,
             Handover::Keys(after, latest_expiry) => {
                 // Start after the queue's lease records, which are not deduplication keys.
                 let after = after.or(Some(Marker::LastLease.key(u64::MAX)));
                 let page = Deduplications::page(&self.tables, KeyScope::Queue(id), after)?;
-                let expiries = page.records.iter().map(|it| it.expires);
+                let expiries = page.records.iter().map(|record| record.expires);
                 let latest_expiry = expiries.fold(latest_expiry, Timestamp::max);
                 if page.is_last {
                     Handover::EndsIn(latest_expiry.since(self.state.time))
                 } else {
-                    Handover::Keys(page.records.last().map(|it| it.key), latest_expiry)
+                    Handover::Keys(page.records.last().map(|record| record.key), latest_expiry)
                 }
             }
             Handover::EndsIn(_) => from,

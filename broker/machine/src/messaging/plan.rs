@@ -189,7 +189,7 @@ impl PlanSequences {
             };
         }
 
-        // The record may cover only the first decisions, and so only the first deliveries and parks.
+        // The record may cover only the first decisions, with their deliveries and parks.
         let delivery_count: usize = decisions
             .iter()
             .map(|decision| decision.deliveries as usize)

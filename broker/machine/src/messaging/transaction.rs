@@ -23,10 +23,12 @@ impl Machine<dyn Tables> {
         conclude: &Conclude,
         payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
-        let (id, sequence) = (conclude.queue, conclude.sequence);
+        let id = conclude.queue;
+        let sequence = conclude.sequence;
         if self.queues.get(id).is_none() {
             return Ok(self.refuse_queue(id));
         }
+
         let at = self.state.time;
         let scope = KeyScope::Queue(id);
         let earlier_outcome = Deduplications::lookup(&self.tables, at, scope, &conclude.once.key)?;
@@ -34,25 +36,28 @@ impl Machine<dyn Tables> {
             let closed = Outcome::Refused(Refusal::TransactionClosed(sequence));
             return Ok(earlier_outcome.map_or(closed, Outcome::Accepted));
         }
+
         if let Some(refusal) = self.refusal_of_events(conclude) {
             return Ok(Outcome::Refused(refusal));
         }
         if let Err(refusal) = self.take_transaction(id, sequence)? {
             return Ok(Outcome::Refused(refusal));
         }
+
         let mut accepted = Vec::with_capacity(conclude.events.len());
-        let mut rest = payloads;
+        let mut remaining_payloads = payloads;
         for concluded in &conclude.events {
-            let own_payloads = take_payloads(&mut rest, concluded.event.payloads)?;
-            let result = self.accept_concluded(conclude, concluded, own_payloads)?;
+            let event_payloads = take_payloads(&mut remaining_payloads, concluded.event.payloads)?;
+            let result = self.accept_concluded(conclude, concluded, event_payloads)?;
             if let Some(topic) = concluded.topic
                 && is_new(&result)
             {
-                let bytes = u64::from(payload_at(own_payloads, 0)?.len);
+                let bytes = u64::from(payload_at(event_payloads, 0)?.len);
                 self.topics.note_publish(topic, 1, bytes, false);
             }
             accepted.push(result);
         }
+
         if accepted.is_empty() {
             // An idempotency record needs at least one result.
             accepted.push(Ok(Accepted {
@@ -62,6 +67,7 @@ impl Machine<dyn Tables> {
                 stamp: Stamp::None,
             }));
         }
+
         let once = &conclude.once;
         self.deduplications
             .record(&mut self.tables, &self.state, scope, once, &accepted)?;
@@ -71,12 +77,16 @@ impl Machine<dyn Tables> {
     /// Returns the refusal if any event cannot be accepted now. The transaction then stays open.
     fn refusal_of_events(&self, conclude: &Conclude) -> Option<Refusal> {
         let events = || conclude.events.iter().map(|concluded| &concluded.event);
-        let deliveries: Vec<_> = events().flat_map(|it| &it.deliveries).copied().collect();
-        let parked: Vec<_> = events().flat_map(|it| &it.parked).cloned().collect();
+        let deliveries: Vec<_> = events()
+            .flat_map(|event| &event.deliveries)
+            .copied()
+            .collect();
+        let parked: Vec<_> = events().flat_map(|event| &event.parked).cloned().collect();
         let revisions = conclude.since..=conclude.revision;
         if conclude.events.is_empty() {
             return None;
         }
+
         let stale = self.refusal_if_stale(revisions, deliveries.iter(), &conclude.elsewhere);
         let plan = Plan {
             deliveries: &deliveries,

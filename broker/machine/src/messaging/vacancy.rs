@@ -16,7 +16,9 @@ impl Machine<dyn Tables> {
         body: &[u8],
     ) -> Result<Outcome, Fault> {
         let vacancies = within.vacancies.into_iter();
-        self.vacancies = vacancies.map(|(id, name, it)| (id, (name, it))).collect();
+        self.vacancies = vacancies
+            .map(|(id, name, capacity)| (id, (name, capacity)))
+            .collect();
         let outcome = self.run(*within.command, payloads, body);
         self.vacancies.clear();
         outcome
@@ -25,7 +27,7 @@ impl Machine<dyn Tables> {
     /// Returns how an event that was accepted earlier enters a queue again: as a *repair*, which
     /// must fit without displacing a message.
     pub(crate) fn intake_for_repair(&self, payloads: &[PayloadRef]) -> Intake {
-        let bytes = payloads.iter().map(|it| it.len).max();
+        let bytes = payloads.iter().map(|payload| payload.len).max();
         Intake::repair_at(self.format, bytes.unwrap_or(0))
     }
 

@@ -43,17 +43,21 @@ impl Machine<dyn Tables> {
         let retained = self.topics.stats(id).unwrap_or_default().state;
         let key_bytes = Deduplications::estimate_bytes(&self.tables, KeyScope::Topic(id))?;
         let mut bytes = retained.retained_bytes + retained.retained * ROW_BYTES + key_bytes;
+
         let mut has_cursors = false;
         for id in subscriptions {
             let parked = self.parked.extent(*id).unwrap_or_default();
             bytes += self.estimate_rows(keys::PARKED, id.0, parked, self.parked.count(*id))?;
             if let Some(cursor) = self.cursors.get(*id) {
-                let migration = cursor.migration.iter().map(|it| it.size);
+                let migration = cursor.migration.iter().map(|migration| migration.size);
                 let sizes = migration.chain([cursor.state, self.timers_size(*id)]);
-                bytes += sizes.map(|it| it.bytes + it.keys * ROW_BYTES).sum::<u64>();
+                bytes += sizes
+                    .map(|size| size.bytes + size.keys * ROW_BYTES)
+                    .sum::<u64>();
                 has_cursors = true;
             }
         }
+
         Ok(Footprint {
             bytes,
             stalling_bytes: if has_cursors { bytes } else { 0 },
@@ -64,11 +68,13 @@ impl Machine<dyn Tables> {
     /// `range`.
     fn estimate_rows(&self, tag: u8, id: u32, range: Range<u64>, count: u64) -> Result<u64, Fault> {
         let step = range.end.saturating_sub(range.start).div_ceil(SAMPLE_PARTS);
+
         let mut rows = 0_u64;
         let mut bytes = 0;
         let mut from = range.start;
         while count > 0 && from < range.end {
-            let [first, end] = [from, from + step].map(|it| keys::sequenced(tag, id, it));
+            let first = keys::sequenced(tag, id, from);
+            let end = keys::sequenced(tag, id, from + step);
             for (key, value) in self.tables.scan(&first, &end, SAMPLE_ROWS)? {
                 references(&key, &value, &mut |payload| bytes += u64::from(payload.len))?;
                 bytes += ROW_BYTES + value.len() as u64;

@@ -49,18 +49,22 @@ impl Machine<dyn Tables> {
     /// Changes a subscription's state on request, which invalidates earlier plans.
     pub(crate) fn set_state(&mut self, set: &SetState) -> Result<Outcome, Fault> {
         let cursor = self.cursors.get(set.subscription);
-        let Some(mut cursor) = cursor.filter(|it| it.migration.is_none()).cloned() else {
+        let Some(mut cursor) = cursor.filter(|cursor| cursor.migration.is_none()).cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
+
+        // Check the limits against the sizes that the writes would be added to.
         let old_state = cursor.state;
         let mut timers = self.timers_size(set.subscription);
         if set.clears {
-            (cursor.state, timers) = Default::default();
+            cursor.state = Size::default();
+            timers = Size::default();
         }
         let refusal = refusal_if_too_large(cursor.state, &set.writes);
         if let Some(refusal) = refusal.or_else(|| refusal_if_too_large(timers, &set.timers)) {
             return Ok(Outcome::Refused(refusal));
         }
+
         if set.clears {
             self.drop_space(old_state);
             self.drop_timers(set.subscription);
@@ -77,10 +81,11 @@ impl Machine<dyn Tables> {
 pub(crate) fn refusal_if_too_large(state: Size, writes: &[Write]) -> Option<Refusal> {
     let values = writes
         .iter()
-        .filter_map(|it| Some((&it.key, it.value.as_ref()?)));
+        .filter_map(|write| Some((&write.key, write.value.as_ref()?)));
     let sizes: Vec<_> = values
         .map(|(key, value)| (key.len() + value.bytes.len()) as u64)
         .collect();
+
     let exceeds = |added: u64, used: u64, max: u64| added > 0 && used + added > max;
     let (unit, max) = if exceeds(sizes.len() as u64, state.keys, limit::STATE_KEYS_MAX) {
         ("keys", limit::STATE_KEYS_MAX)

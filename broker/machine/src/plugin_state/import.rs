@@ -44,16 +44,24 @@ impl Machine<dyn Tables> {
     pub(crate) fn stage_state(&mut self, stage: &StageState) -> Result<Outcome, Fault> {
         let id = stage.subscription;
         let part = stage.part;
-        let cursor = self.cursors.get(id).filter(|it| it.migration.is_none());
+        let cursor = self
+            .cursors
+            .get(id)
+            .filter(|cursor| cursor.migration.is_none());
         let Some(mut cursor) = cursor.cloned() else {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         };
-        let same_import = self.state_imports.get(id).filter(|it| it.id == part.id);
+
+        let same_import = self
+            .state_imports
+            .get(id)
+            .filter(|import| import.id == part.id);
         let is_new = same_import.is_none();
         let mut import = same_import.copied().unwrap_or_default();
         if part.part < import.parts {
             return Ok(Outcome::Cursor(cursor));
         }
+
         let has_state = cursor.state.keys > 0 || self.timers_size(id).keys > 0;
         let refusal = if part.part > import.parts || import.is_done {
             Some(Refusal::ImportNotFound)
@@ -66,12 +74,15 @@ impl Machine<dyn Tables> {
         if let Some(refusal) = refusal {
             return Ok(Outcome::Refused(refusal));
         }
+
         if is_new {
             self.drop_state_import(id);
         }
         // A timer's due time is stored as an expiry, so these writes must not expire anything.
         self.write_state(&mut import.values, &stage.writes, EXPIRE_NOTHING)?;
         self.write_state(&mut import.timers, &stage.timers, EXPIRE_NOTHING)?;
+
+        // The last part replaces the subscription's state and timers by the imported ones.
         if part.last {
             self.drop_space(cursor.state);
             cursor.state = std::mem::take(&mut import.values);
@@ -81,6 +92,7 @@ impl Machine<dyn Tables> {
             }
             self.set_cursor(id, cursor)?;
         }
+
         *self.state_imports.touch(id) = StateImport {
             id: part.id,
             parts: part.part.saturating_add(1),

@@ -42,7 +42,10 @@ const CLOCK_SKEW_MS_MAX: u64 = 60_000;
 
 impl Machine<dyn Tables> {
     pub(crate) fn timers_size(&self, id: SubscriptionId) -> Size {
-        self.timers.get(id).map(|it| it.size).unwrap_or_default()
+        self.timers
+            .get(id)
+            .map(|timers| timers.size)
+            .unwrap_or_default()
     }
 
     /// Sets and cancels timers.
@@ -116,6 +119,7 @@ impl Machine<dyn Tables> {
         let tables = &self.tables;
         let gaps = &self.state_gaps;
         let space = size.space;
+
         let mut page = TimerPage {
             size,
             ..TimerPage::default()

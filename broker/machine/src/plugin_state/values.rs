@@ -122,7 +122,8 @@ pub(crate) fn earliest(
     limit: u32,
 ) -> Result<(Vec<Entry>, bool), Fault> {
     let max = limit.min(limit::PAGE_ITEMS_MAX) as usize;
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     for key in expiring(tables, gaps, space, at, max)? {
         if bytes >= LIST_BYTES_MAX {
             return Ok((entries, true));
@@ -192,7 +193,9 @@ fn list(
     let mut from = after.map_or_else(|| keys::value(space, prefix), key_after);
     // UTF-8 never has this byte, so the range includes all keys with the prefix.
     let until = [&keys::value(space, prefix)[..], &[u8::MAX]].concat();
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     loop {
         let step = SCAN_VALUES.min(max - entries.len());
         let rows = gaps.values.scan(tables, &from, &until, step)?;
@@ -204,6 +207,7 @@ fn list(
             bytes += row.len();
             entries.push((key.to_owned(), decode(row)?));
         }
+
         match entries.last() {
             Some((last, _)) if rows.len() == step && entries.len() < max => from = key_after(last),
             _ => return Ok(entries),
@@ -218,7 +222,8 @@ pub(crate) fn sweep(
     space: u32,
     budget: usize,
 ) -> Result<usize, Fault> {
-    let (from, until) = (keys::value(space, ""), keys::value(space + 1, ""));
+    let from = keys::value(space, "");
+    let until = keys::value(space + 1, "");
     let rows = gaps.values.scan(tables, &from, &until, budget)?;
     for (key, row) in &rows {
         let name = keys::value_key(key).ok_or_else(|| damaged("a value of a plugin"))?;

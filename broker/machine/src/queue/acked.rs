@@ -73,7 +73,7 @@ impl Queue {
     /// Whether acked entries are still moving to this group.
     pub(crate) fn awaits_acked(&self) -> bool {
         self.incoming()
-            .is_some_and(|it| it.positions.acked_from.is_some())
+            .is_some_and(|incoming| incoming.positions.acked_from.is_some())
     }
 
     /// Reads the part of a move with the acked entries from `from` on, and their payload locations.
@@ -82,9 +82,11 @@ impl Queue {
         tables: &dyn Tables,
         from: u64,
     ) -> Result<(Part, Vec<PayloadRef>), Fault> {
-        let (mut entries, mut payloads) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut payloads = Vec::new();
         let mut bytes = 0;
         let mut next = None;
+
         // One extra row shows where the next part starts.
         let rows = self.scan_acked(tables, from, u64::MAX, limit::CARRY_ROWS_MAX + 1)?;
         for (sequence, entry) in rows {
@@ -101,6 +103,7 @@ impl Queue {
                 marks: entry.marks,
             });
         }
+
         let part = Part::Acked {
             queue: self.id,
             from,
@@ -219,6 +222,7 @@ impl Queue {
             Some((last, _)) if rows.len() == max => Some((last + 1, until)),
             _ => None,
         };
+
         let mut moved = 0;
         for (sequence, entry) in rows {
             if entry.enqueued_at < rewind.since {
@@ -229,6 +233,7 @@ impl Queue {
                 next = Some((sequence, until));
                 break;
             }
+
             self.remove_acked(tables, sequence);
             let arrival = Arrival {
                 payload: entry.payload,
@@ -243,6 +248,7 @@ impl Queue {
             self.append(tables, at, arrival)?;
             moved += 1;
         }
+
         self.row.was_rewound |= moved > 0;
         // The first acked entry may have changed. The lowest bound makes the next tick look it up.
         self.row.acked.oldest = Timestamp(0);

@@ -57,7 +57,10 @@ impl Queue {
     ) -> Result<Option<Timestamp>, Fault> {
         let count = if self.rules.kind.has_lanes() { 2 } else { 1 };
         let mut sequences = self.ready_from(tables, 0, count)?;
-        if sequences.first().is_some_and(|it| *it < self.row.fresh) {
+        if sequences
+            .first()
+            .is_some_and(|first| *first < self.row.fresh)
+        {
             sequences.extend(self.ready_from(tables, self.row.fresh, 1)?);
         }
         let since = self.min_ready_at(tables, sequences)?;
@@ -100,12 +103,16 @@ impl Queue {
     ) -> Result<Option<Timestamp>, Fault> {
         let mut earliest = None;
         for sequence in ready {
-            let entry = match self.window.front().filter(|it| it.sequence == sequence) {
+            let entry = match self
+                .window
+                .front()
+                .filter(|fresh| fresh.sequence == sequence)
+            {
                 Some(fresh) => fresh.clone().into(),
                 None => self.read(tables, sequence)?,
             };
             let ready_at = self.ready_at(&entry);
-            earliest = Some(earliest.map_or(ready_at, |it| ready_at.min(it)));
+            earliest = Some(earliest.map_or(ready_at, |earliest| ready_at.min(earliest)));
         }
         Ok(earliest)
     }

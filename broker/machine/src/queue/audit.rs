@@ -55,7 +55,9 @@ impl Queue {
         };
         self.audit_row(tables, &mut scan)?;
         self.audit_indexes(tables, &mut scan)?;
-        let (from, until) = (keys::entry(self.id, 0), keys::entry(self.id, u64::MAX));
+
+        let from = keys::entry(self.id, 0);
+        let until = keys::entry(self.id, u64::MAX);
         each_row(tables, &from, &until, |key, value| {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
             if sequence >= self.row.head {
@@ -66,10 +68,12 @@ impl Queue {
             }
             Ok(())
         })?;
+
         self.audit_counts(&mut scan);
         scan.violations.extend(self.audit_acked(tables)?);
         let lanes = self.audit_lanes(tables, &scan.lanes)?;
         scan.violations.extend(lanes);
+
         let name = &self.rules.name;
         let with_name = |violation| format!("queue {name}: {violation}");
         Ok(scan.violations.into_iter().map(with_name).collect())
@@ -194,7 +198,9 @@ impl Queue {
         }
         scan.entries += 1;
         scan.bytes += entry.bytes();
-        scan.leased += u64::from(is_leased);
+        if is_leased {
+            scan.leased += 1;
+        }
         scan.first_accepted_at.get_or_insert(entry.enqueued_at);
         scan.last_accepted_at = entry.enqueued_at;
     }

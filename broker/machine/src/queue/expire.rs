@@ -45,10 +45,13 @@ impl Queue {
 
     /// Counts the entries that have passed their retention or expiry time at `at`.
     pub(crate) fn count_overdue(&self, tables: &dyn Tables, at: Timestamp) -> Result<u64, Fault> {
-        let [from, until] = [self.row.head, self.row.tail].map(|it| keys::entry(self.id, it));
+        let from = keys::entry(self.id, self.row.head);
+        let until = keys::entry(self.id, self.row.tail);
         let mut count = 0;
         each_row(tables, &from, &until, |_, value| {
-            count += u64::from(self.is_past_retention(at, &Entry::decode(value)?));
+            if self.is_past_retention(at, &Entry::decode(value)?) {
+                count += 1;
+            }
             Ok(())
         })?;
         Ok(count)
@@ -165,6 +168,7 @@ impl Queue {
             _ => return Ok(0),
         };
         self.refill_late(tables)?;
+
         let has_ended = |accepted_at: Timestamp| accepted_at.plus_ms(retention_ms) <= at;
         let mut work = 0;
         while work < budget && self.row.entries > 0 {

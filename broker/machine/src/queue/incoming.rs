@@ -346,7 +346,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Stores and indexes an entry in the state that it had in the source: ready, leased or delayed.
+    /// Stores and indexes an entry as it was in the source: ready, leased or delayed.
     fn store_moved_entry(
         &mut self,
         tables: &mut dyn Tables,

@@ -78,7 +78,8 @@ impl Leases {
     }
 
     pub(crate) fn is_consistent(&self) -> bool {
-        let (mut ends, mut repeatable) = (BTreeSet::new(), BTreeSet::new());
+        let mut ends = BTreeSet::new();
+        let mut repeatable = BTreeSet::new();
         for (&sequence, entry) in &self.entries {
             let Some(term) = entry.lease else {
                 return false;

@@ -328,7 +328,8 @@ impl Queue {
 
     /// Returns when a tick next has work in this queue.
     pub(crate) fn due(&self) -> Option<Timestamp> {
-        let (mut first_expiry, mut retention_end) = (None, None);
+        let mut first_expiry = None;
+        let mut retention_end = None;
         if self.expires_entries() {
             first_expiry = self.expiring.next_at();
             if self.row.entries > 0 {
@@ -337,6 +338,7 @@ impl Queue {
                 retention_end = self.rules.retention_ms.map(|ms| oldest.plus_ms(ms));
             }
         }
+
         let candidates = [
             self.leases.first_end().map(|(at, _)| at),
             self.delays.ends.next_at(),
@@ -345,7 +347,7 @@ impl Queue {
             self.acked_until(),
             self.row.timers.trim_at,
             self.row.timers.withheld_until,
-            self.row.timers.review.map(|it| it.due),
+            self.row.timers.review.map(|review| review.due),
             self.row.timers.closed.map(|(_, until)| until),
         ];
         candidates.into_iter().flatten().min()
@@ -355,11 +357,13 @@ impl Queue {
     pub(crate) fn purge(&mut self) -> PurgeResult {
         self.wake_all_lanes();
         let turns = self.row.turns;
+
         // An exact purge releases deduplication ids one by one: see `deduplication/purged_ids.rs`.
         let is_exact = self.rules.format.has(Feature::ExactPurge) && self.incoming.is_none();
         if !is_exact {
             self.row.purged_to = self.row.tail;
         }
+
         let purged = PurgeResult {
             acked: self.first_acked().unwrap_or(self.row.tail)..self.row.tail,
             entries: self.row.entries + self.purge_incoming(),
@@ -367,6 +371,7 @@ impl Queue {
             turns: turns.first..turns.next,
         };
         self.row.totals.purged += purged.entries;
+
         self.row = QueueRow {
             head: self.row.tail,
             fresh: self.row.tail,
@@ -381,6 +386,7 @@ impl Queue {
             acked: AckedRange::default(),
             ..self.row
         };
+
         self.window = Window::new(self.row.tail);
         self.returned = BTreeSet::new();
         self.failing = FailingCache::default();

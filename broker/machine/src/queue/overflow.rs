@@ -58,14 +58,16 @@ impl Queue {
         if !self.rules.drops_oldest || self.gap().is_some() {
             return Ok(());
         }
+
         let budget = match self.row.timers.trim_at {
             Some(_) => DROPS_WHILE_TRIMMING,
             None if self.rules.format.has(Feature::BoundedOverflow) => limit::OVERFLOW_DROPS_MAX,
             None => usize::MAX,
         };
         let is_full = |queue: &Self| {
-            let (entries, bytes) = (queue.row.entries, queue.row.bytes + bytes);
-            entries > 0 && queue.exceeds_limits(entries + 1, bytes)
+            let row = &queue.row;
+            let bytes_after = row.bytes + bytes;
+            row.entries > 0 && queue.exceeds_limits(row.entries + 1, bytes_after)
         };
         self.drop_oldest(tables, budget, is_full)?;
         if is_full(self) {
@@ -84,10 +86,13 @@ impl Queue {
         if self.row.timers.trim_at.is_none() {
             return Ok(0);
         }
+
         // The newest entry stays, even if it exceeds `max_bytes` alone.
         let has_excess = |queue: &Self| {
-            let (entries, bytes) = (queue.row.entries, queue.row.bytes);
-            queue.rules.drops_oldest && entries > 1 && queue.exceeds_limits(entries, bytes)
+            let row = &queue.row;
+            queue.rules.drops_oldest
+                && row.entries > 1
+                && queue.exceeds_limits(row.entries, row.bytes)
         };
         let dropped = self.drop_oldest(tables, budget, has_excess)?;
         // The new time puts the queue behind others whose work is due.

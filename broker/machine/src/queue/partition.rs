@@ -24,7 +24,11 @@ pub(super) struct DelayedKeys {
 
 /// Returns the row of a new queue. Each partition has its own range of sequences.
 pub(super) fn initial_row(rules: &Rules) -> QueueRow {
-    let first = partition::first_sequence(rules.partition.as_ref().map_or(0, |it| it.index));
+    let index = rules
+        .partition
+        .as_ref()
+        .map_or(0, |partition| partition.index);
+    let first = partition::first_sequence(index);
     QueueRow {
         head: first,
         fresh: first,
@@ -56,7 +60,7 @@ impl Queue {
 
     fn is_foreign(&self, lane: Lane) -> bool {
         let partition = self.rules.partition.as_ref();
-        partition.is_some_and(|it| it.next_for(lane.0).is_some())
+        partition.is_some_and(|partition| partition.next_for(lane.0).is_some())
     }
 
     /// Whether a foreign key has a delayed entry. Updates [`DelayedKeys`] on the way.

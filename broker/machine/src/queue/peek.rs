@@ -45,10 +45,15 @@ impl Queue {
     ) -> Result<Vec<Peeked>, Fault> {
         let limit = limit.min(PAGE_ITEMS_MAX) as usize;
         let from = after.map_or(0, |after| after.saturating_add(1));
+
         let mut page = Vec::new();
         if states.ready {
             let ready = self.ready_from(tables, from, limit)?;
-            page.extend(ready.into_iter().map(|it| (it, EntryState::Ready)));
+            page.extend(
+                ready
+                    .into_iter()
+                    .map(|sequence| (sequence, EntryState::Ready)),
+            );
         }
         if states.delayed {
             let delayed = self.delays.sequences(from).take(limit);
@@ -58,6 +63,7 @@ impl Queue {
             let leased = self.leases.sequences(from).take(limit);
             page.extend(leased.map(|sequence| (sequence, EntryState::Leased)));
         }
+
         page.sort_unstable();
         page.truncate(limit);
         let peeked = page.into_iter().map(|(sequence, state)| {
@@ -100,6 +106,8 @@ impl Queue {
         let mut ready: Vec<_> = window.chain(returned).collect();
         ready.sort_unstable();
         ready.truncate(limit);
+
+        // The window ends here, so further ready entries must be read from the rows.
         let mut next = from.max(self.window.covered());
         while ready.len() < limit && next < self.row.tail {
             let from = keys::entry(self.id, self.delays.next_absent(next));

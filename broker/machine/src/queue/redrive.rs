@@ -34,8 +34,10 @@ impl Queue {
         if from >= until {
             return Ok(Vec::new());
         }
-        let (from, until) = (keys::entry(self.id, from), keys::entry(self.id, until));
-        let rows = tables.scan(&from, &until, limit)?;
+
+        let from_key = keys::entry(self.id, from);
+        let until_key = keys::entry(self.id, until);
+        let rows = tables.scan(&from_key, &until_key, limit)?;
         let entries = rows.iter().map(|(key, value)| {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
             Ok((sequence, Entry::decode(value)?))

@@ -139,9 +139,13 @@ impl Rules {
     pub(crate) fn new(settings: &Settings, Conditions { format, recovery }: Conditions) -> Self {
         let ms = |seconds: u64| seconds.saturating_mul(1_000);
         let config = &settings.config;
-        let partitions = settings.partition.as_ref().map_or(1, |it| it.count());
+        let partitions = settings
+            .partition
+            .as_ref()
+            .map_or(1, |partition| partition.count());
         let per_partition = |limit: u64| limit.div_ceil(partitions.into());
         let dead_letter = config.dead_letter.as_ref().zip(settings.dead_letter);
+
         Self {
             format,
             is_held: recovery.is_held(),

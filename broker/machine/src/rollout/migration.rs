@@ -38,9 +38,14 @@ impl Machine<dyn Tables> {
             Some(cursor) if cursor.step == migrate.step => cursor.clone(),
             _ => return Ok(stale),
         };
-        let Some(migration) = cursor.migration.as_mut().filter(|it| !it.is_done) else {
+        let Some(migration) = cursor
+            .migration
+            .as_mut()
+            .filter(|migration| !migration.is_done)
+        else {
             return Ok(stale);
         };
+
         self.write_state(&mut migration.size, &migrate.writes, EXPIRE_NOTHING)?;
         migration.upto.clone_from(&migrate.upto);
         migration.is_done = migrate.upto.is_none();

@@ -17,12 +17,14 @@ impl Salvage<'_> {
     pub(super) fn trim_outboxes(&mut self) -> Result<(), Fault> {
         let mut groups = self.data_groups();
         // Skip lost groups, which have revision 0. Their loss is reported elsewhere.
-        groups.retain(|it| self.groups[it] > Revision(0));
+        groups.retain(|group| self.groups[group] > Revision(0));
+
         for &from in &groups {
             for &to in &groups {
                 let outbox = self.machine(from).outbox(to);
                 let upto = self.machine(to).last_applied(from);
                 let next_expected = upto + 1;
+
                 if outbox.first > next_expected {
                     let count = outbox.first - next_expected;
                     let text = format!(
@@ -39,6 +41,7 @@ impl Salvage<'_> {
                     );
                     self.report("deliveries_ahead", count, text);
                 }
+
                 if upto >= outbox.first {
                     self.step(from, |machine| {
                         machine.drop_delivered(&Delivered { to, upto })
@@ -57,14 +60,17 @@ impl Salvage<'_> {
                 subscription_groups.insert(subscription.id, route.topic.group);
             }
         }
+
         let mut dropped = 0;
         while let Some((to, batch)) = self.next_batch()? {
-            let (from, upto) = (batch.deliver.source, batch.last());
+            let from = batch.deliver.source;
+            let upto = batch.last();
             dropped += self.apply_batch(catalog, &subscription_groups, batch)?;
             self.step(from, |machine| {
                 machine.drop_delivered(&Delivered { to, upto })
             })?;
         }
+
         if dropped > 0 {
             let text = format!(
                 "{dropped} deliveries were dropped, because the catalog does not have \
@@ -72,6 +78,7 @@ impl Salvage<'_> {
             );
             self.report("deliveries_missing", dropped, text);
         }
+
         for group in self.data_groups() {
             self.step(group, |machine| {
                 for (to, _) in Vec::from_iter(machine.outboxes()) {
@@ -93,11 +100,13 @@ impl Salvage<'_> {
         for group in self.data_groups() {
             let machine = self.machine(group);
             for (to, _) in machine.outboxes() {
-                heads.extend(machine.next_outbox_batch(to, 0)?.map(|it| (to, it)));
+                heads.extend(machine.next_outbox_batch(to, 0)?.map(|batch| (to, batch)));
             }
         }
         let accepted_at = |batch: &OutboxBatch| batch.deliver.items[0].accepted_at;
-        Ok(heads.into_iter().min_by_key(|(_, it)| accepted_at(it)))
+        Ok(heads
+            .into_iter()
+            .min_by_key(|(_, batch)| accepted_at(batch)))
     }
 
     /// Applies each delivery in the current group of its destination. Returns the number of
@@ -115,7 +124,9 @@ impl Salvage<'_> {
             let group = match &item.to {
                 CarriedTo::Queue { queue, .. }
                 | CarriedTo::DeadLetter { queue, .. }
-                | CarriedTo::Repaired { queue, .. } => catalog.queue(*queue).map(|it| it.group),
+                | CarriedTo::Repaired { queue, .. } => {
+                    catalog.queue(*queue).map(|queue| queue.group)
+                }
                 CarriedTo::Parked { subscription, .. } => {
                     subscription_groups.get(subscription).copied()
                 }
@@ -125,6 +136,7 @@ impl Salvage<'_> {
                 None => dropped += 1,
             }
         }
+
         for (to, items) in by_group {
             let payloads = self.survivors.copy(from, to, &batch.payloads)?;
             self.step(to, |machine| {
@@ -134,7 +146,9 @@ impl Salvage<'_> {
                 }
                 for item in items {
                     let payload = payloads[item.payload as usize];
-                    dropped += u64::from(!machine.apply_delivery(item, payload)?);
+                    if !machine.apply_delivery(item, payload)? {
+                        dropped += 1;
+                    }
                 }
                 Ok(())
             })?;

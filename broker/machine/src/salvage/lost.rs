@@ -39,6 +39,7 @@ impl Machine<dyn Tables> {
                 }
             })
         })?;
+
         let state_before = self.state.clone();
         let mut findings = Vec::new();
         for (id, sequences) in lost_entries {
@@ -50,8 +51,9 @@ impl Machine<dyn Tables> {
                 let even_if_leased = true;
                 let deletion = queue.cancel(&mut self.tables, sequence, even_if_leased)?;
                 // An entry that is gone, or whose deletion is refused, is not reported.
-                let was_deleted = deletion == Ok(true);
-                count += u64::from(was_deleted);
+                if deletion == Ok(true) {
+                    count += 1;
+                }
             }
             let name = &queue.rules().name;
             if count > 0 {
@@ -63,6 +65,7 @@ impl Machine<dyn Tables> {
             }
         }
         self.finish(&state_before)?;
+
         if event_count > 0 {
             findings.push(Discrepancy {
                 code: "events_damaged",

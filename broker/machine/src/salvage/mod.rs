@@ -74,7 +74,7 @@ pub fn reconcile(
 ) -> Result<Vec<Discrepancy>, Fault> {
     let groups = groups
         .iter()
-        .map(|it| (*it, survivors.machine(*it).revision()))
+        .map(|group| (*group, survivors.machine(*group).revision()))
         .collect();
     let mut salvage = Salvage {
         catalog_revision: survivors.machine(GroupId::CATALOG).revision(),
@@ -82,23 +82,29 @@ pub fn reconcile(
         groups,
         discrepancies: Vec::new(),
     };
+
     salvage.adopt_state_changes()?;
     salvage.trim_outboxes()?;
     salvage.repair_catalog()?;
+
+    // All data groups adopt the revision, time and format of the repaired catalog.
     let catalog_machine = salvage.machine(GroupId::CATALOG);
     let catalog = catalog_machine.catalog();
     let at = catalog_machine.at();
     for group in salvage.data_groups() {
         salvage.step(group, |machine| {
-            (machine.state.revision, machine.state.time) = (catalog.revision, at);
+            machine.state.revision = catalog.revision;
+            machine.state.time = at;
             machine.change(Change::Format {
                 version: catalog.version,
             })
         })?;
     }
+
     salvage.place_queues(&catalog)?;
     salvage.place_topics(&catalog)?;
     salvage.deliver(&catalog)?;
+
     // The discarded copies would take space in the backup.
     for group in salvage.data_groups() {
         salvage.sweep(group)?;

@@ -35,7 +35,10 @@ impl Machine<dyn Tables> {
         let page = self
             .topics
             .page(&self.tables, topic, EventsWanted::Since(time), 1)?;
-        let end = page.events.first().map_or(page.last + 1, |it| it.sequence);
+        let end = page
+            .events
+            .first()
+            .map_or(page.last + 1, |event| event.sequence);
         Ok(end.saturating_sub(page.first))
     }
 }

@@ -284,9 +284,12 @@ impl Salvage<'_> {
             }
 
             let phase = broken.get(&(id, group)).map(|topic_move| &topic_move.phase);
-            let was_arriving = matches!(phase, Some(Phase::Arriving(arrival)) if arrival.stage != TopicStage::Finish);
+            let is_complete = match phase {
+                Some(Phase::Arriving(arrival)) => arrival.stage == TopicStage::Finish,
+                _ => true,
+            };
             copies.push(Candidate {
-                is_complete: !was_arriving,
+                is_complete,
                 last_sequence: machine.topics.last(id),
                 is_served: !matches!(phase, Some(Phase::Leaving(_))),
                 adopted,

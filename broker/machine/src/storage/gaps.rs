@@ -56,6 +56,7 @@ impl Gaps {
         let mut map = self.0.borrow_mut();
         map.scans += 1;
         let scan = map.scans;
+
         let mut rows: Vec<Row> = Vec::new();
         let mut position = from.to_vec();
         while rows.len() < limit {
@@ -63,6 +64,8 @@ impl Gaps {
                 Some((key, _)) => after(key),
                 None => from.to_vec(),
             };
+
+            // Jump over a known gap.
             if let Some((_, gap)) = map.containing(&position) {
                 position.clone_from(&gap.end);
             }
@@ -70,6 +73,8 @@ impl Gaps {
                 map.add(empty_from, until.to_vec(), scan);
                 break;
             }
+
+            // Read up to the next gap.
             let next_gap = map.next_start(&position);
             let stop = next_gap.map_or(until, |start| start.min(until)).to_vec();
             let page = tables.scan(&position, &stop, limit - rows.len())?;

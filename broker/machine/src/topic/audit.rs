@@ -58,7 +58,9 @@ impl Topic {
         let mut bytes = 0;
         let mut previous_at = self.oldest;
         let mut violation = None;
-        let (from, until) = (keys::retained(id, self.first), keys::retained(id, u64::MAX));
+
+        let from = keys::retained(id, self.first);
+        let until = keys::retained(id, u64::MAX);
         each_row(tables, &from, &until, |key, value| {
             let row = EventRow::decode(value)?;
             let last = keys::sequence(key).ok_or_else(|| damaged("events of a topic"))?;
@@ -69,9 +71,13 @@ impl Topic {
                 violation = Some("a row is older than the one before it");
             }
             violation = violation.or(row.violation());
-            (next, bytes, previous_at) = (last + 1, bytes + row.bytes(), row.at);
+
+            next = last + 1;
+            bytes += row.bytes();
+            previous_at = row.at;
             Ok(())
         })?;
+
         if next != self.last + 1 {
             violation = Some("its rows end too early or too late");
         }

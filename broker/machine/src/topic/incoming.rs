@@ -42,11 +42,15 @@ impl Topics {
         if leaves_gap || is_retention_off {
             return false;
         }
+
         row.relocate(payloads);
         // The source's clock may be ahead, and no row may be newer than the events published here.
         row.at = row.at.min(move_began_at);
         tables.insert(&keys::retained(id, last), row.encode());
-        payloads.iter().for_each(|it| tables.retain(*it, 1));
+        for payload in payloads {
+            tables.retain(*payload, 1);
+        }
+
         topic.first -= row.len();
         topic.bytes += row.bytes();
         topic.oldest = row.at;

@@ -245,7 +245,7 @@ impl Topics {
     }
 
     pub(crate) fn retentions(&self) -> impl Iterator<Item = (TopicId, Retention)> {
-        self.topics.iter().map(|(id, it)| (id, it.retention))
+        self.topics.iter().map(|(id, topic)| (id, topic.retention))
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = TopicId> {
@@ -347,7 +347,7 @@ impl Topics {
         for id in touched {
             let pinned = self.pinned(id);
             let topic = self.topics.get(id);
-            if topic.is_some_and(|it| it.is_over_limit(pinned)) {
+            if topic.is_some_and(|topic| topic.is_over_limit(pinned)) {
                 self.expire(tables, at, id, limit::TICK_WORK_MAX)?;
             }
             self.update_indexes(id);

@@ -56,6 +56,7 @@ impl Topics {
                 topic.search(tables, id, id_crc, before, limit)?
             }
         };
+
         Ok(KeptEvents {
             events,
             next,
@@ -90,9 +91,12 @@ impl Topics {
         let max = selection.limit.min(limit::PAGE_ITEMS_MAX);
         let from = selection.from.max(topic.first);
         let next = from.saturating_add(max.into()).min(topic.last + 1);
+
         let mut events = Vec::new();
         for numbered in topic.rows_from(tables, selection.topic, from, max as usize)? {
-            for event in row_events(&numbered).filter(|it| (from..next).contains(&it.sequence)) {
+            for event in
+                row_events(&numbered).filter(|event| (from..next).contains(&event.sequence))
+            {
                 let position = position(numbered.first, event.sequence);
                 if let Some(outputs) = numbered.row.made_by(position, selection.subscription) {
                     events.push((event, outputs));
@@ -173,7 +177,8 @@ impl Topics {
         sequence: u64,
     ) -> Result<Option<NumberedRow>, Fault> {
         let topic = self.topics.get(id);
-        let Some(topic) = topic.filter(|it| (it.first..=it.last).contains(&sequence)) else {
+        let Some(topic) = topic.filter(|topic| (topic.first..=topic.last).contains(&sequence))
+        else {
             return Ok(None);
         };
         match read_rows(tables, id, sequence, topic.last, 1)?.pop() {
@@ -190,7 +195,7 @@ impl Topics {
         sequence: u64,
     ) -> Result<u64, Fault> {
         let numbered = self.read_row(tables, id, sequence)?;
-        Ok(numbered.map_or(sequence, |it| it.first))
+        Ok(numbered.map_or(sequence, |numbered| numbered.first))
     }
 }
 
@@ -257,7 +262,8 @@ impl Topic {
         id: TopicId,
         count_before: impl Fn(&EventRow) -> u64,
     ) -> Result<u64, Fault> {
-        let (mut from, mut until) = (self.first, self.last + 1);
+        let mut from = self.first;
+        let mut until = self.last + 1;
         while from < until {
             let middle = from + (until - from) / 2;
             let rows = read_rows(tables, id, middle, self.last, 1)?;
@@ -290,6 +296,7 @@ impl Topic {
             let last = self.last.min(end + EVENTS_MAX as u64);
             let rows = read_rows(tables, id, from, last, usize::MAX)?;
             rows_read += rows.len();
+
             for numbered in rows.iter().rev() {
                 let crcs = numbered.row.id_crcs().rev();
                 let with_crcs = row_events(numbered).rev().zip(crcs);
@@ -297,6 +304,7 @@ impl Topic {
                 let matches = with_crcs.filter(|(event, crc)| *crc == id_crc && is_in_range(event));
                 events.extend(matches.map(|(event, _)| event));
             }
+
             end = from;
             if events.len() >= limit {
                 events.truncate(limit);
@@ -304,6 +312,7 @@ impl Topic {
                 break;
             }
         }
+
         Ok(EventPage {
             events,
             next: (end > self.first).then_some(end),
@@ -319,7 +328,8 @@ fn read_rows(
     last: u64,
     limit: usize,
 ) -> Result<Vec<NumberedRow>, Fault> {
-    let (from, until) = (keys::retained(id, first), keys::retained(id, last + 1));
+    let from = keys::retained(id, first);
+    let until = keys::retained(id, last + 1);
     let rows = tables.scan(&from, &until, limit)?.into_iter();
     let numbered = rows.map(|(key, value)| {
         let row = EventRow::decode(&value)?;

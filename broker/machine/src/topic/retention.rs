@@ -69,6 +69,7 @@ impl Topic {
             if rows.is_empty() {
                 return Err(damaged("events of a topic"));
             }
+
             for (key, value) in rows {
                 let row = EventRow::decode(&value)?;
                 self.oldest = row.at;
@@ -76,8 +77,11 @@ impl Topic {
                 if work + row_work > budget || !should_drop(self, &row) {
                     return Ok(work);
                 }
+
                 tables.remove(&key);
-                row.payloads().for_each(|it| tables.release(it, 1));
+                for payload in row.payloads() {
+                    tables.release(payload, 1);
+                }
                 self.first = keys::sequence(&key).ok_or_else(|| damaged("events of a topic"))? + 1;
                 assert!(
                     self.bytes >= row.bytes(),

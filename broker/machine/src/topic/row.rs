@@ -151,7 +151,8 @@ impl EventRow {
     /// Stores later decisions of one subscription, sorted by position. They replace its earlier
     /// ones.
     pub(super) fn add_decisions(&mut self, decided: Vec<(u32, Decisions)>) {
-        let author = |decisions: &Decisions| decisions.made.first().map(|it| it.subscription);
+        let author =
+            |decisions: &Decisions| decisions.made.first().map(|decision| decision.subscription);
         let subscription = decided.first().and_then(|(_, decisions)| author(decisions));
         self.later.retain(|(position, earlier)| {
             let is_replaced = || {

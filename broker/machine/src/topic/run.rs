@@ -26,8 +26,9 @@ impl Run {
         let entries = first
             .entries
             .iter()
-            .map(|(queue, it)| (*queue, advance(it)));
+            .map(|(queue, sequence)| (*queue, advance(sequence)));
         let parked = first.parked.iter().map(advance);
+
         first.revision == next.revision
             && first.made == next.made
             && first.redone_by == next.redone_by

@@ -35,10 +35,9 @@ impl CatalogEdit<'_> {
         };
 
         let project = self.project.clone();
-        let left = stored.membership.as_ref();
-        let outcome = match left.filter(|_| changes_routing(&stored, &config, expect)) {
-            None => self.put_member(name, config, cause.clone(), among)?,
-            Some(member) => {
+        let membership = stored.membership.as_ref();
+        let outcome = match membership {
+            Some(member) if changes_routing(&stored, &config, expect) => {
                 check_waking(name, member, expect)?;
                 remove_shown_canary(member, &stored, &mut config)?;
                 self.atomically(|edit| {
@@ -48,6 +47,7 @@ impl CatalogEdit<'_> {
                     edit.put_member(name, config.clone(), cause.clone(), among)
                 })?
             }
+            _ => self.put_member(name, config, cause.clone(), among)?,
         };
 
         self.track_deployment(name, &stored, cause);

@@ -87,7 +87,9 @@ impl CatalogEdit<'_> {
             self.put_member(&member.name, config, cause(change), among)?;
 
             // A request can replace the trial of a self-contained change.
-            if let Some(stored) = stored.filter(|_| write.is_some()) {
+            if write.is_some()
+                && let Some(stored) = stored
+            {
                 self.track_deployment(&member.name, &stored, &cause(change));
             }
         }

@@ -148,8 +148,10 @@ impl CatalogEdit<'_> {
         }
 
         let old = stored.as_ref().and_then(StoredMember::rules);
+
         // A topic cannot be recreated without its events, and its settings have secrets.
-        let removed = stored.filter(|_| write.config.is_none() && name.subscription.is_some());
+        let removes_subscription = write.config.is_none() && name.subscription.is_some();
+        let removed = if removes_subscription { stored } else { None };
         Ok(ChangeMember {
             name: name.clone(),
             position,

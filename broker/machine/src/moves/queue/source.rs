@@ -148,18 +148,22 @@ impl Machine<dyn Tables> {
             Some(is_urgent) => frozen.next_of_pass(&self.tables, from, is_urgent)?,
             None => from,
         };
-        let [start_key, end_key] = [first_sequence, queue_end].map(|it| keys::entry(queue, it));
+        let start_key = keys::entry(queue, first_sequence);
+        let end_key = keys::entry(queue, queue_end);
         let rows = self
             .tables
             .scan(&start_key, &end_key, limit::CARRY_ROWS_MAX)?;
+
         let mut is_last_part = rows.len() < limit::CARRY_ROWS_MAX;
-        let (mut entries, mut payloads) = (Vec::with_capacity(rows.len()), Vec::new());
+        let mut entries = Vec::with_capacity(rows.len());
+        let mut payloads = Vec::new();
         let mut scanned_until = from;
         let mut bytes = 0;
         for (key, value) in &rows {
             let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
             let entry = Entry::decode(value)?;
-            let is_in_pass = urgent_pass.is_none_or(|it| it == frozen.is_urgent(sequence, &entry));
+            let is_in_pass =
+                urgent_pass.is_none_or(|is_urgent| is_urgent == frozen.is_urgent(sequence, &entry));
             if is_in_pass {
                 bytes += entry.payload.len as usize;
                 if bytes > limit::CARRY_BYTES_MAX && !entries.is_empty() {
@@ -171,6 +175,7 @@ impl Machine<dyn Tables> {
             }
             scanned_until = sequence + 1;
         }
+
         let part = match urgent_pass {
             URGENT_ENTRIES => Part::Urgent {
                 queue,

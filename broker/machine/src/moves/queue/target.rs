@@ -23,6 +23,7 @@ impl Machine<dyn Tables> {
         if revision > self.state.revision {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
+
         let is_urgent = matches!(take_over.part, Part::Urgent { .. });
         let progress = match take_over.part {
             Part::Ask(queues) => {
@@ -81,9 +82,13 @@ impl Machine<dyn Tables> {
             awaited.is_some_and(|awaited| awaited.revision == revision)
         };
         let awaited_queues: Vec<_> = queues.iter().filter(is_awaited).collect();
-        if !awaited_queues.iter().all(|it| self.is_swept(it.queue)) {
+        if !awaited_queues
+            .iter()
+            .all(|departure| self.is_swept(departure.queue))
+        {
             return Ok(vec![Taken::Waits; queues.len()]);
         }
+
         for departure in awaited_queues {
             let id = departure.queue;
             let settings = read_settings(&self.tables, id)?;
@@ -100,7 +105,8 @@ impl Machine<dyn Tables> {
                 *self.redrives.touch(id) = redrives;
             }
         }
-        let ids = queues.iter().map(|it| it.queue);
+
+        let ids = queues.iter().map(|departure| departure.queue);
         Ok(ids.map(|id| self.move_progress(revision, id)).collect())
     }
 

@@ -1,8 +1,8 @@
 //! Applies the catalog updates that move a topic from one data group to another.
 //!
 //! Both groups keep a record of the move, a [`TopicMove`]. In the source group its phase is
-//! `Leaving` while the topic is frozen, and `Left` once its rows are deleted. In the target group it
-//! is `Arriving`, and holds the updates that must wait for the topic's rows.
+//! `Leaving` while the topic is frozen, and `Left` once its rows are deleted. In the target group
+//! it is `Arriving`, and holds the updates that must wait for the topic's rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 

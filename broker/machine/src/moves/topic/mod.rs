@@ -61,7 +61,7 @@ impl Phase {
 
     /// Whether events can be published and parked here.
     pub(crate) fn accepts_events(&self) -> bool {
-        matches!(self, Self::Arriving(it) if it.stage != TopicStage::Begin)
+        matches!(self, Self::Arriving(arrival) if arrival.stage != TopicStage::Begin)
     }
 }
 
@@ -144,8 +144,12 @@ impl TopicMoves {
     }
 
     fn insert(&mut self, id: TopicId, topic_move: TopicMove) {
-        self.topics
-            .extend(topic_move.subscriptions.iter().map(|it| (*it, id)));
+        self.topics.extend(
+            topic_move
+                .subscriptions
+                .iter()
+                .map(|subscription| (*subscription, id)),
+        );
         self.moves.insert(id, topic_move);
     }
 }

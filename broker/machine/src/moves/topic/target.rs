@@ -31,12 +31,14 @@ impl Machine<dyn Tables> {
         if part.needs > self.state.revision {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
+
         let id = part.topic;
         if let TopicStage::Ask(subscriptions) = &part.stage {
             let is_ready = self.is_topic_swept(id, subscriptions);
             let next_stage = if is_ready { part.next } else { part.stage };
             return Ok(Outcome::TopicTaken(next_stage));
         }
+
         let (moving, arrival) = match (self.topic_moves.get(id), self.topic_moves.arrival(id)) {
             (Some(moving), Some(arrival)) if moving.revision == part.revision => (moving, arrival),
             _ => return Ok(Outcome::TopicTaken(TopicStage::Done)),
@@ -46,8 +48,9 @@ impl Machine<dyn Tables> {
         if arrival.stage == part.stage && !must_wait {
             self.apply_topic_part(arrival.clone(), part, payloads)?;
         }
+
         let arrival = self.topic_moves.arrival(id);
-        let next_stage = arrival.map_or(TopicStage::Done, |it| it.stage.clone());
+        let next_stage = arrival.map_or(TopicStage::Done, |arrival| arrival.stage.clone());
         Ok(Outcome::TopicTaken(next_stage))
     }
 
@@ -56,7 +59,9 @@ impl Machine<dyn Tables> {
     fn is_topic_swept(&self, id: TopicId, subscriptions: &[SubscriptionId]) -> bool {
         let is_empty = |kind, id| self.sweeps.unswept_range(kind, id).is_none();
         is_empty(keys::RETAINED, id.0)
-            && subscriptions.iter().all(|it| is_empty(keys::PARKED, it.0))
+            && subscriptions
+                .iter()
+                .all(|subscription| is_empty(keys::PARKED, subscription.0))
     }
 
     fn apply_topic_part(
@@ -69,10 +74,12 @@ impl Machine<dyn Tables> {
         if part.stage == TopicStage::Finish {
             return self.end_topic_move(part.topic);
         }
+
         arrival.stage = part.next;
         for row in &part.rows {
             self.apply_row(part.topic, &mut arrival, row, &mut payloads)?;
         }
+
         // The first part brings the topic's own row, so some deferred changes can apply now.
         let mut changes = Vec::new();
         if part.stage == TopicStage::Begin {
@@ -81,9 +88,10 @@ impl Machine<dyn Tables> {
         }
         self.topic_moves
             .set_phase(&mut self.tables, part.topic, Phase::Arriving(arrival));
-        changes
-            .into_iter()
-            .try_for_each(|it| self.change_moving_topic(part.topic, it))
+        for change in changes {
+            self.change_moving_topic(part.topic, change)?;
+        }
+        Ok(())
     }
 
     /// Stores one row of the source group, and takes its payloads from the front of `payloads`.
@@ -97,6 +105,7 @@ impl Machine<dyn Tables> {
         let number = || keys::number(key).ok_or_else(|| damaged(ROW_NAME));
         let id = || number().map(SubscriptionId);
         let sequence = || keys::sequence(key).ok_or_else(|| damaged(ROW_NAME));
+
         match TopicRow::of(key).ok_or_else(|| damaged(ROW_NAME))? {
             TopicRow::Header => self.topics.continue_topic(topic, value)?,
             TopicRow::ParkedList => self.parked.continue_list(id()?, value)?,
@@ -124,12 +133,12 @@ impl Machine<dyn Tables> {
             }
             TopicRow::Events => {
                 let row = EventRow::decode(value)?;
-                let own_payloads = take_payloads(payloads, row.payloads().len() as u32)?;
+                let row_payloads = take_payloads(payloads, row.payloads().len() as u32)?;
                 let tables = &mut self.tables;
                 let last = sequence()?;
                 let is_retained =
                     self.topics
-                        .prepend(tables, topic, last, row, own_payloads, arrival.began_at);
+                        .prepend(tables, topic, last, row, row_payloads, arrival.began_at);
                 if !is_retained {
                     // Retention would drop all older events too.
                     arrival.stage = TopicStage::Finish;
@@ -149,7 +158,10 @@ impl Machine<dyn Tables> {
         id: SubscriptionId,
         mut cursor: Cursor,
     ) {
-        let migration = cursor.migration.iter_mut().map(|it| (&mut it.size, true));
+        let migration = cursor
+            .migration
+            .iter_mut()
+            .map(|migration| (&mut migration.size, true));
         for (size, is_migration) in migration.chain([(&mut cursor.state, false)]) {
             let source_space = std::mem::take(size).space;
             if source_space > 0 {

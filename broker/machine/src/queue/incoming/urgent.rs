@@ -102,8 +102,8 @@ impl Queue {
 
     /// Whether the first pass has ended, and the second has not.
     pub(in crate::queue) fn is_in_second_pass(&self) -> bool {
-        let gap = self.gap();
-        gap.is_some_and(|it| it.positions.urgent == Some(it.until))
+        self.gap()
+            .is_some_and(|gap| gap.positions.urgent == Some(gap.until))
     }
 
     /// Stores a chunk of the first pass, if it is the next one.

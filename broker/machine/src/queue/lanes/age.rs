@@ -23,15 +23,26 @@ impl Queue {
             }
             Ok(())
         };
+
         // The lane's row, its lock or its leases tell where its waiting entries start.
-        let row_from = self.read_open_lane(tables, oldest_lane)?.map(|it| it.from);
-        let lock_from = self.lanes.locks.get(&oldest_lane).map(|it| it.waiting_from);
+        let row_from = self
+            .read_open_lane(tables, oldest_lane)?
+            .map(|open| open.from);
+        let lock_from = self
+            .lanes
+            .locks
+            .get(&oldest_lane)
+            .map(|lock| lock.waiting_from);
         let leases = self.lanes.leased.get(&oldest_lane);
         let next_lane = self.next_lane(tables, &mut TurnsAhead::default())?;
-        if let Some(from) = row_from.or(lock_from).or(leases.map(|it| it.waiting_from)) {
+        if let Some(from) = row_from
+            .or(lock_from)
+            .or(leases.map(|leases| leases.waiting_from))
+        {
             // In a FIFO lane, the second entry waits through all retries of the first.
             scan_lane(oldest_lane, from, if self.rules.is_fifo() { 2 } else { 1 })?;
         }
+
         if let Some((lane, open)) = next_lane
             && lane != oldest_lane
         {

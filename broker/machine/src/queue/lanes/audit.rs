@@ -54,9 +54,9 @@ impl ExpectedLanes {
 
     fn matches_leases(&self, lanes: &Lanes) -> bool {
         let mut leased = lanes.leased.iter();
-        let counts = leased.clone().map(|(lane, it)| (lane, &it.count));
+        let counts = leased.clone().map(|(lane, leases)| (lane, &leases.count));
         counts.eq(&self.lease_counts)
-            && leased.all(|(lane, it)| self.is_valid_scan_start(*lane, it.waiting_from))
+            && leased.all(|(lane, leases)| self.is_valid_scan_start(*lane, leases.waiting_from))
     }
 
     fn matches_locks(&self, lanes: &Lanes) -> bool {
@@ -65,7 +65,7 @@ impl ExpectedLanes {
         let held_count: usize = self.locks.values().map(BTreeSet::len).sum();
         held_by_lane.eq(&self.locks)
             && lanes.held == held_count as u64
-            && locks.all(|(lane, it)| self.is_valid_scan_start(*lane, it.waiting_from))
+            && locks.all(|(lane, lock)| self.is_valid_scan_start(*lane, lock.waiting_from))
     }
 }
 
@@ -83,6 +83,7 @@ impl Queue {
         if !expected.matches_locks(lanes) || !leases_match {
             violations.push(format!("memory has {lanes:?}, expected {expected:?}"));
         }
+
         let key = |sequence| keys::sequenced(keys::HELD, self.id.0, sequence);
         let rows = sequences(tables, &key(self.row.head), &key(u64::MAX))?;
         if rows != expected.held {
@@ -91,6 +92,7 @@ impl Queue {
                 expected.held
             ));
         }
+
         for (lane, waiting) in &expected.waiting {
             let key = |sequence| keys::waiting(self.id, *lane, sequence);
             let rows = sequences(tables, &key(self.row.head), &key(u64::MAX))?;
@@ -98,6 +100,7 @@ impl Queue {
                 violations.push(format!("lane {lane} lists {rows:?}, expected {waiting:?}"));
             }
         }
+
         let open_lanes = self.expected_open_lanes(tables, expected)?;
         self.audit_turns(tables, &open_lanes, &mut violations)?;
         Ok(violations)
@@ -116,11 +119,16 @@ impl Queue {
             if first_held.is_some_and(|held| *held < first) {
                 continue;
             }
+
             // Two kinds of lanes may be open or closed, so their row decides. A locked lane whose
             // first entry was never received is closed, unless it was opened at format 1. And a
             // changed limit on the leases of each key may not have been applied to the lane yet.
             let is_locked = self.is_exclusive(lane) && expected.never_received.contains(&first);
-            let awaits_new_limit = self.row.timers.review.is_some_and(|it| it.from <= lane)
+            let awaits_new_limit = self
+                .row
+                .timers
+                .review
+                .is_some_and(|review| review.from <= lane)
                 && expected.lease_counts.contains_key(&lane);
             let is_open = if is_locked || awaits_new_limit {
                 self.read_open_lane(tables, lane)?.is_some()
@@ -155,10 +163,14 @@ impl Queue {
                 "the open lanes are {open_lanes:?}, but the turns are {turn_by_lane:?} in {turns:?}"
             ));
         }
-        let dormant_turns = turn_by_lane.values().filter(|it| turns.is_dormant(**it));
+
+        let dormant_turns = turn_by_lane
+            .values()
+            .filter(|turn| turns.is_dormant(**turn));
         if dormant_turns.count() as u64 != self.lanes.dormant {
             violations.push("the count of dormant lanes is wrong".to_owned());
         }
+
         for (lane, turn) in turn_by_lane {
             let row = self.read_open_lane(tables, lane)?;
             // A lane that should be closed was reported above.

@@ -18,7 +18,7 @@ const DORMANT_TURNS: u64 = 1 << 54;
 impl Queue {
     /// Returns the turn of a lane whose first entry is `first`, if the lane must be dormant.
     pub(super) fn dormant_turn(&self, first: u64) -> Option<u64> {
-        let gap = self.gap().filter(|it| it.has_two_passes())?;
+        let gap = self.gap().filter(|gap| gap.has_two_passes())?;
         (first >= gap.next).then_some(DORMANT_TURNS + first)
     }
 

@@ -34,7 +34,11 @@ impl Queue {
     /// Returns how many more entries of a lane may be leased.
     pub(super) fn lane_leases_left(&self, lane: Lane) -> usize {
         self.rules.key_leased_max.map_or(usize::MAX, |max| {
-            let leased = self.lanes.leased.get(&lane).map_or(0, |it| it.count);
+            let leased = self
+                .lanes
+                .leased
+                .get(&lane)
+                .map_or(0, |leases| leases.count);
             max.saturating_sub(leased) as usize
         })
     }

@@ -144,25 +144,34 @@ impl Correction<'_> {
             counts.change(self.event.sequence);
         }
         self.count_consumed(counts);
-        counts.unparked += u64::from(self.parked.is_some());
+        if self.parked.is_some() {
+            counts.unparked += 1;
+        }
+
         for (message, state) in self.wrong() {
             match state {
                 MessageState::Waiting(queue, _) => counts.queue(queue).recalled += 1,
                 MessageState::WaitingRemotely(queue, _) => {
-                    counts.queue(queue).recalled += u64::from(self.mode.is_dry());
+                    let queue_counts = counts.queue(queue);
+                    if self.mode.is_dry() {
+                        queue_counts.recalled += 1;
+                    }
                 }
                 // An earlier visit or redo has counted this message.
                 MessageState::Leased | MessageState::Gone
                     if !message.detail.status.is_uncounted() => {}
                 MessageState::Leased | MessageState::Gone => {
                     // Format 1 cannot record that a message was counted, so the last visit counts.
-                    let is_counted = self.keeps_record || !needs_revisit;
-                    counts.queue(message.queue).consumed += u64::from(is_counted);
+                    let queue_counts = counts.queue(message.queue);
+                    if self.keeps_record || !needs_revisit {
+                        queue_counts.consumed += 1;
+                    }
                 }
                 // The service counts this message. Its queue still gets its place in the counts.
                 MessageState::Remote => _ = counts.queue(message.queue),
             }
         }
+
         for delivery in self.missing() {
             counts.queue(delivery.queue).sent += 1;
         }
@@ -175,6 +184,7 @@ impl Correction<'_> {
             sequence: *sequence,
             ..self.planned[*index]
         });
+
         let mut decision = self.event.decisions[0].clone();
         let mut messages: Vec<Message>;
         if self.keeps_record {
@@ -185,9 +195,13 @@ impl Correction<'_> {
             describe_at_format_1(&mut decision, &messages);
             messages.truncate(limit::DECISIONS_KEPT_MAX);
         }
+
         Decisions {
             made: vec![decision],
-            entries: messages.iter().map(|it| (it.queue, it.sequence)).collect(),
+            entries: messages
+                .iter()
+                .map(|message| (message.queue, message.sequence))
+                .collect(),
             parked: Vec::new(),
             redone_by: Some(plugin),
             times: self.outputs.times.clone(),
@@ -213,10 +227,12 @@ impl Correction<'_> {
                 Some(message.with_status(Status::Superseded))
             }
         });
+
         // Further copies of a message are neither right nor wrong, and stay as they are.
         let is_copy = |index: &usize| !right.contains(index) && !wrong.contains(index);
         let copies = (0..self.record.len()).filter(is_copy);
         let copies = copies.map(|index| self.record[index]);
+
         let mut messages: Vec<_> = right_messages
             .chain(sent)
             .chain(wrong_messages)
@@ -224,7 +240,9 @@ impl Correction<'_> {
             .collect();
         if messages.len() > limit::DECISIONS_KEPT_MAX {
             // A message that is being retracted must stay in the record until that is done.
-            messages.sort_by_key(|it| (!it.is_current(), !it.detail.status.is_uncounted()));
+            messages.sort_by_key(|message| {
+                (!message.is_current(), !message.detail.status.is_uncounted())
+            });
             messages.truncate(limit::DECISIONS_KEPT_MAX);
         }
         messages
