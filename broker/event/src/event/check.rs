@@ -71,7 +71,9 @@ impl Event {
                 None => {}
             }
         }
-        let (time, schema) = (self.time.as_deref(), self.schema.as_deref());
+
+        let time = self.time.as_deref();
+        let schema = self.schema.as_deref();
         let content_type = self.content_type.as_deref();
         check_with("time", time, is_rfc_3339, TIME, problems);
         check_with(
@@ -120,10 +122,11 @@ impl Event {
             let detail = format!("must be an integer from 0 to {}", limit::PRIORITY_MAX);
             problems.push(Problem::new(pointer(PRIORITY), "out_of_range", detail));
         }
-        let most = limit::DEDUPLICATION_ID_BYTES_MAX;
+
+        let bytes_max = limit::DEDUPLICATION_ID_BYTES_MAX;
         let id = self.deduplication_id();
-        if id.is_some_and(|id| !(1..=most).contains(&id.len())) {
-            let detail = format!("must be 1 to {most} bytes long");
+        if id.is_some_and(|id| !(1..=bytes_max).contains(&id.len())) {
+            let detail = format!("must be 1 to {bytes_max} bytes long");
             problems.push(invalid(DEDUPLICATION_ID, &detail));
         }
     }
@@ -131,9 +134,9 @@ impl Event {
     /// Key filters bound their work by the length of the key.
     fn check_routing_key(&self, problems: &mut Vec<Problem>) {
         let key = self.extension("routingkey").map(Attribute::text);
-        let most = limit::FILTER_TERM_BYTES_MAX;
-        if key.is_some_and(|key| key.len() > most) {
-            let detail = format!("must be at most {most} bytes");
+        let bytes_max = limit::FILTER_TERM_BYTES_MAX;
+        if key.is_some_and(|key| key.len() > bytes_max) {
+            let detail = format!("must be at most {bytes_max} bytes");
             problems.push(Problem::new("/routingkey", "attribute_too_large", detail));
         }
     }
@@ -158,18 +161,19 @@ fn check_with(
 }
 
 fn check_text(name: &str, text: &str, problems: &mut Vec<Problem>) {
-    let most = match name {
+    let bytes_max = match name {
         // These extensions hold parts of a message, and may be as large as the whole message.
         message::ATTRIBUTES | message::TEXTS => limit::STORED_EVENT_BYTES_MAX,
         _ => limit::ATTRIBUTE_BYTES_MAX,
     };
-    if text.len() > most {
+    if text.len() > bytes_max {
         let detail = format!(
-            "must be at most {most} bytes, got {}: large values belong in the data",
+            "must be at most {bytes_max} bytes, got {}: large values belong in the data",
             text.len()
         );
         problems.push(Problem::new(pointer(name), "attribute_too_large", detail));
     }
+
     if !is_plain(text) {
         let detail = "must not contain control characters or Unicode noncharacters";
         problems.push(invalid(name, detail));
@@ -275,9 +279,10 @@ fn is_offset(text: &[u8]) -> bool {
 }
 
 fn two_digits(bytes: &[u8], at: usize) -> Option<i8> {
-    let (tens, ones) = (bytes.get(at)?, bytes.get(at + 1)?);
-    let digits = tens.is_ascii_digit() && ones.is_ascii_digit();
-    digits.then(|| (tens - b'0') as i8 * 10 + (ones - b'0') as i8)
+    let tens = bytes.get(at)?;
+    let ones = bytes.get(at + 1)?;
+    let are_digits = tens.is_ascii_digit() && ones.is_ascii_digit();
+    are_digits.then(|| (tens - b'0') as i8 * 10 + (ones - b'0') as i8)
 }
 
 /// The JSON Pointer of an attribute. A hostile name may be as long as a request; the pointer is

@@ -43,11 +43,11 @@ pub fn is_utf8_text(text: &str) -> bool {
 /// The `charset` parameter in lower case; empty when there is none.
 fn charset(text: &str) -> String {
     let mut parameters = text.split(';').skip(1);
-    let found = parameters.find_map(|parameter| {
+    let charset = parameters.find_map(|parameter| {
         let (name, value) = parameter.split_once('=')?;
         name.trim().eq_ignore_ascii_case("charset").then_some(value)
     });
-    let value = found.unwrap_or_default().trim().trim_matches('"');
+    let value = charset.unwrap_or_default().trim().trim_matches('"');
     value.to_ascii_lowercase()
 }
 
@@ -58,7 +58,7 @@ fn essence(text: &str) -> &str {
 
 /// Splits at an ASCII character. For texts this short, `split_once` takes longer to start.
 fn split(text: &str, separator: u8) -> Option<(&str, &str)> {
-    let at = text.bytes().position(|it| it == separator)?;
+    let at = text.bytes().position(|byte| byte == separator)?;
     Some((&text[..at], &text[at + 1..]))
 }
 

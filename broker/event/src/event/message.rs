@@ -107,10 +107,12 @@ pub fn data(text: String) -> (Data, &'static str) {
     let is_json = is_bracketed
         && serde_json::from_str::<&RawValue>(&text).is_ok()
         && !depth::is_deeper(text.as_bytes(), limit::DATA_LEVELS_MAX);
+
     let bytes = Bytes::from(text);
-    match is_json {
-        true => (Data::Json(bytes), "application/json"),
-        false => (Data::Text(bytes), "text/plain"),
+    if is_json {
+        (Data::Json(bytes), "application/json")
+    } else {
+        (Data::Text(bytes), "text/plain")
     }
 }
 
@@ -140,13 +142,19 @@ impl Event {
         let Some(text) = self.extension(ATTRIBUTES).map(Attribute::text) else {
             return 0;
         };
-        let Ok(all) = serde_json::from_str::<Vec<(String, Kept)>>(&text) else {
+        let Ok(attributes) = serde_json::from_str::<Vec<(String, Kept)>>(&text) else {
             return 0;
         };
-        let sizes = all.iter().map(|(name, it)| {
-            let encoded = [&it.binary_value, &it.string_base64].into_iter().flatten();
-            let raw: usize = encoded.map(|it| it.len() / 4 * 3).sum();
-            name.len() + it.data_type.len() + it.string_value.as_ref().map_or(0, String::len) + raw
+
+        let sizes = attributes.iter().map(|(name, attribute)| {
+            let base64_values = [&attribute.binary_value, &attribute.string_base64];
+            let decoded_bytes: usize = base64_values
+                .into_iter()
+                .flatten()
+                .map(|base64| base64.len() / 4 * 3)
+                .sum();
+            let string_bytes = attribute.string_value.as_ref().map_or(0, String::len);
+            name.len() + attribute.data_type.len() + string_bytes + decoded_bytes
         });
         text.len().saturating_sub(sizes.sum())
     }
@@ -181,11 +189,14 @@ impl Event {
     /// that tell what it is: `ce_type`, `ce_source` and so on.
     #[must_use]
     pub fn message_attributes(&self) -> Vec<MessageAttribute> {
-        let own = self.extensions.iter().filter(|(name, _)| !is_own(name));
-        let mut attributes: Vec<_> = own.map(of_extension).collect();
-        let rest = self.extension(ATTRIBUTES).map(Attribute::text);
-        let rest = rest.and_then(|it| serde_json::from_str::<Vec<(String, Kept)>>(&it).ok());
-        attributes.extend(rest.into_iter().flatten().map(of_kept));
+        let extensions = self.extensions.iter().filter(|(name, _)| !is_own(name));
+        let mut attributes: Vec<_> = extensions.map(of_extension).collect();
+
+        let packed_json = self.extension(ATTRIBUTES).map(Attribute::text);
+        let packed =
+            packed_json.and_then(|json| serde_json::from_str::<Vec<(String, Kept)>>(&json).ok());
+        attributes.extend(packed.into_iter().flatten().map(of_kept));
+
         if matches!(self.data, Data::Binary(_)) && self.packed_text().is_none() {
             attributes.push(text("dataencoding", "base64"));
         }
@@ -200,10 +211,10 @@ impl Event {
     #[must_use]
     pub fn delivered_attributes(&self) -> Vec<MessageAttribute> {
         let mut attributes = self.message_attributes();
-        if !attributes
+        let has_trace = attributes
             .iter()
-            .any(|it| TRACE.contains(&it.name.as_str()))
-        {
+            .any(|attribute| TRACE.contains(&attribute.name.as_str()));
+        if !has_trace {
             let extensions = self.extensions.iter();
             let trace = extensions.filter(|(name, _)| TRACE.contains(&name.as_str()));
             attributes.extend(trace.map(of_extension));

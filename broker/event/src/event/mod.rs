@@ -170,7 +170,7 @@ impl Event {
     #[must_use]
     pub fn priority(&self) -> Option<u64> {
         let priority = self.extension(PRIORITY)?.text().parse().ok();
-        priority.filter(|it| *it <= crate::limit::PRIORITY_MAX)
+        priority.filter(|priority| *priority <= crate::limit::PRIORITY_MAX)
     }
 
     /// The data as a JSON value, when it is JSON nested up to [`limit::DATA_LEVELS_MAX`]: either
@@ -250,13 +250,15 @@ impl Event {
 /// JSON writes as they are.
 fn put(text: &mut Vec<u8>, name: &str, value: &str) {
     put_name(text, name);
+
     // Without an early exit the check is vectorized, unlike serde_json's.
-    let needs_escapes = value.bytes().fold(false, |any, it| {
-        any | (it < b' ') | (it == b'"') | (it == b'\\')
+    let needs_escapes = value.bytes().fold(false, |any, byte| {
+        any | (byte < b' ') | (byte == b'"') | (byte == b'\\')
     });
     if needs_escapes {
         return serde_json::to_writer(text, value).expect("a vector takes every write");
     }
+
     text.push(b'"');
     text.extend_from_slice(value.as_bytes());
     text.push(b'"');

@@ -239,7 +239,9 @@ impl<'a> Draft<'a> {
     /// Whether `pointer` has a problem already. So a value of the wrong type is not also reported
     /// as missing.
     fn is_reported(&self, pointer: &str) -> bool {
-        self.problems.iter().any(|known| known.pointer == pointer)
+        self.problems
+            .iter()
+            .any(|problem| problem.pointer == pointer)
     }
 
     fn check_specversion(&mut self) {
@@ -345,18 +347,19 @@ impl<'de> Visitor<'de> for DraftVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Draft<'de>, A::Error> {
         let mut draft = Draft::default();
         while let Some(MemberName(name)) = map.next_key()? {
-            let first = draft.is_first(&name);
+            let is_first = draft.is_first(&name);
             if name == "data" {
                 draft.data = Some(map.next_value()?);
                 continue;
             }
             if self.is_quick && name == "data_base64" {
                 let encoded: Option<Base64<'_>> = map.next_value()?;
-                draft.data_base64 = encoded.map(|it| it.0);
+                draft.data_base64 = encoded.map(|base64| base64.0);
                 continue;
             }
+
             let value = map.next_value()?;
-            if first {
+            if is_first {
                 draft.set(name, value);
             }
         }

@@ -126,8 +126,8 @@ impl<'e> View<'e> {
             Scope::Message => {
                 let mut attributes = self.event.message_attributes().into_iter();
                 attributes
-                    .find(|own| own.name == name)
-                    .map(|own| json!(own.value))
+                    .find(|attribute| attribute.name == name)
+                    .map(|attribute| json!(attribute.value))
             }
             Scope::Data => self.in_data(path),
         }
@@ -156,11 +156,11 @@ impl<'e> View<'e> {
         let data = self.event.json_data()?;
         // A dot in a name goes one level down. An array is shown whole, since any item may match.
         let mut names = path.iter().flat_map(|name| name.split('.'));
-        let found = names.try_fold(&data, |value, name| match value {
+        let at_path = names.try_fold(&data, |value, name| match value {
             Value::Array(_) => Some(value),
             _ => value.get(name),
         });
-        found.cloned()
+        at_path.cloned()
     }
 }
 

@@ -270,10 +270,11 @@ fn parse_text_operation(
 ) -> Result<Matcher, Problem> {
     let is_known = ["prefix", "suffix", "equals-ignore-case", "wildcard"].contains(&operator);
     if !is_known {
-        let known = OPERATORS.join(", ");
-        let detail = format!("unknown operator; expected one of {known}");
+        let operators = OPERATORS.join(", ");
+        let detail = format!("unknown operator; expected one of {operators}");
         return Err(invalid(pointer, detail));
     }
+
     match (operator, operand) {
         ("wildcard", Value::String(pattern)) => Wildcard::parse(pattern)
             .map(Matcher::Wildcard)
@@ -377,9 +378,10 @@ fn exact(value: &Value, pointer: &str) -> Result<Matcher, Problem> {
 fn parse_numeric(operand: &Value, pointer: &str) -> Result<Matcher, Problem> {
     const GRAMMAR: &str = "must be [\"=\", number], one of <, <=, > and >= with its number, \
                            or a range as in [\">\", 0, \"<=\", 5]";
+
     let items = operand.as_array().map(Vec::as_slice).unwrap_or_default();
     let comparisons = match items {
-        [operator, number] => parse_comparison(operator, number).map(|one| vec![one]),
+        [operator, number] => parse_comparison(operator, number).map(|comparison| vec![comparison]),
         [from, low, to, high] => parse_comparison(from, low)
             .zip(parse_comparison(to, high))
             .filter(|(low, high)| is_range(low.0, high.0))
@@ -387,6 +389,7 @@ fn parse_numeric(operand: &Value, pointer: &str) -> Result<Matcher, Problem> {
         _ => None,
     };
     let comparisons = comparisons.ok_or_else(|| invalid(pointer, GRAMMAR))?;
+
     if let [(_, low), (_, high)] = &comparisons[..]
         && low >= high
     {
@@ -432,7 +435,7 @@ fn read_network(text: &str) -> Option<(IpAddr, u32)> {
     if !bits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let most = if address.is_ipv4() { 32 } else { 128 };
-    let bits = bits.parse().ok().filter(|bits| *bits <= most)?;
+    let bits_max = if address.is_ipv4() { 32 } else { 128 };
+    let bits = bits.parse().ok().filter(|bits| *bits <= bits_max)?;
     Some((address, bits))
 }

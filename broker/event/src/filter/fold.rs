@@ -48,14 +48,16 @@ pub(super) fn equals(text: &str, folded: &str) -> bool {
 /// Whether `text` begins with `folded`.
 pub(super) fn begins(text: &str, folded: &str) -> bool {
     let mut characters = fold(text);
-    folded.chars().all(|own| characters.next() == Some(own))
+    folded
+        .chars()
+        .all(|expected| characters.next() == Some(expected))
 }
 
 /// Whether `text` ends with `folded`.
 pub(super) fn ends(text: &str, folded: &str) -> bool {
     let mut characters = fold(text);
     let mut folded = folded.chars().rev();
-    folded.all(|own| characters.next_back() == Some(own))
+    folded.all(|expected| characters.next_back() == Some(expected))
 }
 
 #[cfg(test)]

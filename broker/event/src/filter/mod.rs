@@ -89,7 +89,7 @@ impl FilterConfig {
     pub fn following(new: Option<&Self>, before: Option<&Self>) -> Option<Self> {
         let new = new?;
         let inherited = Self {
-            absence: new.absence.or(before.and_then(|it| it.absence)),
+            absence: new.absence.or(before.and_then(|before| before.absence)),
             ..new.clone()
         };
         Some(if before == Some(&inherited) {
@@ -102,11 +102,15 @@ impl FilterConfig {
     /// Whether an event without message attributes matches under [`Absence::Lenient`] only.
     #[must_use]
     pub fn depends_on_absence(&self) -> bool {
-        let holds = |it: Filter| {
-            it.policy(Scope::Message)
-                .is_some_and(Policy::takes_no_values)
+        if self.scope != Some(Scope::Message) {
+            return false;
+        }
+        let Ok(filter) = Filter::compile(self) else {
+            return false;
         };
-        self.scope == Some(Scope::Message) && Filter::compile(self).is_ok_and(holds)
+        filter
+            .policy(Scope::Message)
+            .is_some_and(Policy::takes_no_values)
     }
 
     /// What is wrong with the filter; pointers are into the subscription (`/filter/...`).
@@ -264,12 +268,13 @@ fn check_terms(
     check: fn(&str) -> Result<(), String>,
     problems: &mut Vec<Problem>,
 ) {
-    let most = limit::FILTER_TERMS_MAX;
-    if !(1..=most).contains(&terms.len()) {
-        let detail = format!("must have 1 to {most} items, got {}", terms.len());
+    let count_max = limit::FILTER_TERMS_MAX;
+    if !(1..=count_max).contains(&terms.len()) {
+        let detail = format!("must have 1 to {count_max} items, got {}", terms.len());
         problems.push(Problem::new(pointer, "out_of_range", detail));
         return;
     }
+
     for (index, term) in terms.iter().enumerate() {
         if let Err(detail) = check_length(term).and_then(|()| check(term)) {
             report(
@@ -281,11 +286,14 @@ fn check_terms(
 }
 
 fn check_length(term: &str) -> Result<(), String> {
-    let most = limit::FILTER_TERM_BYTES_MAX;
-    if (1..=most).contains(&term.len()) {
+    let bytes_max = limit::FILTER_TERM_BYTES_MAX;
+    if (1..=bytes_max).contains(&term.len()) {
         return Ok(());
     }
-    Err(format!("must be 1 to {most} bytes, got {}", term.len()))
+    Err(format!(
+        "must be 1 to {bytes_max} bytes, got {}",
+        term.len()
+    ))
 }
 
 fn invalid(pointer: impl Into<String>, detail: impl Into<String>) -> Problem {

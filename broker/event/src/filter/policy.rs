@@ -58,7 +58,7 @@ pub(super) enum Purpose {
 /// The first property below `policy` whose path is too long. `bytes` is the length of the path of
 /// `policy`, with the dot after it.
 pub(super) fn long_path(policy: &Value, pointer: &str, bytes: usize) -> Option<Problem> {
-    let most = limit::FILTER_PATH_BYTES_MAX;
+    let bytes_max = limit::FILTER_PATH_BYTES_MAX;
     policy.as_object()?.iter().find_map(|(name, value)| {
         let pointer = problem::child(pointer, name);
         if name == "$or" {
@@ -71,9 +71,11 @@ pub(super) fn long_path(policy: &Value, pointer: &str, bytes: usize) -> Option<P
                 )
             });
         }
+
         let bytes = bytes + name.len();
-        if bytes > most {
-            let detail = format!("a property path must have at most {most} bytes, got {bytes}");
+        if bytes > bytes_max {
+            let detail =
+                format!("a property path must have at most {bytes_max} bytes, got {bytes}");
             return Some(Problem::new(pointer, "out_of_range", detail));
         }
         long_path(value, &pointer, bytes + 1)
@@ -124,11 +126,12 @@ impl Policy {
         if scope == Scope::Data && values.unread().is_some() {
             return Ok(false);
         }
+
         let is_strict = scope == Scope::Message && absence == Absence::Strict;
         let has_any = std::cell::LazyCell::new(|| values.has_message_attributes());
         self.0.holds(&mut |test| {
-            let found = values.at(scope, &test.place).iter();
-            let holds = test.holds_for(found.map(|(_, leaf)| leaf), budget)?;
+            let at_path = values.at(scope, &test.place).iter();
+            let holds = test.holds_for(at_path.map(|(_, leaf)| leaf), budget)?;
             Ok(holds && (!is_strict || !test.takes_absence() || *has_any))
         })
     }
@@ -345,10 +348,10 @@ impl<'a> Compiler<'a> {
     }
 
     fn check_conditions(&mut self) {
-        let most = limit::FILTER_CONDITIONS_MAX;
-        if self.conditions > most {
+        let count_max = limit::FILTER_CONDITIONS_MAX;
+        if self.conditions > count_max {
             let detail = format!(
-                "must have at most {most} conditions, got {}",
+                "must have at most {count_max} conditions, got {}",
                 self.conditions
             );
             report(

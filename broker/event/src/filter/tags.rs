@@ -32,7 +32,9 @@ impl Tags {
     }
 
     fn has(&self, tag: &str) -> bool {
-        self.0.binary_search_by(|own| (**own).cmp(tag)).is_ok()
+        self.0
+            .binary_search_by(|candidate| (**candidate).cmp(tag))
+            .is_ok()
     }
 }
 

@@ -27,11 +27,12 @@ impl Wildcard {
         if middle.iter().any(|part| part.is_empty()) {
             return Err("must not have consecutive wildcards; use one".into());
         }
+
         let wildcards = middle.len() + usize::from(last.is_some());
         if wildcards > limit::FILTER_WILDCARDS_MAX {
-            let most = limit::FILTER_WILDCARDS_MAX;
+            let count_max = limit::FILTER_WILDCARDS_MAX;
             return Err(format!(
-                "must have at most {most} wildcards, got {wildcards}"
+                "must have at most {count_max} wildcards, got {wildcards}"
             ));
         }
         Ok(Self {

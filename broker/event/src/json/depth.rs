@@ -33,7 +33,8 @@ fn opening(text: &[u8]) -> usize {
 }
 
 fn levels(text: &[u8]) -> usize {
-    let (mut depth, mut deepest) = (0_usize, 0);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
     let mut bytes = text.iter();
     while let Some(byte) = bytes.next() {
         match byte {
@@ -60,12 +61,16 @@ impl Census {
     /// Counts. The result for text that is not JSON is unspecified.
     #[must_use]
     pub fn of(text: &[u8]) -> Self {
-        let (mut values, mut objects) = (1, 0);
+        let mut values = 1;
+        let mut objects = 0;
         let mut bytes = text.iter();
         while let Some(byte) = bytes.next() {
             match byte {
                 b'[' | b',' => values += 1,
-                b'{' => (values, objects) = (values + 1, objects + 1),
+                b'{' => {
+                    values += 1;
+                    objects += 1;
+                }
                 b'"' => skip_string(&mut bytes),
                 _ => {}
             }

@@ -28,9 +28,9 @@ impl JsonDocument {
     /// The problem of a document at `pointer` that is nested too deeply to be stored.
     #[must_use]
     pub fn depth_problem(&self, pointer: &str) -> Option<Problem> {
-        let most = limit::DOCUMENT_LEVELS_MAX;
-        depth::is_deeper(self.0.to_string().as_bytes(), most).then(|| {
-            let detail = format!("must be nested at most {most} levels deep");
+        let levels_max = limit::DOCUMENT_LEVELS_MAX;
+        depth::is_deeper(self.0.to_string().as_bytes(), levels_max).then(|| {
+            let detail = format!("must be nested at most {levels_max} levels deep");
             Problem::new(pointer, "invalid_value", detail)
         })
     }
@@ -50,9 +50,9 @@ pub fn value(text: &[u8]) -> serde_json::Result<Value> {
 /// # Errors
 /// The text has more than [`limit::PARAMETER_VALUES_MAX`] values.
 pub fn check_values(text: &[u8]) -> serde_json::Result<()> {
-    let most = limit::PARAMETER_VALUES_MAX;
-    if text.len() > most && depth::Census::of(text).values > most {
-        return Err(Error::custom(format!("more than {most} JSON values")));
+    let values_max = limit::PARAMETER_VALUES_MAX;
+    if text.len() > values_max && depth::Census::of(text).values > values_max {
+        return Err(Error::custom(format!("more than {values_max} JSON values")));
     }
     Ok(())
 }

@@ -112,9 +112,10 @@ fn decimal(number: &str) -> (String, i64) {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let whole = whole.trim_start_matches('-');
-    let all = [whole, fraction].concat();
-    let significant = all.trim_start_matches('0');
-    let zeros = (all.len() - significant.len()) as i64;
+
+    let digits = [whole, fraction].concat();
+    let significant = digits.trim_start_matches('0');
+    let zeros = (digits.len() - significant.len()) as i64;
     let power = exponent.parse().unwrap_or(i64::MAX / 2) + whole.len() as i64 - zeros;
     (significant.trim_end_matches('0').to_owned(), power)
 }

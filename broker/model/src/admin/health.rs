@@ -53,7 +53,10 @@ pub fn assess(nodes: &BTreeMap<u64, NodeFacts>, groups: &BTreeMap<GroupId, Group
     for node in BTreeSet::from_iter(members.chain(nodes.keys())) {
         let assessed = health.nodes.entry(*node).or_default();
         assessed.symptoms = facts.of_node(*node);
-        if let Some(vitals) = nodes.get(node).and_then(|known| known.vitals.as_ref()) {
+        if let Some(vitals) = nodes
+            .get(node)
+            .and_then(|reported| reported.vitals.as_ref())
+        {
             assessed.has_reported = true;
             assessed.unreached = vitals.unreached.keys().copied().collect();
             assessed.shortfall = vitals.shortfall;

@@ -32,9 +32,10 @@ impl Recovery {
     /// The state in effect at `format`: the default before [`Feature::Recovery`].
     #[must_use]
     pub fn at(self, format: FormatVersion) -> Self {
-        match format.has(Feature::Recovery) {
-            true => self,
-            false => Self::default(),
+        if format.has(Feature::Recovery) {
+            self
+        } else {
+            Self::default()
         }
     }
 

@@ -317,6 +317,7 @@ impl<'a> AccessRequest<'a> {
             Resource::Cluster => (Kind::Cluster, ""),
             Resource::Audit => (Kind::Audit, ""),
         };
+
         let name = match action {
             Action::List => format!("{name}*").into(),
             _ => name.into(),
@@ -325,13 +326,12 @@ impl<'a> AccessRequest<'a> {
     }
 
     fn of(action: Action, kind: Kind, name: Cow<'a, str>) -> Self {
-        let (owner, reader) = (Account::DEFAULT, Account::DEFAULT);
         Self {
             action,
             kind,
             name,
-            owner,
-            reader,
+            owner: Account::DEFAULT,
+            reader: Account::DEFAULT,
             from: None,
             is_tls: true,
             for_topic: None,
@@ -341,10 +341,12 @@ impl<'a> AccessRequest<'a> {
     /// Resolves the name in `account`: a name without an account prefix belongs to `account`.
     #[must_use]
     pub fn within(self, account: Account) -> Self {
-        let account = match self.kind.is_of_broker() {
-            true => Account::DEFAULT,
-            false => account,
+        let account = if self.kind.is_of_broker() {
+            Account::DEFAULT
+        } else {
+            account
         };
+
         let (owner, name) = match self.name {
             Cow::Borrowed(name) => {
                 let (owner, name) = Account::split(name);
@@ -355,6 +357,7 @@ impl<'a> AccessRequest<'a> {
                 (owner, short) => (owner, short.to_owned().into()),
             },
         };
+
         let owner = owner.unwrap_or(account);
         Self {
             name,
@@ -419,23 +422,26 @@ impl AccessRequest<'_> {
     #[must_use]
     pub fn thing_text(&self) -> String {
         let kind = self.kind.word();
-        match self.kind.has_names() {
-            true if self.owner != self.reader && !self.kind.is_of_broker() => {
-                format!("{kind}/{}:{}", self.owner, self.name)
-            }
-            true => format!("{kind}/{}", self.name),
-            false => kind.to_owned(),
+        if !self.kind.has_names() {
+            return kind.to_owned();
+        }
+
+        let is_in_other_account = self.owner != self.reader && !self.kind.is_of_broker();
+        if is_in_other_account {
+            format!("{kind}/{}:{}", self.owner, self.name)
+        } else {
+            format!("{kind}/{}", self.name)
         }
     }
 }
 
 impl fmt::Display for AccessRequest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut thing = self.thing_text();
+        let mut resource = self.thing_text();
         if self.kind == Kind::Collaborator {
             // The catalog has a dot where the API has a colon.
-            thing = thing.replacen('.', ":", 1);
+            resource = resource.replacen('.', ":", 1);
         }
-        write!(f, "{} on {thing}", self.action_text())
+        write!(f, "{} on {resource}", self.action_text())
     }
 }

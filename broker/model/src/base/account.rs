@@ -48,9 +48,10 @@ impl Account {
     pub fn full(self, name: &str) -> Cow<'_, str> {
         let (account, short) = Self::split(name);
         let account = account.unwrap_or(self);
-        match account.is_default() {
-            true => short.into(),
-            false => format!("{account}:{short}").into(),
+        if account.is_default() {
+            short.into()
+        } else {
+            format!("{account}:{short}").into()
         }
     }
 
@@ -59,9 +60,10 @@ impl Account {
     pub fn short(self, full: &str) -> Cow<'_, str> {
         let (account, short) = Self::split(full);
         let account = account.unwrap_or_default();
-        match account == self {
-            true => short.into(),
-            false => format!("{account}:{short}").into(),
+        if account == self {
+            short.into()
+        } else {
+            format!("{account}:{short}").into()
         }
     }
 }
@@ -81,9 +83,10 @@ impl FromStr for Account {
     type Err = NoAccount;
 
     fn from_str(text: &str) -> Result<Self, NoAccount> {
-        let is_number = text.len() == DIGITS && text.bytes().all(|it| it.is_ascii_digit());
-        let number = text.parse().ok().filter(|_| is_number);
-        number.map(Self).ok_or(NoAccount)
+        if text.len() != DIGITS || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Err(NoAccount);
+        }
+        text.parse().map(Self).map_err(|_| NoAccount)
     }
 }
 

@@ -20,7 +20,7 @@ impl Advice {
     /// Replaces each `{}` in `template` by the next of `commands`, in backticks.
     #[must_use]
     pub fn new(template: &str, commands: impl IntoIterator<Item = CliCommand>) -> Self {
-        let commands = Vec::from_iter(commands.into_iter().map(|it| it.to_string()));
+        let commands = Vec::from_iter(commands.into_iter().map(|command| command.to_string()));
         let text = commands.iter().fold(template.to_owned(), |text, command| {
             text.replacen("{}", &format!("`{command}`"), 1)
         });
@@ -86,7 +86,7 @@ impl CliCommand {
     /// Adds the operands, behind `--` if one of them could be taken for an option.
     #[must_use]
     pub fn operands(mut self, operands: &[&str]) -> Self {
-        if operands.iter().any(|it| it.starts_with('-')) {
+        if operands.iter().any(|operand| operand.starts_with('-')) {
             return self.separated_operands(operands);
         }
         push_quoted(&mut self.line, operands);
@@ -110,7 +110,8 @@ impl fmt::Display for CliCommand {
 
 /// Appends each word after a space, in quotes if a POSIX shell needs them.
 fn push_quoted(line: &mut String, words: &[&str]) {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.,:/@+".contains(it);
+    let is_plain =
+        |character: char| character.is_ascii_alphanumeric() || "_-.,:/@+".contains(character);
     for word in words {
         if word.chars().all(is_plain) {
             line.extend([" ", word]);

@@ -37,7 +37,8 @@ impl Wake for Relay {
 ///
 /// The result must be spawned as it is, because it keeps the waker of its first poll.
 pub fn repolling<F: Future>(task: F) -> impl Future<Output = F::Output> {
-    let (mut task, mut relay) = (Box::pin(task), None);
+    let mut task = Box::pin(task);
+    let mut relay = None;
     poll_fn(move |context| {
         let (relay, waker) = relay.get_or_insert_with(|| {
             let relay = Arc::new(Relay {
@@ -46,6 +47,7 @@ pub fn repolling<F: Future>(task: F) -> impl Future<Output = F::Output> {
             });
             (Arc::clone(&relay), Waker::from(relay))
         });
+
         let mut context = Context::from_waker(waker);
         relay.state.swap(POLLING, AcqRel);
         let polled = task.as_mut().poll(&mut context);

@@ -32,20 +32,38 @@ impl Labels {
 
     /// Validates the labels.
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
-        let problem = |detail: String| Problem::new("/labels", "out_of_range", detail);
-        let (most, count) = (limit::LABELS_MAX, self.0.len());
-        let too_many =
-            (count > most).then(|| format!("must have at most {most} labels, got {count}"));
-        let (key_max, bytes_max) = (limit::LABEL_KEY_BYTES_MAX, limit::LABELS_BYTES_MAX);
-        let mut keys = self.0.keys();
-        let wrong = keys.find(|key| key.is_empty() || key.len() > key_max);
-        let wrong = wrong.map(|_| format!("a label key must be 1 to {key_max} bytes long"));
-        let bytes = self.0.iter().map(|(key, text)| key.len() + text.len());
-        let bytes = bytes.sum::<usize>();
-        let too_long = (bytes > bytes_max)
-            .then(|| format!("labels must be at most {bytes_max} bytes in total, got {bytes}"));
-        let all = [too_many, wrong, too_long].into_iter().flatten();
-        all.map(problem)
+        let mut details = Vec::new();
+
+        let count = self.0.len();
+        let count_max = limit::LABELS_MAX;
+        if count > count_max {
+            details.push(format!("must have at most {count_max} labels, got {count}"));
+        }
+
+        let key_max = limit::LABEL_KEY_BYTES_MAX;
+        if self
+            .0
+            .keys()
+            .any(|key| key.is_empty() || key.len() > key_max)
+        {
+            details.push(format!("a label key must be 1 to {key_max} bytes long"));
+        }
+
+        let bytes: usize = self
+            .0
+            .iter()
+            .map(|(key, text)| key.len() + text.len())
+            .sum();
+        let bytes_max = limit::LABELS_BYTES_MAX;
+        if bytes > bytes_max {
+            details.push(format!(
+                "labels must be at most {bytes_max} bytes in total, got {bytes}"
+            ));
+        }
+
+        details
+            .into_iter()
+            .map(|detail| Problem::new("/labels", "out_of_range", detail))
     }
 }
 

@@ -74,9 +74,10 @@ impl Name {
     }
 
     fn called(&self, text: &str) -> Self {
-        match text == &*self.0 {
-            true => self.clone(),
-            false => Self(text.into()),
+        if text == &*self.0 {
+            self.clone()
+        } else {
+            Self(text.into())
         }
     }
 }

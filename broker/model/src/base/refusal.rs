@@ -244,10 +244,11 @@ impl Declined {
     /// `pointer` together. The last errors are dropped first, then the pointer.
     #[must_use]
     pub fn shortened(mut self) -> Self {
-        let most = limit::DECLINED_BYTES_MAX;
-        self.detail.truncate(self.detail.floor_char_boundary(most));
-        while self.bytes() > most && self.errors.pop().is_some() {}
-        if self.bytes() > most {
+        let bytes_max = limit::DECLINED_BYTES_MAX;
+        self.detail
+            .truncate(self.detail.floor_char_boundary(bytes_max));
+        while self.bytes() > bytes_max && self.errors.pop().is_some() {}
+        if self.bytes() > bytes_max {
             self.pointer = None;
         }
         self
@@ -255,9 +256,12 @@ impl Declined {
 
     /// The bytes of `errors` and `pointer`.
     fn bytes(&self) -> usize {
-        let error = |it: &Problem| it.pointer.len() + it.code.len() + it.detail.len();
-        let errors = self.errors.iter().map(error).sum::<usize>();
-        errors + self.pointer.as_ref().map_or(0, String::len)
+        let error_bytes: usize = self
+            .errors
+            .iter()
+            .map(|error| error.pointer.len() + error.code.len() + error.detail.len())
+            .sum();
+        error_bytes + self.pointer.as_ref().map_or(0, String::len)
     }
 }
 

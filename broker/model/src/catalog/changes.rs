@@ -98,9 +98,10 @@ impl RoutingChange {
     /// The terms of the trial, while it runs.
     #[must_use]
     pub fn running_trial(&self) -> Option<&TrialTerms> {
-        self.trial
-            .as_ref()
-            .filter(|_| self.state == ChangeState::Running)
+        if self.state != ChangeState::Running {
+            return None;
+        }
+        self.trial.as_ref()
     }
 
     /// The names of the members, as their account writes them.
@@ -195,8 +196,8 @@ impl Changes {
 
     /// The changes of an account, newest first.
     pub fn of(&self, account: Account) -> impl Iterator<Item = &Arc<RoutingChange>> {
-        let own = self.all.range((account, 0)..=(account, u64::MAX));
-        own.rev().map(|(_, change)| change)
+        let in_account = self.all.range((account, 0)..=(account, u64::MAX));
+        in_account.rev().map(|(_, change)| change)
     }
 
     /// The changes of all accounts.

@@ -81,6 +81,6 @@ impl Catalog {
     pub fn link_using(&self, resource: DestinationRef<'_>) -> Option<&Arc<Link>> {
         self.links
             .values()
-            .find(|it| it.settings.config.uses().any(|it| it == resource))
+            .find(|link| link.settings.config.uses().any(|used| used == resource))
     }
 }

@@ -164,7 +164,7 @@ fn add_uses<'c>(
         for (lookup, version) in &stage.lookups {
             let is_known = uses[first..]
                 .iter()
-                .any(|known| known.lookup == lookup && known.version == version);
+                .any(|listed| listed.lookup == lookup && listed.version == version);
             if !is_known {
                 uses.push(LookupUse {
                     lookup,

@@ -116,7 +116,8 @@ impl Topic {
     /// The old group, while the topic's rows are being copied from there.
     #[must_use]
     pub fn arriving_from(&self) -> Option<GroupId> {
-        self.moving.filter(|it| it.leaves).map(|it| it.from)
+        let moving = self.moving?;
+        moving.leaves.then_some(moving.from)
     }
 
     /// The deployments of its admission plugin, oldest first. Format 1 records none, so a plugin
@@ -202,7 +203,7 @@ impl Subscription {
     #[must_use]
     pub fn absence(&self, format: FormatVersion) -> Absence {
         let filter = self.settings.config.filter.as_ref();
-        match filter.and_then(|it| it.absence) {
+        match filter.and_then(|filter| filter.absence) {
             Some(absence) => absence,
             None if format.has(Feature::StrictAbsence) => Absence::Strict,
             None => Absence::Lenient,
@@ -416,11 +417,12 @@ impl Catalog {
             .flat_map(|route| route.subscriptions.values());
         let former = self.former.values();
         let former = former.filter(|former| former.topic == topic && revision < former.until);
+
         // The close of a change keeps the version, so several can match. The oldest comes last.
-        let all = present.map(|subscription| &**subscription);
-        let all = all.chain(former.rev().map(|former| &former.subscription));
-        let known = all.filter(|subscription| subscription.settings.version <= revision);
-        known
+        present
+            .map(|subscription| &**subscription)
+            .chain(former.rev().map(|former| &former.subscription))
+            .filter(|subscription| subscription.settings.version <= revision)
             .map(|subscription| (&subscription.name, subscription))
             .collect()
     }
@@ -431,8 +433,8 @@ impl Catalog {
     pub fn silence_of(&self, alarm: &Name, object: &str, at: Timestamp) -> Option<&Arc<Silence>> {
         let (account, alarm) = account::Account::split(alarm.as_str());
         let silences = self.silences.values();
-        let mut own = silences.filter(|silence| silence.name.account() == account);
-        own.find(|it| it.settings.config.covers(alarm, object, at))
+        let mut in_account = silences.filter(|silence| silence.name.account() == account);
+        in_account.find(|silence| silence.settings.config.covers(alarm, object, at))
     }
 
     /// The policies of a user, with those of the user's teams.
@@ -460,12 +462,8 @@ impl Catalog {
     #[must_use]
     pub fn queue(&self, id: QueueId) -> Option<&Arc<Queue>> {
         let whole = self.whole_queue(id)?;
-        whole
-            .partitioning
-            .others
-            .iter()
-            .find(|it| it.id == id)
-            .or(Some(whole))
+        let mut others = whole.partitioning.others.iter();
+        others.find(|partition| partition.id == id).or(Some(whole))
     }
 
     /// The queue that has this id, or that has a partition with this id.
@@ -498,8 +496,8 @@ impl Catalog {
         if self.accounts.is_empty() || account.is_default() {
             return None;
         }
-        let found = self.accounts.get(account.to_string().as_str())?;
-        Some(&found.settings.config)
+        let stored = self.accounts.get(account.to_string().as_str())?;
+        Some(&stored.settings.config)
     }
 
     /// Whether a subscription or another queue refers to a queue.

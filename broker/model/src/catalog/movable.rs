@@ -103,9 +103,14 @@ impl Catalog {
     pub fn moving(&self) -> impl Iterator<Item = (Movable, Moving)> {
         let topics = self.placement.topic_moves().values();
         let queues = self.placement.queue_moves().filter_map(|id| self.queue(id));
-        let queues = queues.map(|it| Movable::partition(it.name.clone(), it.partitioning.index));
-        let all = topics.cloned().map(Movable::Topic).chain(queues);
-        all.filter_map(|it| Some((it.clone(), it.place(self).ok()?.1?)))
+        let queues =
+            queues.map(|queue| Movable::partition(queue.name.clone(), queue.partitioning.index));
+
+        let resources = topics.cloned().map(Movable::Topic).chain(queues);
+        resources.filter_map(|resource| {
+            let (_, moving) = resource.place(self).ok()?;
+            Some((resource, moving?))
+        })
     }
 }
 

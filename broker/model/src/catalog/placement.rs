@@ -42,14 +42,15 @@ impl Placement {
     /// Replaces the record of a topic. A moving topic counts in both of its groups.
     pub fn replace_topic(&mut self, before: Option<&Topic>, after: Option<&Topic>) {
         if let Some(topic) = before {
-            self.remove_topic(topic.moving.map_or(topic.group, |it| it.from));
+            self.remove_topic(topic.moving.map_or(topic.group, |moving| moving.from));
             if let Some(moving) = topic.moving {
                 self.remove_topic(moving.to);
                 self.topic_moves.remove(&moving.revision);
             }
         }
+
         if let Some(topic) = after {
-            self.add_topic(topic.moving.map_or(topic.group, |it| it.from));
+            self.add_topic(topic.moving.map_or(topic.group, |moving| moving.from));
             if let Some(moving) = topic.moving {
                 self.add_topic(moving.to);
                 self.topic_moves.insert(moving.revision, topic.name.clone());
@@ -97,8 +98,8 @@ impl Placement {
 
     /// The queues whose move began at this revision.
     pub fn moving(&self, since: Revision) -> impl Iterator<Item = QueueId> {
-        let own = (since, QueueId(0))..=(since, QueueId(u32::MAX));
-        self.moves.range(own).map(|((_, id), _)| *id)
+        let range = (since, QueueId(0))..=(since, QueueId(u32::MAX));
+        self.moves.range(range).map(|((_, id), _)| *id)
     }
 
     /// The moving queues and partitions.

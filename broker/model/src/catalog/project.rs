@@ -26,28 +26,36 @@ impl FromStr for ProjectRecord {
     /// Reads `shop; labels=9f86d081; paused=2c26b46b`.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut parts = text.split(';').map(str::trim);
-        let name = Name::new(parts.next().unwrap_or_default()).map_err(|it| it.to_string())?;
-        let most = limit::PROJECT_WORD_BYTES_MAX;
-        let is_word = |word: &str| {
-            let is_allowed = |it: u8| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'.');
-            (1..=most).contains(&word.len()) && word.bytes().all(is_allowed)
-        };
+        let name =
+            Name::new(parts.next().unwrap_or_default()).map_err(|error| error.to_string())?;
+
         let mut digests = BTreeMap::new();
         for part in parts {
             let pair = part.split_once('=');
-            let Some((field, digest)) = pair.filter(|it| is_word(it.0) && is_word(it.1)) else {
+            let Some((field, digest)) =
+                pair.filter(|(field, digest)| is_word(field) && is_word(digest))
+            else {
+                let bytes_max = limit::PROJECT_WORD_BYTES_MAX;
                 return Err(format!(
-                    "expected FIELD=DIGEST, each of 1 to {most} lowercase letters, digits, '_' or '.'"
+                    "expected FIELD=DIGEST, each of 1 to {bytes_max} lowercase letters, digits, \
+                     '_' or '.'"
                 ));
             };
+
             digests.insert(field.to_owned(), digest.to_owned());
             if digests.len() > limit::PROJECT_DIGESTS_MAX {
-                let most = limit::PROJECT_DIGESTS_MAX;
-                return Err(format!("a resource has at most {most} digests"));
+                let count_max = limit::PROJECT_DIGESTS_MAX;
+                return Err(format!("a resource has at most {count_max} digests"));
             }
         }
         Ok(Self { name, digests })
     }
+}
+
+/// Whether a text is valid as a field or a digest.
+fn is_word(word: &str) -> bool {
+    let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'.');
+    (1..=limit::PROJECT_WORD_BYTES_MAX).contains(&word.len()) && word.bytes().all(is_allowed)
 }
 
 #[cfg(test)]

@@ -41,9 +41,10 @@ impl StoredMember {
 
 /// Returns the rules that replace the stored ones on the selected side.
 fn replacing_rules(member: &Membership, other_side_of: Option<u64>) -> Option<&Rules> {
-    member
-        .other_rules()
-        .filter(|_| other_side_of == Some(member.change))
+    if other_side_of != Some(member.change) {
+        return None;
+    }
+    member.other_rules()
 }
 
 impl Subscription {
@@ -114,8 +115,9 @@ impl Topic {
     /// The topic as it accepts events on one side. Only a trial has two such sides.
     #[must_use]
     pub fn on_side(self: &Arc<Self>, other_side_of: Option<u64>) -> Arc<Self> {
-        let Some(member) = self.membership.as_ref().filter(|_| self.is_on_trial()) else {
-            return Arc::clone(self);
+        let member = match &self.membership {
+            Some(member) if self.is_on_trial() => member,
+            _ => return Arc::clone(self),
         };
 
         let mut side = Self::clone(self);
@@ -160,13 +162,13 @@ impl Catalog {
     /// These topics, and all that lead to them on any side. Needs the whole catalog.
     pub fn upstream<'c>(&'c self, topics: impl Iterator<Item = &'c Name>) -> BTreeSet<&'c Name> {
         let mut pending = Vec::from_iter(topics);
-        let mut found = BTreeSet::new();
+        let mut reached = BTreeSet::new();
         while let Some(topic) = pending.pop() {
-            if found.insert(topic) {
+            if reached.insert(topic) {
                 pending.extend(self.uses.leading_to(topic));
             }
         }
-        found
+        reached
     }
 
     /// The topics whose subscriptions get the output of these resources, on any side.
@@ -187,10 +189,10 @@ impl Catalog {
             }
         }
 
-        let mut found = BTreeSet::new();
+        let mut reached = BTreeSet::new();
         while let Some(destination) = pending.pop() {
             if let DestinationRef::Topic(topic) = destination
-                && found.insert(topic)
+                && reached.insert(topic)
                 && let Some(route) = self.topics.get(topic)
             {
                 for subscription in route.subscriptions.values() {
@@ -198,7 +200,7 @@ impl Catalog {
                 }
             }
         }
-        found
+        reached
     }
 
     /// The queues to which a topic leads on one side. Needs the whole catalog.
@@ -209,9 +211,13 @@ impl Catalog {
         let mut queues = BTreeSet::new();
 
         while let Some(topic) = pending.pop() {
-            let Some(route) = self.topics.get(&topic).filter(|_| visited.insert(topic)) else {
+            let Some(route) = self.topics.get(&topic) else {
                 continue;
             };
+            if !visited.insert(topic) {
+                continue;
+            }
+
             let stored = route.subscriptions.values();
             for subscription in stored.filter_map(|stored| stored.on_side(other_side_of)) {
                 for (_, destination) in subscription.settings.config.to.iter() {

@@ -31,9 +31,9 @@ impl Sizes {
     pub fn change(&mut self, name: &Name, change: impl Fn(&mut Size)) {
         let account = name.account().unwrap_or_default();
         change(&mut self.all);
-        let own = self.own.entry(account).or_default();
-        change(own);
-        if *own == Size::default() {
+        let account_size = self.own.entry(account).or_default();
+        change(account_size);
+        if *account_size == Size::default() {
             self.own.remove(&account);
         }
     }

@@ -47,9 +47,9 @@ impl Ties {
 
     /// The names that refer to `to`, in order.
     fn of(&self, to: &Name) -> impl Iterator<Item = &Name> {
-        let ties = self.0.range((to.clone(), Name::before_all())..);
-        let own = ties.take_while(move |((it, _), _)| it == to);
-        own.map(|((_, from), _)| from)
+        let from_here = self.0.range((to.clone(), Name::before_all())..);
+        let references = from_here.take_while(move |((target, _), _)| target == to);
+        references.map(|((_, from), _)| from)
     }
 }
 

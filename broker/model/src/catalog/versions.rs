@@ -35,7 +35,7 @@ impl Catalog {
         Cow::Owned(self.topic_with_versions(topic).versions)
     }
 
-    /// A copy of a subscription that has stored no versions, with versions derived from its history.
+    /// A copy of a subscription that has stored no versions, with those that its history implies.
     #[must_use]
     pub fn with_versions(&self, subscription: &Subscription) -> Subscription {
         let config = &subscription.settings.config;

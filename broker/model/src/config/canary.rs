@@ -94,7 +94,10 @@ impl Canary {
     /// The content of the version. It shares what it does not name with the one `in_force`.
     #[must_use]
     pub fn routing(&self, in_force: &Routing) -> Routing {
-        let filter = self.filter.as_ref().map_or(&in_force.filter, |it| &it.0);
+        let filter = self
+            .filter
+            .as_ref()
+            .map_or(&in_force.filter, |filter| &filter.0);
         Routing {
             filter: filter.clone(),
             stages: self.stages().into(),
@@ -167,6 +170,7 @@ impl Canary {
         let mut problems = problem::below("/canary/guard", self.guard.problems());
         problems.extend(self.fields().problem(true));
         problems.extend(self.to.as_ref().and_then(|to| to.problem("/canary")));
+
         if self.share_percent > 100 {
             let detail = format!("must be 0 to 100, got {}", self.share_percent);
             problems.push(Problem::new(
@@ -180,9 +184,11 @@ impl Canary {
             let pointer = "/canary/share_percent";
             problems.push(Problem::new(pointer, "conflicting_settings", detail));
         }
-        let filter = self.filter.as_ref().and_then(|it| it.0.as_ref());
-        let of_filter = filter.map(FilterConfig::problems).unwrap_or_default();
-        problems.extend(problem::below("/canary", of_filter));
+
+        let filter = self.filter.as_ref().and_then(|filter| filter.0.as_ref());
+        let filter_problems = filter.map(FilterConfig::problems).unwrap_or_default();
+        problems.extend(problem::below("/canary", filter_problems));
+
         problems.extend(steps_problem("/canary/steps", &self.steps));
         if !self.steps.is_empty() && (self.share_percent == 0 || self.guard.seconds.is_none()) {
             let detail = "steps require a share above 0, and a guard with `seconds`";
@@ -199,13 +205,13 @@ impl Canary {
 /// Validates the steps of a trial.
 #[must_use]
 pub fn steps_problem(pointer: &str, steps: &[u8]) -> Option<Problem> {
-    let most = limit::TRIAL_STEPS_MAX;
-    let is_valid = steps.len() <= most
+    let count_max = limit::TRIAL_STEPS_MAX;
+    let is_valid = steps.len() <= count_max
         && steps.is_sorted_by(|one, next| one < next)
         && steps.iter().all(|share| (1..=100).contains(share));
     (!is_valid).then(|| {
         let detail =
-            format!("must be up to {most} rising shares from 1 to 100, such as 10, 50, 100");
+            format!("must be up to {count_max} rising shares from 1 to 100, such as 10, 50, 100");
         Problem::new(pointer, "out_of_range", detail)
     })
 }

@@ -148,7 +148,7 @@ impl LinkConfig {
             filter: self.filter.clone(),
             unmatched: false,
             plugin: None,
-            plugins: Some(self.plugins.clone()).filter(|it| !it.is_empty()),
+            plugins: (!self.plugins.is_empty()).then(|| self.plugins.clone()),
             canary: None,
             fuel_per_second: None,
             to: Destinations::Queue(parts.buffer.clone()),
@@ -196,25 +196,19 @@ impl LinkConfig {
     /// Whether both configurations connect the same resources.
     #[must_use]
     pub fn has_ends_of(&self, other: &Self) -> bool {
-        let ends = |it: &Self| {
-            (
-                it.direction,
-                it.local.clone(),
-                it.remote.kind,
-                it.remote.topic.clone(),
-                it.remote.queue.clone(),
-            )
-        };
-        ends(self) == ends(other)
+        self.direction == other.direction
+            && self.local == other.local
+            && self.remote.kind == other.remote.kind
+            && self.remote.topic == other.remote.topic
+            && self.remote.queue == other.remote.queue
     }
 
     /// The problems of the configuration, apart from those of its subscription.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let (is_inbound, is_queue) = (
-            self.direction == Direction::Inbound,
-            matches!(self.local, Destination::Queue(_)),
-        );
+        let is_inbound = self.direction == Direction::Inbound;
+        let is_queue = matches!(self.local, Destination::Queue(_));
+
         let outbound_only =
             "only outbound links have this setting: pull into a topic, and use a subscription";
         let inbound_only = "only inbound links have this setting";
@@ -261,9 +255,10 @@ impl LinkConfig {
                 "must differ from the link's local queue",
             ),
         ];
+
         conflicts
             .into_iter()
-            .filter(|it| it.0)
+            .filter(|(is_conflict, ..)| *is_conflict)
             .map(|(_, pointer, detail)| Problem::new(pointer, "conflicting_settings", detail))
             .chain(self.range_problems())
             .chain(self.remote.problems(is_inbound))

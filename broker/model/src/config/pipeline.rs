@@ -80,10 +80,10 @@ impl PluginBinding {
             return Some(problem);
         }
 
-        let most = limit::PLUGIN_CONFIG_BYTES_MAX;
+        let bytes_max = limit::PLUGIN_CONFIG_BYTES_MAX;
         let pointer = format!("{pointer}/config");
-        if self.config.0.to_string().len() > most {
-            let detail = format!("must be at most {most} bytes");
+        if self.config.0.to_string().len() > bytes_max {
+            let detail = format!("must be at most {bytes_max} bytes");
             return Some(Problem::new(pointer, "out_of_range", detail));
         }
         self.config.depth_problem(&pointer)
@@ -250,14 +250,17 @@ impl<'f, T> Fields<'f, T> {
     /// although one `is_required`.
     #[must_use]
     pub fn problem(&self, is_required: bool) -> Option<Problem> {
-        let (parent, most) = (self.parent, limit::PIPELINE_STAGES_MAX);
+        let stages_max = limit::PIPELINE_STAGES_MAX;
         let (field, code, detail) = match (self.plugin, self.plugins) {
             (Some(_), Some(_)) => {
                 let detail = "specify either one plugin or the list `plugins`, not both";
                 ("plugins", "conflicting_settings", detail.to_owned())
             }
-            (None, Some(stages)) if stages.len() > most => {
-                let detail = format!("a pipeline has at most {most} stages, got {}", stages.len());
+            (None, Some(stages)) if stages.len() > stages_max => {
+                let detail = format!(
+                    "a pipeline has at most {stages_max} stages, got {}",
+                    stages.len()
+                );
                 ("plugins", "out_of_range", detail)
             }
             (None, None) if is_required => {
@@ -266,7 +269,9 @@ impl<'f, T> Fields<'f, T> {
             }
             _ => return None,
         };
-        Some(Problem::new(format!("{parent}/{field}"), code, detail))
+
+        let pointer = format!("{}/{field}", self.parent);
+        Some(Problem::new(pointer, code, detail))
     }
 }
 

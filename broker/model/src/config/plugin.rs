@@ -60,7 +60,9 @@ impl Description {
     /// Whether the plugin imports the interface `timers`.
     #[must_use]
     pub fn has_timers(&self) -> bool {
-        self.imports.iter().any(|it| it.starts_with(timer::IMPORT))
+        self.imports
+            .iter()
+            .any(|import| import.starts_with(timer::IMPORT))
     }
 }
 

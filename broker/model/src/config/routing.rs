@@ -30,7 +30,7 @@ impl Routing {
     #[must_use]
     pub fn bytes(&self) -> usize {
         let configs = self.stages.iter().map(|stage| stage.settings_text().len());
-        let filter = serde_json::to_vec(&self.filter).map_or(0, |it| it.len());
+        let filter = serde_json::to_vec(&self.filter).map_or(0, |json| json.len());
         let destinations = self.to.iter().flat_map(Destinations::iter).count();
         configs.sum::<usize>() + filter + destinations * 2 * limit::NAME_BYTES_MAX
     }
@@ -81,9 +81,9 @@ impl Destinations {
     /// Validates the field `to` of the object at the JSON Pointer `parent`.
     #[must_use]
     pub fn problem(&self, parent: &str) -> Option<Problem> {
-        let most = limit::DESTINATIONS_MAX;
-        (!(1..=most).contains(&self.iter().count())).then(|| {
-            let detail = format!("must name 1 to {most} destinations");
+        let count_max = limit::DESTINATIONS_MAX;
+        (!(1..=count_max).contains(&self.iter().count())).then(|| {
+            let detail = format!("must name 1 to {count_max} destinations");
             Problem::new(format!("{parent}/to/destinations"), "out_of_range", detail)
         })
     }

@@ -94,14 +94,17 @@ impl ScheduleConfig {
                 problems.push(Problem::new("/cron", "missing_field", detail));
             }
         }
-        let own = ["id", "time", "deduplicationid", "deliverat", "expirytime"].into_iter();
-        problems.extend(
-            own.filter(|name| self.event.0.get(name).is_some())
-                .map(|name| {
-                    let detail = "must be omitted: the broker sets it for each event";
-                    Problem::new(format!("/event/{name}"), "conflicting_settings", detail)
-                }),
-        );
+
+        for name in ["id", "time", "deduplicationid", "deliverat", "expirytime"] {
+            if self.event.0.get(name).is_some() {
+                let detail = "must be omitted: the broker sets it for each event";
+                problems.push(Problem::new(
+                    format!("/event/{name}"),
+                    "conflicting_settings",
+                    detail,
+                ));
+            }
+        }
         problems
     }
 }

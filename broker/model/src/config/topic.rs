@@ -163,22 +163,32 @@ impl TopicConfig {
                 1..=u64::from(limit::EVENTS_PER_SECOND_MAX),
             ),
         ];
-        let checks = checks.map(|(at, value, range)| (at, value, *range.start(), *range.end()));
-        let admission = self.located_plugins();
-        let admission = admission.filter_map(|(pointer, plugin)| plugin.problem(&pointer));
-        let schema = self.schema.iter();
-        let schema = schema.filter_map(|it| it.depth_problem("/schema"));
-        let found = out_of_range(checks).chain(schema).chain(admission);
-        let version = self.admission.iter().filter_map(Admission::problem);
-        let found = found.chain(version).chain(self.canary_problems());
-        let found = found.chain(self.webhook.iter().flat_map(|it| it.problems()));
-        found.chain(self.labels.problems()).collect()
+        let checks =
+            checks.map(|(pointer, value, range)| (pointer, value, *range.start(), *range.end()));
+        let mut problems: Vec<_> = out_of_range(checks).collect();
+
+        if let Some(schema) = &self.schema {
+            problems.extend(schema.depth_problem("/schema"));
+        }
+
+        for (pointer, plugin) in self.located_plugins() {
+            problems.extend(plugin.problem(&pointer));
+        }
+        problems.extend(self.admission.iter().filter_map(Admission::problem));
+        problems.extend(self.canary_problems());
+
+        if let Some(webhook) = &self.webhook {
+            problems.extend(webhook.problems());
+        }
+        problems.extend(self.labels.problems());
+        problems
     }
 
     fn canary_problems(&self) -> Vec<Problem> {
         let Some(canary) = &self.admission_canary else {
             return Vec::new();
         };
+
         let mut problems = Vec::new();
         if canary.migrates {
             let detail = "an admission plugin has no state to migrate";
@@ -197,11 +207,14 @@ impl TopicConfig {
                 detail,
             ));
         }
+
         problems.extend(canary.problems());
         if self.all_plugins().next().is_none() {
             let detail = "neither the topic nor its canary has an admission plugin";
             problems.push(Problem::new("/canary", "invalid_value", detail));
         }
+
+        // A topic has its canary in another field than a subscription.
         for problem in &mut problems {
             problem.pointer = problem.pointer.replacen("/canary", CANARY, 1);
         }
@@ -244,12 +257,15 @@ impl TopicConfig {
     /// The stages of the current admission and of the one on trial, with their JSON Pointers.
     #[must_use]
     pub fn admission_versions(&self) -> [Vec<(String, &PluginBinding)>; 2] {
-        let own = self.admission.iter().flat_map(Admission::located);
+        let in_force = self.admission.iter().flat_map(Admission::located);
         let canary = self.admission_canary.iter().map(|canary| Fields {
             parent: CANARY,
             ..canary.fields()
         });
-        [own.collect(), canary.flat_map(Fields::located).collect()]
+        [
+            in_force.collect(),
+            canary.flat_map(Fields::located).collect(),
+        ]
     }
 
     /// The retention limits.

@@ -103,11 +103,16 @@ impl IncomingWebhook {
                 vec![Problem::new("/webhook/hmac", "missing_field", detail)]
             }
             (false, Some(_)) => {
-                let (code, detail) = ("conflicting_settings", "only the scheme `hmac` has this");
-                vec![Problem::new("/webhook/hmac", code, detail)]
+                let detail = "only the scheme `hmac` has this";
+                vec![Problem::new(
+                    "/webhook/hmac",
+                    "conflicting_settings",
+                    detail,
+                )]
             }
             (false, None) => Vec::new(),
         };
+
         let Some(secrets) = &self.secrets else {
             return problems;
         };
@@ -115,18 +120,19 @@ impl IncomingWebhook {
             let detail = "give one secret, or two during rotation";
             problems.push(Problem::new(SECRETS, "out_of_range", detail));
         }
-        let is_wrong = |secret: &WebhookSecret| match secret {
+
+        let is_invalid = |secret: &WebhookSecret| match secret {
             WebhookSecret::Plain(text) => self.key(text).is_none(),
             WebhookSecret::Sealed { .. } => false,
         };
-        if let Some(at) = secrets.iter().position(is_wrong) {
+        if let Some(index) = secrets.iter().position(is_invalid) {
             let detail = match self.scheme {
                 WebhookScheme::Standard => {
                     "must be `whsec_` and at least 16 bytes in base64".into()
                 }
                 _ => format!("must have 1 to {WEBHOOK_TEXT_BYTES_MAX} bytes, on one line"),
             };
-            let pointer = format!("{SECRETS}/{at}");
+            let pointer = format!("{SECRETS}/{index}");
             problems.push(Problem::new(pointer, "invalid_value", detail));
         }
         problems
@@ -149,8 +155,9 @@ impl IncomingWebhook {
         if self.scheme != WebhookScheme::Standard {
             return Some(secret.into());
         }
+
         let key = STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret));
-        key.ok().filter(|it| it.len() >= 16)
+        key.ok().filter(|key| key.len() >= 16)
     }
 
     /// Encrypts the secrets of a valid configuration.
@@ -181,14 +188,18 @@ impl IncomingWebhook {
     pub fn usable_secrets(&self, keys: &[[u8; 32]]) -> usize {
         let is_usable = |secret: &&WebhookSecret| match secret {
             WebhookSecret::Plain(_) => true,
-            WebhookSecret::Sealed { key, .. } => keys.iter().any(|it| key_id(it) == *key),
+            WebhookSecret::Sealed { key, .. } => {
+                keys.iter().any(|sealing_key| key_id(sealing_key) == *key)
+            }
         };
         self.secrets.iter().flatten().filter(is_usable).count()
     }
 
     /// Takes omitted secrets from `before`, if that has the same scheme.
     pub fn inherit_secrets(&mut self, before: Option<&Self>) {
-        if let Some(before) = before.filter(|it| self.secrets.is_none() && it.scheme == self.scheme)
+        if self.secrets.is_none()
+            && let Some(before) = before
+            && before.scheme == self.scheme
         {
             self.secrets.clone_from(&before.secrets);
         }

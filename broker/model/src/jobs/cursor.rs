@@ -114,7 +114,10 @@ impl Cursor {
     /// processed, in the replay in progress or after it.
     #[must_use]
     pub fn is_skipped_by(&self, from: u64, to: Option<u64>) -> bool {
-        let cuts_replay = self.replay.zip(to).is_some_and(|(it, to)| to < it.to);
+        let cuts_replay = self
+            .replay
+            .zip(to)
+            .is_some_and(|(replay, to)| to < replay.to);
         from > self.next || cuts_replay
     }
 

@@ -398,7 +398,10 @@ impl Peeked {
     /// When it can be received, unless it is ready.
     #[must_use]
     pub fn hidden_until(&self) -> Option<Timestamp> {
-        self.visible_at.filter(|_| self.state != EntryState::Ready)
+        if self.state == EntryState::Ready {
+            return None;
+        }
+        self.visible_at
     }
 }
 

@@ -100,7 +100,7 @@ mod detailed {
         edited: &Option<Edited>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let encoded = match edited.as_ref().map(|it| (it, &it.details)) {
+        let encoded = match edited.as_ref().map(|edited| (edited, &edited.details)) {
             None => Encoded::None,
             Some((edited, None)) => Encoded::Some(edited),
             Some((edited, Some(details))) => Encoded::Detailed(edited, details),
@@ -280,24 +280,30 @@ impl Decisions {
 
     /// Each decision with its own deliveries and its place in the parked list, in order.
     pub fn each(&self) -> impl Iterator<Item = (&Decision, &[(QueueId, u64)], Option<u64>)> {
-        let (mut entries, mut parked) = (&self.entries[..], self.parked.iter());
-        self.made.iter().map(move |made| {
+        let mut remaining_entries = &self.entries[..];
+        let mut parked_sequences = self.parked.iter().copied();
+        self.made.iter().map(move |decision| {
             // If an event has many deliveries, only the first ones are kept.
-            let count = entries.len().min(made.deliveries as usize);
-            let (own, rest) = entries.split_at(count);
-            entries = rest;
-            let is_parked = made.outcome == Verdict::Parked;
-            let parked = is_parked.then(|| parked.next().copied()).flatten();
-            (made, own, parked)
+            let count = remaining_entries.len().min(decision.deliveries as usize);
+            let (entries, rest) = remaining_entries.split_at(count);
+            remaining_entries = rest;
+
+            let parked = if decision.outcome == Verdict::Parked {
+                parked_sequences.next()
+            } else {
+                None
+            };
+            (decision, entries, parked)
         })
     }
 
     /// The outputs of one subscription, if it matched the event.
     #[must_use]
     pub fn made_by(&self, subscription: SubscriptionId) -> Option<EventOutputs> {
-        let mut each = self.each();
-        let found = each.find(|(made, ..)| made.subscription == subscription);
-        found.map(|(decision, entries, parked)| EventOutputs {
+        let (decision, entries, parked) = self
+            .each()
+            .find(|(decision, ..)| decision.subscription == subscription)?;
+        Some(EventOutputs {
             decision: decision.clone(),
             entries: entries.to_vec(),
             parked,
@@ -312,8 +318,8 @@ impl Decisions {
         let leads_away = self.entries.iter().any(|(_, sequence)| *sequence == 0);
         if leads_away && self.times.last() != Some(&at) {
             self.times.push(at);
-            let most = self.times.len().min(TIMES_MAX);
-            self.times.drain(..self.times.len() - most);
+            let excess = self.times.len().saturating_sub(TIMES_MAX);
+            self.times.drain(..excess);
         }
     }
 

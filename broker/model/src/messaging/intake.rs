@@ -22,11 +22,12 @@ impl Intake {
     /// A repair of an event of this size. Earlier formats treat it as a new event.
     #[must_use]
     pub fn repair_at(format: FormatVersion, bytes: u32) -> Self {
-        match format.has(Feature::SafeRepairs) {
-            true => Self::Repair {
+        if format.has(Feature::SafeRepairs) {
+            Self::Repair {
                 bytes: bytes.into(),
-            },
-            false => Self::New,
+            }
+        } else {
+            Self::New
         }
     }
 

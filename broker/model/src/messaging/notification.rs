@@ -82,7 +82,7 @@ impl<'a> ConfirmToken<'a> {
         let (id, rest) = token.split_at_checked(Self::ID_DIGITS)?;
         let (until, stamp) = rest.split_at_checked(Self::TIME_DIGITS)?;
         let until = Timestamp(u64::from_str_radix(until, 16).ok()?);
-        let is_hex = token.bytes().all(|it| it.is_ascii_hexdigit());
+        let is_hex = token.bytes().all(|byte| byte.is_ascii_hexdigit());
         (is_hex && !stamp.is_empty()).then_some(Self { id, until, stamp })
     }
 
@@ -139,19 +139,20 @@ struct Typed {
 impl Notification {
     /// Validates the settings. Pointers are relative to the subscription's configuration.
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
-        let most = limit::PUSH_URL_BYTES_MAX;
+        let bytes_max = limit::PUSH_URL_BYTES_MAX;
         let texts = [
             ("topic_arn", Some(&self.topic_arn), 1),
             ("protocol", Some(&self.protocol), 0),
             ("signing_cert_url", self.signing_cert_url.as_ref(), 0),
             ("unsubscribe_url", self.unsubscribe_url.as_ref(), 0),
         ];
-        let wrong = texts.into_iter().filter(move |(_, text, least)| {
-            let length = text.map_or(*least, String::len);
-            !(*least..=most).contains(&length)
+
+        let out_of_range = texts.into_iter().filter(move |(_, text, bytes_min)| {
+            let length = text.map_or(*bytes_min, String::len);
+            !(*bytes_min..=bytes_max).contains(&length)
         });
-        wrong.map(move |(field, _, least)| {
-            let detail = format!("must be {least} to {most} bytes long");
+        out_of_range.map(move |(field, _, bytes_min)| {
+            let detail = format!("must be {bytes_min} to {bytes_max} bytes long");
             Problem::new(format!("/notification/{field}"), "out_of_range", detail)
         })
     }
@@ -215,7 +216,8 @@ impl Notification {
             (attribute.name, typed)
         });
         let sequence = event.extension(SEQUENCE).map(Attribute::text);
-        let told = Envelope {
+
+        let envelope = Envelope {
             r#type: "Notification",
             message_id: &event.id,
             sequence_number: sequence.as_deref(),
@@ -230,8 +232,8 @@ impl Notification {
             unsubscribe_url: self.unsubscribe_url.as_deref(),
             message_attributes: attributes.collect(),
         };
-        let told = serde_json::to_vec(&told).expect("texts, and memory takes all");
-        notification(event, told.into())
+        let json = serde_json::to_vec(&envelope).expect("texts, and memory takes all");
+        notification(event, json.into())
     }
 }
 

@@ -73,7 +73,7 @@ impl<'e> Original<'e> {
     #[must_use]
     pub fn is_same(&self, one: &[Output], other: &[Output]) -> bool {
         let sorted = |outputs: &[Output]| {
-            let key = |it: &Output| (it.to, self.resolve(it.content), it.delay_ms);
+            let key = |output: &Output| (output.to, self.resolve(output.content), output.delay_ms);
             let mut keys: Vec<_> = outputs.iter().map(key).collect();
             keys.sort_unstable();
             keys

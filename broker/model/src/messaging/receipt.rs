@@ -56,9 +56,13 @@ impl Receipt {
     /// accept this form from [`Feature::HexReceipts`](crate::Feature::HexReceipts) on.
     #[must_use]
     pub fn to_hex(self) -> String {
-        let (queue, sequence) = (self.queue.0, self.sequence);
-        let (count, nonce) = (self.receive_count, self.nonce);
-        format!("{queue:08x}{sequence:016x}{count:08x}{nonce:016x}")
+        let Self {
+            queue: QueueId(queue),
+            sequence,
+            receive_count,
+            nonce,
+        } = self;
+        format!("{queue:08x}{sequence:016x}{receive_count:08x}{nonce:016x}")
     }
 
     /// `text` has 48 bytes.
@@ -66,7 +70,7 @@ impl Receipt {
         // `from_str_radix` would accept a sign, and slicing needs ASCII.
         if !text
             .bytes()
-            .all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
         {
             return None;
         }

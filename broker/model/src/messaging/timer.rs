@@ -112,8 +112,8 @@ pub fn is_key(key: &str) -> bool {
 /// The attributes of the timers that a plugin sets while it handles `event`.
 #[must_use]
 pub fn inherited(event: &Event) -> Attributes {
-    let all = event.extensions.iter();
-    let inherited = all.filter(|(name, _)| !NOT_INHERITED.contains(&name.as_str()));
+    let extensions = event.extensions.iter();
+    let inherited = extensions.filter(|(name, _)| !NOT_INHERITED.contains(&name.as_str()));
     inherited.cloned().collect()
 }
 
@@ -121,17 +121,20 @@ pub fn inherited(event: &Event) -> Attributes {
 #[must_use]
 pub fn versions(event: &Event) -> Vec<u64> {
     let listed = event.attribute(VERSIONS).unwrap_or_default();
-    listed.split(',').filter_map(|it| it.parse().ok()).collect()
+    listed
+        .split(',')
+        .filter_map(|number| number.parse().ok())
+        .collect()
 }
 
 /// A timer's event without [`VERSIONS`], if it has that attribute.
 #[must_use]
 pub fn unnumbered(event: &Event) -> Option<Event> {
     event.extension(VERSIONS)?;
-    let mut own = event.clone();
-    own.extensions.retain(|(name, _)| name != VERSIONS);
-    own.text = None;
-    Some(own)
+    let mut copy = event.clone();
+    copy.extensions.retain(|(name, _)| name != VERSIONS);
+    copy.text = None;
+    Some(copy)
 }
 
 /// Whether `event` has the type and source of this subscription's timers.

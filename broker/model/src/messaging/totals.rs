@@ -25,7 +25,8 @@ macro_rules! numbers {
             /// The increase of each field since `before`.
             #[must_use]
             pub fn since(&self, before: &Self) -> Self {
-                let (now, before) = (self.values(), before.values());
+                let now = self.values();
+                let before = before.values();
                 let more: [u64; Self::COUNT] =
                     std::array::from_fn(|at| now[at].saturating_sub(before[at]));
                 more.into()
@@ -165,7 +166,9 @@ impl QueueTotals {
     /// Counts a request that sent something.
     pub fn send(&mut self, is_batch: bool) {
         self.sends += 1;
-        self.batch_sends += u64::from(is_batch);
+        if is_batch {
+            self.batch_sends += 1;
+        }
     }
 
     /// Counts a lease.
@@ -178,7 +181,9 @@ impl QueueTotals {
     /// Counts a request that acked something.
     pub fn ack(&mut self, is_batch: bool) {
         self.acks += 1;
-        self.batch_acks += u64::from(is_batch);
+        if is_batch {
+            self.batch_acks += 1;
+        }
     }
 
     /// The number of entries ever added.

@@ -275,23 +275,25 @@ impl AlarmConfig {
         let mut add = |pointer, code, detail| {
             problems.push(Problem::new(pointer, code, detail));
         };
-        let of_totals = matches!(self.statistic(), Statistic::Sum | Statistic::Rate);
+
+        let is_for_counters = matches!(self.statistic(), Statistic::Sum | Statistic::Rate);
         match self.kind() {
             None => {
                 let detail = "must be a series like `queue.ready`; `GET /v1/series` lists them";
                 add("/metric", "unknown_metric", detail);
             }
-            Some(Kind::Total) if !of_totals => {
+            Some(Kind::Total) if !is_for_counters => {
                 let detail = "this series is a counter: use `sum` for its increase per period, \
                      or `rate` for its increase per second";
                 add("/statistic", "conflicting_settings", detail);
             }
-            Some(Kind::State) if of_totals => {
+            Some(Kind::State) if is_for_counters => {
                 let detail = "this series is a gauge: use `last`, `avg`, `min` or `max`";
                 add("/statistic", "conflicting_settings", detail);
             }
             Some(_) => {}
         }
+
         let threshold = self.threshold.as_f64();
         let clear = self.clear_threshold.as_ref().and_then(Number::as_f64);
         if let (Some(threshold), Some(clear)) = (threshold, clear)
@@ -305,13 +307,15 @@ impl AlarmConfig {
     }
 
     fn out_of_range(&self) -> Vec<Problem> {
-        let (text, notify) = (self.matches.len() as u64, self.notify.len() as u64);
-        let except = self.except.as_ref().map_or(1, String::len) as u64;
-        let (name, note) = (limit::NAME_BYTES_MAX as u64, self.note.text().len() as u64);
+        let match_bytes = self.matches.len() as u64;
+        let except_bytes = self.except.as_ref().map_or(1, String::len) as u64;
+        let note_bytes = self.note.text().len() as u64;
+        let notifier_count = self.notify.len() as u64;
+        let name_bytes_max = limit::NAME_BYTES_MAX as u64;
         let period = self.period_seconds;
         let checks = [
-            ("/match", text, 1, name),
-            ("/except", except, 1, name),
+            ("/match", match_bytes, 1, name_bytes_max),
+            ("/except", except_bytes, 1, name_bytes_max),
             ("/period_seconds", period, SAMPLE_SECONDS, 86_400),
             ("/consecutive", self.consecutive, 1, 60),
             (
@@ -320,15 +324,16 @@ impl AlarmConfig {
                 60,
                 604_800,
             ),
-            ("/notify", notify, 0, limit::ALARM_NOTIFIERS_MAX),
-            ("/note", note, 0, limit::ALARM_NOTE_BYTES_MAX),
+            ("/notify", notifier_count, 0, limit::ALARM_NOTIFIERS_MAX),
+            ("/note", note_bytes, 0, limit::ALARM_NOTE_BYTES_MAX),
         ];
-        let mut wrong: Vec<_> = out_of_range(checks).collect();
+
+        let mut problems: Vec<_> = out_of_range(checks).collect();
         if !period.is_multiple_of(SAMPLE_SECONDS) {
             let detail = "must be a multiple of 10, the sampling interval";
-            wrong.push(Problem::new("/period_seconds", "out_of_range", detail));
+            problems.push(Problem::new("/period_seconds", "out_of_range", detail));
         }
-        wrong
+        problems
     }
 }
 

@@ -106,9 +106,9 @@ type Changes = BTreeMap<Block, Arc<AtomicU64>>;
 impl Board {
     /// The stats of a resource, if this group has it.
     #[must_use]
-    pub fn get(&self, thing: StatsKey) -> Option<Vec<u64>> {
-        let cells = self.lock().get(&thing).cloned()?;
-        Some(cells.map_or_else(|| vec![0; thing.count()], |it| read(&it).collect()))
+    pub fn get(&self, resource: StatsKey) -> Option<Vec<u64>> {
+        let cells = self.lock().get(&resource).cloned()?;
+        Some(cells.map_or_else(|| vec![0; resource.count()], |cells| read(&cells).collect()))
     }
 
     /// Visits the stats of every resource, in order.
@@ -133,7 +133,7 @@ impl Board {
     pub fn blocks(&self) -> Vec<(Block, BlockVersion)> {
         self.changes()
             .iter()
-            .map(|(block, it)| (*block, BlockVersion::of(it)))
+            .map(|(block, changes)| (*block, BlockVersion::of(changes)))
             .collect()
     }
 
@@ -248,23 +248,24 @@ impl BoardWriter {
     }
 
     /// Writes the [`StatsKey::count`] values of a resource, as [`Board::get`] returns them.
-    pub fn write_values(&mut self, thing: StatsKey, values: &[u64]) {
-        if let Some(cells) = self.known.get(&thing) {
+    pub fn write_values(&mut self, resource: StatsKey, values: &[u64]) {
+        if let Some(cells) = self.known.get(&resource) {
             if read(cells).eq(values.iter().copied()) {
                 return;
             }
             for (cell, value) in cells.iter().zip(values) {
                 cell.store(*value, Ordering::Relaxed);
             }
-            return self.count_change(thing);
+            return self.count_change(resource);
         }
+
         let cells: Option<Cells> = (!is_blank(values))
             .then(|| values.iter().map(|value| AtomicU64::new(*value)).collect());
-        let before = self.board.lock().insert(thing, cells.clone());
+        let before = self.board.lock().insert(resource, cells.clone());
         if cells.is_some() || !matches!(before, Some(None)) {
-            self.count_change(thing);
+            self.count_change(resource);
         }
-        self.known.extend(cells.map(|it| (thing, it)));
+        self.known.extend(cells.map(|cells| (resource, cells)));
     }
 
     /// Clears the board, before it is rewritten.

@@ -62,7 +62,10 @@ impl RecentRefusals {
     /// Returns the refusals of the last day.
     #[must_use]
     pub fn of(&self, topic: TopicId, now: Timestamp) -> RefusalCounts {
-        sum(self.recent(now).values().filter_map(|it| it.get(&topic)))
+        sum(self
+            .recent(now)
+            .values()
+            .filter_map(|by_topic| by_topic.get(&topic)))
     }
 
     /// Returns the refusals of the last day, for the topics that had the most.
@@ -83,21 +86,21 @@ impl RecentRefusals {
 
 /// Adds up the counts of several hours or nodes.
 pub fn sum<'c>(parts: impl Iterator<Item = &'c RefusalCounts>) -> RefusalCounts {
-    let mut all = RefusalCounts::new();
+    let mut total = RefusalCounts::new();
     for (cause, count) in parts.flatten() {
-        all.entry(cause.clone()).or_default().add(*count);
+        total.entry(cause.clone()).or_default().add(*count);
     }
-    all
+    total
 }
 
 /// As [`sum`], for each topic.
 pub fn sum_by_topic<'c>(parts: impl Iterator<Item = &'c RefusalsByTopic>) -> RefusalsByTopic {
-    let mut all = RefusalsByTopic::new();
+    let mut total = RefusalsByTopic::new();
     for (topic, counts) in parts.flatten() {
-        let so_far = all.entry(*topic).or_default();
+        let so_far = total.entry(*topic).or_default();
         *so_far = sum([&*so_far, counts].into_iter());
     }
-    all
+    total
 }
 
 #[cfg(test)]

@@ -65,16 +65,24 @@ impl GroupStatus {
     /// The entries of the leader's log that `node` lacks, if that is known.
     #[must_use]
     pub fn lag(&self, node: u64) -> Option<u64> {
-        let at = |node| self.members.iter().find(|it| it.node == node)?.match_index;
-        Some(at(self.leader?)?.saturating_sub(at(node)?))
+        let match_index = |node| {
+            self.members
+                .iter()
+                .find(|member| member.node == node)?
+                .match_index
+        };
+        Some(match_index(self.leader?)?.saturating_sub(match_index(node)?))
     }
 
     /// The members that respond to the leader, but cannot continue from its log.
     pub fn awaiting_snapshot(&self) -> impl Iterator<Item = u64> {
-        let is_from_leader = self.leader.is_some_and(|it| self.lag(it).is_some());
-        let members = self.members.iter().filter(move |_| is_from_leader);
-        let waiting = members.filter(|it| it.reachable == Some(true) && it.match_index.is_none());
-        waiting.map(|it| it.node)
+        // Only a status from the leader has the members' positions.
+        let is_from_leader = self.leader.is_some_and(|leader| self.lag(leader).is_some());
+        let members: &[_] = if is_from_leader { &self.members } else { &[] };
+        members
+            .iter()
+            .filter(|member| member.reachable == Some(true) && member.match_index.is_none())
+            .map(|member| member.node)
     }
 }
 

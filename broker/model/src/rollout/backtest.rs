@@ -272,8 +272,9 @@ pub struct Edit {
 
 impl PartialEq for Edit {
     fn eq(&self, other: &Self) -> bool {
-        let changes = self.changes.iter().map(|it| it.get());
-        self.sequence == other.sequence && changes.eq(other.changes.iter().map(|it| it.get()))
+        let changes = self.changes.iter().map(|change| change.get());
+        self.sequence == other.sequence
+            && changes.eq(other.changes.iter().map(|change| change.get()))
     }
 }
 

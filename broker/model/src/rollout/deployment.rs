@@ -110,30 +110,39 @@ impl Deployment {
         })
     }
 
-    /// The version from before the deployment at `place` of a history; for a canary, the one that
+    /// The version from before the deployment at `index` of a history; for a canary, the one that
     /// kept running beside it. `None` if there was none, or it is no longer in the history.
     #[must_use]
-    pub fn previous(all: &[Self], place: usize) -> Option<&[PluginBinding]> {
-        let own = &all[place];
-        match place.checked_sub(1) {
-            _ if own.canary.is_some() => Some(&own.pipeline),
-            Some(before) => Some(&all[before].pipeline),
-            None => own.follows_no_plugin.then_some(&[]),
+    pub fn previous(history: &[Self], index: usize) -> Option<&[PluginBinding]> {
+        let deployment = &history[index];
+        match index.checked_sub(1) {
+            _ if deployment.canary.is_some() => Some(&deployment.pipeline),
+            Some(before) => Some(&history[before].pipeline),
+            None => deployment.follows_no_plugin.then_some(&[]),
         }
     }
 
     /// The destinations of [`Self::previous`], unless they are the current ones.
     #[must_use]
-    pub fn previous_destinations(all: &[Self], place: usize) -> Option<&Destinations> {
+    pub fn previous_destinations(history: &[Self], index: usize) -> Option<&Destinations> {
         // The previous version runs on during a trial, and its destinations can change.
-        let since = place + usize::from(all[place].canary.is_some());
-        all[since..].iter().find_map(|it| it.previous_to.as_ref())
+        let since = if history[index].canary.is_some() {
+            index + 1
+        } else {
+            index
+        };
+        history[since..]
+            .iter()
+            .find_map(|deployment| deployment.previous_to.as_ref())
     }
 
     /// The destinations of [`Self::deployed`], if they differ from the previous ones.
     #[must_use]
     pub fn deployed_destinations(&self) -> Option<&Destinations> {
-        self.canary.as_ref().map_or(&self.to, |it| &it.to).as_ref()
+        self.canary
+            .as_ref()
+            .map_or(&self.to, |canary| &canary.to)
+            .as_ref()
     }
 
     /// The version that is deployed: the canary, if there is one.
@@ -148,46 +157,72 @@ impl Deployment {
         self.canary.is_none() && self.version != self.previous_version
     }
 
-    /// The state of the deployment at `place` of a history, and the deployment that ended it.
+    /// The state of the deployment at `index` of a history, and the deployment that ended it.
     #[must_use]
-    pub fn fate(all: &[Self], place: usize) -> (State, Option<&Self>) {
-        let (own, later) = (&all[place], &all[place + 1..]);
-        let Some(canary) = &own.canary else {
-            let end = later
-                .iter()
-                .find(|it| it.pipeline != own.pipeline || it.to.is_some() || it.changes_version());
-            let restores = |end: &Self| match &end.to {
-                // Only the filter has changed.
-                None if end.pipeline == own.pipeline => end.version == own.previous_version,
-                to => to.is_none() || *to == own.previous_to,
+    pub fn fate(history: &[Self], index: usize) -> (State, Option<&Self>) {
+        let deployment = &history[index];
+        let later = &history[index + 1..];
+
+        // A trial runs until the next deployment, whatever that changes.
+        if let Some(canary) = &deployment.canary {
+            return match later.first() {
+                Some(end) => (deployment.state_after_trial(canary, end), Some(end)),
+                None => (State::Running, None),
             };
-            let before = Self::previous(all, place);
-            let state = match end {
-                None => State::Promoted,
-                Some(end) if Some(&end.pipeline[..]) == before && restores(end) => {
-                    State::RolledBack
-                }
-                Some(_) => State::Replaced,
-            };
-            return (state, end);
+        }
+
+        // Any other deployment stays until one puts another version in force.
+        let end = later.iter().find(|next| {
+            next.pipeline != deployment.pipeline || next.to.is_some() || next.changes_version()
+        });
+        let previous_pipeline = Self::previous(history, index);
+        let state = match end {
+            None => State::Promoted,
+            Some(end) if deployment.is_undone_by(end, previous_pipeline) => State::RolledBack,
+            Some(_) => State::Replaced,
         };
-        let Some(end) = later.first() else {
-            return (State::Running, None);
-        };
-        let state = match &end.pipeline {
-            _ if end.canary.is_some() => State::Replaced,
-            _ if canary.filter.is_some() && !end.changes_version() => State::RolledBack,
-            // A version that migrates its own state stays deployed if the migration fails.
-            now if canary.migrates && *now == own.pipeline && end.old_state.is_kept() => {
-                State::RolledBack
-            }
-            now if now[..] == *canary.stages() && (canary.to.is_none() || end.to == canary.to) => {
-                State::Promoted
-            }
-            now if *now == own.pipeline => State::RolledBack,
-            _ => State::Replaced,
-        };
-        (state, Some(end))
+        (state, end)
+    }
+
+    /// Whether `end` restores the version that was in force before this deployment, whose plugins
+    /// were `previous_pipeline`.
+    fn is_undone_by(&self, end: &Self, previous_pipeline: Option<&[PluginBinding]>) -> bool {
+        if Some(&end.pipeline[..]) != previous_pipeline {
+            return false;
+        }
+
+        match &end.to {
+            Some(_) => end.to == self.previous_to,
+            // Only the filter has changed.
+            None if end.pipeline == self.pipeline => end.version == self.previous_version,
+            None => true,
+        }
+    }
+
+    /// The state of this deployment's trial of `canary`, given the deployment that ended it.
+    fn state_after_trial(&self, canary: &Canary, end: &Self) -> State {
+        if end.canary.is_some() {
+            return State::Replaced;
+        }
+        if canary.filter.is_some() && !end.changes_version() {
+            return State::RolledBack;
+        }
+
+        // A version that migrates its own state stays deployed if the migration fails.
+        let keeps_pipeline = end.pipeline == self.pipeline;
+        if canary.migrates && keeps_pipeline && end.old_state.is_kept() {
+            return State::RolledBack;
+        }
+
+        let has_canary_stages = end.pipeline[..] == *canary.stages();
+        let has_canary_destinations = canary.to.is_none() || end.to == canary.to;
+        if has_canary_stages && has_canary_destinations {
+            State::Promoted
+        } else if keeps_pipeline {
+            State::RolledBack
+        } else {
+            State::Replaced
+        }
     }
 }
 

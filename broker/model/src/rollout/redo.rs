@@ -211,10 +211,10 @@ impl RedoCounts {
 
     /// Adds to the counts of a queue.
     pub fn add(&mut self, queue: QueueId, more: &Corrected) {
-        let own = self.queue(queue);
-        own.recalled += more.recalled;
-        own.consumed += more.consumed;
-        own.sent += more.sent;
+        let counts = self.queue(queue);
+        counts.recalled += more.recalled;
+        counts.consumed += more.consumed;
+        counts.sent += more.sent;
     }
 
     /// The counts of a queue.

@@ -5,7 +5,6 @@ use utoipa::ToSchema;
 
 use crate::base::id::SubscriptionId;
 use crate::config::guard::Guard;
-use crate::decimal::Decimal;
 use crate::observe::report::Counts;
 
 impl Guard {
@@ -48,9 +47,11 @@ impl Guard {
                 "only the new version failed on {newly_failed} of {fired} timers"
             ));
         }
-        let is_passed = |most: Decimal| most.is_passed_by(drifted, fired);
-        let reason = || format!("{drifted} of {fired} timers had different results");
-        self.drift_percent.is_some_and(is_passed).then(reason)
+
+        if !self.drift_percent?.is_passed_by(drifted, fired) {
+            return None;
+        }
+        Some(format!("{drifted} of {fired} timers had different results"))
     }
 
     /// The reason for a rollback, if the score violates the guard.
@@ -59,42 +60,68 @@ impl Guard {
         if !self.has_enough(score) {
             return None;
         }
-        let Score {
-            events, from, to, ..
-        } = score;
         if score.is_impure {
             return Some("its results depend on other events".to_owned());
         }
-        let newly = score.newly_failed;
-        if self.failures_percent.is_passed_by(newly, *events) {
-            let (failed, others) = (to.failed, from.failed);
-            let reason = format!(
-                "it failed on {failed} of {events} events, and the previous version on {others}"
-            );
-            return Some(match newly + others > failed {
-                true => format!("{reason}; {newly} events failed only with the new one"),
-                false => reason,
-            });
+
+        self.broken_by_failures(score)
+            .or_else(|| self.broken_by_drift(score))
+            .or_else(|| self.broken_by_timers(score.timers))
+            .or_else(|| self.broken_by_fuel(score))
+    }
+
+    /// The reason for a rollback, if too many events fail only with the new version.
+    fn broken_by_failures(&self, score: &Score) -> Option<String> {
+        let Score {
+            events,
+            newly_failed,
+            ..
+        } = *score;
+        if !self.failures_percent.is_passed_by(newly_failed, events) {
+            return None;
         }
-        let is_passed = |most: Decimal| most.is_passed_by(score.drifted, *events);
-        if self.drift_percent.is_some_and(is_passed) {
-            let drifted = score.drifted;
+
+        let failed = score.to.failed;
+        let failed_before = score.from.failed;
+        let reason = format!(
+            "it failed on {failed} of {events} events, and the previous version on {failed_before}"
+        );
+
+        // If the new version has also fixed failures, the two totals understate the new ones.
+        if newly_failed + failed_before > failed {
             return Some(format!(
-                "{drifted} of {events} events had different results"
+                "{reason}; {newly_failed} events failed only with the new one"
             ));
         }
-        if let Some(reason) = self.broken_by_timers(score.timers) {
-            return Some(reason);
+        Some(reason)
+    }
+
+    /// The reason for a rollback, if too many events have different results.
+    fn broken_by_drift(&self, score: &Score) -> Option<String> {
+        let Score {
+            events, drifted, ..
+        } = *score;
+        if !self.drift_percent?.is_passed_by(drifted, events) {
+            return None;
         }
-        let (own, others) = (to.fuel.percentile(99), from.fuel.percentile(99));
-        let is_passed = |most: Decimal| {
-            u128::from(own) * 1_000 > u128::from(others) * u128::from(most.thousandths())
-        };
-        (others > 0 && self.fuel_p99_ratio.is_some_and(is_passed)).then(|| {
-            format!(
-                "an event took up to {own} instructions, and {others} with the previous version"
-            )
-        })
+        Some(format!(
+            "{drifted} of {events} events had different results"
+        ))
+    }
+
+    /// The reason for a rollback, if the 99th percentile of the instructions has grown too much.
+    fn broken_by_fuel(&self, score: &Score) -> Option<String> {
+        let ratio_max = self.fuel_p99_ratio?;
+        let fuel = score.to.fuel.percentile(99);
+        let fuel_before = score.from.fuel.percentile(99);
+
+        let allowed_thousandths = u128::from(fuel_before) * u128::from(ratio_max.thousandths());
+        if fuel_before == 0 || u128::from(fuel) * 1_000 <= allowed_thousandths {
+            return None;
+        }
+        Some(format!(
+            "an event took up to {fuel} instructions, and {fuel_before} with the previous version"
+        ))
     }
 }
 
@@ -212,8 +239,8 @@ impl Spread {
     /// A percentile, rounded up to the end of its bucket. 0 before the first event.
     #[must_use]
     pub fn percentile(&self, percent: u8) -> u64 {
-        let all: u64 = self.0.iter().sum();
-        let mut left = (all * u64::from(percent)).div_ceil(100);
+        let total: u64 = self.0.iter().sum();
+        let mut left = (total * u64::from(percent)).div_ceil(100);
         for (bucket, count) in self.0.iter().enumerate() {
             if left <= *count && left > 0 {
                 let octaves = bucket as f64 / BUCKETS_EACH_OCTAVE;

@@ -50,7 +50,7 @@ pub struct Versions {
     pub kept: Vec<Version>,
     /// The highest number so far.
     pub last: u64,
-    /// The version that handles the events outside the trial's share. It remains if the trial fails.
+    /// The version for the events outside the trial's share. It remains if the trial fails.
     pub in_force: u64,
     /// The version on trial.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -19,13 +19,18 @@ impl Catalog {
     #[must_use]
     pub fn seen_by(account: Account, whole: &Arc<Self>, before: &Self) -> Self {
         let nothing = Self::default();
-        let past = before.whole.as_ref().map_or(&nothing, |it| &*it.catalog);
+        let past = before
+            .whole
+            .as_ref()
+            .map_or(&nothing, |full| &*full.catalog);
         let mut seen = before.clone();
         let view = View(account);
+
         view.follow_topics(&mut seen.topics, (&past.topics, &whole.topics));
         view.follow_by_name(&mut seen.queues, (&past.queues, &whole.queues));
         view.follow_by_name(&mut seen.standing, (&past.standing, &whole.standing));
         for_each_named!(C => view.follow_named::<C>(&mut seen, past, whole));
+
         let plugins = (&past.plugins, &whole.plugins);
         view.follow(&mut seen.plugins, plugins, |(name, version), _| {
             Some((view.key(name)?, version.clone()))
@@ -34,6 +39,7 @@ impl Catalog {
         view.follow(&mut seen.lookups, lookups, |(name, version), _| {
             Some((view.key(name)?, version.clone()))
         });
+
         view.follow(&mut seen.keys, (&past.keys, &whole.keys), |id, key| {
             view.key(&key.user).map(|_| *id)
         });
@@ -42,9 +48,12 @@ impl Catalog {
             view.key(&record.alarm).map(|_| *number)
         });
         // Not filtered: readers only look up the subscriptions of topics in the account's view.
-        view.follow(&mut seen.former, (&past.former, &whole.former), |at, _| {
-            Some(*at)
-        });
+        view.follow(
+            &mut seen.former,
+            (&past.former, &whole.former),
+            |number, _| Some(*number),
+        );
+
         seen.revision = whole.revision;
         seen.version = whole.version;
         seen.changes = whole.changes.clone();

@@ -15,16 +15,16 @@ const ARRAY: &str = "String.Array";
 
 /// The values of the attributes with these names, which are in order.
 pub(super) fn read(names: &[Box<str>], event: &Event) -> Vec<Found<'static>> {
-    let mut found = Vec::new();
+    let mut values = Vec::new();
     for attribute in event.message_attributes() {
         let name = attribute.name.as_str();
-        if let Ok(place) = names.binary_search_by(|own| (**own).cmp(name)) {
+        if let Ok(name_index) = names.binary_search_by(|candidate| (**candidate).cmp(name)) {
             let leaves = leaves(attribute).into_iter();
-            found.extend(leaves.map(|leaf| (place, leaf)));
+            values.extend(leaves.map(|leaf| (name_index, leaf)));
         }
     }
-    found.sort_by_key(|(place, _)| *place);
-    found
+    values.sort_by_key(|(name_index, _)| *name_index);
+    values
 }
 
 /// The values of an attribute. A binary attribute has none for filters.
@@ -33,16 +33,19 @@ fn leaves(attribute: MessageAttribute) -> Vec<Leaf<'static>> {
         // The items stay text, so that no number is rounded to a double.
         let text = attribute.value.as_str();
         let items: Result<Vec<&RawValue>, _> = serde_json::from_str(text)
-            .or_else(|_| serde_json::from_str::<&RawValue>(text).map(|one| vec![one]));
+            .or_else(|_| serde_json::from_str::<&RawValue>(text).map(|item| vec![item]));
         return items
             .unwrap_or_default()
             .into_iter()
             .filter_map(leaf)
             .collect();
     }
+
     let leaf = match attribute.base_kind() {
         "String" => Some(Leaf::Text(Cow::Owned(attribute.value))),
-        "Number" => Number::read_loosely(&attribute.value).map(|it| Leaf::Number(it.into_owned())),
+        "Number" => {
+            Number::read_loosely(&attribute.value).map(|number| Leaf::Number(number.into_owned()))
+        }
         _ => None,
     };
     leaf.into_iter().collect()
@@ -58,7 +61,7 @@ fn leaf(item: &RawValue) -> Option<Leaf<'static>> {
             let text: String = serde_json::from_str(text).ok()?;
             Some(Leaf::Text(Cow::Owned(text)))
         }
-        other => Number::read(other).map(|it| Leaf::Number(it.into_owned())),
+        other => Number::read(other).map(|number| Leaf::Number(number.into_owned())),
     }
 }
 

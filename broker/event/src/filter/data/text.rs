@@ -42,7 +42,9 @@ impl<'e> Text<'e> {
         if self.peek()? != b'"' {
             return None;
         }
-        let (mut at, mut has_escapes) = (1, false);
+
+        let mut at = 1;
+        let mut has_escapes = false;
         loop {
             match self.0.get(at)? {
                 b'"' => break,

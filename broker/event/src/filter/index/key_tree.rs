@@ -68,36 +68,45 @@ impl KeyTree {
         to
     }
 
-    /// Adds the filters with a pattern that may take the event's `routingkey`. Each word of the key
+    /// Adds the filters whose pattern may match the event's `routingkey`. Each word of the key
     /// is looked at once, from all nodes that the words before it lead to.
     pub(super) fn find(
         &self,
         event: &Event,
-        found: &mut Vec<usize>,
+        candidates: &mut Vec<usize>,
         budget: &mut Budget,
     ) -> Result<(), Exhausted> {
-        let key = keys::key_of(event);
-        let Some(key) = key.filter(|_| !self.is_empty()) else {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let Some(key) = keys::key_of(event) else {
             return Ok(());
         };
+
         let mut reached = Vec::new();
         self.reach(0, &mut reached);
         for word in keys::words(&key) {
             let mut next = Vec::new();
-            for at in reached {
-                let (node, before) = (&self.nodes[at], next.len());
-                let stays = node.is_many.then_some(at);
+            for index in reached {
+                let node = &self.nodes[index];
+                let count_before = next.len();
+
+                // The word leads on as a literal or as a one-word wildcard. A wildcard for many
+                // words can also take it, and stay where it is.
+                let stays = node.is_many.then_some(index);
                 let literal = node.literals.get(word).copied();
-                let all = [stays, literal, node.one].into_iter().flatten();
-                all.for_each(|to| self.reach(to, &mut next));
-                budget.spend(4 * (1 + next.len() - before))?;
+                for successor in [stays, literal, node.one].into_iter().flatten() {
+                    self.reach(successor, &mut next);
+                }
+                budget.spend(4 * (1 + next.len() - count_before))?;
             }
             next.sort_unstable();
             next.dedup();
             reached = next;
         }
+
         for node in reached {
-            found.extend(&self.nodes[node].filters);
+            candidates.extend(&self.nodes[node].filters);
         }
         Ok(())
     }

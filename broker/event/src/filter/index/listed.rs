@@ -48,14 +48,17 @@ impl Listed {
         // Data may have one value a thousand times.
         marks.sort_unstable();
         marks.dedup();
-        let mut found = self.always.clone();
+
+        let mut candidates = self.always.clone();
         for mark in marks {
-            let from = self.marked.partition_point(|(own, _)| *own < mark);
+            let from = self
+                .marked
+                .partition_point(|(listed_mark, _)| *listed_mark < mark);
             let marked = self.marked[from..].iter();
-            let marked = marked.take_while(|(own, _)| *own == mark);
-            found.extend(marked.map(|(_, filter)| *filter));
+            let marked = marked.take_while(|(listed_mark, _)| *listed_mark == mark);
+            candidates.extend(marked.map(|(_, filter)| *filter));
         }
-        found
+        candidates
     }
 }
 

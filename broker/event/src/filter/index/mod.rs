@@ -35,12 +35,15 @@ impl Index {
         let filters: Vec<Option<&Filter>> = filters.into_iter().collect();
         let mut listed = Listed::default();
         if filters.iter().flatten().count() < INDEXED_MIN {
-            (0..filters.len()).for_each(|number| listed.add_always(number));
+            for number in 0..filters.len() {
+                listed.add_always(number);
+            }
             return Self {
                 listed,
                 ..Self::default()
             };
         }
+
         let mut keys = KeyTree::default();
         for (number, filter) in filters.iter().enumerate() {
             match filter.map(|filter| &filter.rule) {
@@ -50,6 +53,7 @@ impl Index {
                 Some(Rule::Attributes(_) | Rule::Values(..)) => {}
             }
         }
+
         let attributes = Policies::list(Scope::Attributes, &filters, &mut listed);
         let data = Policies::list(Scope::Data, &filters, &mut listed);
         let message = Policies::list(Scope::Message, &filters, &mut listed);
@@ -80,6 +84,8 @@ impl Index {
         if self.listed.has_no_marks() && self.keys.is_empty() {
             return Ok(Cow::Borrowed(self.listed.always()));
         }
+
+        // Collect the event's index keys, and then the filters that are listed under them.
         let mut marks = Vec::new();
         if let Some(tags) = event.extension("tags").map(Attribute::text) {
             budget.spend(2 * tags.len())?;
@@ -91,15 +97,17 @@ impl Index {
             let values = values.borrow();
             self.data
                 .mark_values(values.all(Scope::Data), &mut marks, budget)?;
-            let own = values.all(Scope::Message);
-            self.message.mark_values(own, &mut marks, budget)?;
+            let message_values = values.all(Scope::Message);
+            self.message
+                .mark_values(message_values, &mut marks, budget)?;
         }
-        let mut found = self.listed.find(marks);
-        self.keys.find(event, &mut found, budget)?;
-        budget.spend(found.len())?;
-        found.sort_unstable();
-        found.dedup();
-        Ok(Cow::Owned(found))
+
+        let mut candidates = self.listed.find(marks);
+        self.keys.find(event, &mut candidates, budget)?;
+        budget.spend(candidates.len())?;
+        candidates.sort_unstable();
+        candidates.dedup();
+        Ok(Cow::Owned(candidates))
     }
 }
 

@@ -135,6 +135,7 @@ fn mark_leaf(
 ) -> Result<(), Exhausted> {
     // Each mark hashes the place.
     budget.spend((2 + shapes.len()) * (4 + place.len() / 16))?;
+
     let mut add = |clue: Clue<'_>| marks.push(mark(&(place, clue)));
     add(Clue::Value);
     if *leaf == Leaf::Null {
@@ -146,6 +147,7 @@ fn mark_leaf(
     if let Some(number) = leaf.number() {
         add(Clue::Number(&number));
     }
+
     if let Some(text) = leaf.text() {
         let forms = TextForms::new(text);
         for shape in shapes {

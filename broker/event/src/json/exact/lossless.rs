@@ -51,13 +51,15 @@ pub fn compact(json: &str) -> String {
 pub fn repeats_a_name(json: &str) -> bool {
     fn members(value: &Value) -> usize {
         match value {
-            Value::Object(all) => all.len() + all.values().map(members).sum::<usize>(),
-            Value::Array(all) => all.iter().map(members).sum(),
+            Value::Object(object) => object.len() + object.values().map(members).sum::<usize>(),
+            Value::Array(items) => items.iter().map(members).sum(),
             _ => 0,
         }
     }
-    let written = rewrite(json, |_| Some(String::new())).matches(':').count();
-    value(json.as_bytes()).is_none_or(|it| members(&it) != written)
+
+    // Outside of strings, each colon stands for one member.
+    let written_members = rewrite(json, |_| Some(String::new())).matches(':').count();
+    value(json.as_bytes()).is_none_or(|parsed| members(&parsed) != written_members)
 }
 
 fn parse(json: &[u8], is_literal_number: fn(&str) -> bool) -> Option<Value> {
@@ -78,16 +80,17 @@ fn parse(json: &[u8], is_literal_number: fn(&str) -> bool) -> Option<Value> {
 fn rewrite(json: &str, replace: impl Fn(&str) -> Option<String>) -> String {
     let mut rewritten = String::with_capacity(json.len());
     let mut rest = json;
-    while let Some(at) = rest.find(|it: char| matches!(it, '"' | '-' | '0'..='9')) {
-        let (between, found) = rest.split_at(at);
+    while let Some(at) = rest.find(|character: char| matches!(character, '"' | '-' | '0'..='9')) {
+        let (between, from_token) = rest.split_at(at);
         rewritten.extend(between.split_ascii_whitespace());
-        rest = match found.strip_prefix('"') {
+
+        rest = match from_token.strip_prefix('"') {
             Some(string) => after_string(string),
-            None => found.trim_start_matches(|it: char| {
-                matches!(it, '0'..='9' | '+' | '-' | '.' | 'e' | 'E')
+            None => from_token.trim_start_matches(|character: char| {
+                matches!(character, '0'..='9' | '+' | '-' | '.' | 'e' | 'E')
             }),
         };
-        let token = &found[..found.len() - rest.len()];
+        let token = &from_token[..from_token.len() - rest.len()];
         rewritten.push_str(replace(token).as_deref().unwrap_or(token));
     }
     rewritten.extend(rest.split_ascii_whitespace());

@@ -38,22 +38,23 @@ impl Health {
     /// The groups that would accept no writes, or could not finish a repair, if `node` stopped now.
     #[must_use]
     pub fn stop_obstacles(&self, node: u64) -> Vec<StopObstacle> {
-        let obstacles = self.groups.iter().filter_map(|(id, group)| {
+        let mut obstacles = Vec::new();
+        for (id, group) in &self.groups {
             let replica = self.replica(*id, node);
-            let can_help = replica.is_copy() || replica.has(Condition::Damaged);
-            let for_repair = || {
-                self.why_damaged_without(node, *id, group)
-                    .filter(|_| can_help)
-            };
-            let reason = self
-                .why_unwritable_without(node, *id, group)
-                .or_else(for_repair)?;
-            Some(StopObstacle {
-                group: id.0,
-                reason,
-            })
-        });
-        obstacles.collect()
+            let can_help_repair = replica.is_copy() || replica.has(Condition::Damaged);
+
+            let mut reason = self.why_unwritable_without(node, *id, group);
+            if reason.is_none() && can_help_repair {
+                reason = self.why_damaged_without(node, *id, group);
+            }
+            if let Some(reason) = reason {
+                obstacles.push(StopObstacle {
+                    group: id.0,
+                    reason,
+                });
+            }
+        }
+        obstacles
     }
 
     /// A group that may lose the last good copy of an event if `node` is removed.

@@ -321,7 +321,8 @@ impl<'a> Facts<'a> {
         let reported = self.vitals(node)?.replicas.get(&id);
 
         let leader = group.leader.and_then(|leader| group.members.get(&leader));
-        let is_counted = member.role == Role::Voter && leader.is_some_and(|own| own.lag.is_some());
+        let is_counted =
+            member.role == Role::Voter && leader.is_some_and(|leader| leader.lag.is_some());
         let lacks_many = is_counted && member.lag.is_none_or(|lag| lag > LAG_MAX);
         let lapse = match reported {
             Some(replica) => replica.lapse,

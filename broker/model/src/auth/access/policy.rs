@@ -67,27 +67,11 @@ impl PolicyConfig {
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = check(String::from("/statements"), self.statements.len());
+
         // Skip the items past the limit, since each resource is checked against each action.
-        let most = limit::POLICY_ITEMS_MAX;
-        for (at, statement) in self.statements.iter().enumerate().take(most) {
-            let of = |list| format!("/statements/{at}/{list}");
-            problems.extend(check(of("actions"), statement.actions.len()));
-            problems.extend(check(of("resources"), statement.resources.len()));
-            let resources = statement.resources.iter().enumerate().take(most);
-            problems.extend(resources.clone().filter_map(|(index, pattern)| {
-                let (most, bytes) = (limit::POLICY_PATTERN_BYTES_MAX, pattern.to_string().len());
-                let detail = format!("must have at most {most} bytes, got {bytes}");
-                let pointer = format!("{}/{index}", of("resources"));
-                (bytes > most).then(|| Problem::new(pointer, "out_of_range", detail))
-            }));
-            let of_no_use = resources.filter(|(_, thing)| !thing.suits(&statement.actions));
-            problems.extend(of_no_use.map(|(index, thing)| {
-                let detail = format!("no action of the statement applies to {thing}");
-                let pointer = format!("{}/{index}", of("resources"));
-                Problem::new(pointer, "conflicting_settings", detail)
-            }));
-            // An empty list is valid: it means all networks.
-            problems.extend(check(of("from"), statement.from.len().max(1)));
+        let statements = self.statements.iter().take(limit::POLICY_ITEMS_MAX);
+        for (index, statement) in statements.enumerate() {
+            problems.extend(statement.problems(&format!("/statements/{index}")));
         }
         problems
     }
@@ -95,30 +79,65 @@ impl PolicyConfig {
 
 /// Validates the length of a list.
 pub(super) fn check(pointer: String, length: usize) -> Vec<Problem> {
-    let most = limit::POLICY_ITEMS_MAX;
-    let detail = format!("must have 1 to {most} items, got {length}");
-    let is_good = (1..=most).contains(&length);
-    let problem = (!is_good).then(|| Problem::new(pointer, "out_of_range", detail));
-    problem.into_iter().collect()
+    let count_max = limit::POLICY_ITEMS_MAX;
+    if (1..=count_max).contains(&length) {
+        return Vec::new();
+    }
+
+    let detail = format!("must have 1 to {count_max} items, got {length}");
+    vec![Problem::new(pointer, "out_of_range", detail)]
 }
 
 impl Statement {
+    /// Validates the statement, which has the JSON Pointer `pointer`.
+    fn problems(&self, pointer: &str) -> Vec<Problem> {
+        let mut problems = check(format!("{pointer}/actions"), self.actions.len());
+        problems.extend(check(format!("{pointer}/resources"), self.resources.len()));
+
+        let resources = self
+            .resources
+            .iter()
+            .take(limit::POLICY_ITEMS_MAX)
+            .enumerate();
+        let bytes_max = limit::POLICY_PATTERN_BYTES_MAX;
+        for (index, resource) in resources.clone() {
+            let bytes = resource.to_string().len();
+            if bytes > bytes_max {
+                let pointer = format!("{pointer}/resources/{index}");
+                let detail = format!("must have at most {bytes_max} bytes, got {bytes}");
+                problems.push(Problem::new(pointer, "out_of_range", detail));
+            }
+        }
+
+        for (index, resource) in resources {
+            if !resource.suits(&self.actions) {
+                let pointer = format!("{pointer}/resources/{index}");
+                let detail = format!("no action of the statement applies to {resource}");
+                problems.push(Problem::new(pointer, "conflicting_settings", detail));
+            }
+        }
+
+        // An empty list is valid: it means all networks.
+        problems.extend(check(format!("{pointer}/from"), self.from.len().max(1)));
+        problems
+    }
+
+    /// Whether the statement's effect applies to a request.
     fn names(&self, access: &AccessRequest<'_>) -> bool {
-        let mut actions = self.actions.iter();
-        let mut resources = self.resources.iter();
-        let names = |it: &ResourcePattern| match self.effect {
-            Effect::Allow => it.matches(access),
-            // Otherwise a list would reveal denied resources.
-            Effect::Deny => it.touches(access),
-        };
-        is_near(&self.from, access) && actions.any(|it| it.matches(access)) && resources.any(names)
+        is_near(&self.from, access)
+            && self.actions.iter().any(|action| action.matches(access))
+            && self.resources.iter().any(|resource| match self.effect {
+                Effect::Allow => resource.matches(access),
+                // Otherwise a list would reveal denied resources.
+                Effect::Deny => resource.touches(access),
+            })
     }
 }
 
 /// Whether the request comes from one of `networks`. An empty list matches every request.
 pub(super) fn is_near(networks: &[IpNet], access: &AccessRequest<'_>) -> bool {
-    let is_in = |it: &IpNet| access.from.is_some_and(|from| it.contains(&from));
-    networks.is_empty() || networks.iter().any(is_in)
+    let contains_source = |network: &IpNet| access.from.is_some_and(|from| network.contains(&from));
+    networks.is_empty() || networks.iter().any(contains_source)
 }
 
 /// Whether the policies allow `access`: one statement allows it, and none denies it.

@@ -74,11 +74,18 @@ pub fn shipped() -> &'static BTreeMap<&'static str, PolicyConfig> {
 }
 
 fn policy(name: &str, actions: &[&str]) -> PolicyConfig {
-    let managed = Kind::ALL.iter().filter(|it| managers(**it).contains(&name));
+    let managed_kinds = Kind::ALL
+        .iter()
+        .filter(|kind| managers(**kind).contains(&name));
     let actions = actions.iter().flat_map(|action| match *action {
-        MANAGED => Vec::from_iter(managed.clone().map(|it| format!("{}:*", it.word()).parse())),
+        MANAGED => Vec::from_iter(
+            managed_kinds
+                .clone()
+                .map(|kind| format!("{}:*", kind.word()).parse()),
+        ),
         _ => vec![action.parse()],
     });
+
     let statement = Statement {
         effect: Effect::Allow,
         actions: actions

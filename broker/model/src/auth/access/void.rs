@@ -16,18 +16,25 @@ impl PolicyConfig {
     /// One problem for each denied resource that no request can name.
     #[must_use]
     pub fn void_denies(&self) -> Vec<Problem> {
-        let statements = self.statements.iter().enumerate();
         let mut problems = Vec::new();
-        for (at, statement) in statements.filter(|(_, it)| it.effect == Effect::Deny) {
+        for (statement_index, statement) in self.statements.iter().enumerate() {
+            if statement.effect != Effect::Deny {
+                continue;
+            }
+
             for (index, resource) in statement.resources.iter().enumerate() {
-                let mut actions = statement.actions.iter();
-                let has_action = resource
-                    .kind()
-                    .is_none_or(|kind| actions.any(|it| it.actions_of(kind).next().is_some()));
-                let no_action =
-                    (!has_action).then_some("none of the denied actions applies to this resource");
-                if let Some(reason) = no_action.or_else(|| impossible_name(resource)) {
-                    let pointer = format!("/statements/{at}/resources/{index}");
+                let has_action = resource.kind().is_none_or(|kind| {
+                    let mut actions = statement.actions.iter();
+                    actions.any(|action| action.actions_of(kind).next().is_some())
+                });
+                let reason = if has_action {
+                    impossible_name(resource)
+                } else {
+                    Some("none of the denied actions applies to this resource")
+                };
+
+                if let Some(reason) = reason {
+                    let pointer = format!("/statements/{statement_index}/resources/{index}");
                     problems.push(void(pointer, reason));
                 }
             }
@@ -40,16 +47,22 @@ impl ResourcePolicyConfig {
     /// One problem for each deny that no request can match, if `owner` of `account` had the policy.
     #[must_use]
     pub fn void_denies(&self, owner: &PolicyOwner, account: Account) -> Vec<Problem> {
-        let statements = self.statements.iter().enumerate();
         let mut problems = Vec::new();
-        for (at, statement) in statements.filter(|(_, it)| it.effect == Effect::Deny) {
+        for (statement_index, statement) in self.statements.iter().enumerate() {
+            if statement.effect != Effect::Deny {
+                continue;
+            }
+
             if !has_action(statement, owner) {
                 let reason = "the policy of a queue or topic decides none of these actions";
-                problems.push(void(format!("/statements/{at}/actions"), reason));
+                problems.push(void(
+                    format!("/statements/{statement_index}/actions"),
+                    reason,
+                ));
             }
             for (index, principal) in statement.principals.iter().enumerate() {
                 if let Some(reason) = impossible_principal(principal, account) {
-                    let pointer = format!("/statements/{at}/principals/{index}");
+                    let pointer = format!("/statements/{statement_index}/principals/{index}");
                     problems.push(void(pointer, reason));
                 }
             }
@@ -66,18 +79,28 @@ fn void(pointer: String, reason: &str) -> Problem {
 /// Only user policies authorize lists, except for the list of a topic's subscriptions.
 fn has_action(statement: &ResourceStatement, owner: &PolicyOwner) -> bool {
     owner.kinds().iter().any(|kind| {
-        let mut actions = statement.actions.iter().flat_map(|it| it.actions_of(*kind));
+        let mut actions = statement
+            .actions
+            .iter()
+            .flat_map(|pattern| pattern.actions_of(*kind));
         actions.any(|action| action != Action::List || *kind == Kind::Subscription)
     })
 }
 
-fn impossible_principal(principal: &ResourcePattern, own: Account) -> Option<&'static str> {
+fn impossible_principal(
+    principal: &ResourcePattern,
+    policy_account: Account,
+) -> Option<&'static str> {
     let name = principal.name_text();
     match principal.kind()? {
-        Kind::Account if name.parse::<Account>() == Ok(own) => {
+        Kind::Account if name.parse::<Account>() == Ok(policy_account) => {
             Some("`account/NUMBER` is for other accounts; use `user/*` for this one")
         }
-        Kind::Team if Account::split(name).0.is_some_and(|it| it != own) => {
+        Kind::Team
+            if Account::split(name)
+                .0
+                .is_some_and(|account| account != policy_account) =>
+        {
             Some("only teams of this account can match")
         }
         Kind::Topic if is_all_topics(principal) => None,
@@ -127,7 +150,7 @@ fn is_subscription(pattern: &str) -> bool {
 
 /// Whether the pattern can match a stored name such as `123456789012.ann`.
 fn is_collaborator(pattern: &str) -> bool {
-    let rest = pattern.trim_start_matches(|it: char| it.is_ascii_digit());
+    let rest = pattern.trim_start_matches(|character: char| character.is_ascii_digit());
     let digits = pattern.len() - rest.len();
     let has_user = digits == DIGITS && rest.len() > 1 && rest.starts_with('.');
     is_name(pattern) && (has_user || digits <= DIGITS && rest.starts_with('*'))

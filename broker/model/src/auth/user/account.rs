@@ -103,10 +103,14 @@ impl AccountConfig {
     /// Validates the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let (most, length) = (limit::DISPLAY_NAME_BYTES_MAX, self.display_name.len());
-        let detail = format!("must be at most {most} bytes, got {length}");
-        let too_long = || Problem::new("/display_name", "out_of_range", detail);
-        let mut problems: Vec<_> = (length > most).then(too_long).into_iter().collect();
+        let mut problems = Vec::new();
+        let bytes = self.display_name.len();
+        let bytes_max = limit::DISPLAY_NAME_BYTES_MAX;
+        if bytes > bytes_max {
+            let detail = format!("must be at most {bytes_max} bytes, got {bytes}");
+            problems.push(Problem::new("/display_name", "out_of_range", detail));
+        }
+
         problems.extend(self.limits.of_requests().problems());
         problems
     }

@@ -50,19 +50,29 @@ impl RequestLimits {
     /// The limits that are out of range, as fields of `/limits`.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let (requests, bytes) = (limit::REQUEST_LIMIT_MAX, limit::BYTES_PER_SECOND_MAX);
+        let requests_max = limit::REQUEST_LIMIT_MAX;
+        let bytes_max = limit::BYTES_PER_SECOND_MAX;
         let fields = [
-            ("requests_per_second", self.requests_per_second, requests),
-            ("bytes_per_second", self.bytes_per_second, bytes),
-            ("requests_in_flight", self.requests_in_flight, requests),
-            ("connections", self.connections, requests),
+            (
+                "requests_per_second",
+                self.requests_per_second,
+                requests_max,
+            ),
+            ("bytes_per_second", self.bytes_per_second, bytes_max),
+            ("requests_in_flight", self.requests_in_flight, requests_max),
+            ("connections", self.connections, requests_max),
         ];
-        let wrong = fields.into_iter().filter_map(|(field, value, most)| {
-            let value = value.filter(|value| !(1..=most).contains(value))?;
-            let detail = format!("must be 1 to {most}, got {value}");
-            let pointer = format!("/limits/{field}");
-            Some(Problem::new(pointer, "out_of_range", detail))
-        });
-        wrong.collect()
+
+        let mut problems = Vec::new();
+        for (field, value, max) in fields {
+            if let Some(value) = value
+                && !(1..=max).contains(&value)
+            {
+                let detail = format!("must be 1 to {max}, got {value}");
+                let pointer = format!("/limits/{field}");
+                problems.push(Problem::new(pointer, "out_of_range", detail));
+            }
+        }
+        problems
     }
 }

@@ -37,7 +37,7 @@ impl TryFrom<String> for ClusterTag {
         u64::from_str_radix(&text, 16)
             .ok()
             .map(Self)
-            .filter(|it| it.to_string() == text)
+            .filter(|tag| tag.to_string() == text)
             .ok_or("must be 16 lowercase hexadecimal digits")
     }
 }
@@ -51,8 +51,8 @@ impl Path {
     #[must_use]
     pub fn of(event: &Event) -> Self {
         let text = event.attribute(PATH).unwrap_or_default();
-        let tags = text.split(',').filter(|it| it.len() == 16);
-        let tags = tags.filter_map(|it| u64::from_str_radix(it, 16).ok());
+        let tags = text.split(',').filter(|tag| tag.len() == 16);
+        let tags = tags.filter_map(|tag| u64::from_str_radix(tag, 16).ok());
         Self(tags.map(ClusterTag).collect())
     }
 
@@ -65,7 +65,7 @@ impl Path {
     /// How often the event has left `cluster`.
     #[must_use]
     pub fn visits(&self, cluster: ClusterTag) -> usize {
-        self.0.iter().filter(|it| **it == cluster).count()
+        self.0.iter().filter(|visited| **visited == cluster).count()
     }
 
     /// Adds `cluster` to the path of an event.
@@ -73,11 +73,13 @@ impl Path {
     /// # Errors
     /// The path is too long.
     pub fn extend(event: &mut Event, cluster: ClusterTag) -> Result<(), Problem> {
-        let (mut path, most) = (Self::of(event), limit::LINK_HOPS_MAX);
-        if path.0.len() >= most {
-            let detail = format!("the event has passed {most} links already");
+        let mut path = Self::of(event);
+        let hops_max = limit::LINK_HOPS_MAX;
+        if path.0.len() >= hops_max {
+            let detail = format!("the event has passed {hops_max} links already");
             return Err(Problem::new(format!("/{PATH}"), "too_many_hops", detail));
         }
+
         path.0.push(cluster);
         path.write(event);
         Ok(())

@@ -79,7 +79,7 @@ impl Tally {
     #[must_use]
     pub fn missing(&self) -> Option<RangeInclusive<u64>> {
         let from = self.missing_from.max(self.replayed_to + 1);
-        Some(from..=self.missing_to).filter(|it| !it.is_empty())
+        Some(from..=self.missing_to).filter(|range| !range.is_empty())
     }
 
     /// Adds a range of events that the target lacks.
@@ -106,8 +106,13 @@ impl Tally {
             self.note_irregular(sequence);
         }
         self.newest = self.newest.max(sequence);
+
         let has_begun = self.replayed_to > 0 || sequence == self.missing_from;
-        if has_begun && self.missing().is_some_and(|it| it.contains(&sequence)) {
+        if has_begun
+            && self
+                .missing()
+                .is_some_and(|missing| missing.contains(&sequence))
+        {
             self.replayed_to = sequence;
         }
     }

@@ -116,10 +116,13 @@ pub(super) fn offset(buffer: &[u8]) -> u32 {
 
 /// Returns the key and the value to store: compact JSON, or the text of a secret.
 fn read_line(line: &[u8], is_secret: bool) -> Result<(Cow<'_, str>, String), String> {
-    // serde would also take an array of two items.
-    let parsed = serde_json::from_slice::<Line<'_>>(line).ok();
-    let Some(Line { key, value }) = parsed.filter(|_| line.starts_with(b"{")) else {
-        return Err(r#"must be one JSON object in UTF-8: {"key": "TEXT", "value": …}"#.to_owned());
+    let Line { key, value } = match serde_json::from_slice::<Line<'_>>(line) {
+        // serde would also take an array of two items.
+        Ok(parsed) if line.starts_with(b"{") => parsed,
+        _ => {
+            let detail = r#"must be one JSON object in UTF-8: {"key": "TEXT", "value": …}"#;
+            return Err(detail.to_owned());
+        }
     };
 
     let key_max = limit::LOOKUP_KEY_BYTES_MAX;

@@ -34,6 +34,7 @@ impl QueueConfig {
             .dead_letter
             .as_ref()
             .map_or(1, |dead| u64::from(dead.max_receives));
+
         [
             (
                 "/visibility_seconds",
@@ -99,8 +100,9 @@ impl QueueConfig {
     /// As `ranges`, for the limits on rates and leases, and the idle time.
     fn flow_ranges(&self) -> [(&'static str, u64, u64, u64); 5] {
         let longest = limit::DURATION_SECONDS_MAX;
-        let rate = |own: Option<u32>| u64::from(own.unwrap_or(1));
+        let rate = |setting: Option<u32>| u64::from(setting.unwrap_or(1));
         let rate_max = u64::from(limit::EVENTS_PER_SECOND_MAX);
+
         [
             (
                 "/max_sent_per_second",
@@ -235,27 +237,24 @@ impl QueueConfig {
     }
 
     fn partition_ranges(&self) -> [(&'static str, u64, u64, u64); 2] {
-        let (count, most) = (
-            u64::from(self.partitions.unwrap_or(1)),
-            u64::from(limit::PARTITIONS_MAX),
-        );
+        let count = u64::from(self.partitions.unwrap_or(1));
+        let count_max = u64::from(limit::PARTITIONS_MAX);
         [
-            ("/partitions", count, 1, most),
+            ("/partitions", count, 1, count_max),
             (
                 "/max_partitions",
-                self.max_partitions.map_or(most, u64::from),
-                count.clamp(1, most),
-                most,
+                self.max_partitions.map_or(count_max, u64::from),
+                count.clamp(1, count_max),
+                count_max,
             ),
         ]
     }
 
     /// A setting whose guarantee does not hold across several partitions.
     fn partition_conflict(&self) -> Option<Problem> {
-        let (is_fifo, may_grow) = (
-            self.kind == QueueKind::Fifo,
-            self.max_partitions > self.partitions.or(Some(1)),
-        );
+        let is_fifo = self.kind == QueueKind::Fifo;
+        let may_grow = self.max_partitions > self.partitions.or(Some(1));
+
         let conflicts = [
             (
                 "/kind",
@@ -303,6 +302,7 @@ impl QueueConfig {
                 "of kind `fifo` with `rewind_seconds` cannot grow",
             ),
         ];
+
         let (pointer, _, rule) = conflicts
             .into_iter()
             .find(|(_, is_set, _)| *is_set && self.partitions_max() > 1)?;

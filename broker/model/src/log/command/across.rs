@@ -30,8 +30,8 @@ impl Elsewhere {
     /// The group of a subscription's parked list; `None` if it is local.
     #[must_use]
     pub fn subscription(&self, id: SubscriptionId) -> Option<GroupId> {
-        let known = self.subscriptions.binary_search_by_key(&id, |(id, _)| *id);
-        Some(self.subscriptions[known.ok()?].1)
+        let index = self.subscriptions.binary_search_by_key(&id, |(id, _)| *id);
+        Some(self.subscriptions[index.ok()?].1)
     }
 
     /// Whether all destinations are local.

@@ -30,11 +30,13 @@ impl Keyed {
     pub fn summary(outcome: &Outcome) -> Option<Vec<u64>> {
         Some(match outcome {
             Outcome::Purged(count) => vec![*count],
-            Outcome::RedriveProgress(it) => vec![it.moved, it.next.is_some().into()],
-            Outcome::ParkedRedriven(it) => vec![it.redriven, it.parked],
-            Outcome::Rewound(it) => match it.next {
-                Some((from, until)) => vec![it.moved, from, until],
-                None => vec![it.moved],
+            Outcome::RedriveProgress(progress) => {
+                vec![progress.moved, progress.next.is_some().into()]
+            }
+            Outcome::ParkedRedriven(counts) => vec![counts.redriven, counts.parked],
+            Outcome::Rewound(rewound) => match rewound.next {
+                Some((from, until)) => vec![rewound.moved, from, until],
+                None => vec![rewound.moved],
             },
             Outcome::RedriveTask(task) => vec![task.id],
             Outcome::Redo(task) => vec![task.id],

@@ -31,8 +31,8 @@ impl Transferred {
     #[must_use]
     pub fn scope(&self) -> KeyScope {
         match self {
-            Self::Publish(it) => KeyScope::Topic(it.topic),
-            Self::Send(it) => KeyScope::Queue(it.queue),
+            Self::Publish(publish) => KeyScope::Topic(publish.topic),
+            Self::Send(send) => KeyScope::Queue(send.queue),
         }
     }
 }

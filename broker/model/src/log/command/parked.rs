@@ -72,7 +72,7 @@ impl Replanned {
     /// The timers that the plugin set or cancelled.
     #[must_use]
     pub fn timer_writes(&self) -> &[Write] {
-        self.timers.as_ref().map_or(&[], |it| &it.writes)
+        self.timers.as_ref().map_or(&[], |timers| &timers.writes)
     }
 }
 

@@ -141,11 +141,14 @@ impl Writer {
     /// Sorts the members of an object. Of those with the same name, the last one counts.
     fn close(&mut self, (start, first): (usize, usize)) {
         let Self { form, members } = self;
-        let (own, end) = (&mut members[first..], form.len());
-        if !own.is_sorted_by(|one, next| one.compare_names(next, form).is_lt()) {
-            own.sort_by(|one, other| one.compare_names(other, form));
-            for (at, member) in own.iter().enumerate() {
-                let next = own.get(at + 1);
+
+        // Append the members in order, and then remove the unsorted ones before them.
+        let object_members = &mut members[first..];
+        let end = form.len();
+        if !object_members.is_sorted_by(|one, next| one.compare_names(next, form).is_lt()) {
+            object_members.sort_by(|one, other| one.compare_names(other, form));
+            for (index, member) in object_members.iter().enumerate() {
+                let next = object_members.get(index + 1);
                 if next.is_none_or(|next| member.compare_names(next, form).is_ne()) {
                     form.extend_from_within(member.name.start..member.end);
                 }
@@ -153,6 +156,8 @@ impl Writer {
             form.drain(start..end);
         }
         members.truncate(first);
+
+        // A large object is replaced by its digest.
         if form.len() - start > OBJECT_BYTES_MAX {
             let Digest(digest) = digest::of(&form[start..]);
             form.truncate(start);

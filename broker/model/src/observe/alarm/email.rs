@@ -22,10 +22,14 @@ pub struct Email {
 impl Email {
     /// Validates the number of recipients.
     pub(super) fn problem(&self) -> Option<Problem> {
-        let (count, most) = (self.to.len(), limit::NOTIFIER_ADDRESSES_MAX);
-        let detail = || format!("must have 1 to {most} addresses, got {count}");
-        let is_right = (1..=most).contains(&count);
-        (!is_right).then(|| Problem::new("/email/to", "out_of_range", detail()))
+        let count = self.to.len();
+        let count_max = limit::NOTIFIER_ADDRESSES_MAX;
+        if (1..=count_max).contains(&count) {
+            return None;
+        }
+
+        let detail = format!("must have 1 to {count_max} addresses, got {count}");
+        Some(Problem::new("/email/to", "out_of_range", detail))
     }
 }
 
@@ -51,23 +55,28 @@ impl TryFrom<String> for MailAddress {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let is_right = text.split_once('@').is_some_and(|(local, host)| {
-            let is_short = local.len() <= LOCAL_BYTES_MAX && text.len() <= ADDRESS_BYTES_MAX;
-            let is_letter = |byte: u8| byte.is_ascii_alphanumeric();
-            is_short
-                && has_parts(local, |byte| {
-                    is_letter(byte) || b"!#$%&'*+-/=?^_`{|}~".contains(&byte)
-                })
-                && has_parts(host, |byte| is_letter(byte) || byte == b'-')
-                && !host
-                    .split('.')
-                    .any(|part| part.starts_with('-') || part.ends_with('-'))
-        });
-        match is_right {
-            true => Ok(Self(text)),
-            false => Err("must be an email address, such as ops@example.org"),
+        if !is_address(&text) {
+            return Err("must be an email address, such as ops@example.org");
         }
+        Ok(Self(text))
     }
+}
+
+fn is_address(text: &str) -> bool {
+    let Some((local, host)) = text.split_once('@') else {
+        return false;
+    };
+    if local.len() > LOCAL_BYTES_MAX || text.len() > ADDRESS_BYTES_MAX {
+        return false;
+    }
+
+    let is_local_byte =
+        |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-/=?^_`{|}~".contains(&byte);
+    let is_host_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    let has_outer_hyphen = |label: &str| label.starts_with('-') || label.ends_with('-');
+    has_parts(local, is_local_byte)
+        && has_parts(host, is_host_byte)
+        && !host.split('.').any(has_outer_hyphen)
 }
 
 /// Whether `text` consists of non-empty, dot-separated parts whose bytes pass `is_one`.

@@ -194,11 +194,13 @@ impl Record {
     pub fn id(&self) -> String {
         if self.telling.is_empty() {
             // Several nodes may send the same notification, each at its own time.
-            let (number, kind) = (self.number, self.news.kind.word());
+            let number = self.number;
+            let kind = self.news.kind.word();
             // The id becomes a part of addresses, so the colon of an account prefix is replaced.
             let alarm = self.alarm.as_str().replace(':', ".");
             return format!("alarm_{alarm}_{number}_{kind}");
         }
+
         // Numbers restart in another cluster, which may have the same endpoints.
         format!("alarm_{}_{}", self.number, self.at.0)
     }

@@ -18,7 +18,7 @@ pub struct Note(String);
 impl Note {
     /// Returns the stored form of a built-in alarm's note.
     pub(super) fn built_in(alarm: &str) -> Self {
-        let note = built_in_notes().find(|it| it.alarm == alarm);
+        let note = built_in_notes().find(|note| note.alarm == alarm);
         Self(note.expect("each built-in alarm has a note").stored.into())
     }
 
@@ -46,13 +46,13 @@ impl Note {
     /// Replaces the current wording of a built-in note by its stored form, so that putting an alarm
     /// back as it was read changes nothing.
     pub fn normalize(&mut self) {
-        if let Some(note) = built_in_notes().find(|it| it.render(None).text == self.0) {
+        if let Some(note) = built_in_notes().find(|note| note.render(None).text == self.0) {
             note.stored.clone_into(&mut self.0);
         }
     }
 
     fn render(&self, object: Option<Object<'_>>) -> Advice {
-        match built_in_notes().find(|it| it.stored == self.0) {
+        match built_in_notes().find(|note| note.stored == self.0) {
             Some(note) => note.render(object),
             None => self.0.as_str().into(),
         }

@@ -109,7 +109,7 @@ impl NotifierConfig {
     /// Validates the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let given = [
+        let has_destination = [
             self.webhook.is_some(),
             self.slack.is_some(),
             self.email.is_some(),
@@ -117,36 +117,38 @@ impl NotifierConfig {
             self.queue.is_some(),
         ];
         let mut problems = Vec::new();
-        if given.into_iter().filter(|it| *it).count() != 1 {
+        if has_destination.into_iter().filter(|is_set| *is_set).count() != 1 {
             let detail = "specify exactly one of `webhook`, `slack`, `email`, `topic` and `queue`";
             problems.push(Problem::new("", "conflicting_settings", detail));
         }
+
         if let Some(webhook) = &self.webhook {
             if !is_endpoint(&webhook.url) {
                 problems.push(Problem::new("/webhook/url", "invalid_url", NO_ENDPOINT));
             }
-            let (count, most) = (
-                webhook.secrets.iter().flatten().count(),
-                limit::PUSH_SECRETS_MAX,
-            );
-            if count > most {
-                let detail = format!("must have at most {most} items, got {count}");
+            let count = webhook.secrets.iter().flatten().count();
+            let count_max = limit::PUSH_SECRETS_MAX;
+            if count > count_max {
+                let detail = format!("must have at most {count_max} items, got {count}");
                 problems.push(Problem::new("/webhook/secrets", "out_of_range", detail));
             }
         }
+
         if self.slack.as_ref().is_some_and(|slack| slack.url.is_none()) {
             let detail = "a new notifier requires the Slack webhook URL";
             problems.push(Problem::new("/slack/url", "missing_field", detail));
         }
         problems.extend(self.email.iter().filter_map(Email::problem));
+
         if self.emergency && self.inside().is_some() {
             let detail = "an emergency notifier cannot be a topic or queue: they accept nothing \
                  without a majority";
             problems.push(Problem::new("/emergency", "conflicting_settings", detail));
         }
-        let every = self.heartbeat_seconds.unwrap_or(10);
-        if !(10..=86_400).contains(&every) {
-            let detail = format!("must be 10 to 86400, got {every}");
+
+        let heartbeat_seconds = self.heartbeat_seconds.unwrap_or(10);
+        if !(10..=86_400).contains(&heartbeat_seconds) {
+            let detail = format!("must be 10 to 86400, got {heartbeat_seconds}");
             problems.push(Problem::new("/heartbeat_seconds", "out_of_range", detail));
         }
         problems
@@ -213,10 +215,10 @@ impl TryFrom<String> for HiddenUrl {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        match text.starts_with(SEALED_MARK) || is_endpoint(&text) {
-            true => Ok(Self(text)),
-            false => Err("must be a URL such as https://hooks.slack.com/services/T0/B0/x"),
+        if text.starts_with(SEALED_MARK) || is_endpoint(&text) {
+            return Ok(Self(text));
         }
+        Err("must be a URL such as https://hooks.slack.com/services/T0/B0/x")
     }
 }
 

@@ -18,17 +18,21 @@ use crate::{Feature, FormatVersion};
 /// one needs a new format version. The wording of a [`Note`] can change without one.
 #[must_use]
 pub fn shipped(format: FormatVersion) -> Vec<(Name, AlarmConfig)> {
-    let name = |text| Name::new(text).expect("a test reads it");
-    let all = of_nodes().into_iter().chain(of_events());
-    let all = all.chain(of_queues()).chain(
-        of_links()
-            .into_iter()
-            .filter(|_| format.has(Feature::Links)),
-    );
-    let all = all.chain(added_until(format));
-    let all = all.map(|(alarm, rule)| (name(alarm), read_with_note(rule, alarm)));
-    let all: BTreeMap<_, _> = all.collect();
-    all.into_iter().collect()
+    let mut rules = Vec::from(of_nodes());
+    rules.extend(of_events());
+    rules.extend(of_queues());
+    if format.has(Feature::Links) {
+        rules.extend(of_links());
+    }
+    rules.extend(added_until(format));
+
+    // Of two rules with one name, the later one counts.
+    let mut by_name = BTreeMap::new();
+    for (alarm, rule) in rules {
+        let name = Name::new(alarm).expect("a test reads it");
+        by_name.insert(name, read_with_note(rule, alarm));
+    }
+    by_name.into_iter().collect()
 }
 
 fn added_until(format: FormatVersion) -> impl Iterator<Item = (&'static str, Value)> {

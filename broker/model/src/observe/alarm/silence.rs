@@ -56,18 +56,19 @@ impl SilenceConfig {
     /// Validates the configuration.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let (name, text) = (limit::NAME_BYTES_MAX, limit::ALARM_NOTE_BYTES_MAX);
+        let name_bytes_max = limit::NAME_BYTES_MAX as u64;
         let mut problems = Vec::new();
-        for (pointer, length, least, most) in [
-            ("/alarm", self.alarm.len(), 1, name as u64),
-            ("/object", self.object.len(), 1, name as u64),
-            ("/reason", self.reason.len(), 0, text),
+        for (pointer, length, min, max) in [
+            ("/alarm", self.alarm.len(), 1, name_bytes_max),
+            ("/object", self.object.len(), 1, name_bytes_max),
+            ("/reason", self.reason.len(), 0, limit::ALARM_NOTE_BYTES_MAX),
         ] {
-            if !(least..=most).contains(&(length as u64)) {
-                let detail = format!("must be {least} to {most} bytes long, got {length}");
+            if !(min..=max).contains(&(length as u64)) {
+                let detail = format!("must be {min} to {max} bytes long, got {length}");
                 problems.push(Problem::new(pointer, "out_of_range", detail));
             }
         }
+
         if self.from.is_some_and(|from| from >= self.to) {
             let detail = "must be later than `from`";
             problems.push(Problem::new("/to", "out_of_range", detail));

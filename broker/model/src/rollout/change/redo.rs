@@ -89,10 +89,10 @@ impl ChangeRedoStep {
 
     /// The counts of a queue.
     pub fn queue(&mut self, name: &str) -> &mut RedoneQueue {
-        let found = self
+        let search = self
             .queues
             .binary_search_by(|row| row.queue.as_str().cmp(name));
-        let index = found.unwrap_or_else(|index| {
+        let index = search.unwrap_or_else(|index| {
             self.queues.insert(
                 index,
                 RedoneQueue {

@@ -64,7 +64,9 @@ impl Failures {
     /// Counts one event.
     pub fn count(&mut self, has_newly_failed: bool) {
         self.events += 1;
-        self.newly_failed += u64::from(has_newly_failed);
+        if has_newly_failed {
+            self.newly_failed += 1;
+        }
     }
 }
 

@@ -25,9 +25,10 @@ impl<'de> Deserialize<'de> for Fields<RedoTask> {
 
 impl Serialize for RedoTask {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.mode.counts_consumed() {
-            true => (Fields(self), self.found.consumed).serialize(serializer),
-            false => (Fields(self),).serialize(serializer),
+        if self.mode.counts_consumed() {
+            (Fields(self), self.found.consumed).serialize(serializer)
+        } else {
+            (Fields(self),).serialize(serializer)
         }
     }
 }
