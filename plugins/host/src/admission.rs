@@ -1,26 +1,32 @@
 //! Admission: a plugin changes or refuses events before their topic accepts them.
+//!
+//! A topic's admission has a current version, and during a deployment also a version on trial. That
+//! one is either a canary, which decides a share of the events, or a shadow, which decides none.
+//! The other version then runs on the same events in the background, to score the trial.
 
 use std::iter;
 use std::sync::Arc;
 
-use millrace_model::messaging::decision::Verdict as Word;
+use millrace_model::messaging::decision::Verdict as Outcome;
 use millrace_model::router::{
     AdmissionBacktest, Admitted, Compared, Explained, Plan, PlanError, PlanRequest, Rejection,
     TopicRules,
 };
-use millrace_model::{Event, Name};
+use millrace_model::{Event, Name, Timestamp};
 
+use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
-use crate::pipeline::admitted::{AdmissionCheck, follow, is_same_form};
+use crate::pipeline::admitted::{AdmissionCheck, apply_decision, is_same_form};
 use crate::pipeline::chain::{Chain, Run};
 use crate::pipeline::comparison::{Check, Comparison};
-use crate::plan::ready_admission::bind;
+use crate::plan::ready_admission::{ReadyAdmission, bind};
 use crate::plan::ready_route::Routes;
 use crate::plan::shares::decide;
 use crate::rollout::backtest::costs;
 use crate::runtime::failure::Failure;
 
-/// Runs the topic's admission plugin, or the version on trial, on each event.
+/// Admits the events of a request. Returns one result for each, in order: `Ok(None)` accepts the
+/// event as it is, `Ok(Some(_))` accepts it in a changed form, and `Err` refuses it.
 ///
 /// # Errors
 /// [`PlanError`] when no instance or component is available. No event is admitted then.
@@ -36,74 +42,163 @@ pub(crate) async fn run(
     let Some(admission) = &route.admission else {
         return Ok(iter::repeat_n(Ok(None), events.len()).collect());
     };
-    let (budget, accepted_at) = (shared.plan_budget(), request.accepted_at);
-    let check = rules.map(|rules| AdmissionCheck { rules, accepted_at });
-    let admit = async |chain: &Arc<Chain>, events: &[&Event], compared: Option<&Comparison>| {
+
+    let accepted_at = request.accepted_at;
+    let admitter = Admitter {
+        accepted_at,
+        budget: shared.plan_budget(),
+        audits: !routes.is_isolated,
+        check: rules.map(|rules| AdmissionCheck { rules, accepted_at }),
+    };
+    let Some((trial, comparison)) = &admission.trial else {
+        return admitter.admit(&admission.present, &events, None).await;
+    };
+
+    // The events of a repeated request have been scored already.
+    let scoring = if request.is_repeat {
+        None
+    } else {
+        Some(comparison)
+    };
+    if comparison.is_shadow() {
+        admitter.admit(&admission.present, &events, scoring).await
+    } else {
+        admitter
+            .admit_with_canary(admission, trial, &events, scoring)
+            .await
+    }
+}
+
+/// Runs versions of a topic's admission on the events of one request.
+struct Admitter<'a> {
+    accepted_at: Timestamp,
+    /// The memory budget for the plugins' results.
+    budget: PlanBudget<'a>,
+    /// Whether a run is now and then repeated in the background, as an audit of the plugin.
+    audits: bool,
+    /// The topic's rules, without which a trial cannot be scored.
+    check: Option<AdmissionCheck>,
+}
+
+impl Admitter<'_> {
+    /// Has one version decide all `events`. With `scoring`, the other version runs on them in the
+    /// background, and the results of the two are compared.
+    async fn admit(
+        &self,
+        version: &Arc<Chain>,
+        events: &[&Event],
+        scoring: Option<&Comparison>,
+    ) -> Result<Vec<Admitted>, PlanError> {
         if events.is_empty() {
             return Ok(Vec::new());
         }
+
         let run = Run {
-            accepted_at,
+            accepted_at: self.accepted_at,
             memory: None,
-            audits: !routes.is_isolated,
+            audits: self.audits,
             are_timers: false,
         };
-        let verdicts = decide(chain, events, run, &budget).await?;
-        if let Some((comparison, check)) = compared.zip(check.clone()) {
-            comparison.add(chain, events, &verdicts, Check::Admission(check));
+        let verdicts = decide(version, events, run, &self.budget).await?;
+
+        if let Some(comparison) = scoring
+            && let Some(check) = &self.check
+        {
+            comparison.add(version, events, &verdicts, Check::Admission(check.clone()));
         }
-        let admitted = events.iter().zip(verdicts).map(|(event, verdict)| {
-            let shown = |failure| withheld(chain, verdict.stage, failure);
-            let admitted = follow(event, verdict.said, shown);
-            let outcome = match admitted {
-                Ok(_) => Word::Delivered,
-                Err(_) => Word::Rejected,
+
+        // Apply each verdict to its event, and count the outcome in the plugins' stats.
+        let results = events.iter().zip(verdicts).map(|(event, verdict)| {
+            let redact = |failure| failure_for_publisher(version, verdict.stage, failure);
+            let result = apply_decision(event, verdict.said, redact);
+            let outcome = match result {
+                Ok(_) => Outcome::Delivered,
+                Err(_) => Outcome::Rejected,
             };
-            chain.count(verdict.stage, outcome, false);
-            admitted
+            version.count(verdict.stage, outcome, false);
+            result
         });
-        Ok::<Vec<_>, PlanError>(admitted.collect())
-    };
-    let Some((canary, comparison)) = &admission.trial else {
-        return admit(&admission.present, &events, None).await;
-    };
-    let scored = Some(comparison).filter(|_| !request.is_repeat);
-    if comparison.is_shadow() {
-        return admit(&admission.present, &events, scored).await;
+        Ok(results.collect())
     }
-    let sides = Vec::from_iter(events.iter().map(|event| admission.is_for_canary(event)));
-    let share = |side: bool| {
-        let own = events.iter().zip(&sides).filter(|(_, it)| **it == side);
-        Vec::from_iter(own.map(|(event, _)| *event))
-    };
-    let shares = [share(false), share(true)];
-    let present = admit(&admission.present, &shares[0], None).await?;
-    let mut new = admit(canary, &shares[1], scored).await?;
-    if admission.has_fallback() {
-        let results = new.iter_mut().zip(&shares[1]);
-        let (failed, events): (Vec<_>, Vec<&Event>) = results
-            .filter(|(it, _)| matches!(it, Err(Rejection::AdmissionFailed { .. })))
-            .map(|(result, event)| (result, *event))
-            .unzip();
-        let again = admit(&admission.present, &events, None).await?;
-        for (result, second) in failed.into_iter().zip(again) {
-            *result = second;
+
+    /// Has the canary decide its share of the events, and the current version the rest. Only the
+    /// canary's share is scored.
+    async fn admit_with_canary(
+        &self,
+        admission: &ReadyAdmission,
+        canary: &Arc<Chain>,
+        events: &[&Event],
+        scoring: Option<&Comparison>,
+    ) -> Result<Vec<Admitted>, PlanError> {
+        let mut current_events = Vec::new();
+        let mut canary_events = Vec::new();
+        let mut went_to_canary = Vec::with_capacity(events.len());
+        for &event in events {
+            let is_for_canary = admission.is_for_canary(event);
+            went_to_canary.push(is_for_canary);
+            if is_for_canary {
+                canary_events.push(event);
+            } else {
+                current_events.push(event);
+            }
         }
+
+        let current = &admission.present;
+        let current_results = self.admit(current, &current_events, None).await?;
+        let mut canary_results = self.admit(canary, &canary_events, scoring).await?;
+        if admission.has_fallback() {
+            self.retry_failures(current, &canary_events, &mut canary_results)
+                .await?;
+        }
+
+        // Merge the results back into the order of the request.
+        let mut current_results = current_results.into_iter();
+        let mut canary_results = canary_results.into_iter();
+        let merged = went_to_canary.into_iter().filter_map(|is_for_canary| {
+            if is_for_canary {
+                canary_results.next()
+            } else {
+                current_results.next()
+            }
+        });
+        Ok(merged.collect())
     }
-    let mut results = [present.into_iter(), new.into_iter()];
-    let merged = sides.iter().map(|side| results[usize::from(*side)].next());
-    Ok(merged.flatten().collect())
+
+    /// Runs `fallback` on the events on which a plugin failed, and replaces their results. An event
+    /// that a plugin refused on purpose stays refused.
+    async fn retry_failures(
+        &self,
+        fallback: &Arc<Chain>,
+        events: &[&Event],
+        results: &mut [Admitted],
+    ) -> Result<(), PlanError> {
+        let mut failed_events = Vec::new();
+        let mut failed_results = Vec::new();
+        for (&event, result) in events.iter().zip(results) {
+            if matches!(result, Err(Rejection::AdmissionFailed { .. })) {
+                failed_events.push(event);
+                failed_results.push(result);
+            }
+        }
+
+        let retried = self.admit(fallback, &failed_events, None).await?;
+        for (result, retry_result) in failed_results.into_iter().zip(retried) {
+            *result = retry_result;
+        }
+        Ok(())
+    }
 }
 
-/// The failure of a stage as a publisher may see it.
-fn withheld(chain: &Chain, index: usize, mut failure: Failure) -> Failure {
-    if let Some(stage) = chain.stage(index) {
+/// Removes from a stage's failure the text that a publisher may not see, and names the stage.
+fn failure_for_publisher(chain: &Chain, stage_index: usize, mut failure: Failure) -> Failure {
+    if let Some(stage) = chain.stage(stage_index) {
         stage.withhold(&mut failure);
     }
-    chain.blame(index, failure)
+    chain.blame(stage_index, failure)
 }
 
-/// Runs two versions on retained events, in separate instances.
+/// Runs the current version and a new one on retained events, and compares their results for each
+/// event. Both run in instances of their own, so publishes and metrics are not affected.
 ///
 /// # Errors
 /// As [`run`].
@@ -111,50 +206,57 @@ pub(crate) async fn backtest(
     shared: &Arc<Shared>,
     request: AdmissionBacktest,
 ) -> Result<Vec<Compared>, PlanError> {
-    let (topic, accepted_at) = (&request.route.topic, request.accepted_at);
-    let bound = |at: usize| bind(shared, topic, &request.catalog, &request.versions[at], None);
-    let (present, new) = (bound(0)?, bound(1)?);
-    let checks = request.rules.clone();
-    let checks = checks.map(|rules| AdmissionCheck { rules, accepted_at });
-    let mut all = Vec::with_capacity(request.events.len());
-    for batch in request
-        .events
-        .chunks(shared.sandbox.limits.batch_events_max)
-    {
-        let (events, budget) = (Vec::from_iter(batch), shared.plan_budget());
-        let before = present.run(&events, accepted_at, &budget).await?;
-        let after = new.run(&events, accepted_at, &budget).await?;
-        for ((event, one), other) in batch.iter().zip(before).zip(after) {
+    let topic = &request.route.topic;
+    let accepted_at = request.accepted_at;
+    let [current_stages, new_stages] = &request.versions;
+    let current = bind(shared, topic, &request.catalog, current_stages, None)?;
+    let new = bind(shared, topic, &request.catalog, new_stages, None)?;
+    let rules = request.rules.clone();
+    let [current_check, new_check] = rules.map(|rules| AdmissionCheck { rules, accepted_at });
+
+    let batch_size = shared.sandbox.limits.batch_events_max;
+    let mut comparisons = Vec::with_capacity(request.events.len());
+    for batch in request.events.chunks(batch_size) {
+        let events = Vec::from_iter(batch);
+        let budget = shared.plan_budget();
+        let current_verdicts = current.run(&events, accepted_at, &budget).await?;
+        let new_verdicts = new.run(&events, accepted_at, &budget).await?;
+
+        let verdicts = current_verdicts.into_iter().zip(new_verdicts);
+        for (event, (current_verdict, new_verdict)) in batch.iter().zip(verdicts) {
             let results = [
-                checks[0].result(event, &one).await,
-                checks[1].result(event, &other).await,
+                current_check.result(event, &current_verdict).await,
+                new_check.result(event, &new_verdict).await,
             ];
-            let differs = differ(event, &results);
-            let is_planned = differs || request.plans_all;
-            let plans = is_planned.then(|| results.map(|it| plan(&topic.name, it)));
-            all.push(Compared {
-                are_plans_alike: is_planned && !differs,
-                plans: plans.map(Box::new),
-                ..costs(&one, &other)
-            });
+            let differs = results_differ(event, &results);
+
+            // The report has the plans only where the versions differ, unless all are requested.
+            let mut compared = costs(&current_verdict, &new_verdict);
+            if differs || request.plans_all {
+                let plans = results.map(|result| into_plan(&topic.name, result));
+                compared.plans = Some(Box::new(plans));
+                compared.are_plans_alike = !differs;
+            }
+            comparisons.push(compared);
             tokio::task::coop::consume_budget().await;
         }
     }
-    Ok(all)
+    Ok(comparisons)
 }
 
-/// Whether two results differ. A result over the memory budget counts as different: it is run
-/// again.
-fn differ(event: &Event, results: &[Admitted; 2]) -> bool {
+/// Whether the results of the current and the new version differ. Two refusals count as equal,
+/// unless one is due to the memory budget: reporting a difference has that event run again.
+fn results_differ(event: &Event, results: &[Admitted; 2]) -> bool {
     match results {
-        [Ok(one), Ok(other)] => !is_same_form(event, one.as_ref(), other.as_ref()),
-        [Err(one), Err(other)] => [one, other].contains(&&Rejection::PlansTooLarge),
+        [Ok(current), Ok(new)] => !is_same_form(event, current.as_ref(), new.as_ref()),
+        [Err(current), Err(new)] => [current, new].contains(&&Rejection::PlansTooLarge),
         _ => true,
     }
 }
 
-/// Converts a result to a subscription's plan, with the topic as the destination.
-fn plan(topic: &Name, admitted: Admitted) -> Plan {
+/// Converts an admission's result to a plan, so that a backtest reports it as it does that of a
+/// subscription. An accepted event appears as one delivery to the topic.
+fn into_plan(topic: &Name, admitted: Admitted) -> Plan {
     let changed = match admitted {
         Ok(changed) => changed,
         Err(rejection) => {
@@ -164,13 +266,16 @@ fn plan(topic: &Name, admitted: Admitted) -> Plan {
             };
         }
     };
+
+    // Payload 0 is the event as published, and payload 1 is the first of the plan's `bodies`.
+    let payload = if changed.is_some() { 1 } else { 0 };
     let (_, name) = millrace_model::Account::split(topic.as_str());
     let explained = Explained {
         topic: None,
         name: name.to_owned(),
-        outcome: Word::Delivered,
+        outcome: Outcome::Delivered,
         to: vec![name.to_owned()],
-        forms: vec![(u32::from(changed.is_some()), None)],
+        forms: vec![(payload, None)],
         fuel: 0,
         plugin: None,
         config_digest: None,

@@ -264,11 +264,11 @@ impl Router for Host {
 
     fn note_refused(&self, topic: TopicId, events: u64) {
         let tallies = &self.shared.scores.tallies;
-        tallies.arrivals(topic).refused(events);
+        tallies.arrivals(topic).count_refused(events);
     }
 
     fn count(&self, trace: &Trace) {
-        self.shared.scores.tallies.count(trace);
+        self.shared.scores.tallies.count_trace(trace);
     }
 
     fn loading(&self, catalog: &Catalog) -> Vec<String> {

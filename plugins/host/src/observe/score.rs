@@ -151,8 +151,8 @@ impl Scores for ScoreBoard {
 
     fn counts(&self) -> Counts {
         Counts {
-            subscriptions: self.tallies.snapshot(),
-            topics: self.tallies.of_topics(),
+            subscriptions: self.tallies.subscription_stats(),
+            topics: self.tallies.topic_stats(),
             plugins: self.plugins.snapshot(),
         }
     }

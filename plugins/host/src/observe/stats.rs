@@ -69,7 +69,7 @@ impl Stats {
 
     /// Counts the outcome of an event.
     pub(crate) fn decided(&self, outcome: Verdict) {
-        if let Some(at) = OUTCOMES.iter().position(|one| *one == outcome) {
+        if let Some(at) = OUTCOMES.iter().position(|counted| *counted == outcome) {
             self.outcomes[at].fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -93,10 +93,9 @@ impl Stats {
     /// Counts a failed event.
     pub(crate) fn failed(&self, code: &str) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = failures.contains_key(code) || failures.len() < CODES_MAX;
-        *failures
-            .entry(if known { code } else { OTHER }.to_owned())
-            .or_default() += 1;
+        let has_own_label = failures.contains_key(code) || failures.len() < CODES_MAX;
+        let label = if has_own_label { code } else { OTHER };
+        *failures.entry(label.to_owned()).or_default() += 1;
     }
 }
 
@@ -120,6 +119,7 @@ impl CompilerStats {
         for result in ["loaded", "damaged"] {
             drop(self.loads.get_or_create(&[("result", result)]));
         }
+
         registry.register(
             "millrace_plugin_compilations",
             "Plugin compilations on this node, by result",
@@ -165,23 +165,25 @@ impl AllStats {
     /// The counters of `plugin` (`name@version`) for its owner.
     pub(crate) fn of(&self, plugin: &str, owner: &Owner) -> Arc<Stats> {
         let labels = [plugin, &owner.topic, &owner.subscription].map(str::to_owned);
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() >= SETS_MAX && !all.contains_key(&labels) {
-            all.retain(|_, stats| Arc::strong_count(stats) > 1);
+        let mut by_labels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if by_labels.len() >= SETS_MAX && !by_labels.contains_key(&labels) {
+            by_labels.retain(|_, stats| Arc::strong_count(stats) > 1);
         }
-        let has_own_labels = all.len() < SETS_MAX || all.contains_key(&labels);
-        let labels = match has_own_labels {
-            true => labels,
-            false => [plugin, OTHER, OTHER].map(str::to_owned),
+
+        let has_own_labels = by_labels.len() < SETS_MAX || by_labels.contains_key(&labels);
+        let labels = if has_own_labels {
+            labels
+        } else {
+            [plugin, OTHER, OTHER].map(str::to_owned)
         };
-        Arc::clone(all.entry(labels).or_default())
+        Arc::clone(by_labels.entry(labels).or_default())
     }
 
     /// The stats of each plugin version over all subscriptions.
     pub(crate) fn snapshot(&self) -> BTreeMap<String, PluginFigures> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_labels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut sums = BTreeMap::<_, PluginFigures>::new();
-        for ([plugin, ..], stats) in all.iter() {
+        for ([plugin, ..], stats) in by_labels.iter() {
             let sum = sums.entry(plugin.clone()).or_default();
             *sum = sum.with(stats.snapshot());
         }
@@ -189,65 +191,76 @@ impl AllStats {
     }
 }
 
+/// Selects one counter of a [`Stats`].
+type Select = fn(&Stats) -> &AtomicU64;
+
+/// The counters that have no further label: name, help, and value.
+const PLAIN_COUNTERS: [(&str, &str, Select); 7] = [
+    (
+        "batches",
+        "Plugin calls, each with one or more events.",
+        |stats| &stats.batches,
+    ),
+    ("events", "Events passed to a plugin.", |stats| {
+        &stats.events
+    }),
+    (
+        "fuel",
+        "WebAssembly instructions executed by a plugin.",
+        |stats| &stats.fuel,
+    ),
+    (
+        "retries",
+        "Events passed to a plugin again because it requested a retry.",
+        |stats| &stats.retries,
+    ),
+    (
+        "impure",
+        "Times a plugin was found to keep state between events.",
+        |stats| &stats.impure,
+    ),
+    ("log_lines", "Log lines written by a plugin.", |stats| {
+        &stats.lines
+    }),
+    (
+        "log_lines_lost",
+        "Plugin log lines dropped by the rate limit.",
+        |stats| &stats.lines_lost,
+    ),
+];
+
 impl Collector for AllStats {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let stats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut one = |name, help, value: fn(&Stats) -> &AtomicU64| {
+        let page = &mut encoder;
+
+        for (name, help, select) in PLAIN_COUNTERS {
             let values =
-                |stats: &Stats| vec![(String::new(), value(stats).load(Ordering::Relaxed))];
-            family(&mut encoder, name, help, None, &stats, values)
-        };
-        one(
-            "batches",
-            "Plugin calls, each with one or more events.",
-            |it| &it.batches,
-        )?;
-        one("events", "Events passed to a plugin.", |it| &it.events)?;
-        one(
-            "fuel",
-            "WebAssembly instructions executed by a plugin.",
-            |it| &it.fuel,
-        )?;
-        one(
-            "retries",
-            "Events passed to a plugin again because it requested a retry.",
-            |it| &it.retries,
-        )?;
-        one(
-            "impure",
-            "Times a plugin was found to keep state between events.",
-            |it| &it.impure,
-        )?;
-        one("log_lines", "Log lines written by a plugin.", |it| {
-            &it.lines
-        })?;
-        one(
-            "log_lines_lost",
-            "Plugin log lines dropped by the rate limit.",
-            |it| &it.lines_lost,
-        )?;
+                |stats: &Stats| vec![(String::new(), select(stats).load(Ordering::Relaxed))];
+            family(page, name, help, None, &stats, values)?;
+        }
+
         let seconds = |stats: &Stats| {
             let time = Duration::from_nanos(stats.run_ns.load(Ordering::Relaxed));
             vec![(String::new(), time.as_secs_f64())]
         };
-        let (name, help) = (
-            "run_seconds",
-            "Time spent in plugin calls, including waiting.",
-        );
-        family(&mut encoder, name, help, None, &stats, seconds)?;
-        let (name, help) = ("outcomes", "Events passed to a plugin, by outcome.");
+        let help = "Time spent in plugin calls, including waiting.";
+        family(page, "run_seconds", help, None, &stats, seconds)?;
+
+        let help = "Events passed to a plugin, by outcome.";
         family(
-            &mut encoder,
-            name,
+            page,
+            "outcomes",
             help,
             Some("outcome"),
             &stats,
             Stats::outcomes,
         )?;
-        let (name, help) = ("failures", "Events that a plugin failed on, by code.");
+
+        let help = "Events that a plugin failed on, by code.";
         family(
-            &mut encoder,
-            name,
+            page,
+            "failures",
             help,
             Some("code"),
             &stats,
@@ -272,10 +285,11 @@ impl Stats {
     }
 
     fn outcomes(&self) -> Vec<(String, u64)> {
-        let counted = OUTCOMES.iter().zip(&self.outcomes);
-        let counted = counted.map(|(outcome, count)| (outcome, count.load(Ordering::Relaxed)));
-        let counted = counted.filter(|(_, count)| *count > 0);
-        counted
+        OUTCOMES
+            .iter()
+            .zip(&self.outcomes)
+            .map(|(outcome, count)| (outcome, count.load(Ordering::Relaxed)))
+            .filter(|(_, count)| *count > 0)
             .map(|(outcome, count)| (outcome.as_str().to_owned(), count))
             .collect()
     }

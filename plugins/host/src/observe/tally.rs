@@ -14,40 +14,44 @@ use millrace_model::{SubscriptionId, TopicId};
 /// The number of events that arrived at a topic.
 pub(crate) type EventCount = Arc<AtomicU64>;
 
-/// A subscription's decisions since the first publish to its topic. The filtered events are
-/// computed as the remainder, so an event that the index skips needs no counting.
+/// Counts a subscription's decisions. Filtered events are not counted one by one, since the index
+/// skips most of them: they are the topic's events minus those with another outcome.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     delivered: AtomicU64,
     dropped: AtomicU64,
     parked: AtomicU64,
     rejected: AtomicU64,
-    seen: EventCount,
-    /// The value of `seen` when the tally was created.
-    before: u64,
+    /// The topic's count of events, which all its subscriptions share.
+    topic_events: EventCount,
+    /// The value of `topic_events` when these counters were created.
+    topic_events_at_start: u64,
 }
 
 impl Tally {
     /// Counts the outcome of an event.
-    pub(crate) fn decided(&self, outcome: Verdict) {
-        let count = match outcome {
+    pub(crate) fn count_decision(&self, outcome: Verdict) {
+        let counter = match outcome {
             Verdict::Delivered => &self.delivered,
             Verdict::Dropped | Verdict::Held => &self.dropped,
             Verdict::Parked => &self.parked,
             Verdict::Rejected => &self.rejected,
             Verdict::Filtered | Verdict::Waiting | Verdict::Skipped => return,
         };
-        count.fetch_add(1, Ordering::Relaxed);
+        counter.fetch_add(1, Ordering::Relaxed);
     }
 
     fn snapshot(&self) -> SubscriptionFigures {
-        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        let [delivered, dropped] = [&self.delivered, &self.dropped].map(read);
-        let [parked, rejected] = [&self.parked, &self.rejected].map(read);
-        let taken = delivered + dropped + parked + rejected;
+        let delivered = self.delivered.load(Ordering::Relaxed);
+        let dropped = self.dropped.load(Ordering::Relaxed);
+        let parked = self.parked.load(Ordering::Relaxed);
+        let rejected = self.rejected.load(Ordering::Relaxed);
+
+        let matched = delivered + dropped + parked + rejected;
+        let arrived = self.topic_events.load(Ordering::Relaxed) - self.topic_events_at_start;
         SubscriptionFigures {
             delivered,
-            filtered: (read(&self.seen) - self.before).saturating_sub(taken),
+            filtered: arrived.saturating_sub(matched),
             dropped,
             parked,
             rejected,
@@ -56,7 +60,7 @@ impl Tally {
     }
 }
 
-/// Counts of the events that arrived at a topic.
+/// Counts the events that arrived at a topic and went nowhere.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
     refused: AtomicU64,
@@ -65,12 +69,12 @@ pub(crate) struct Arrivals {
 
 impl Arrivals {
     /// Counts events for which publishers got an error.
-    pub(crate) fn refused(&self, events: u64) {
+    pub(crate) fn count_refused(&self, events: u64) {
         self.refused.fetch_add(events, Ordering::Relaxed);
     }
 
     /// Counts events that no subscription took.
-    pub(crate) fn unmatched(&self, events: u64) {
+    pub(crate) fn count_unmatched(&self, events: u64) {
         if events > 0 {
             self.unmatched.fetch_add(events, Ordering::Relaxed);
         }
@@ -91,100 +95,113 @@ impl Arrivals {
 struct Counters<K, C>(Mutex<BTreeMap<K, Arc<C>>>);
 
 impl<K: Copy + Ord, C> Counters<K, C> {
-    /// The counters of `id`: the existing ones, or else new ones.
-    fn of(&self, id: K, fresh: impl FnOnce() -> C) -> Arc<C> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(counts) = all.get(&id) {
-            return Arc::clone(counts);
+    /// The counters of `id`, which are created on first use.
+    fn get_or_create(&self, id: K, create: impl FnOnce() -> C) -> Arc<C> {
+        let mut by_id = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(counters) = by_id.get(&id) {
+            return Arc::clone(counters);
         }
-        if all.len() >= REPORT_COUNTS_MAX {
-            all.retain(|_, counts| Arc::strong_count(counts) > 1);
+
+        // When the map is full, drop the counters that no route uses any more.
+        if by_id.len() >= REPORT_COUNTS_MAX {
+            by_id.retain(|_, counters| Arc::strong_count(counters) > 1);
         }
-        let counts = Arc::new(fresh());
-        if all.len() < REPORT_COUNTS_MAX {
-            all.insert(id, Arc::clone(&counts));
+
+        let counters = Arc::new(create());
+        if by_id.len() < REPORT_COUNTS_MAX {
+            by_id.insert(id, Arc::clone(&counters));
         }
-        counts
+        counters
     }
 
     fn snapshot<F>(&self, snapshot: fn(&C) -> F) -> BTreeMap<K, F> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let all = all.iter();
-        all.map(|(id, counts)| (*id, snapshot(counts))).collect()
+        let by_id = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        by_id
+            .iter()
+            .map(|(id, counters)| (*id, snapshot(counters)))
+            .collect()
     }
 }
 
-/// The tallies of all topics in use and of their subscriptions.
+/// The counters of all topics in use on this node, and of their subscriptions.
 #[derive(Debug, Default)]
 pub(crate) struct Tallies {
-    seen: Mutex<BTreeMap<TopicId, Weak<AtomicU64>>>,
+    topic_events: Mutex<BTreeMap<TopicId, Weak<AtomicU64>>>,
     arrivals: Counters<TopicId, Arrivals>,
-    subscriptions: Counters<SubscriptionId, Tally>,
-    /// The tallies of followers: subscriptions that read their topic's retained events on this
-    /// node.
-    followers: Counters<SubscriptionId, Tally>,
+    /// The subscriptions that run while an event is published.
+    synchronous: Counters<SubscriptionId, Tally>,
+    /// The subscriptions that read their topic's retained events on this node.
+    asynchronous: Counters<SubscriptionId, Tally>,
 }
 
 impl Tallies {
-    /// The event counter of a topic: the existing one, if it is still in use.
-    pub(crate) fn seen(&self, id: TopicId) -> EventCount {
-        let mut all = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(seen) = all.get(&id).and_then(Weak::upgrade) {
-            return seen;
+    /// The event counter of a topic. It starts again at 0 once nothing uses it.
+    pub(crate) fn topic_events(&self, id: TopicId) -> EventCount {
+        let mut by_topic = self
+            .topic_events
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some(counter) = by_topic.get(&id).and_then(Weak::upgrade) {
+            return counter;
         }
-        all.retain(|_, seen| seen.strong_count() > 0);
-        let seen = EventCount::default();
-        all.insert(id, Arc::downgrade(&seen));
-        seen
+
+        by_topic.retain(|_, counter| counter.strong_count() > 0);
+        let counter = EventCount::default();
+        by_topic.insert(id, Arc::downgrade(&counter));
+        counter
     }
 
     /// The counters of a topic's refused and unmatched events.
     pub(crate) fn arrivals(&self, id: TopicId) -> Arc<Arrivals> {
-        self.arrivals.of(id, Arrivals::default)
+        self.arrivals.get_or_create(id, Arrivals::default)
     }
 
-    /// The tally of a subscription: the existing one, or else a new one.
-    pub(crate) fn of(&self, id: SubscriptionId, seen: &EventCount) -> Arc<Tally> {
-        self.subscriptions.of(id, || Tally {
-            before: seen.load(Ordering::Relaxed),
-            seen: Arc::clone(seen),
+    /// The counters of a synchronous subscription. `topic_events` is the counter of its topic.
+    pub(crate) fn synchronous(&self, id: SubscriptionId, topic_events: &EventCount) -> Arc<Tally> {
+        self.synchronous.get_or_create(id, || Tally {
+            topic_events_at_start: topic_events.load(Ordering::Relaxed),
+            topic_events: Arc::clone(topic_events),
             ..Tally::default()
         })
     }
 
-    /// Counts a published event that was planned without being counted.
-    pub(crate) fn count(&self, trace: &Trace) {
+    /// Counts a published event from its trace. The planner does not count a traced event, since
+    /// its plan may be discarded.
+    pub(crate) fn count_trace(&self, trace: &Trace) {
         for topic in &trace.topics {
-            self.seen(topic.id).fetch_add(1, Ordering::Relaxed);
-            self.arrivals(topic.id).unmatched(topic.is_unmatched.into());
+            self.topic_events(topic.id).fetch_add(1, Ordering::Relaxed);
+            self.arrivals(topic.id)
+                .count_unmatched(topic.is_unmatched.into());
         }
+
         for decision in &trace.decisions {
-            let tally = self.of(decision.subscription, &self.seen(decision.topic));
-            tally.decided(decision.outcome);
+            let counters =
+                self.synchronous(decision.subscription, &self.topic_events(decision.topic));
+            counters.count_decision(decision.outcome);
         }
     }
 
-    /// The tally of a follower, with the count of the events that it has read.
-    pub(crate) fn follower(&self, id: SubscriptionId) -> (EventCount, Arc<Tally>) {
-        let tally = self.followers.of(id, Tally::default);
-        (Arc::clone(&tally.seen), tally)
+    /// The count of the events that an asynchronous subscription has read, and its counters.
+    pub(crate) fn asynchronous(&self, id: SubscriptionId) -> (EventCount, Arc<Tally>) {
+        let counters = self.asynchronous.get_or_create(id, Tally::default);
+        (Arc::clone(&counters.topic_events), counters)
     }
 
-    /// Removes the tally of a subscription that no longer runs during publishes.
-    pub(crate) fn forget(&self, id: SubscriptionId) {
-        let all = self.subscriptions.0.lock();
-        all.unwrap_or_else(PoisonError::into_inner).remove(&id);
+    /// Removes the counters of a subscription that no longer runs during publishes.
+    pub(crate) fn remove_synchronous(&self, id: SubscriptionId) {
+        let by_id = self.synchronous.0.lock();
+        by_id.unwrap_or_else(PoisonError::into_inner).remove(&id);
     }
 
     /// The stats of all subscriptions.
-    pub(crate) fn snapshot(&self) -> BTreeMap<SubscriptionId, SubscriptionFigures> {
-        let mut snapshot = self.subscriptions.snapshot(Tally::snapshot);
-        snapshot.extend(self.followers.snapshot(Tally::snapshot));
-        snapshot
+    pub(crate) fn subscription_stats(&self) -> BTreeMap<SubscriptionId, SubscriptionFigures> {
+        let mut stats = self.synchronous.snapshot(Tally::snapshot);
+        stats.extend(self.asynchronous.snapshot(Tally::snapshot));
+        stats
     }
 
     /// The stats of all topics.
-    pub(crate) fn of_topics(&self) -> BTreeMap<TopicId, ArrivalFigures> {
+    pub(crate) fn topic_stats(&self) -> BTreeMap<TopicId, ArrivalFigures> {
         self.arrivals.snapshot(Arrivals::snapshot)
     }
 }
@@ -196,21 +213,26 @@ mod tests {
     #[test]
     fn events_that_a_subscription_did_not_match_count_as_filtered() {
         let tallies = Tallies::default();
-        let seen = tallies.seen(TopicId(1));
-        seen.fetch_add(5, Ordering::Relaxed);
-        let tally = tallies.of(SubscriptionId(7), &seen);
-        tallies.seen(TopicId(1)).fetch_add(4, Ordering::Relaxed);
-        tally.decided(Verdict::Delivered);
+        let topic_events = tallies.topic_events(TopicId(1));
+        topic_events.fetch_add(5, Ordering::Relaxed);
+        let tally = tallies.synchronous(SubscriptionId(7), &topic_events);
+        tallies
+            .topic_events(TopicId(1))
+            .fetch_add(4, Ordering::Relaxed);
+        tally.count_decision(Verdict::Delivered);
         // The subscription is changed.
         tallies
-            .of(SubscriptionId(7), &seen)
-            .decided(Verdict::Parked);
+            .synchronous(SubscriptionId(7), &topic_events)
+            .count_decision(Verdict::Parked);
         let expected = SubscriptionFigures {
             delivered: 1,
             parked: 1,
             filtered: 2,
             ..SubscriptionFigures::default()
         };
-        assert_eq!(tallies.snapshot(), [(SubscriptionId(7), expected)].into());
+        assert_eq!(
+            tallies.subscription_stats(),
+            [(SubscriptionId(7), expected)].into()
+        );
     }
 }

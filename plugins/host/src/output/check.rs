@@ -63,11 +63,16 @@ impl<'r> Prepared<'r> {
         let targets = targets.chosen(&output.to)?;
         let delay_ms = output.delay_ms;
         let place = u32::try_from(position.place).unwrap_or(u32::MAX);
-        let piece = if position.id.is_some() { place } else { 0 };
+        let has_own_id = position.id.is_some();
         let changed = changed(event, output, position)?;
+
         let due = changed.as_ref().map(|(changed, _)| changed.deliver_at());
         Ok(Self {
-            piece: changed.as_ref().map_or(0, |_| piece),
+            piece: if has_own_id && changed.is_some() {
+                place
+            } else {
+                0
+            },
             due: due.filter(|due| *due != event.deliver_at()).map(Due),
             targets,
             changed,
@@ -113,10 +118,12 @@ impl<'r> Prepared<'r> {
         event: &Event,
         accepted_at: Timestamp,
     ) -> Result<Self, Failure> {
-        let own = self.changed.as_ref().map_or(event, |(event, _)| event);
-        if let Some(formed) = notification.and_then(|it| it.form(own, accepted_at)) {
-            let stored = edit::stored(&formed)?;
-            self.changed = Some((formed, stored));
+        let output = self.changed.as_ref().map_or(event, |(event, _)| event);
+        if let Some(notification) = notification
+            && let Some(wrapped) = notification.form(output, accepted_at)
+        {
+            let stored = edit::stored(&wrapped)?;
+            self.changed = Some((wrapped, stored));
         }
         Ok(self)
     }
@@ -151,14 +158,19 @@ pub(crate) fn check_due(
     due: Option<Due>,
     request: &PlanRequest,
 ) -> Result<(), Failure> {
-    let due = due.filter(|_| matches!(request.scope, Scope::Topic));
-    let until_due = due
-        .and_then(|due| due.0)
-        .map(|due| due.since(request.accepted_at));
-    let late = delay_ms.or(until_due);
-    let Some(queue) = late.and_then(|ms| queue_that_drops(targets, &request.catalog, ms)) else {
+    let until_due = match due {
+        Some(Due(Some(due))) if matches!(request.scope, Scope::Topic) => {
+            Some(due.since(request.accepted_at))
+        }
+        _ => None,
+    };
+    let Some(wait_ms) = delay_ms.or(until_due) else {
         return Ok(());
     };
+    let Some(queue) = queue_that_drops(targets, &request.catalog, wait_ms) else {
+        return Ok(());
+    };
+
     let detail = format!(
         "the plugin's delay outlasts the retention of queue {}: shorten it, or raise the queue's \
          `retention_seconds`",
@@ -174,7 +186,8 @@ fn queue_that_drops<'c>(
     catalog: &'c Catalog,
     delay_ms: u64,
 ) -> Option<&'c Queue> {
-    let (mut queues, mut topics, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut queues = Vec::new();
+    let mut topics = Vec::new();
     for target in targets {
         match target {
             Target::Queue { id, .. } => queues.extend(catalog.queue(*id)),
@@ -182,30 +195,39 @@ fn queue_that_drops<'c>(
             Target::Closed(_) | Target::Gone(_) | Target::Missing(_) => {}
         }
     }
+
+    // Follow the topics, each once, to the queues behind them.
+    let mut visited = BTreeSet::new();
     while let Some(route) = topics.pop() {
-        let live = route.subscriptions.values().filter(|one| !one.is_dormant());
-        let configs = live.map(|it| &it.settings.config);
-        let takes_all = |it: &&SubscriptionConfig| {
-            let has_plugin = it.all_plugins().next().is_some();
-            it.filter.is_none() && !(has_plugin || it.unmatched || it.paused || it.is_pending())
-        };
-        for to in configs
-            .filter(takes_all)
-            .flat_map(SubscriptionConfig::all_destinations)
-        {
-            match to {
+        let destinations = route
+            .subscriptions
+            .values()
+            .filter(|subscription| !subscription.is_dormant())
+            .map(|subscription| &subscription.settings.config)
+            .filter(|config| forwards_every_event(config))
+            .flat_map(SubscriptionConfig::all_destinations);
+        for destination in destinations {
+            match destination {
                 DestinationRef::Queue(name) => queues.extend(catalog.queues.get(name)),
-                DestinationRef::Topic(name) if seen.insert(name) => {
+                DestinationRef::Topic(name) if visited.insert(name) => {
                     topics.extend(catalog.topics.get(name));
                 }
                 DestinationRef::Topic(_) => {}
             }
         }
     }
+
     queues
         .into_iter()
-        .map(|it| &**it)
+        .map(|queue| &**queue)
         .find(|queue| queue.drops_before(delay_ms))
+}
+
+/// Whether a subscription delivers each event of its topic as it is.
+fn forwards_every_event(config: &SubscriptionConfig) -> bool {
+    let has_plugin = config.all_plugins().next().is_some();
+    config.filter.is_none()
+        && !(has_plugin || config.unmatched || config.paused || config.is_pending())
 }
 
 /// Refuses a delay that no queue can have.
@@ -235,7 +257,7 @@ impl OutputCheck {
         decision: &Decision,
         is_canary: bool,
     ) -> Option<Vec<output::Output>> {
-        let to = self.targets.of(|| is_canary);
+        let to = self.targets.of_version(is_canary);
         match decision {
             Decision::Keep(true) => self.checked(to, event, &[Output::same(Vec::new())]),
             Decision::To(names) if !names.is_empty() => {
@@ -250,6 +272,7 @@ impl OutputCheck {
         }
     }
 
+    /// Makes the checks that the planner would make. `None` if an output fails one.
     fn checked(
         &self,
         to: &Targets,
@@ -262,26 +285,34 @@ impl OutputCheck {
         };
         let path = SubscriptionPath::of(&self.topic, &self.subscription.name);
         let notification = self.subscription.settings.config.notification.as_deref();
-        let (mut bytes, mut all) = (0, Vec::new());
-        let passes = (1..).zip(outputs).all(|(place, output)| {
+
+        let mut stored_bytes = 0;
+        let mut deliveries = Vec::new();
+        for (place, output) in (1..).zip(outputs) {
             let id = (outputs.len() > 1).then(|| piece_id(event, path, place));
-            let prepared = Prepared::new(to, event, output.clone(), Position { place, id });
-            let prepared = prepared.and_then(|it| {
-                it.hashed(hashes)
-                    .notified(notification, event, self.accepted_at)
-            });
-            prepared.is_ok_and(|prepared| {
-                bytes += prepared.stored_bytes();
-                all.extend(prepared.outputs());
-                let due = prepared.due.map_or_else(|| event.deliver_at(), |due| due.0);
-                let until_due = due.map(|due| due.since(self.accepted_at));
-                let delay_ms = prepared.delay_ms.or(until_due);
-                let late =
-                    delay_ms.and_then(|ms| queue_that_drops(&prepared.targets, &self.catalog, ms));
-                let is_late = late.is_some();
-                bytes <= EVENT_FORMS_BYTES_MAX && all.len() <= EVENT_DELIVERIES_MAX && !is_late
-            })
-        });
-        passes.then_some(all)
+            let prepared = Prepared::new(to, event, output.clone(), Position { place, id }).ok()?;
+            let prepared = prepared
+                .hashed(hashes)
+                .notified(notification, event, self.accepted_at)
+                .ok()?;
+
+            stored_bytes += prepared.stored_bytes();
+            deliveries.extend(prepared.outputs());
+            if stored_bytes > EVENT_FORMS_BYTES_MAX
+                || deliveries.len() > EVENT_DELIVERIES_MAX
+                || self.is_too_late(event, &prepared)
+            {
+                return None;
+            }
+        }
+        Some(deliveries)
+    }
+
+    /// Whether a queue would drop an output before it is due.
+    fn is_too_late(&self, event: &Event, output: &Prepared<'_>) -> bool {
+        let due = output.due.map_or_else(|| event.deliver_at(), |due| due.0);
+        let until_due = due.map(|due| due.since(self.accepted_at));
+        let wait_ms = output.delay_ms.or(until_due);
+        wait_ms.is_some_and(|ms| queue_that_drops(&output.targets, &self.catalog, ms).is_some())
     }
 }

@@ -62,7 +62,7 @@ impl RoutedEvent {
     }
 
     /// Its payload and delay.
-    pub(crate) fn form(&self) -> (u32, Option<u64>) {
+    pub(crate) fn payload_and_delay(&self) -> (u32, Option<u64>) {
         (self.payload, self.delay_ms)
     }
 
@@ -101,7 +101,11 @@ impl Draft {
 
     /// Counts one decision for each subscription of a topic at which the event arrives. Returns
     /// `false` if the event has exceeded a limit.
-    pub(crate) fn is_decided(&mut self, budget: &PlanBudget<'_>, subscriptions: usize) -> bool {
+    pub(crate) fn reserve_decisions(
+        &mut self,
+        budget: &PlanBudget<'_>,
+        subscriptions: usize,
+    ) -> bool {
         self.decisions += subscriptions;
         if self.decisions > EVENT_DECISIONS_MAX {
             self.end(budget, Rejection::TooManyDeliveries);
@@ -114,7 +118,7 @@ impl Draft {
     ///
     /// # Errors
     /// [`PlanError`] when the node's budget is used up.
-    pub(crate) fn steps(
+    pub(crate) fn reserve_step(
         &mut self,
         budget: &PlanBudget<'_>,
         bytes: usize,
@@ -127,7 +131,7 @@ impl Draft {
             return Ok(false);
         }
         self.steps += 1;
-        self.hold(budget, bytes)
+        self.reserve(budget, bytes)
     }
 
     /// Reserves `bytes` more for this event. If the request's budget is used up, refuses the event
@@ -135,7 +139,7 @@ impl Draft {
     ///
     /// # Errors
     /// [`PlanError`] when the node's budget is used up.
-    pub(crate) fn hold(
+    pub(crate) fn reserve(
         &mut self,
         budget: &PlanBudget<'_>,
         bytes: usize,
@@ -154,13 +158,13 @@ impl Draft {
     /// Records the state writes that a plugin made for the event.
     ///
     /// # Errors
-    /// As [`Draft::hold`].
+    /// As [`Draft::reserve`].
     pub(crate) fn record_writes(
         &mut self,
         budget: &PlanBudget<'_>,
         writes: Writes,
     ) -> Result<(), PlanError> {
-        if self.hold(budget, writes_bytes(writes.iter()))? {
+        if self.reserve(budget, writes_bytes(writes.iter()))? {
             self.plan.writes = writes;
         }
         Ok(())
@@ -190,7 +194,7 @@ impl Draft {
     }
 
     /// Counts `bytes` more of changed forms if they fit the event's limit. Returns whether they do.
-    pub(crate) fn takes_form(&mut self, bytes: usize) -> bool {
+    pub(crate) fn reserve_edited_bytes(&mut self, bytes: usize) -> bool {
         let sum = self.forms_bytes.saturating_add(bytes);
         let fits = sum <= EVENT_FORMS_BYTES_MAX;
         if fits {
@@ -205,7 +209,7 @@ impl Draft {
     }
 
     /// Adds a changed form of the event unless it has an equal one, and returns its number.
-    pub(crate) fn body(&mut self, stored: Bytes) -> u32 {
+    pub(crate) fn add_body(&mut self, stored: Bytes) -> u32 {
         let bodies = &mut self.plan.bodies;
         let mut recent = (0..bodies.len()).rev().take(COMPARED_FORMS_MAX);
         let index = recent
@@ -217,7 +221,7 @@ impl Draft {
         u32::try_from(index + 1).expect("the forms of an event are bounded in bytes")
     }
 
-    /// Adds a delivery that was reserved with [`Draft::steps`].
+    /// Adds a delivery that was reserved with [`Draft::reserve_step`].
     pub(crate) fn deliver(&mut self, delivery: Delivery) {
         self.plan.deliveries.push(delivery);
     }
@@ -228,7 +232,7 @@ impl Draft {
         self.plan.rescheduled.push((last, due.0));
     }
 
-    /// Adds a park that was reserved with [`Draft::steps`].
+    /// Adds a park that was reserved with [`Draft::reserve_step`].
     pub(crate) fn park(&mut self, park: Park) {
         self.plan.parked.push(park);
     }
@@ -248,23 +252,21 @@ impl Draft {
         self.plan.decisions.len() < DECISIONS_KEPT_MAX
     }
 
-    /// Adds a decision for the topic to keep, reserved with [`Draft::hold`].
+    /// Adds a decision for the topic to keep, reserved with [`Draft::reserve`].
     pub(crate) fn decide(&mut self, decision: Decision) {
         self.plan.decisions.push(decision);
     }
 
     /// Notes the hash of the bytes of the next deliveries, for a redo.
     pub(crate) fn hash_next(&mut self, byte_hash: u64, deliveries: usize) {
-        let Plan {
-            byte_hashes,
-            deliveries: made,
-            ..
-        } = &mut self.plan;
-        byte_hashes.resize(made.len(), 0);
-        byte_hashes.resize(made.len() + deliveries, byte_hash);
+        let planned = self.plan.deliveries.len();
+        self.plan.byte_hashes.resize(planned, 0);
+        self.plan
+            .byte_hashes
+            .resize(planned + deliveries, byte_hash);
     }
 
-    /// Adds the explanation of one subscription, reserved with [`Draft::hold`].
+    /// Adds the explanation of one subscription, reserved with [`Draft::reserve`].
     pub(crate) fn explain(&mut self, explained: Explained) {
         self.plan.explained.push(explained);
     }
@@ -296,33 +298,37 @@ impl Draft {
 
 /// Drops the bodies made for a topic whose subscriptions then took nothing, and renumbers the rest.
 fn drop_unused(plan: &mut Plan) {
-    let mut used = vec![false; plan.bodies.len() + 1];
-    let numbers = plan
-        .deliveries
-        .iter()
-        .map(|one| one.payload)
-        .chain(plan.parked.iter().map(|one| one.payload));
-    numbers.for_each(|number| used[number as usize] = true);
-    used[0] = true;
-    let mut next = 0;
-    let renumbered: Vec<u32> = used
-        .iter()
-        .map(|used| {
-            let number = next;
-            next += u32::from(*used);
-            number
-        })
-        .collect();
-    plan.deliveries
-        .iter_mut()
-        .for_each(|one| one.payload = renumbered[one.payload as usize]);
-    plan.parked
-        .iter_mut()
-        .for_each(|one| one.payload = renumbered[one.payload as usize]);
-    let mut number = 0;
+    // Payload 0 is the event as published, which keeps its number. Body `n` is payload `n + 1`.
+    let mut is_used = vec![false; plan.bodies.len() + 1];
+    is_used[0] = true;
+    for delivery in &plan.deliveries {
+        is_used[delivery.payload as usize] = true;
+    }
+    for park in &plan.parked {
+        is_used[park.payload as usize] = true;
+    }
+
+    // A payload's new number is the count of the used ones before it.
+    let mut new_numbers: Vec<u32> = Vec::with_capacity(is_used.len());
+    let mut used_count = 0;
+    for &used in &is_used {
+        new_numbers.push(used_count);
+        if used {
+            used_count += 1;
+        }
+    }
+
+    for delivery in &mut plan.deliveries {
+        delivery.payload = new_numbers[delivery.payload as usize];
+    }
+    for park in &mut plan.parked {
+        park.payload = new_numbers[park.payload as usize];
+    }
+
+    let mut payload = 0;
     plan.bodies.retain(|_| {
-        number += 1;
-        used[number]
+        payload += 1;
+        is_used[payload]
     });
 }
 
@@ -347,7 +353,7 @@ mod tests {
     fn unused_bodies_go_and_the_others_are_numbered_anew() {
         let mut draft = Draft::default();
         for body in ["one", "two", "three"] {
-            draft.body(body.into());
+            draft.add_body(body.into());
         }
         draft.deliver(delivery(3));
         draft.deliver(delivery(0));
@@ -360,7 +366,7 @@ mod tests {
     #[test]
     fn equal_forms_are_stored_once() {
         let mut draft = Draft::default();
-        let numbers = ["one", "two", "one", "two"].map(|body| draft.body(body.into()));
+        let numbers = ["one", "two", "one", "two"].map(|body| draft.add_body(body.into()));
         assert_eq!(numbers, [1, 2, 1, 2]);
         assert_eq!(draft.plan.bodies.len(), 2);
     }
@@ -368,7 +374,7 @@ mod tests {
     #[test]
     fn a_refused_event_has_nothing_but_the_refusal() {
         let mut draft = Draft::default();
-        let body = draft.body("changed".into());
+        let body = draft.add_body("changed".into());
         draft.deliver(delivery(body));
         let rejection = |code: &str| Rejection::ByPlugin {
             subscription: "s".into(),
@@ -392,18 +398,18 @@ mod tests {
         let node = NodePlanBudget::new(0);
         let budget = PlanBudget::new(&node, 100);
         let (mut large, mut small) = (Draft::default(), Draft::default());
-        assert!(large.steps(&budget, 60)? && !large.steps(&budget, 60)?);
-        assert!(large.is_over() && !large.hold(&budget, 1)?);
+        assert!(large.reserve_step(&budget, 60)? && !large.steps(&budget, 60)?);
+        assert!(large.is_over() && !large.reserve(&budget, 1)?);
         assert!(
-            small.steps(&budget, 100)?,
+            small.reserve_step(&budget, 100)?,
             "the other event has the room now"
         );
         let refused = large.finish().rejection;
         assert_eq!(refused, Some(Rejection::PlansTooLarge));
         for _ in 1..EVENT_DELIVERIES_MAX {
-            assert!(small.steps(&budget, 0)?);
+            assert!(small.reserve_step(&budget, 0)?);
         }
-        assert!(!small.steps(&budget, 0)?);
+        assert!(!small.reserve_step(&budget, 0)?);
         let refused = small.finish().rejection;
         assert_eq!(refused, Some(Rejection::TooManyDeliveries));
         assert_eq!(budget.taken(), 0);

@@ -43,12 +43,12 @@ pub(crate) struct BothTargets {
 }
 
 impl BothTargets {
-    /// The destinations of one version. `is_canary` is called only if the versions differ.
-    pub(crate) fn of(&self, is_canary: impl FnOnce() -> bool) -> &Targets {
-        self.canary
-            .as_ref()
-            .filter(|_| is_canary())
-            .unwrap_or(&self.stored)
+    /// The destinations of the canary, or else of the stored version.
+    pub(crate) fn of_version(&self, is_canary: bool) -> &Targets {
+        match &self.canary {
+            Some(canary) if is_canary => canary,
+            _ => &self.stored,
+        }
     }
 }
 
@@ -56,7 +56,7 @@ impl Targets {
     /// Resolves the destinations of both versions of a subscription of `topic` in `catalog`.
     pub(crate) fn of(config: &SubscriptionConfig, topic: &Name, catalog: &Catalog) -> BothTargets {
         let resolve = |to| Self::new(config, to, topic, catalog);
-        let canary = config.canary.as_ref().and_then(|it| it.to.as_ref());
+        let canary = config.canary.as_ref().and_then(|canary| canary.to.as_ref());
         BothTargets {
             stored: resolve(&config.to),
             canary: canary.map(resolve),
@@ -70,9 +70,12 @@ impl Targets {
         topic: &Name,
         catalog: &Catalog,
     ) -> Self {
-        let instead = config.dead_letter();
-        let instead = instead.and_then(|name| catalog.queues.get(name));
-        let instead = instead.filter(|queue| queue.takes_from(topic));
+        // The dead-letter queue stands in for an optional queue that does not exist.
+        let dead_letter_queue = config
+            .dead_letter()
+            .and_then(|name| catalog.queues.get(name))
+            .filter(|queue| queue.takes_from(topic));
+
         let resolve = |destination| match destination {
             DestinationRef::Topic(name) => match catalog.topics.get(name) {
                 Some(route) if route.topic.takes_from(topic) => {
@@ -83,13 +86,13 @@ impl Targets {
             },
             DestinationRef::Queue(name) => match catalog.queues.get(name) {
                 Some(queue) if queue.takes_from(topic) => Target::of(queue),
-                None if config.is_loose() => {
-                    instead.map_or_else(|| Target::Gone(name.clone()), |queue| Target::of(queue))
-                }
+                None if config.is_loose() => dead_letter_queue
+                    .map_or_else(|| Target::Gone(name.clone()), |queue| Target::of(queue)),
                 None if name.account() == topic.account() => Target::Missing(name.clone()),
                 _ => Target::Closed(name.clone()),
             },
         };
+
         let named = to.iter().map(|(name, destination)| {
             (
                 name.map_or_else(|| DESTINATION_DEFAULT.to_owned(), ToString::to_string),
@@ -103,7 +106,10 @@ impl Targets {
 
     /// Whether all of them are in the catalog.
     pub(crate) fn exist(&self) -> bool {
-        !self.0.iter().any(|it| matches!(it.1, Target::Missing(_)))
+        !self
+            .0
+            .iter()
+            .any(|(_, target)| matches!(target, Target::Missing(_)))
     }
 
     /// The names that a plugin may use.
@@ -121,6 +127,7 @@ impl Targets {
             [] => self.0.iter().map(|(_, target)| target).collect(),
             names => self.named(names)?,
         };
+
         let failure = chosen.iter().find_map(|target| match target {
             Target::Closed(name) => Some(denied(name)),
             Target::Gone(name) => Some(gone(name)),
@@ -130,17 +137,17 @@ impl Targets {
     }
 
     fn named(&self, names: &[String]) -> Result<Vec<&Target>, Failure> {
-        let mut found: Vec<&Target> = Vec::new();
+        let mut chosen: Vec<&Target> = Vec::new();
         // A plugin may repeat one name up to the size limit of its output.
-        let mut is_found = vec![false; self.0.len()];
+        let mut is_chosen = vec![false; self.0.len()];
         for name in names {
-            let at = self.0.binary_search_by(|(known, _)| known.cmp(name));
-            let at = at.map_err(|_| unknown(name))?;
-            if !std::mem::replace(&mut is_found[at], true) {
-                found.push(&self.0[at].1);
+            let index = self.0.binary_search_by(|(declared, _)| declared.cmp(name));
+            let index = index.map_err(|_| unknown(name))?;
+            if !std::mem::replace(&mut is_chosen[index], true) {
+                chosen.push(&self.0[index].1);
             }
         }
-        Ok(found)
+        Ok(chosen)
     }
 }
 

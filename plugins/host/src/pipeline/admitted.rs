@@ -16,15 +16,15 @@ use crate::runtime::instance::Decision;
 const FILTERED: &str = "a plugin has no output for the event";
 
 /// Applies the result of an admission's plugins to an event. Anything but one output refuses it.
-/// `shown` is applied to the failures whose text comes from a plugin.
-pub(crate) fn follow(
+/// `redact` is applied to the failures whose text comes from a plugin.
+pub(crate) fn apply_decision(
     event: &Event,
-    said: Result<Decision, Failure>,
-    shown: impl Fn(Failure) -> Failure,
+    decision: Result<Decision, Failure>,
+    redact: impl Fn(Failure) -> Failure,
 ) -> Admitted {
     let refused =
         |code: &str, detail: &str| Err(Rejection::ByAdmission(Problem::new("", code, detail)));
-    let changed = match said.map_err(&shown) {
+    let changed = match decision.map_err(&redact) {
         Ok(Decision::Keep(true)) => return Ok(None),
         Ok(Decision::Refuse(why)) => return Err(Rejection::ByAdmission(why)),
         Ok(Decision::NoRoom) => return Err(Rejection::PlansTooLarge),
@@ -34,7 +34,7 @@ pub(crate) fn follow(
                 Failure::contract("at admission, an output cannot have a destination or a delay"),
             ),
             Ok([output]) if edit::is_untouched(&output) => return Ok(None),
-            Ok([output]) => edit::edited(event, output, None).map_err(shown),
+            Ok([output]) => edit::edited(event, output, None).map_err(redact),
             Err(outputs) if outputs.is_empty() => return refused("filtered", FILTERED),
             Err(_) => Err(Failure::contract(
                 "at admission, an event cannot have several outputs",
@@ -43,9 +43,12 @@ pub(crate) fn follow(
         Ok(Decision::To(_) | Decision::Handled(..)) => {
             Err(Failure::contract("the plugin cannot run at admission"))
         }
-        Err(it) if it.is_reported && !it.may_succeed => return refused(&it.code, &it.detail),
+        Err(failure) if failure.is_reported && !failure.may_succeed => {
+            return refused(&failure.code, &failure.detail);
+        }
         Err(failure) => Err(failure),
     };
+
     changed.map(Some).map_err(|failure| {
         let Failure { code, detail, .. } = failure;
         Rejection::AdmissionFailed { code, detail }
@@ -60,11 +63,11 @@ pub(crate) struct AdmissionCheck {
 }
 
 impl AdmissionCheck {
-    /// As [`follow`], but an event that the topic's rules then refuse counts as refused.
+    /// As [`apply_decision`], but an event that the topic's rules then refuse counts as refused.
     pub(crate) async fn result(&self, event: &Event, verdict: &Verdict) -> Admitted {
-        let changed = follow(event, verdict.said.clone(), |failure| failure)?;
-        let form = changed.as_ref().unwrap_or(event).clone();
-        match self.rules.refusal(form).await {
+        let changed = apply_decision(event, verdict.said.clone(), |failure| failure)?;
+        let accepted = changed.as_ref().unwrap_or(event).clone();
+        match self.rules.refusal(accepted).await {
             Some(problem) => Err(Rejection::ByAdmission(problem)),
             None => Ok(changed),
         }
@@ -82,28 +85,32 @@ impl AdmissionCheck {
         // A result that did not fit into memory says nothing about its version.
         if [present, new]
             .iter()
-            .any(|it| matches!(it.said, Ok(Decision::NoRoom)))
+            .any(|verdict| matches!(verdict.said, Ok(Decision::NoRoom)))
         {
             score.skipped += 1;
             return;
         }
+
         let from = self.result(event, present).await;
         let to = self.result(event, new).await;
-        let has_failed = |it: &Admitted| matches!(it, Err(Rejection::AdmissionFailed { .. }));
-        let is_refused = |it: &Admitted| matches!(it, Err(Rejection::ByAdmission(_)));
+        let has_failed =
+            |result: &Admitted| matches!(result, Err(Rejection::AdmissionFailed { .. }));
+        let is_refused = |result: &Admitted| matches!(result, Err(Rejection::ByAdmission(_)));
         let drifts = match (&from, &to) {
             (Ok(from), Ok(to)) => !is_same_form(event, from.as_ref(), to.as_ref()),
             _ => is_refused(&from) && to.is_ok(),
         };
+
         score.events += 1;
         score.drifted += u64::from(drifts);
         score.from.failed += u64::from(has_failed(&from));
-        let fails = has_failed(&to) || (from.is_ok() && is_refused(&to));
-        score.to.failed += u64::from(fails);
-        score.newly_failed += u64::from(fails && !has_failed(&from));
-        for (tally, fuel) in [(&mut score.from, present.fuel), (&mut score.to, new.fuel)] {
+        let new_fails = has_failed(&to) || (from.is_ok() && is_refused(&to));
+        score.to.failed += u64::from(new_fails);
+        score.newly_failed += u64::from(new_fails && !has_failed(&from));
+
+        for (counters, fuel) in [(&mut score.from, present.fuel), (&mut score.to, new.fuel)] {
             if fuel > 0 {
-                tally.fuel.count(fuel);
+                counters.fuel.count(fuel);
             }
         }
     }

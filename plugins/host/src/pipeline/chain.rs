@@ -11,7 +11,7 @@ use std::sync::Arc;
 use millrace_model::config::pipeline::{PluginBinding, label};
 use millrace_model::event::Event;
 use millrace_model::filter::Filter;
-use millrace_model::messaging::decision::Verdict as Word;
+use millrace_model::messaging::decision::Verdict as Outcome;
 use millrace_model::messaging::memory::Memory;
 use millrace_model::messaging::timer::Timer;
 use millrace_model::router::PlanError;
@@ -63,24 +63,27 @@ impl Chain {
         site: Site,
         owner: Option<&Owner>,
     ) -> Result<Self, PlanError> {
-        let bound = stages.iter().enumerate().map(|(index, stage)| {
+        let mut bindings = Vec::with_capacity(stages.len());
+        for (index, stage) in stages.iter().enumerate() {
             let missing = || PlanError::Unavailable(format!("{stage} is not in the catalog"));
-            let version = catalog.plugin(&stage.name, &stage.version);
-            let version = Arc::clone(version.ok_or_else(missing)?);
+            let version = catalog
+                .plugin(&stage.name, &stage.version)
+                .ok_or_else(missing)?;
             let mut binding = Binding::new(
                 shared,
-                version,
+                Arc::clone(version),
                 stage.config.0.to_string(),
                 stage.lookups.clone(),
                 site.destinations.clone(),
                 owner.cloned(),
             );
             binding.waits_for_fuel = index == 0;
-            Ok(Arc::new(binding))
-        });
+            bindings.push(Arc::new(binding));
+        }
+
         Ok(Self {
             shared: Arc::clone(shared),
-            stages: bound.collect::<Result<_, PlanError>>()?,
+            stages: bindings,
             label: label(stages),
             site,
             redacts: false,
@@ -152,36 +155,41 @@ impl Chain {
         run: Run<'_>,
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
-        match self.filter().filter(|_| !run.are_timers) {
+        match self.filter() {
             // Boxed: only a trial of a filter pays for it.
-            Some(filter) => Box::pin(self.decide_behind(filter, events, run, budget)).await,
-            None => self.decide_all(events, run, budget).await,
+            Some(filter) if !run.are_timers => {
+                Box::pin(self.decide_filtered(filter, events, run, budget)).await
+            }
+            _ => self.decide_all(events, run, budget).await,
         }
     }
 
-    async fn decide_behind(
+    /// Runs the stages only on the events that match `filter`.
+    async fn decide_filtered(
         &self,
         filter: &Filter,
         events: &[&Event],
         run: Run<'_>,
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
-        let (mut places, mut taken) = (Vec::new(), Vec::new());
+        let mut matching_places = Vec::new();
+        let mut matching_events = Vec::new();
         for (place, event) in events.iter().enumerate() {
             if filter.takes(event) {
-                places.push(place);
-                taken.push(*event);
+                matching_places.push(place);
+                matching_events.push(*event);
             }
             tokio::task::coop::consume_budget().await;
         }
-        let mut all = vec![Verdict::filtered(); events.len()];
-        if !taken.is_empty() {
-            let verdicts = self.decide_all(&taken, run, budget).await?;
-            for (place, verdict) in places.into_iter().zip(verdicts) {
-                all[place] = verdict;
+
+        let mut verdicts = vec![Verdict::filtered(); events.len()];
+        if !matching_events.is_empty() {
+            let decided = self.decide_all(&matching_events, run, budget).await?;
+            for (place, verdict) in matching_places.into_iter().zip(decided) {
+                verdicts[place] = verdict;
             }
         }
-        Ok(all)
+        Ok(verdicts)
     }
 
     async fn decide_all(
@@ -199,6 +207,7 @@ impl Chain {
             // Boxed: a single plugin pays nothing for it.
             _ => Box::pin(self.pipe(events, run, budget)).await?,
         };
+
         if self.redacts {
             for (event, verdict) in events.iter().zip(&mut verdicts) {
                 unseen::refuse(event, verdict);
@@ -216,7 +225,7 @@ impl Chain {
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
         let is_stateful = run.memory.is_some() && self.is_stateful();
-        let timers_at = self.stages.iter().position(|it| it.has_timers());
+        let timers_at = self.stages.iter().position(|stage| stage.has_timers());
         let mut flow = Flow::new(
             events,
             &self.site,
@@ -224,20 +233,23 @@ impl Chain {
             is_stateful,
             timers_at,
         );
+
         // The outputs between two stages have a budget of their own, which is then released.
-        let mut held = self.shared.plan_budget();
+        let mut input_budget = self.shared.plan_budget();
         for (index, stage) in self.stages_for(run.are_timers) {
             let stage_budget = self.shared.plan_budget();
             let inputs = flow.inputs();
             if inputs.is_empty() {
                 break;
             }
+
             let costs = Vec::from_iter(flow.costs());
             let verdicts = cost::run_within(run, stage, &inputs, &costs, &stage_budget).await?;
-            let next = self.shared.plan_budget();
-            flow.advance(index, stage, verdicts, &next).await?;
-            drop(std::mem::replace(&mut held, next));
+            let output_budget = self.shared.plan_budget();
+            flow.advance(index, stage, verdicts, &output_budget).await?;
+            drop(std::mem::replace(&mut input_budget, output_budget));
         }
+
         flow.finish(budget)
     }
 
@@ -263,11 +275,15 @@ impl Chain {
 
     /// The stages that events or timers pass through, with their indexes.
     fn stages_for(&self, are_timers: bool) -> impl Iterator<Item = (usize, &Arc<Binding>)> {
-        let first = self
-            .stages
-            .iter()
-            .position(|it| !are_timers || it.is_stateful());
-        self.stages.iter().enumerate().skip(first.unwrap_or(0))
+        let first = if are_timers {
+            self.stages
+                .iter()
+                .position(|stage| stage.is_stateful())
+                .unwrap_or(0)
+        } else {
+            0
+        };
+        self.stages.iter().enumerate().skip(first)
     }
 
     /// Whether the version has no plugin.
@@ -298,37 +314,46 @@ impl Chain {
         }
     }
 
-    /// Such a copy of the stages before the stateful one, if there are any.
+    /// As [`Self::for_audit`], but only of the stages before the stateful one, if there are any.
     pub(crate) fn before_state(&self) -> Option<Self> {
-        let count = self.stages.iter().position(|it| it.is_stateful())?;
+        let count = self.stages.iter().position(|stage| stage.is_stateful())?;
         let mut copy = self.for_audit().behind(None);
         copy.stages.truncate(count);
         (count > 0).then_some(copy)
     }
 
     /// Counts the outcome of an event for its last stage. The stages before passed it on.
-    pub(crate) fn count(&self, last: usize, outcome: Word, is_timer: bool) {
-        for (index, stage) in self.stages_for(is_timer).filter(|it| it.0 <= last) {
-            let own = if index == last {
+    pub(crate) fn count(&self, last: usize, outcome: Outcome, is_timer: bool) {
+        for (index, stage) in self
+            .stages_for(is_timer)
+            .filter(|(index, _)| *index <= last)
+        {
+            let stage_outcome = if index == last {
                 outcome
             } else {
-                Word::Delivered
+                Outcome::Delivered
             };
-            stage.stats().decided(own);
+            stage.stats().decided(stage_outcome);
         }
     }
 
     /// `stage 2 (redact@1)`; `None` unless there are several stages.
     pub(crate) fn stage_name(&self, index: usize) -> Option<String> {
-        let stage = self.stage(index).filter(|_| self.stages.len() > 1)?;
+        if self.stages.len() <= 1 {
+            return None;
+        }
+        let stage = self.stage(index)?;
         let (_, plugin) = Account::split(&stage.plugin);
         Some(format!("stage {} ({plugin})", index + 1))
     }
 
     /// Names the stage in a failure, unless a destination is at fault.
     pub(crate) fn blame(&self, index: usize, failure: Failure) -> Failure {
-        let is_plugins = ![QUEUE_GONE, "destination_denied"].contains(&&*failure.code);
-        match self.stage_name(index).filter(|_| is_plugins) {
+        if [QUEUE_GONE, "destination_denied"].contains(&&*failure.code) {
+            return failure;
+        }
+
+        match self.stage_name(index) {
             Some(stage) => Failure {
                 detail: Failure::new("", format!("{stage}: {}", failure.detail)).detail,
                 ..failure
@@ -345,10 +370,13 @@ impl Run<'_> {
         events: &[&Event],
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
-        if let Some(memory) = self.memory.filter(|_| stage.is_stateful()) {
+        if let Some(memory) = self.memory
+            && stage.is_stateful()
+        {
             let state = StateAt::new(memory, self.accepted_at).for_timers(self.are_timers);
             return stage.handle(events, state, budget).await;
         }
+
         let verdicts = stage.run(events, self.accepted_at, budget).await?;
         if self.audits {
             stage.audit(events, self.accepted_at, &verdicts);

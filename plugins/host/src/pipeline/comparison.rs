@@ -28,7 +28,7 @@ const STEP_EVENTS: usize = 128;
 
 /// The two versions of a deployment. Dropping it ends the work in the background.
 pub(crate) struct Comparison {
-    judge: Arc<Scorer>,
+    scorer: Arc<Scorer>,
     backlog: Backlog,
 }
 
@@ -77,29 +77,31 @@ impl Comparison {
             key: deployment.subscription.0.into(),
             ..stage.map(|stage| stage.tenant).unwrap_or_default()
         };
-        let judge = Scorer {
+
+        let scorer = Scorer {
             score: shared.scores.of(deployment, guard),
-            other: match is_shadow {
-                true => Arc::clone(new),
-                // The log and metrics of the present version cover only the events that it decides.
-                false => Arc::new(present.for_audit()),
+            other: if is_shadow {
+                Arc::clone(new)
+            } else {
+                // The log and metrics of the current version cover only the events that it decides.
+                Arc::new(present.for_audit())
             },
             is_shadow,
         };
         Self {
-            judge: Arc::new(judge),
+            scorer: Arc::new(scorer),
             backlog: shared.side_lane.backlog(tenant),
         }
     }
 
     /// Whether the present version decides about the events that are compared.
     pub(crate) fn is_shadow(&self) -> bool {
-        self.judge.is_shadow
+        self.scorer.is_shadow
     }
 
     /// The version that runs only for comparison.
     pub(crate) fn other(&self) -> &Chain {
-        &self.judge.other
+        &self.scorer.other
     }
 
     /// Runs the other version in the background, on as many of these events as the backlog takes.
@@ -111,25 +113,33 @@ impl Comparison {
         verdicts: &[Verdict],
         check: Check,
     ) {
-        let (check, score) = (Arc::new(check), &self.judge.score);
+        let check = Arc::new(check);
+        let score = &self.scorer.score;
         for (events, verdicts) in events.chunks(STEP_EVENTS).zip(verdicts.chunks(STEP_EVENTS)) {
             let reservation = self.backlog.reserve(events);
-            let taken = reservation.as_ref().map_or(0, |it| it.events);
+            let taken = reservation
+                .as_ref()
+                .map_or(0, |reservation| reservation.events);
             score.count(|score| score.skipped += (events.len() - taken) as u64);
             let Some(reservation) = reservation else {
                 continue;
             };
+
             let decided = DecidingRun {
                 events: events[..taken].iter().copied().cloned().collect(),
                 verdicts: verdicts[..taken].to_vec(),
                 check: Arc::clone(&check),
             };
-            let failed = decided.verdicts.iter().filter(|it| it.said.is_err());
-            let failures = if self.is_shadow() { 0 } else { failed.count() };
-            let pending = score.pending(taken as u64, failures as u64);
+            let failed = decided
+                .verdicts
+                .iter()
+                .filter(|verdict| verdict.said.is_err());
+            let trial_failures = if self.is_shadow() { 0 } else { failed.count() };
+            let pending = score.pending(taken as u64, trial_failures as u64);
+
             // The waiting failures count differently if both versions fail, so find that out first.
             let is_urgent = pending.has_first_failure;
-            let run = Arc::clone(&self.judge).run(Arc::clone(decider), decided, pending);
+            let run = Arc::clone(&self.scorer).run(Arc::clone(decider), decided, pending);
             self.backlog.spawn(reservation, is_urgent, run);
         }
     }
@@ -141,15 +151,16 @@ impl Comparison {
         verdicts: &[Verdict],
         check: &OutputCheck,
     ) {
-        let decided = events.iter().zip(verdicts);
-        for (event, verdict) in decided.filter(|it| !matches!(it.1.said, Ok(Decision::NoRoom))) {
-            self.count_both(event, verdict, Some(&Verdict::not_fired()), check);
+        for (event, verdict) in events.iter().zip(verdicts) {
+            if !is_over_budget(verdict) {
+                self.count_both(event, verdict, Some(&Verdict::not_fired()), check);
+            }
         }
     }
 
     /// Notes that the next timer was set before the trial.
     pub(crate) fn count_inherited_timer(&self) {
-        self.judge.score.count(|score| score.timers.inherited += 1);
+        self.scorer.score.count(|score| score.timers.inherited += 1);
     }
 
     /// Counts an event that the caller gave to both versions. `other` is `None` if that version
@@ -161,12 +172,16 @@ impl Comparison {
         other: Option<&Verdict>,
         check: &OutputCheck,
     ) {
-        let (mut run, judge) = (Score::default(), &self.judge);
+        let scorer = &self.scorer;
+        let mut event_score = Score::default();
         match other {
-            Some(other) => judge.compare(&mut run, event, judge.by_version(decided, other), check),
-            None => run.skipped = 1,
+            Some(other) => {
+                let verdicts = scorer.by_version(decided, other);
+                scorer.compare(&mut event_score, event, verdicts, check);
+            }
+            None => event_score.skipped = 1,
         }
-        judge.score.count(|score| score.add(&run));
+        scorer.score.count(|score| score.add(&event_score));
     }
 }
 
@@ -178,31 +193,33 @@ impl Scorer {
             .other
             .run(&events, decided.check.accepted_at(), &budget);
         if let Ok(verdicts) = run.await {
-            pending.end(&self.judge(&decider, &decided, &verdicts).await);
+            pending.end(&self.score_run(&decider, &decided, &verdicts).await);
         }
     }
 
-    async fn judge(&self, decider: &Chain, decided: &DecidingRun, others: &[Verdict]) -> Score {
-        let mut run = Score::default();
-        for ((event, own), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
-            let both = self.by_version(own, other);
+    /// Scores a run of the deciding version against the verdicts of the other one.
+    async fn score_run(&self, decider: &Chain, decided: &DecidingRun, others: &[Verdict]) -> Score {
+        let mut score = Score::default();
+        for ((event, verdict), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
+            let verdicts = self.by_version(verdict, other);
             // Without a decision the event is refused, or planned again.
-            if !matches!(own.said, Ok(Decision::NoRoom)) {
+            if !is_over_budget(verdict) {
                 match &*decided.check {
-                    Check::Subscription(check) => self.compare(&mut run, event, both, check),
-                    Check::Admission(check) => check.compare(&mut run, event, both).await,
+                    Check::Subscription(check) => self.compare(&mut score, event, verdicts, check),
+                    Check::Admission(check) => check.compare(&mut score, event, verdicts).await,
                 }
             }
             // Checking may copy megabytes for each event.
             tokio::task::yield_now().await;
         }
+
         let new = if self.is_shadow {
             &*self.other
         } else {
             decider
         };
-        run.is_impure = new.keeps_state();
-        run
+        score.is_impure = new.keeps_state();
+        score
     }
 
     /// Assigns the verdicts of the deciding and of the other version to present and new.
@@ -224,15 +241,21 @@ impl Scorer {
         Versions { present, new }: Versions<&Verdict>,
         check: &OutputCheck,
     ) {
-        let from = tally(&mut score.from, event, present, false, check);
-        let to = tally(&mut score.to, event, new, true, check);
+        let from = count_verdict(&mut score.from, event, present, false, check);
+        let to = count_verdict(&mut score.to, event, new, true, check);
         let newly_failed = u64::from(from.is_some() && to.is_none());
         score.newly_failed += newly_failed;
-        let is_kept = |it: &Verdict| !matches!(it.said, Ok(Decision::NoRoom));
-        let both = from.zip(to).filter(|_| is_kept(present) && is_kept(new));
-        let drifts = both.is_some_and(|(from, to)| !Original::new(event).is_same(&from, &to));
+
+        let drifts = match (&from, &to) {
+            (Some(from), Some(to)) if !is_over_budget(present) && !is_over_budget(new) => {
+                !Original::new(event).is_same(from, to)
+            }
+            _ => false,
+        };
+
         score.events += 1;
         score.drifted += u64::from(drifts);
+
         // A timer of only the present version runs nothing in the new one.
         if event.kind == timer::EVENT_TYPE && (new.fuel > 0 || new.said.is_err()) {
             score.timers.fired += 1;
@@ -242,9 +265,14 @@ impl Scorer {
     }
 }
 
+/// Whether a result did not fit into memory, so that it says nothing about its version.
+fn is_over_budget(verdict: &Verdict) -> bool {
+    matches!(verdict.said, Ok(Decision::NoRoom))
+}
+
 /// Counts the verdict of one version. Returns its outputs, unless the version failed.
-fn tally(
-    tally: &mut Tally,
+fn count_verdict(
+    counters: &mut Tally,
     event: &Event,
     verdict: &Verdict,
     is_new: bool,
@@ -252,10 +280,10 @@ fn tally(
 ) -> Option<Vec<Output>> {
     let decision = verdict.said.as_ref().ok();
     let outputs = decision.and_then(|decision| check.outputs(event, decision, is_new));
-    tally.failed += u64::from(outputs.is_none());
+    counters.failed += u64::from(outputs.is_none());
     // A version without a plugin uses no fuel, which the smallest bucket would overstate.
     if verdict.fuel > 0 {
-        tally.fuel.count(verdict.fuel);
+        counters.fuel.count(verdict.fuel);
     }
     outputs
 }

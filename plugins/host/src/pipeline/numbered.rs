@@ -15,22 +15,23 @@ pub(crate) struct Numbered {
     topic: Name,
     subscription: Arc<Subscription>,
     number: u64,
-    /// The setters of the timer that fires. The timers that it sets may hold its data.
+    /// The origin versions of the timer that fires. The timers that it sets may hold its data.
     inherited: Vec<u64>,
     touched: Mutex<Touched>,
 }
 
-/// The earlier setters of the timers that a run has changed.
+/// The versions that had set the timers which a run has changed.
 #[derive(Debug, Default)]
 struct Touched {
     set: Vec<u64>,
     cancelled: Vec<u64>,
 }
 
-fn merge(all: &mut Vec<u64>, more: &[u64]) {
-    all.extend(more);
-    all.sort_unstable();
-    all.dedup();
+/// Adds `more` to a sorted set of version numbers.
+fn merge(versions: &mut Vec<u64>, more: &[u64]) {
+    versions.extend(more);
+    versions.sort_unstable();
+    versions.dedup();
 }
 
 impl Numbered {
@@ -55,41 +56,46 @@ impl Numbered {
         Arc::<Self>::clone(self)
     }
 
-    /// The versions that the run must fit. A timer that it has cancelled counts if it
-    /// `has_outputs`, which may be the content of that timer's window.
-    pub(crate) fn setters(&self, has_outputs: bool) -> Vec<u64> {
-        let (mut all, touched) = (self.inherited.clone(), self.touched());
-        merge(&mut all, &touched.set);
+    /// The origin versions of the timers that the run has touched. A timer that it has cancelled
+    /// counts if it `has_outputs`, which may be the content of that timer's window.
+    pub(crate) fn touched_origins(&self, has_outputs: bool) -> Vec<u64> {
+        let mut origins = self.inherited.clone();
+        let touched = self.touched();
+        merge(&mut origins, &touched.set);
         if has_outputs {
-            merge(&mut all, &touched.cancelled);
+            merge(&mut origins, &touched.cancelled);
         }
-        all
+        origins
     }
 
     fn touched(&self) -> MutexGuard<'_, Touched> {
         self.touched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn earlier_setters(&self, key: &str) -> Result<Vec<u64>, Moved> {
+    /// The origin versions of the timer that is pending under `key`, if any can be another version.
+    async fn pending_origins(&self, key: &str) -> Result<Vec<u64>, Moved> {
         let versions = &self.subscription.versions;
         if versions.timed == [self.number] {
             return Ok(Vec::new());
         }
+
         let pending = self.memory.timer(key.to_owned()).await?;
-        let event = pending.map(|it| it.event(&self.topic, &self.subscription.name));
-        Ok(event.map_or_else(Vec::new, |it| versions.setters(&it)))
+        let event = pending.map(|timer| timer.event(&self.topic, &self.subscription.name));
+        Ok(event.map_or_else(Vec::new, |event| versions.setters(&event)))
     }
 
+    /// Sets or cancels a timer. A timer that is set keeps its origins, and gains this version.
     async fn change(&self, Write { key, value }: Write) -> Result<Result<(), Refusal>, Moved> {
-        let mut setters = self.earlier_setters(&key).await?;
+        let mut origins = self.pending_origins(&key).await?;
         let Some(value) = value else {
-            merge(&mut self.touched().cancelled, &setters);
+            merge(&mut self.touched().cancelled, &origins);
             return self.memory.write_timer(Write { key, value: None }).await;
         };
-        merge(&mut self.touched().set, &setters);
-        setters.push(self.number);
-        merge(&mut setters, &self.inherited);
-        let timer = Timer::from_entry((key, value)).set_by(&setters);
+
+        merge(&mut self.touched().set, &origins);
+        origins.push(self.number);
+        merge(&mut origins, &self.inherited);
+        let timer = Timer::from_entry((key, value)).set_by(&origins);
         self.memory.write_timer(timer.into_write()).await
     }
 }

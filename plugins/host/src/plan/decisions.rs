@@ -1,15 +1,15 @@
 //! Turns the decisions of subscriptions into deliveries, hops, parks and refusals.
 
+mod failures;
 mod note;
 
 use std::sync::Arc;
 
 use millrace_model::config::pipeline::pin_labels;
-use millrace_model::config::subscription::OnFailure;
 use millrace_model::event::Event;
 use millrace_model::limit::ROW_BYTES;
-use millrace_model::log::command::{Delivery, Park};
-use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
+use millrace_model::log::command::Delivery;
+use millrace_model::messaging::decision::{self, Detail, Verdict as Outcome};
 use millrace_model::messaging::output::UNTOUCHED;
 use millrace_model::messaging::state::Writes;
 use millrace_model::rollout::change::TracedDecision;
@@ -18,7 +18,7 @@ use millrace_model::{Feature, Name, config::digest};
 
 use self::note::{DecisionNote, bytes};
 use crate::call::binding::{Binding, Verdict};
-use crate::output::check::{Hashes, Position, Prepared, TOO_LATE, check_due};
+use crate::output::check::{Hashes, Position, Prepared, check_due};
 use crate::output::draft::RoutedEvent;
 use crate::output::edit;
 use crate::output::targets::Target;
@@ -26,9 +26,8 @@ use crate::piece_id::{SubscriptionPath, piece_id};
 use crate::pipeline::chain::Chain;
 use crate::plan::matches::FilterInput;
 use crate::plan::planner::{EventAtSubscription, Planner};
-use crate::plan::ready::Slot;
 use crate::runtime::contract::Output;
-use crate::runtime::failure::{Failure, QUEUE_GONE};
+use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
 
 impl Planner<'_> {
@@ -47,7 +46,7 @@ impl Planner<'_> {
         } else if self.are_timers(here.route) {
             self.park(here, Failure::no_timers())
         } else {
-            self.send(here, Vec::new())
+            self.deliver_unchanged(here, Vec::new())
         }
     }
 
@@ -60,63 +59,81 @@ impl Planner<'_> {
         if !self.request.explain {
             return Ok(());
         }
-        self.note(
-            here,
-            DecisionNote::of(Word::Filtered, filter_result.reason(here.ready)),
-        )
+        let reason = filter_result.reason(here.ready);
+        self.record(here, DecisionNote::of(Outcome::Filtered, reason))
     }
 
     /// Applies the verdict of a subscription's plugin.
-    pub(crate) fn follow(
+    pub(crate) fn apply_verdict(
         &mut self,
         here: EventAtSubscription<'_>,
         verdict: Verdict,
     ) -> Result<(), PlanError> {
-        let (fuel, stage) = (verdict.fuel, verdict.stage);
         let here = EventAtSubscription {
-            fuel,
-            stage,
+            fuel: verdict.fuel,
+            stage: verdict.stage,
             ..here
         };
+        if verdict.is_filtered {
+            if self.request.explain {
+                self.record(here, DecisionNote::of(Outcome::Filtered, None))?;
+            }
+            return Ok(());
+        }
+
         match verdict.said {
-            _ if verdict.is_filtered && !self.request.explain => Ok(()),
-            _ if verdict.is_filtered => self.note(here, DecisionNote::of(Word::Filtered, None)),
-            Ok(Decision::Keep(true)) => self.send(here, Vec::new()),
-            Ok(Decision::To(names)) if !names.is_empty() => self.send(here, names),
+            Ok(Decision::Keep(true)) => self.deliver_unchanged(here, Vec::new()),
+            Ok(Decision::To(names)) if !names.is_empty() => self.deliver_unchanged(here, names),
             Ok(Decision::Outputs(outputs)) if !outputs.is_empty() => {
-                self.send_outputs(here, outputs)
+                self.deliver_outputs(here, outputs)
             }
-            Ok(Decision::Handled(outputs, writes)) => {
-                let holding = outputs.is_empty().then(|| self.holding(here, &writes));
-                self.drafts[here.routed.index].record_writes(&self.budget, writes)?;
-                if let Some(reason) = holding.flatten() {
-                    return self.note(here, DecisionNote::of(Word::Dropped, Some(&reason)));
-                }
-                let said = Ok(Decision::Outputs(outputs));
-                self.follow(here, Verdict { said, ..verdict })
-            }
+            Ok(Decision::Handled(outputs, writes)) => self.apply_stateful(here, outputs, writes),
             Ok(Decision::NoRoom) => {
                 self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
                 Ok(())
             }
-            Ok(_) => {
-                let chain = here.chain();
-                let stage = chain.and_then(|chain| chain.stage_name(stage));
-                let reason = stage.map(|stage| format!("{stage} dropped it"));
-                self.note(here, DecisionNote::of(Word::Dropped, reason.as_deref()))
-            }
+            Ok(_) => self.record_drop(here),
             Err(failure) => self.fail(here, failure),
         }
     }
 
-    /// For an event without outputs: the reason, if a timer can still deliver it.
-    fn holding(&self, here: EventAtSubscription<'_>, writes: &Writes) -> Option<String> {
+    /// Applies the result of a stateful plugin: its state writes, and then its outputs.
+    fn apply_stateful(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        outputs: Vec<Output>,
+        writes: Writes,
+    ) -> Result<(), PlanError> {
+        let held_reason = if outputs.is_empty() {
+            self.held_reason(here, &writes)
+        } else {
+            None
+        };
+        self.drafts[here.routed.index].record_writes(&self.budget, writes)?;
+
+        match held_reason {
+            Some(reason) => self.record(here, DecisionNote::of(Outcome::Dropped, Some(&reason))),
+            None if outputs.is_empty() => self.record_drop(here),
+            None => self.deliver_outputs(here, outputs),
+        }
+    }
+
+    /// Records that a plugin dropped the event. In a pipeline, the reason names the stage.
+    fn record_drop(&mut self, here: EventAtSubscription<'_>) -> Result<(), PlanError> {
+        let stage = here.chain().and_then(|chain| chain.stage_name(here.stage));
+        let reason = stage.map(|stage| format!("{stage} dropped it"));
+        self.record(here, DecisionNote::of(Outcome::Dropped, reason.as_deref()))
+    }
+
+    /// The reason to record for an event without outputs, if a timer can still deliver it.
+    fn held_reason(&self, here: EventAtSubscription<'_>, writes: &Writes) -> Option<String> {
         let mut timers = writes.timers.iter();
         if let Some(due) = timers.find_map(|timer| timer.value.as_ref()?.expires_at) {
             let action = format!("set a timer for {due}");
             return Some(decision::Decision::reason_of_holding(&action));
         }
 
+        // A timer that an earlier event set can deliver the value that this one stored.
         let has_stored = writes.values.iter().any(|write| write.value.is_some());
         let mut plugins = here.ready.subscription.settings.config.all_plugins();
         let is_held = has_stored && plugins.any(|plugin| self.request.catalog.has_timers(plugin));
@@ -124,93 +141,106 @@ impl Planner<'_> {
     }
 
     /// Delivers the event to the targets with these names, or to all if there are no names.
-    fn send(&mut self, here: EventAtSubscription<'_>, names: Vec<String>) -> Result<(), PlanError> {
+    fn deliver_unchanged(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        names: Vec<String>,
+    ) -> Result<(), PlanError> {
+        // Wrapping the event in a notification makes it an output with a body of its own.
         let event = here.routed.event(&self.request.events);
-        if here
-            .ready
-            .notification()
-            .is_some_and(|it| it.changes(event))
+        if let Some(notification) = here.ready.notification()
+            && notification.changes(event)
         {
-            return self.send_outputs(here, vec![Output::same(names)]);
+            return self.deliver_outputs(here, vec![Output::same(names)]);
         }
-        // A plugin of an earlier topic can have delayed the event.
-        let (delay_ms, due) = (here.routed.delay_ms, here.routed.due);
-        let targets = here.ready.targets_in(here.slot).chosen(&names);
-        let targets =
-            targets.and_then(|it| check_due(&it, delay_ms, due, self.request).map(|()| it));
-        let targets = match targets {
+
+        let targets = match here.ready.targets_in(here.slot).chosen(&names) {
             Ok(targets) => targets,
             Err(failure) => return self.fail_output(here, failure),
         };
-        for target in &targets {
-            self.hand_over(here.routed, target, &here.ready.subscription.name)?;
+
+        // A plugin of an earlier topic can have delayed the event.
+        let RoutedEvent { delay_ms, due, .. } = *here.routed;
+        if let Err(failure) = check_due(&targets, delay_ms, due, self.request) {
+            return self.fail_output(here, failure);
         }
-        let delivered = DecisionNote::of(Word::Delivered, None);
-        self.note(
-            here,
-            DecisionNote {
-                to: &targets,
-                ..delivered
-            },
-        )
+
+        for target in &targets {
+            self.deliver_to(here.routed, target, &here.ready.subscription.name)?;
+        }
+        let note = DecisionNote {
+            to: &targets,
+            ..DecisionNote::of(Outcome::Delivered, None)
+        };
+        self.record(here, note)
     }
 
     /// Delivers all outputs of one event, or none of them.
-    fn send_outputs(
+    fn deliver_outputs(
         &mut self,
         here: EventAtSubscription<'_>,
         outputs: Vec<Output>,
     ) -> Result<(), PlanError> {
-        let prepared = match self.prepare(here, outputs)? {
+        let prepared = match self.prepare_outputs(here, outputs)? {
             Ok(prepared) => prepared,
             Err(failure) => return self.fail_output(here, failure),
         };
+
         let edited_bytes = prepared.iter().map(Prepared::stored_bytes).sum();
-        let (mut all, mut forms, mut kept) = (Vec::new(), Vec::new(), Vec::new());
-        let (hashes, mut details) = (self.hashes(), Vec::new());
+        let hashes = self.hashes();
+        let mut targets = Vec::new();
+        let mut payloads = Vec::new();
+        let mut message_hashes = Vec::new();
+        let mut details = Vec::new();
         for output in prepared {
+            // The delivery record has a hash for each message in a queue. Its details end with the
+            // last message that has any, so earlier gaps are filled with defaults.
             let is_queue = |target: &&&Target| matches!(target, Target::Queue { .. });
-            let queues = output.targets.iter().filter(is_queue).count();
+            let queue_count = output.targets.iter().filter(is_queue).count();
             let detail = Detail {
                 delay_ms: output.delay_ms,
                 piece: output.piece,
                 ..Detail::default()
             };
             if hashes.content && detail != Detail::default() {
-                details.resize(kept.len(), Detail::default());
-                details.resize(kept.len() + queues, detail);
+                details.resize(message_hashes.len(), Detail::default());
+                details.resize(message_hashes.len() + queue_count, detail);
             }
             if hashes.content && hashes.bytes {
-                self.drafts[here.routed.index].hash_next(output.byte_hash, queues);
+                self.drafts[here.routed.index].hash_next(output.byte_hash, queue_count);
             }
-            let form = if hashes.content {
+            let hash = if hashes.content {
                 output.content
             } else {
                 output.byte_hash
             };
-            kept.extend(std::iter::repeat_n(form, queues));
-            let mut routed = self.change(here.routed, output.changed, output.delay_ms);
+            message_hashes.extend(std::iter::repeat_n(hash, queue_count));
+
+            // The output inherits from the event whatever it does not set itself.
+            let mut routed = self.route_output(here.routed, output.changed, output.delay_ms);
             routed.due = output.due.or(routed.due);
             if output.content != UNTOUCHED {
                 routed.content = output.content;
             }
+
             if self.explains_decisions() {
-                forms.extend(output.targets.iter().map(|_| routed.form()));
+                payloads.extend(output.targets.iter().map(|_| routed.payload_and_delay()));
             }
             for target in &output.targets {
-                self.hand_over(&routed, target, &here.ready.subscription.name)?;
+                self.deliver_to(&routed, target, &here.ready.subscription.name)?;
             }
-            all.extend(output.targets);
+            targets.extend(output.targets);
         }
-        let delivered = DecisionNote {
-            to: &all,
-            forms: &forms,
-            kept: &kept,
+
+        let note = DecisionNote {
+            to: &targets,
+            payloads: &payloads,
+            message_hashes: &message_hashes,
             details: &details,
             edited_bytes,
-            ..DecisionNote::of(Word::Delivered, None)
+            ..DecisionNote::of(Outcome::Delivered, None)
         };
-        self.note(here, delivered)
+        self.record(here, note)
     }
 
     /// The hashes that the topic records. A redo also compares with records of format 1.
@@ -218,53 +248,61 @@ impl Planner<'_> {
         let has_record = self.request.catalog.has(Feature::DeliveryRecord);
         let is_redrive = matches!(self.request.scope, Scope::Redrive(_));
         Hashes {
-            content: self.keeps && has_record,
-            bytes: self.keeps && (is_redrive || !has_record),
+            content: self.retains_events && has_record,
+            bytes: self.retains_events && (is_redrive || !has_record),
         }
     }
 
     /// Checks and prepares the outputs of one event. Returns no outputs when the event exceeded a
     /// limit. The limit on a plugin's output does not bound the result, since each output may copy
     /// the event's data.
-    fn prepare<'h>(
+    fn prepare_outputs<'h>(
         &mut self,
         here: EventAtSubscription<'h>,
         outputs: Vec<Output>,
     ) -> Result<Result<Vec<Prepared<'h>>, Failure>, PlanError> {
         let request = self.request;
         let event = here.routed.event(&request.events);
-        let (hashes, draft) = (self.hashes(), &mut self.drafts[here.routed.index]);
-        let (is_split, targets) = (outputs.len() > 1, here.ready.targets_in(here.slot));
-        let mut all = Vec::new();
+        let hashes = self.hashes();
+        let targets = here.ready.targets_in(here.slot);
+        let notification = here.ready.notification();
+        let is_split = outputs.len() > 1;
+        let draft = &mut self.drafts[here.routed.index];
+
+        let mut prepared_outputs = Vec::new();
         for (place, output) in (1..).zip(outputs) {
             let id = is_split.then(|| piece_id(event, here.path(), place));
-            let prepared = Prepared::new(targets, event, output, Position { place, id });
-            let notification = here.ready.notification();
-            let prepared = prepared.and_then(|it| {
-                let delay_ms = it.delay_ms.or(here.routed.delay_ms);
-                let due = it.due.or(here.routed.due);
-                check_due(&it.targets, delay_ms, due, request).map(|()| it)
-            });
-            let prepared = prepared.map(|it| it.hashed(hashes));
-            let notified = |it: Prepared<'h>| it.notified(notification, event, request.accepted_at);
-            let prepared = match prepared.and_then(notified) {
+            let checked = Prepared::new(targets, event, output, Position { place, id }).and_then(
+                |prepared| {
+                    let delay_ms = prepared.delay_ms.or(here.routed.delay_ms);
+                    let due = prepared.due.or(here.routed.due);
+                    check_due(&prepared.targets, delay_ms, due, request)?;
+                    prepared
+                        .hashed(hashes)
+                        .notified(notification, event, request.accepted_at)
+                },
+            );
+            let prepared = match checked {
                 Ok(prepared) => prepared,
                 Err(failure) => return Ok(Err(failure)),
             };
+
+            // The output must fit both the limit of its event and the budget of the request.
             let bytes = prepared.stored_bytes();
-            if !draft.takes_form(bytes) {
+            if !draft.reserve_edited_bytes(bytes) {
                 return Ok(Err(edit::forms_too_large()));
             }
-            if !draft.hold(&self.budget, size_of::<Prepared<'_>>() + bytes)? {
+            if !draft.reserve(&self.budget, size_of::<Prepared<'_>>() + bytes)? {
                 return Ok(Ok(Vec::new()));
             }
-            all.push(prepared);
+            prepared_outputs.push(prepared);
         }
-        Ok(Ok(all))
+        Ok(Ok(prepared_outputs))
     }
 
-    /// The routed event in its new form, if it has one.
-    fn change(
+    /// A copy of `routed` with the changes and the delay of one output. A changed event is added to
+    /// the bodies of the plan.
+    fn route_output(
         &mut self,
         routed: &RoutedEvent,
         changed: Option<(Event, bytes::Bytes)>,
@@ -274,18 +312,21 @@ impl Planner<'_> {
             delay_ms: delay_ms.or(routed.delay_ms),
             ..routed.clone()
         };
-        // A timer without its numbers is not stored yet.
-        let unstored = routed.changed.as_ref().filter(|_| routed.payload == 0);
-        let unstored = || unstored.map(|it| (Event::clone(it), it.stored()));
-        if let Some((event, stored)) = changed.or_else(unstored) {
-            routed.payload = self.drafts[routed.index].body(stored);
+
+        // A timer that was stripped of its version numbers is changed, but has no body yet.
+        let new_body = changed.or_else(|| match &routed.changed {
+            Some(timer) if routed.payload == 0 => Some((Event::clone(timer), timer.stored())),
+            _ => None,
+        });
+        if let Some((event, stored)) = new_body {
+            routed.payload = self.drafts[routed.index].add_body(stored);
             routed.changed = Some(Arc::new(event));
         }
         routed
     }
 
     /// Delivers the event to a queue, or forwards it to a topic, unless it has exceeded its limits.
-    fn hand_over(
+    fn deliver_to(
         &mut self,
         routed: &RoutedEvent,
         target: &Target,
@@ -294,7 +335,7 @@ impl Planner<'_> {
         let draft = &mut self.drafts[routed.index];
         match target {
             Target::Queue { id, kind, .. } => {
-                if draft.steps(&self.budget, size_of::<Delivery>() + ROW_BYTES)? {
+                if draft.reserve_step(&self.budget, size_of::<Delivery>() + ROW_BYTES)? {
                     let event = routed.event(&self.request.events);
                     draft.deliver(Delivery {
                         queue: *id,
@@ -309,7 +350,7 @@ impl Planner<'_> {
                 }
             }
             Target::Topic(_, topic) => {
-                if draft.steps(&self.budget, routed.bytes())? {
+                if draft.reserve_step(&self.budget, routed.bytes())? {
                     let onward = self.onward.entry(topic.clone()).or_default();
                     onward.push(routed.clone());
                 }
@@ -322,121 +363,9 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Handles a decision that cannot be applied. If a plugin made it, this counts a failure of
-    /// that plugin, which its binding has not seen.
-    fn fail_output(
-        &mut self,
-        here: EventAtSubscription<'_>,
-        failure: Failure,
-    ) -> Result<(), PlanError> {
-        let is_delayed = here.routed.delay_ms.is_some() || here.routed.due.is_some();
-        if is_delayed && failure.code == TOO_LATE {
-            // An earlier plugin is at fault, so this `on_failure` must not drop or refuse it.
-            self.trace_failure(here, &failure);
-            return self.park(here, failure);
-        }
-        let counts = failure.code != QUEUE_GONE && !self.is_repeat();
-        if let Some(binding) = here.binding().filter(|_| counts) {
-            binding.stats().failed(&failure.code);
-        }
-        self.fail(here, failure)
-    }
-
-    /// Handles a plugin's failure on an event according to the subscription's `on_failure`.
-    fn fail(&mut self, here: EventAtSubscription<'_>, failure: Failure) -> Result<(), PlanError> {
-        let failure = match here.chain() {
-            Some(chain) => chain.blame(here.stage, failure),
-            None => failure,
-        };
-        let failure = match here.slot {
-            Slot::Earlier(number) => failure.in_earlier_version(number),
-            Slot::Present | Slot::Trial => failure,
-        };
-        // A failure at a later topic does not undo the state writes of the first plugin.
-        let is_first = match &self.request.scope {
-            Scope::Follow(own) | Scope::Repeat(own) | Scope::Redrive(own) => {
-                own.id == here.ready.subscription.id
-            }
-            Scope::Topic => true,
-        };
-        if failure.is_shared && is_first && !matches!(self.request.scope, Scope::Topic) {
-            // The event is stored, so it can come first in the next request and be tried alone.
-            self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
-            return Ok(());
-        }
-        self.trace_failure(here, &failure);
-        if is_first {
-            self.drafts[here.routed.index].note_failure();
-        }
-        let on_failure = match failure.code == QUEUE_GONE {
-            // As SNS does: there is nothing to redrive the event to.
-            true => OnFailure::Skip,
-            false => here.ready.subscription.settings.config.on_failure,
-        };
-        match on_failure {
-            // An event that may be good is not dropped.
-            OnFailure::Skip if failure.is_shared => self.park(here, failure),
-            OnFailure::Skip => {
-                let reason = format!("{}: {}", failure.code, failure.detail);
-                self.note(here, DecisionNote::of(Word::Dropped, Some(&reason)))
-            }
-            // Only a publish can be refused. In a redrive the event stays parked.
-            OnFailure::Reject if matches!(self.request.scope, Scope::Topic) => {
-                self.reject(here, failure)
-            }
-            // The cursor of a `from_events` subscription learns from the park that the plugin
-            // failed.
-            OnFailure::Park | OnFailure::Reject | OnFailure::Retry | OnFailure::Stop => {
-                self.park(here, failure)
-            }
-        }
-    }
-
-    fn trace_failure(&mut self, here: EventAtSubscription<'_>, failure: &Failure) {
-        if let Some(trace) = self.trace(here.routed) {
-            trace
-                .failed
-                .push((here.ready.subscription.id, failure.code.clone()));
-        }
-    }
-
-    fn reject(&mut self, here: EventAtSubscription<'_>, failure: Failure) -> Result<(), PlanError> {
-        self.note(
-            here,
-            DecisionNote::of(Word::Rejected, Some(&failure.detail)),
-        )?;
-        self.drafts[here.routed.index].reject(Rejection::ByPlugin {
-            subscription: here.ready.subscription.name.to_string(),
-            code: failure.code,
-            detail: failure.detail,
-            may_succeed: failure.may_succeed || failure.is_shared,
-        });
-        Ok(())
-    }
-
-    fn park(&mut self, here: EventAtSubscription<'_>, failure: Failure) -> Result<(), PlanError> {
-        let reason = format!("{}: {}", failure.code, failure.detail);
-        self.note(here, DecisionNote::of(Word::Parked, Some(&reason)))?;
-        let mut park = Park::new(
-            here.ready.subscription.id,
-            here.routed.payload,
-            failure.code,
-            failure.detail,
-            here.binding().map(|it| it.plugin.clone()),
-        );
-        park.fuel = here.fuel;
-        let texts =
-            park.code.len() + park.detail.len() + park.plugin.as_ref().map_or(0, String::len);
-        let draft = &mut self.drafts[here.routed.index];
-        if draft.steps(&self.budget, size_of::<Park>() + texts + ROW_BYTES)? {
-            draft.park(park);
-        }
-        Ok(())
-    }
-
-    /// Notes what the subscription did: for the topic, if it keeps events, and for the publisher,
-    /// if the request asks for an explanation.
-    fn note(
+    /// Records what the subscription did with the event: in the counters, and where they are
+    /// needed in the trace, the topic's delivery record and the publisher's explanation.
+    fn record(
         &mut self,
         here: EventAtSubscription<'_>,
         note: DecisionNote<'_>,
@@ -444,47 +373,84 @@ impl Planner<'_> {
         if !self.is_repeat() {
             here.count(note.outcome, self.are_timers(here.route));
         }
-        self.is_taken |= note.outcome != Word::Filtered;
-        if self.counts() {
-            here.ready.tally.decided(note.outcome);
+        if self.counts_events() {
+            here.ready.tally.count_decision(note.outcome);
         }
-        if let Some(trace) = self.trace(here.routed)
-            && note.outcome != Word::Filtered
-        {
-            trace.unmatched += usize::from(here.ready.is_for_unmatched());
-            trace.decisions.push(TracedDecision {
-                topic: here.route.topic_id(),
-                subscription: here.ready.subscription.id,
-                outcome: note.outcome,
-                fuel: here.fuel,
-            });
-            self.drafts[here.routed.index].hold(&self.budget, size_of::<TracedDecision>())?;
-        }
-        let keeps = self.keeps && self.drafts[here.routed.index].keeps_more();
-        if keeps && note.outcome != Word::Filtered {
-            let mut decision = note.decision(here, self.hashes().content);
-            if let Some(number) = here.unexpected_version(&self.request.events) {
-                let reason = decision::Decision::reason_of_version(number, note.reason);
-                decision.reason = Some(decision::Decision::reason(&reason));
-            }
-            let texts = decision.reason.as_ref().map_or(0, String::len);
-            let draft = &mut self.drafts[here.routed.index];
-            if draft.hold(&self.budget, size_of::<decision::Decision>() + texts)? {
-                draft.decide(decision);
+
+        if note.outcome != Outcome::Filtered {
+            self.is_matched = true;
+            self.trace_decision(here, note.outcome)?;
+            if self.retains_events && self.drafts[here.routed.index].keeps_more() {
+                self.add_to_delivery_record(here, note)?;
             }
         }
+
         if self.explains_decisions() {
-            let plugin = here.chain().map(|it| it.label.clone());
-            let mut explained = note.explained(here, &self.request.route.topic.name, plugin);
-            let ran = here.ready.stages_in(here.slot);
-            if self.request.explain && explained.plugin.is_some() {
-                explained.config_digest = digest::of(ran);
-                explained.lookups = pin_labels(ran);
-            }
-            let draft = &mut self.drafts[here.routed.index];
-            if draft.hold(&self.budget, bytes(&explained))? {
-                draft.explain(explained);
-            }
+            self.add_to_explanation(here, note)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a decision to the event's trace, if the request asks for one.
+    fn trace_decision(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        outcome: Outcome,
+    ) -> Result<(), PlanError> {
+        let Some(trace) = self.trace(here.routed) else {
+            return Ok(());
+        };
+
+        if here.ready.is_for_unmatched() {
+            trace.unmatched += 1;
+        }
+        trace.decisions.push(TracedDecision {
+            topic: here.route.topic_id(),
+            subscription: here.ready.subscription.id,
+            outcome,
+            fuel: here.fuel,
+        });
+        self.drafts[here.routed.index].reserve(&self.budget, size_of::<TracedDecision>())?;
+        Ok(())
+    }
+
+    /// Adds a decision to those that the topic retains with the event.
+    fn add_to_delivery_record(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        note: DecisionNote<'_>,
+    ) -> Result<(), PlanError> {
+        let mut decision = note.decision(here, self.hashes().content);
+        if let Some(number) = here.unexpected_version(&self.request.events) {
+            let reason = decision::Decision::reason_of_version(number, note.reason);
+            decision.reason = Some(decision::Decision::reason(&reason));
+        }
+
+        let reason_bytes = decision.reason.as_ref().map_or(0, String::len);
+        let draft = &mut self.drafts[here.routed.index];
+        if draft.reserve(&self.budget, size_of::<decision::Decision>() + reason_bytes)? {
+            draft.decide(decision);
+        }
+        Ok(())
+    }
+
+    /// Adds a decision to the explanation that the caller gets.
+    fn add_to_explanation(
+        &mut self,
+        here: EventAtSubscription<'_>,
+        note: DecisionNote<'_>,
+    ) -> Result<(), PlanError> {
+        let plugin = here.chain().map(|chain| chain.label.clone());
+        let mut explained = note.explained(here, &self.request.route.topic.name, plugin);
+        if self.request.explain && explained.plugin.is_some() {
+            let stages = here.ready.stages_in(here.slot);
+            explained.config_digest = digest::of(stages);
+            explained.lookups = pin_labels(stages);
+        }
+
+        let draft = &mut self.drafts[here.routed.index];
+        if draft.reserve(&self.budget, bytes(&explained))? {
+            draft.explain(explained);
         }
         Ok(())
     }
@@ -497,14 +463,17 @@ impl<'h> EventAtSubscription<'h> {
 
     /// The version that handles the event, unless it has no plugin.
     fn chain(self) -> Option<&'h Chain> {
-        let chain = self.ready.chain_in(self.slot);
-        chain.map(|chain| &**chain).filter(|it| !it.is_empty())
+        let chain = self.ready.chain_in(self.slot)?;
+        if chain.is_empty() { None } else { Some(chain) }
     }
 
-    /// The number of that version, unless it follows from the share of the event.
+    /// The number of that version, if the event belongs to the share of another one. That happens
+    /// after a fallback, or because of timers.
     fn unexpected_version(self, events: &[Event]) -> Option<u64> {
-        let is_drawn = self.slot == self.ready.draw(self.routed.event(events));
-        self.ready.number(self.slot).filter(|_| !is_drawn)
+        if self.slot == self.ready.draw(self.routed.event(events)) {
+            return None;
+        }
+        self.ready.number(self.slot)
     }
 
     /// The last stage that got the event.
@@ -513,8 +482,8 @@ impl<'h> EventAtSubscription<'h> {
     }
 
     /// Counts the outcome of an event that a plugin decided.
-    fn count(self, outcome: Word, is_timer: bool) {
-        if outcome == Word::Filtered || !self.ready.runs_plugin() {
+    fn count(self, outcome: Outcome, is_timer: bool) {
+        if outcome == Outcome::Filtered || !self.ready.runs_plugin() {
             return;
         }
         if let Some(chain) = self.chain() {

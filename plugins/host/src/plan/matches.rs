@@ -29,7 +29,7 @@ pub(crate) struct Matches {
     /// Whether any subscription without the setting `unmatched` takes the event.
     is_matched: bool,
     /// Why the data could not be read, if a filter tried to.
-    unread: Option<&'static str>,
+    read_error: Option<&'static str>,
 }
 
 /// The result of one subscription's filter for an event.
@@ -58,30 +58,35 @@ impl Matcher {
         event: &Event,
         spent: &mut u64,
     ) -> Result<Result<Matches, Rejection>, PlanError> {
-        let left = EVENT_FILTER_STEPS_MAX.saturating_sub(*spent);
-        let mut budget = Budget::new(left.min(INLINE_STEPS_MAX));
-        let found = Matches::find(route, event, &mut budget);
+        // Most events are cheap enough to filter on this thread.
+        let steps_left = EVENT_FILTER_STEPS_MAX.saturating_sub(*spent);
+        let mut budget = Budget::new(steps_left.min(INLINE_STEPS_MAX));
+        let inline_result = Matches::find(route, event, &mut budget);
         self.pace.filtered(budget.spent()).await;
-        if let Ok(matches) = found {
+        if let Ok(matches) = inline_result {
             *spent += budget.spent();
             return Ok(Ok(matches));
         }
+
+        // Start over in the lane, with all the steps that the event has left.
         if self.lane_steps >= REQUEST_FILTER_STEPS_MAX {
             return Ok(Err(Rejection::PlansTooLarge));
         }
         let account = Account::split(route.topic().as_str()).0.unwrap_or_default();
-        let (route, event) = (Arc::clone(route), Box::new(event.clone()));
+        let route = Arc::clone(route);
+        let event = Box::new(event.clone());
         let job = move || {
-            let mut budget = Budget::new(left);
+            let mut budget = Budget::new(steps_left);
             (Matches::find(&route, &event, &mut budget), budget.spent())
         };
         // Boxed: cheap events pay nothing for it.
-        let done = Box::pin(LANE.run(account, job)).await;
+        let finished = Box::pin(LANE.run(account, job)).await;
         let aborted = |_| PlanError::Unavailable("the filters did not finish".to_owned());
-        let (found, steps) = done.map_err(aborted)?;
+        let (lane_result, steps) = finished.map_err(aborted)?;
+
         *spent += steps;
         self.lane_steps += steps;
-        Ok(found.map_err(|Exhausted| Rejection::FiltersTooExpensive))
+        Ok(lane_result.map_err(|Exhausted| Rejection::FiltersTooExpensive))
     }
 }
 
@@ -96,38 +101,43 @@ impl Matches {
 
     fn find(route: &ReadyRoute, event: &Event, budget: &mut Budget) -> Result<Self, Exhausted> {
         budget.spend(route.places.read_steps(event))?;
+
         // The data is parsed when the first filter needs it.
-        let read = OnceCell::new();
-        let values = || read.get_or_init(|| route.places.read(event));
+        let parsed = OnceCell::new();
+        let values = || parsed.get_or_init(|| route.places.read(event));
+
         let mut matches = Self::default();
-        for at in route
-            .index
-            .candidates(event, values, budget)?
-            .iter()
-            .copied()
-        {
-            let ready = &route.subscriptions[at];
-            let mut takes = |filter: Option<&Filter>| match filter {
-                Some(filter) => filter.takes_with(event, values, budget),
-                None => Ok(true),
-            };
+        let candidates = route.index.candidates(event, values, budget)?;
+        for index in candidates.iter().copied() {
+            let ready = &route.subscriptions[index];
             if ready.is_pending() {
                 continue;
             }
-            let (mut decides, mut is_compared) = (takes(ready.filter.as_deref())?, false);
+
+            let mut passes = |filter: Option<&Filter>| match filter {
+                Some(filter) => filter.takes_with(event, values, budget),
+                None => Ok(true),
+            };
+            let mut is_match = passes(ready.filter.as_deref())?;
+
+            // In a trial of a filter, the version whose share has the event decides whether it
+            // matches. The versions are compared on every event that either filter passes.
+            let mut is_compared = false;
             if ready.has_two_filters {
-                let tried = takes(ready.trial_filter())?;
-                is_compared = (decides || tried) && ready.runs_plugin();
+                let is_trial_match = passes(ready.trial_filter())?;
+                is_compared = (is_match || is_trial_match) && ready.runs_plugin();
                 if ready.draw(event) == Slot::Trial {
-                    decides = tried;
+                    is_match = is_trial_match;
                 }
             }
-            if decides || is_compared {
-                matches.insert(at);
-                matches.is_matched |= decides && !ready.is_for_unmatched();
+
+            if is_match || is_compared {
+                matches.insert(index);
+                matches.is_matched |= is_match && !ready.is_for_unmatched();
             }
         }
-        matches.unread = read.get().and_then(Values::unread);
+
+        matches.read_error = parsed.get().and_then(Values::unread);
         Ok(matches)
     }
 
@@ -185,7 +195,12 @@ impl FilterInput<'_> {
         if ready.is_pending() {
             return Some("the consumer has not confirmed the subscription yet");
         }
+
         let filter = ready.filter.as_ref()?;
-        self.matches.unread.filter(|_| filter.needs_data())
+        if filter.needs_data() {
+            self.matches.read_error
+        } else {
+            None
+        }
     }
 }

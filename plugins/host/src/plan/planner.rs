@@ -42,9 +42,9 @@ pub(crate) struct Planner<'p> {
     /// give equal plans.
     pub(crate) onward: BTreeMap<Name, Vec<RoutedEvent>>,
     /// Whether the topic retains events, and thus the decisions about them.
-    pub(crate) keeps: bool,
+    pub(crate) retains_events: bool,
     /// Whether a subscription took the current event.
-    pub(crate) is_taken: bool,
+    pub(crate) is_matched: bool,
     pace: Yielder,
     throttle: Throttle,
     matcher: Matcher,
@@ -87,18 +87,20 @@ impl<'p> Planner<'p> {
             drafts,
             budget: shared.plan_budget(),
             onward: BTreeMap::new(),
-            keeps: request.route.topic.settings.config.retention_bytes > 0 && !request.are_timers,
-            is_taken: false,
+            retains_events: request.route.topic.settings.config.retention_bytes > 0
+                && !request.are_timers,
+            is_matched: false,
             pace: Yielder::default(),
             throttle: Throttle::default(),
             matcher: Matcher::default(),
         }
     }
 
-    /// Whether the events are planned for the first time, rather than repeated or redriven.
-    pub(crate) fn counts(&self) -> bool {
+    /// Whether the events go into the counters of topics and subscriptions. They do so once, when
+    /// they are first planned.
+    pub(crate) fn counts_events(&self) -> bool {
         let is_first = match self.request.scope {
-            // Its plan may give way to that of the other side.
+            // A traced plan may be discarded for that of the other side, so it is counted later.
             Scope::Topic => !self.request.side.is_traced,
             Scope::Follow(_) => true,
             Scope::Redrive(_) | Scope::Repeat(_) => false,
@@ -132,11 +134,12 @@ impl<'p> Planner<'p> {
         let published = (0..self.request.events.len()).map(RoutedEvent::published);
         let mut published = Vec::from_iter(published);
         if self.request.are_timers {
-            // Only a parked timer keeps the numbers of its setters.
+            // Only a parked timer keeps the numbers of its origin versions.
             for (routed, event) in published.iter_mut().zip(self.request.events.iter()) {
                 routed.changed = timer::unnumbered(event).map(Arc::new);
             }
         }
+
         self.plan_first_topic(published).await?;
         for hop in 1.. {
             let onward = std::mem::take(&mut self.onward);
@@ -148,6 +151,7 @@ impl<'p> Planner<'p> {
                 self.plan_next_topic(hop, &topic, &routed_events).await?;
             }
         }
+
         if self.routes.is_isolated {
             return Ok(self.drafts.into_iter().map(Draft::into_rehearsal).collect());
         }
@@ -191,24 +195,26 @@ impl<'p> Planner<'p> {
             stage: 0,
             slot: Slot::Present,
         };
-        self.follow(here, verdict)?;
+        self.apply_verdict(here, verdict)?;
         self.onward.clear();
         Ok(std::mem::take(&mut self.drafts[index]).into_rehearsal())
     }
 
     async fn plan_first_topic(&mut self, routed_events: Vec<RoutedEvent>) -> Result<(), PlanError> {
         let request = self.request;
-        let (shared, catalog) = (self.shared, &request.catalog);
+        let shared = self.shared;
+        let catalog = &request.catalog;
         let route = self.routes.get(shared, &request.route, catalog).await?;
         let route = route.on_side(request.side);
+
         match &request.scope {
             Scope::Topic => self.plan_topic(&route, &routed_events).await,
-            Scope::Redrive(only) | Scope::Repeat(only) => {
-                let route = route.with_only(shared, only, catalog)?;
+            Scope::Redrive(subscription) | Scope::Repeat(subscription) => {
+                let route = route.with_only(shared, subscription, catalog)?;
                 self.plan_topic(&Arc::new(route), &routed_events).await
             }
-            Scope::Follow(only) => {
-                let route = route.with_follower(shared, only, catalog)?;
+            Scope::Follow(subscription) => {
+                let route = route.with_only_asynchronous(shared, subscription, catalog)?;
                 self.plan_topic(&Arc::new(route), &routed_events).await
             }
         }
@@ -227,6 +233,7 @@ impl<'p> Planner<'p> {
                 "a chain of topics is longer than {TOPIC_HOPS_MAX}"
             )));
         }
+
         let side = self.request.side;
         let route = self.request.catalog.topics.get(topic);
         let Some(route) = route.filter(|route| route.topic.exists(side.other_side_of)) else {
@@ -234,6 +241,7 @@ impl<'p> Planner<'p> {
                 "the topic {topic} is not in the catalog"
             )));
         };
+
         let route = self
             .routes
             .get(self.shared, route, &self.request.catalog)
@@ -248,41 +256,36 @@ impl<'p> Planner<'p> {
         route: &Arc<ReadyRoute>,
         routed_events: &[RoutedEvent],
     ) -> Result<(), PlanError> {
-        let matches = self.filter(route, routed_events).await?;
+        let matches = self.run_filters(route, routed_events).await?;
+
         let budget = self.shared.plan_budget();
         let mut verdicts = Verdicts::new();
         if route.plugin_users > 0 {
             // Boxed: events that meet no plugin pay nothing for it.
-            verdicts = Box::pin(self.run_all(route, routed_events, &matches, &budget)).await?;
+            verdicts = Box::pin(self.run_plugins(route, routed_events, &matches, &budget)).await?;
         }
+
         // Counted only now, since events whose plugins could not run are sent again.
-        if self.counts() {
+        if self.counts_events() {
             let arrived = routed_events.len() as u64;
             route.seen.fetch_add(arrived, Ordering::Relaxed);
         }
+
         let mut unmatched = 0;
-        let explain = self.request.explain;
         for (place, (routed, matches)) in routed_events.iter().zip(&matches).enumerate() {
-            self.is_taken = false;
-            // An explanation names every subscription.
-            let next = |from: usize| {
-                if explain {
-                    (from < route.subscriptions.len()).then_some(from)
-                } else {
-                    matches.next(from)
-                }
-            };
+            self.is_matched = false;
             let mut from = 0;
-            while let Some(at) = next(from) {
-                from = at + 1;
+            while let Some(index) = self.next_subscription(route, matches, from) {
+                from = index + 1;
                 self.pace.step().await;
                 if self.drafts[routed.index].is_over() {
                     break;
                 }
-                let filter_result = matches.filter_result(at);
+
+                let filter_result = matches.filter_result(index);
                 let here = EventAtSubscription {
                     route,
-                    ready: &route.subscriptions[at],
+                    ready: &route.subscriptions[index],
                     routed,
                     fuel: 0,
                     stage: 0,
@@ -292,26 +295,49 @@ impl<'p> Planner<'p> {
                     self.forward(here, &filter_result)?;
                     continue;
                 }
-                let results = verdicts.get_mut(&at);
+
+                let results = verdicts.get_mut(&index);
                 match results.and_then(|results| verdict_at(results, place)) {
                     Some(Decided { slot, verdict, .. }) => {
-                        self.follow(EventAtSubscription { slot, ..here }, verdict)?;
+                        self.apply_verdict(EventAtSubscription { slot, ..here }, verdict)?;
                     }
                     None => self.filtered(here, &filter_result)?,
                 }
             }
-            unmatched += u64::from(self.leave_topic(route, routed));
+
+            let is_unmatched = self.leave_topic(route, routed);
+            if is_unmatched {
+                unmatched += 1;
+            }
         }
-        if self.counts() {
-            route.arrivals.unmatched(unmatched);
+
+        if self.counts_events() {
+            route.arrivals.count_unmatched(unmatched);
         }
         Ok(())
     }
 
+    /// The index of the next subscription to visit, at or after `from`. An explanation names every
+    /// subscription; otherwise only those that match are visited.
+    fn next_subscription(
+        &self,
+        route: &ReadyRoute,
+        matches: &Matches,
+        from: usize,
+    ) -> Option<usize> {
+        if self.request.explain {
+            (from < route.subscriptions.len()).then_some(from)
+        } else {
+            matches.next(from)
+        }
+    }
+
     /// Ends the current event's visit to a topic. Returns whether no subscription took it.
     fn leave_topic(&mut self, route: &ReadyRoute, routed: &RoutedEvent) -> bool {
+        // An asynchronous subscription may still take the event later.
         let is_over = self.drafts[routed.index].is_over();
-        let is_unmatched = !self.is_taken && !is_over && route.followers.is_empty();
+        let is_unmatched = !self.is_matched && !is_over && route.asynchronous.is_empty();
+
         if let Some(trace) = self.trace(routed) {
             let id = route.topic_id();
             trace.topics.push(TracedTopic { id, is_unmatched });
@@ -321,37 +347,36 @@ impl<'p> Planner<'p> {
 
     /// Runs the filters of a topic on each event. An event that exceeds a limit is refused, and
     /// matches nothing.
-    async fn filter(
+    async fn run_filters(
         &mut self,
         route: &Arc<ReadyRoute>,
         routed_events: &[RoutedEvent],
     ) -> Result<Vec<Matches>, PlanError> {
-        let mut all = Vec::with_capacity(routed_events.len());
+        let mut matches_by_event = Vec::with_capacity(routed_events.len());
         let are_timers = self.are_timers(route);
         for routed in routed_events {
             let draft = &mut self.drafts[routed.index];
             draft.arrives_at(route.since());
+
             let mut matches = Matches::default();
             if are_timers {
+                // A timer belongs to its subscription, so no filter applies.
                 matches = Matches::only();
-            } else if draft.is_decided(&self.budget, route.subscriptions.len()) {
+            } else if draft.reserve_decisions(&self.budget, route.subscriptions.len()) {
                 let event = routed.event(&self.request.events);
-                match self
-                    .matcher
-                    .run(route, event, &mut draft.filter_steps)
-                    .await?
-                {
-                    Ok(found) => matches = found,
+                let filtering = self.matcher.run(route, event, &mut draft.filter_steps);
+                match filtering.await? {
+                    Ok(event_matches) => matches = event_matches,
                     Err(rejection) => draft.end(&self.budget, rejection),
                 }
             }
-            all.push(matches);
+            matches_by_event.push(matches);
         }
-        Ok(all)
+        Ok(matches_by_event)
     }
 
     /// Runs the plugins of all subscriptions concurrently. Their results are charged to `budget`.
-    async fn run_all(
+    async fn run_plugins(
         &mut self,
         route: &ReadyRoute,
         routed_events: &[RoutedEvent],
@@ -361,13 +386,20 @@ impl<'p> Planner<'p> {
         let taken = self
             .taken_by_plugins(route, routed_events, matches, budget)
             .await?;
+
+        // A subscription that is over its fuel rate makes the request wait.
         let request = self.request;
         let wait_max = self.shared.sandbox.limits.binding_wait_max;
-        for at in taken.keys() {
-            let ready = &route.subscriptions[*at];
+        for index in taken.keys() {
+            let ready = &route.subscriptions[*index];
             self.throttle.pass(ready, &request.scope, wait_max).await?;
         }
-        let events = Vec::from_iter(routed_events.iter().map(|it| it.event(&request.events)));
+
+        let events = Vec::from_iter(
+            routed_events
+                .iter()
+                .map(|routed| routed.event(&request.events)),
+        );
         let is_scored = !self.is_repeat();
         let run = Run {
             accepted_at: request.accepted_at,
@@ -375,11 +407,12 @@ impl<'p> Planner<'p> {
             audits: !self.routes.is_isolated,
             are_timers: self.are_timers(route),
         };
-        let runs = taken.into_iter().map(async |(at, places)| {
+
+        let runs = taken.into_iter().map(async |(index, places)| {
             let shares = Shares {
                 request,
                 topic: route.topic(),
-                ready: &route.subscriptions[at],
+                ready: &route.subscriptions[index],
                 events: &events,
                 run,
                 is_scored,
@@ -387,10 +420,10 @@ impl<'p> Planner<'p> {
             };
             let decided = match OneByOne::of(&shares) {
                 // Boxed: a stateless subscription pays nothing for it.
-                Some(it) => Box::pin(it.decide(places)).await?,
+                Some(one_by_one) => Box::pin(one_by_one.decide(places)).await?,
                 None => shares.decide(places).await?,
             };
-            Ok::<_, PlanError>((at, decided.into_iter().peekable()))
+            Ok::<_, PlanError>((index, decided.into_iter().peekable()))
         });
         Ok(try_join_all(runs).await?.into_iter().collect())
     }
@@ -411,19 +444,22 @@ impl<'p> Planner<'p> {
             if draft.is_over() {
                 continue;
             }
+
             let mut from = 0;
-            while let Some(at) = matches.next(from) {
-                from = at + 1;
+            while let Some(index) = matches.next(from) {
+                from = index + 1;
                 self.pace.step().await;
-                let ready = &route.subscriptions[at];
-                if !ready.runs_plugin() || !matches.filter_result(at).is_taken_by(ready) {
+                let ready = &route.subscriptions[index];
+
+                if !ready.runs_plugin() || !matches.filter_result(index).is_taken_by(ready) {
                     continue;
                 }
+
                 if !budget.take(TAKEN_BYTES)? {
                     draft.end(&self.budget, Rejection::PlansTooLarge);
                     break;
                 }
-                taken.entry(at).or_default().push(place);
+                taken.entry(index).or_default().push(place);
             }
         }
         Ok(taken)
@@ -433,6 +469,6 @@ impl<'p> Planner<'p> {
 /// The verdict for the event at `place`; `None` if the filter did not take it.
 fn verdict_at(results: &mut Peekable<vec::IntoIter<Decided>>, place: usize) -> Option<Decided> {
     // Skips the verdicts of events that have exceeded a limit meanwhile.
-    while results.next_if(|it| it.place < place).is_some() {}
-    results.next_if(|it| it.place == place)
+    while results.next_if(|decided| decided.place < place).is_some() {}
+    results.next_if(|decided| decided.place == place)
 }

@@ -42,7 +42,8 @@ pub(crate) struct Ready {
     pub(crate) chain: Option<Arc<Chain>>,
     /// The version that handles a share of the events, or none as a shadow.
     pub(crate) canary: Option<Arc<Chain>>,
-    /// During a canary, the stages that give the stateful one its `partitionkey`.
+    /// During a canary, the stages before the stateful one. They give an event the `partitionkey`
+    /// that decides to which version's share it belongs.
     pub(crate) keying: Option<Arc<Chain>>,
     earlier: Vec<Earlier>,
     /// The plugin and its canary, side by side.
@@ -71,6 +72,7 @@ struct Binder<'b> {
 }
 
 impl Binder<'_> {
+    /// Binds the plugins of one version. Their fuel is charged to `account`.
     fn chain(
         &self,
         stages: &[PluginBinding],
@@ -90,58 +92,89 @@ impl Binder<'_> {
         Chain::new(self.shared, self.catalog, stages, site, owner.as_ref())
     }
 
+    /// Compiles a filter. `absence` applies unless the filter has a setting of its own.
     fn filter(
         &self,
         config: Option<&FilterConfig>,
         absence: Absence,
     ) -> Result<Option<Arc<Filter>>, PlanError> {
+        let Some(config) = config else {
+            return Ok(None);
+        };
+
         // The filter was validated before it was stored.
-        let bad = |_| {
+        let filter = Filter::compile(config).map_err(|_| {
             let name = &self.subscription.name;
             PlanError::Unavailable(format!("the filter of subscription {name} is invalid"))
-        };
-        let compile = |it: &FilterConfig| {
-            let filter = Filter::compile(it).map_err(bad)?;
-            Ok(Arc::new(filter.with_absence(it.absence.unwrap_or(absence))))
-        };
-        config.map(compile).transpose()
+        })?;
+        let absence = config.absence.unwrap_or(absence);
+        Ok(Some(Arc::new(filter.with_absence(absence))))
     }
 
-    /// The held versions, apart from those in force and on trial. One that has lost a plugin is
-    /// left out.
-    fn earlier(&self, account: &Arc<FuelAccount>, before: &[Earlier]) -> Vec<Earlier> {
-        let (versions, config) = (
-            &self.subscription.versions,
-            &self.subscription.settings.config,
-        );
-        let bind = |Version {
-                        number, routing, ..
-                    }: &Version| {
-            let targets = Targets::new(config, routing.to.as_ref()?, self.topic, self.catalog);
-            let chain = match before.iter().find(|it| it.number == *number) {
-                Some(known) => Arc::clone(&known.chain),
-                None => {
-                    let filter = self.filter(routing.filter.as_ref(), Absence::Strict).ok()?;
-                    let chain = self.chain(&routing.stages, &targets, account).ok()?;
-                    Arc::new(chain.behind(filter))
-                }
-            };
-            targets.exist().then_some(Earlier {
-                number: *number,
-                chain,
-                targets,
-            })
-        };
-        let is_earlier =
-            |it: &&Version| matches!(slot_of(self.subscription, it.number), Slot::Earlier(_));
-        versions
+    /// Binds the held versions, apart from the current one and the one on trial.
+    fn earlier_versions(&self, account: &Arc<FuelAccount>, reusable: &[Earlier]) -> Vec<Earlier> {
+        self.subscription
+            .versions
             .held()
-            .filter(is_earlier)
-            .filter_map(bind)
+            .filter(|version| {
+                matches!(slot_of(self.subscription, version.number), Slot::Earlier(_))
+            })
+            .filter_map(|version| self.earlier_version(version, account, reusable))
             .collect()
     }
 
-    fn fresh(
+    /// Binds one earlier version, or takes its plugins from `reusable`. Returns `None` if it can no
+    /// longer run, because a plugin or a destination is gone.
+    fn earlier_version(
+        &self,
+        version: &Version,
+        account: &Arc<FuelAccount>,
+        reusable: &[Earlier],
+    ) -> Option<Earlier> {
+        let Version {
+            number, routing, ..
+        } = version;
+        let config = &self.subscription.settings.config;
+        let targets = Targets::new(config, routing.to.as_ref()?, self.topic, self.catalog);
+
+        let chain = match reusable.iter().find(|earlier| earlier.number == *number) {
+            Some(earlier) => Arc::clone(&earlier.chain),
+            None => {
+                let filter = self.filter(routing.filter.as_ref(), Absence::Strict).ok()?;
+                let chain = self.chain(&routing.stages, &targets, account).ok()?;
+                Arc::new(chain.behind(filter))
+            }
+        };
+
+        targets.exist().then_some(Earlier {
+            number: *number,
+            chain,
+            targets,
+        })
+    }
+
+    /// Binds the version on trial, behind its own filter if it has one.
+    fn canary(
+        &self,
+        canary: &Canary,
+        targets: &BothTargets,
+        account: &Arc<FuelAccount>,
+    ) -> Result<Arc<Chain>, PlanError> {
+        // A shadow has its own account, so that its fuel does not throttle publishes.
+        let account = if canary.share_percent == 0 {
+            Arc::new(FuelAccount::new(None))
+        } else {
+            Arc::clone(account)
+        };
+        let chain = self.chain(canary.stages(), targets.of_version(true), &account)?;
+
+        let filter_config = canary.filter.as_ref().and_then(|filter| filter.0.as_ref());
+        let filter = self.filter(filter_config, Absence::Strict)?;
+        Ok(Arc::new(chain.behind(filter)))
+    }
+
+    /// Compiles and binds all parts of a subscription, reusing nothing.
+    fn bind_all(
         &self,
         subscription: &Arc<Subscription>,
         targets: BothTargets,
@@ -150,33 +183,51 @@ impl Binder<'_> {
         let mut account = FuelAccount::new(config.fuel_per_second);
         account.has_cursor = subscription.is_follower();
         let account = Arc::new(account);
+
         let absence = subscription.absence(self.catalog.version);
         let filter = self.filter(config.filter.as_ref(), absence)?;
-        let own_filter = config.canary.as_ref().and_then(|it| it.filter.as_ref());
-        let has_chain = config.canary.is_some() || !config.stages().is_empty();
-        let chain = has_chain.then(|| {
-            let chain = self.chain(config.stages(), targets.of(|| false), &account)?;
-            Ok::<_, PlanError>(Arc::new(chain.behind(own_filter.and(filter.clone()))))
-        });
-        let canary = config.canary.as_ref().map(|canary| {
-            // A shadow has its own account, so that its fuel does not throttle publishes.
-            let own = (canary.share_percent == 0).then(|| Arc::new(FuelAccount::new(None)));
-            let account = own.as_ref().unwrap_or(&account);
-            let chain = self.chain(canary.stages(), targets.of(|| true), account)?;
-            let filter = self.filter(own_filter.and_then(|it| it.0.as_ref()), Absence::Strict)?;
-            Ok::<_, PlanError>(Arc::new(chain.behind(filter)))
-        });
-        let (chain, canary) = (chain.transpose()?, canary.transpose()?);
-        let is_split = |it: &Canary| (1..100).contains(&it.share_percent);
-        let stateful = chain.iter().chain(&canary).find(|it| it.is_stateful());
-        let stateful = stateful.filter(|_| config.canary.as_ref().is_some_and(is_split));
+        let has_two_filters = config
+            .canary
+            .as_ref()
+            .is_some_and(|canary| canary.filter.is_some());
+
+        // During a trial the current version needs a chain even without plugins, to be compared.
+        let chain = if config.canary.is_some() || !config.stages().is_empty() {
+            let chain = self.chain(config.stages(), targets.of_version(false), &account)?;
+            let chain_filter = if has_two_filters {
+                filter.clone()
+            } else {
+                None
+            };
+            Some(Arc::new(chain.behind(chain_filter)))
+        } else {
+            None
+        };
+        let canary = match &config.canary {
+            Some(canary) => Some(self.canary(canary, &targets, &account)?),
+            None => None,
+        };
+        let comparison = comparison(subscription, chain.as_ref(), canary.as_ref());
+
+        // An event's key matters only while both versions decide some of the events.
+        let is_split = |canary: &Canary| (1..100).contains(&canary.share_percent);
+        let keying = if config.canary.as_ref().is_some_and(is_split) {
+            let stateful = chain
+                .iter()
+                .chain(&canary)
+                .find(|version| version.is_stateful());
+            stateful.and_then(|version| version.before_state())
+        } else {
+            None
+        };
+
         Ok(Ready {
             subscription: Arc::clone(subscription),
             filter,
-            has_two_filters: own_filter.is_some(),
-            comparison: comparison(subscription, chain.as_ref(), canary.as_ref()),
-            keying: stateful.and_then(|it| it.before_state()).map(Arc::new),
-            earlier: self.earlier(&account, &[]),
+            has_two_filters,
+            comparison,
+            keying: keying.map(Arc::new),
+            earlier: self.earlier_versions(&account, &[]),
             chain,
             canary,
             account,
@@ -188,7 +239,8 @@ impl Binder<'_> {
 
 impl Ready {
     /// Prepares a subscription. With `route`, the plugin's log and metrics name the subscription.
-    /// `before` is its ready form at an older revision, if its configuration did not change.
+    /// `before` is the same subscription as compiled at an older revision, if its configuration did
+    /// not change. Its plugins are reused, so that their instances keep running.
     ///
     /// # Errors
     /// [`PlanError::Unavailable`] when its plugin is not in the catalog, or its filter is invalid.
@@ -210,15 +262,18 @@ impl Ready {
         let config = &subscription.settings.config;
         let targets = Targets::of(config, topic, catalog);
         let Some(before) = before else {
-            return binder.fresh(subscription, targets);
+            return binder.bind_all(subscription, targets);
         };
+
+        // The format of the catalog can change how a filter treats absent values.
         let absence = subscription.absence(catalog.version);
         let filter = match &before.filter {
-            Some(it) if it.absence() != absence => {
+            Some(filter) if filter.absence() != absence => {
                 binder.filter(config.filter.as_ref(), absence)?
             }
-            same => same.clone(),
+            unchanged => unchanged.clone(),
         };
+
         Ok(Self {
             subscription: Arc::clone(subscription),
             filter,
@@ -227,7 +282,7 @@ impl Ready {
             chain: before.chain.clone(),
             canary: before.canary.clone(),
             keying: before.keying.clone(),
-            earlier: binder.earlier(&before.account, &before.earlier),
+            earlier: binder.earlier_versions(&before.account, &before.earlier),
             comparison: before.comparison.clone(),
             account: Arc::clone(&before.account),
             tally: Arc::default(),
@@ -247,12 +302,16 @@ impl Ready {
             .chain(self.trial_filter())
     }
 
-    /// The filter that every event of the subscription matches.
+    /// The filter that every event of the subscription matches; `None` if it has none, or two.
     pub(crate) fn only_filter(&self) -> Option<&Filter> {
-        self.filter.as_deref().filter(|_| !self.has_two_filters)
+        if self.has_two_filters {
+            None
+        } else {
+            self.filter.as_deref()
+        }
     }
 
-    /// The version whose share has an event.
+    /// The version to whose share an event belongs: the one on trial, or the current one.
     pub(crate) fn draw(&self, event: &Event) -> Slot {
         match &self.subscription.settings.config.canary {
             Some(canary) if canary.takes(event) => Slot::Trial,
@@ -265,7 +324,7 @@ impl Ready {
         let versions = &self.subscription.versions;
         match slot {
             Slot::Present => (!versions.is_empty()).then_some(versions.in_force),
-            Slot::Trial => versions.trial.map(|it| it.version),
+            Slot::Trial => versions.trial.map(|trial| trial.version),
             Slot::Earlier(number) => Some(number),
         }
     }
@@ -276,14 +335,14 @@ impl Ready {
     }
 
     fn earlier(&self, number: u64) -> Option<&Earlier> {
-        self.earlier.iter().find(|it| it.number == number)
+        self.earlier.iter().find(|earlier| earlier.number == number)
     }
 
     /// The destinations of a version.
     pub(crate) fn targets_in(&self, slot: Slot) -> &Targets {
         match slot {
-            Slot::Earlier(number) if let Some(it) = self.earlier(number) => &it.targets,
-            _ => self.targets.of(|| slot == Slot::Trial),
+            Slot::Earlier(number) if let Some(earlier) = self.earlier(number) => &earlier.targets,
+            _ => self.targets.of_version(slot == Slot::Trial),
         }
     }
 
@@ -292,7 +351,7 @@ impl Ready {
         match slot {
             Slot::Present => self.chain.as_ref(),
             Slot::Trial => self.canary.as_ref(),
-            Slot::Earlier(number) => self.earlier(number).map(|it| &it.chain),
+            Slot::Earlier(number) => self.earlier(number).map(|earlier| &earlier.chain),
         }
     }
 
@@ -304,12 +363,12 @@ impl Ready {
             Slot::Trial => config.canary.as_ref().map_or(&[], Canary::stages),
             Slot::Earlier(number) => {
                 let version = self.subscription.versions.get(number);
-                version.map_or(&[], |it| &it.routing.stages)
+                version.map_or(&[], |version| &version.routing.stages)
             }
         }
     }
 
-    /// The form in which the subscription delivers events, if it has one of its own.
+    /// The envelope in which the subscription wraps the events that it delivers, if any.
     pub(crate) fn notification(&self) -> Option<&Notification> {
         self.subscription.settings.config.notification.as_deref()
     }
@@ -330,12 +389,15 @@ impl Ready {
     }
 }
 
+/// The role that the version with this number has in a subscription.
 fn slot_of(subscription: &Subscription, number: u64) -> Slot {
     let versions = &subscription.versions;
-    match versions.trial {
-        _ if number == versions.in_force => Slot::Present,
-        Some(trial) if number == trial.version => Slot::Trial,
-        _ => Slot::Earlier(number),
+    if number == versions.in_force {
+        Slot::Present
+    } else if versions.trial.is_some_and(|trial| trial.version == number) {
+        Slot::Trial
+    } else {
+        Slot::Earlier(number)
     }
 }
 

@@ -42,6 +42,7 @@ impl ReadyAdmission {
         if !config.has_admission() {
             return Ok(None);
         }
+
         let on_trial =
             |topic: &Topic| Deployment::on_trial(topic.admission_id(), &topic.deployments);
         if let Some(before) = before
@@ -50,6 +51,7 @@ impl ReadyAdmission {
         {
             return Ok(Some(Arc::clone(before)));
         }
+
         let owner = Owner {
             topic: topic.name.to_string(),
             subscription: Owner::ADMISSION.to_owned(),
@@ -57,6 +59,7 @@ impl ReadyAdmission {
         };
         let bind = |stages| bind(shared, topic, catalog, stages, Some(&owner)).map(Arc::new);
         let present = bind(config.stages())?;
+
         let mut trial = None;
         if let Some((canary, deployment)) = config.admission_canary.as_ref().zip(on_trial(topic)) {
             let new = bind(canary.stages())?;
@@ -68,6 +71,7 @@ impl ReadyAdmission {
                 Comparison::new(deployment, versions, canary.is_shadow(), &canary.guard);
             trial = Some((new, comparison));
         }
+
         Ok(Some(Arc::new(Self {
             topic: Arc::clone(topic),
             present,
@@ -126,7 +130,7 @@ pub(crate) fn bind(
     };
     let has_transform = stages.iter().any(|stage| {
         let version = catalog.plugin(&stage.name, &stage.version);
-        version.is_some_and(|it| it.description.world == World::Transform)
+        version.is_some_and(|version| version.description.world == World::Transform)
     });
     Ok(Chain::new(shared, catalog, stages, site, owner)?.at_admission(has_transform))
 }

@@ -34,7 +34,7 @@ pub(crate) struct ReadyRoute {
     /// The subscriptions that run while an event is published.
     pub(crate) subscriptions: Vec<Arc<Ready>>,
     /// The subscriptions that read the topic's retained events.
-    pub(crate) followers: Vec<Arc<Ready>>,
+    pub(crate) asynchronous: Vec<Arc<Ready>>,
     /// The paths in the event data that any of the filters reads.
     pub(crate) places: Places,
     /// Finds the subscriptions whose filters may take an event.
@@ -83,17 +83,22 @@ impl Routes {
         if route.subscriptions.len() <= INLINE_SUBSCRIPTIONS_MAX {
             return self.get_or_make(shared, route, catalog);
         }
-        let known = self.known(route.topic.id);
-        if let Some(known) = known.filter(|known| known.is_for(route, catalog)) {
-            return Ok(known);
+
+        if let Some(cached) = self.cached(route.topic.id)
+            && cached.is_for(route, catalog)
+        {
+            return Ok(cached);
         }
+
         let (account, _) = millrace_model::Account::split(route.topic.name.as_str());
-        let (own, shared) = (self.clone(), Arc::clone(shared));
-        let (route, catalog) = (Arc::clone(route), Arc::clone(catalog));
-        let job = move || own.get_or_make(&shared, &route, &catalog);
+        let routes = self.clone();
+        let shared = Arc::clone(shared);
+        let route = Arc::clone(route);
+        let catalog = Arc::clone(catalog);
+        let job = move || routes.get_or_make(&shared, &route, &catalog);
         // Boxed, so that only the first event after a change pays for it.
-        let made = Box::pin(LANE.run(account.unwrap_or_default(), job)).await;
-        made.map_err(|_| PlanError::Unavailable("the subscriptions are not ready".to_owned()))?
+        let result = Box::pin(LANE.run(account.unwrap_or_default(), job)).await;
+        result.map_err(|_| PlanError::Unavailable("the subscriptions are not ready".to_owned()))?
     }
 
     /// Replaces the routes with plugins that `catalog` has changed, without waiting for their next
@@ -105,20 +110,25 @@ impl Routes {
         }
     }
 
+    /// Returns the catalog's routes whose cached form has plugins and is out of date. Removes those
+    /// of deleted topics from the cache.
     fn outdated(&self, catalog: &Catalog) -> Vec<Arc<TopicRoute>> {
-        let (mut changed, mut deleted) = (Vec::new(), Vec::new());
+        let mut changed = Vec::new();
+        let mut deleted = Vec::new();
         let mut routes = self.by_topic.lock().unwrap_or_else(PoisonError::into_inner);
-        routes.retain(|id, known| {
-            if known.revision >= catalog.revision || !known.binds_plugins() {
+        routes.retain(|id, cached| {
+            if cached.revision >= catalog.revision || !cached.binds_plugins() {
                 return true;
             }
-            let route = catalog.topics.get(known.topic());
+
+            let route = catalog.topics.get(cached.topic());
             let Some(route) = route.filter(|route| route.topic.id == *id) else {
                 // Dropped after the lock is released.
-                deleted.push(Arc::clone(known));
+                deleted.push(Arc::clone(cached));
                 return false;
             };
-            if !Arc::ptr_eq(route, &known.route) {
+
+            if !Arc::ptr_eq(route, &cached.route) {
                 changed.push(Arc::clone(route));
             }
             true
@@ -127,7 +137,7 @@ impl Routes {
         changed
     }
 
-    fn known(&self, topic: TopicId) -> Option<Arc<ReadyRoute>> {
+    fn cached(&self, topic: TopicId) -> Option<Arc<ReadyRoute>> {
         let routes = self.by_topic.lock().unwrap_or_else(PoisonError::into_inner);
         routes.get(&topic).cloned()
     }
@@ -138,18 +148,21 @@ impl Routes {
         route: &Arc<TopicRoute>,
         catalog: &Catalog,
     ) -> Result<Arc<ReadyRoute>, PlanError> {
-        let known = self.known(route.topic.id);
-        if let Some(known) = &known
-            && known.is_for(route, catalog)
+        let cached = self.cached(route.topic.id);
+        if let Some(cached) = &cached
+            && cached.is_for(route, catalog)
         {
-            return Ok(Arc::clone(known));
+            return Ok(Arc::clone(cached));
         }
+
         let fresh = Arc::new(if self.is_isolated {
             ReadyRoute::isolated(shared, route, catalog)?
         } else {
-            ReadyRoute::new(shared, route, catalog, known.as_deref())?
+            ReadyRoute::new(shared, route, catalog, cached.as_deref())?
         });
-        if known.is_none_or(|known| known.revision <= fresh.revision) {
+
+        // A request with an old catalog must not replace a newer route.
+        if cached.is_none_or(|cached| cached.revision <= fresh.revision) {
             self.keep(route.topic.id, &fresh, catalog);
         }
         Ok(fresh)
@@ -166,6 +179,7 @@ impl Routes {
                 .collect();
             routes.retain(|topic, _| live.contains(topic));
         }
+
         routes.insert(topic, Arc::clone(fresh));
     }
 }
@@ -177,31 +191,37 @@ impl ReadyRoute {
         catalog: &Catalog,
         before: Option<&Self>,
     ) -> Result<Self, PlanError> {
-        if let Some(before) =
-            before.filter(|_| route.subscriptions.len() > INLINE_SUBSCRIPTIONS_MAX)
+        // With many subscriptions, try to prepare only those that changed.
+        if route.subscriptions.len() > INLINE_SUBSCRIPTIONS_MAX
+            && let Some(before) = before
             && let Some(edited) = before.edited(shared, route, catalog)?
         {
             return Ok(edited);
         }
-        let mut in_force = Self::for_side(shared, route, catalog, None, |_| before)?;
 
-        let mut subscriptions = route.subscriptions.values();
-        let own_change = route
-            .topic
-            .membership
-            .as_ref()
-            .filter(|member| member.is_open());
-        let change = own_change.map(|member| member.change);
-        if let Some(number) = change.or_else(|| subscriptions.find_map(|one| one.open_change())) {
+        let mut active = Self::for_side(shared, route, catalog, None, |_| before)?;
+
+        // If the topic or a subscription is a member of an open change, prepare its other side too.
+        let open_change = match &route.topic.membership {
+            Some(member) if member.is_open() => Some(member.change),
+            _ => route
+                .subscriptions
+                .values()
+                .find_map(|subscription| subscription.open_change()),
+        };
+        if let Some(number) = open_change {
             // What is not a member runs in the same instances on both sides.
-            let reusable = |is_member: bool| match is_member {
-                true => before?.other_side.as_ref().map(|(_, other)| &**other),
-                false => Some(&in_force),
+            let reusable = |is_member: bool| {
+                if is_member {
+                    before?.other_side.as_ref().map(|(_, other)| &**other)
+                } else {
+                    Some(&active)
+                }
             };
             let other = Self::for_side(shared, route, catalog, Some(number), reusable)?;
-            in_force.other_side = Some((number, Arc::new(other)));
+            active.other_side = Some((number, Arc::new(other)));
         }
-        Ok(in_force)
+        Ok(active)
     }
 
     /// Prepares a route that appears in no log, metric or tally.
@@ -210,19 +230,19 @@ impl ReadyRoute {
         route: &Arc<TopicRoute>,
         catalog: &Catalog,
     ) -> Result<Self, PlanError> {
-        let mut followers = Vec::new();
+        let mut asynchronous = Vec::new();
         let mut subscriptions = Vec::new();
         for subscription in route.subscriptions.values() {
             let ready = Ready::new(shared, &route.topic.name, None, subscription, catalog, None)?;
             if subscription.is_follower() {
-                followers.push(Arc::new(ready));
+                asynchronous.push(Arc::new(ready));
             } else {
                 subscriptions.push(Arc::new(ready));
             }
         }
 
         Ok(Self {
-            followers,
+            asynchronous,
             admission: ReadyAdmission::isolated(shared, &route.topic, catalog)?,
             ..Self::of(route, catalog, subscriptions)
         })
@@ -238,30 +258,32 @@ impl ReadyRoute {
         reusable: impl Fn(bool) -> Option<&'r Self>,
     ) -> Result<Self, PlanError> {
         let tallies = &shared.scores.tallies;
-        let seen = tallies.seen(route.topic.id);
-        let present = route
-            .subscriptions
-            .values()
-            .filter_map(|one| one.on_side(other_side_of));
-        let subscriptions = present.map(|subscription| {
+        let seen = tallies.topic_events(route.topic.id);
+
+        let mut subscriptions = Vec::new();
+        let mut asynchronous = Vec::new();
+        for stored in route.subscriptions.values() {
+            let Some(subscription) = stored.on_side(other_side_of) else {
+                continue;
+            };
             let before = reusable(subscription.open_change().is_some());
             let before = before.and_then(|before| before.find(&subscription));
             let topic = &route.topic.name;
             let mut ready = Ready::new(shared, topic, Some(route), &subscription, catalog, before)?;
+
             if subscription.is_follower() {
-                tallies.forget(subscription.id);
-                return Ok(ready);
+                tallies.remove_synchronous(subscription.id);
+                asynchronous.push(Arc::new(ready));
+            } else {
+                ready.tally = tallies.synchronous(subscription.id, &seen);
+                subscriptions.push(Arc::new(ready));
             }
-            ready.tally = tallies.of(subscription.id, &seen);
-            Ok(ready)
-        });
-        let all = subscriptions.collect::<Result<Vec<_>, PlanError>>()?;
-        let all = all.into_iter().map(Arc::new);
-        let (followers, subscriptions) = all.partition(|it| it.subscription.is_follower());
+        }
+
         let topic = route.topic.on_side(other_side_of);
         let admission = reusable(topic.is_on_trial()).and_then(|before| before.admission.as_ref());
         Ok(Self {
-            followers,
+            asynchronous,
             admission: ReadyAdmission::of(shared, &topic, catalog, admission)?,
             seen,
             arrivals: tallies.arrivals(route.topic.id),
@@ -284,7 +306,7 @@ impl ReadyRoute {
                 .count(),
             seen: EventCount::default(),
             arrivals: Arc::default(),
-            followers: Vec::new(),
+            asynchronous: Vec::new(),
             other_side: None,
             subscriptions,
         }
@@ -295,10 +317,10 @@ impl ReadyRoute {
     }
 
     fn binds_plugins(&self) -> bool {
-        let mut all = self.subscriptions.iter().chain(&self.followers);
+        let mut subscriptions = self.subscriptions.iter().chain(&self.asynchronous);
         self.admission.is_some()
             || self.other_side.is_some()
-            || all.any(|ready| ready.chain.is_some())
+            || subscriptions.any(|ready| ready.chain.is_some())
     }
 
     /// The last revision that changed the subscriptions of the topic, or its admission.
@@ -334,8 +356,8 @@ impl ReadyRoute {
         catalog: &Catalog,
     ) -> Result<Self, PlanError> {
         let before = self.find(subscription);
-        let (topic, route) = (self.topic(), Some(&*self.route));
-        let ready = Ready::new(shared, topic, route, subscription, catalog, before)?;
+        let route = Some(&*self.route);
+        let ready = Ready::new(shared, self.topic(), route, subscription, catalog, before)?;
         Ok(Self::of(&self.route, catalog, vec![Arc::new(ready)]))
     }
 
@@ -343,14 +365,14 @@ impl ReadyRoute {
     ///
     /// # Errors
     /// As [`Ready::new`].
-    pub(crate) fn with_follower(
+    pub(crate) fn with_only_asynchronous(
         &self,
         shared: &Arc<Shared>,
         subscription: &Arc<Subscription>,
         catalog: &Catalog,
     ) -> Result<Self, PlanError> {
         let mut route = self.with_only(shared, subscription, catalog)?;
-        let (seen, tally) = shared.scores.tallies.follower(subscription.id);
+        let (seen, tally) = shared.scores.tallies.asynchronous(subscription.id);
         route.seen = seen;
         let ready = Arc::get_mut(&mut route.subscriptions[0]).expect("it was just made");
         ready.tally = tally;
@@ -375,16 +397,18 @@ impl ReadyRoute {
 
     /// The ready form of exactly this subscription, at exactly this version.
     fn find(&self, subscription: &Subscription) -> Option<&Ready> {
-        let all = match subscription.is_follower() {
-            true => &self.followers,
-            false => &self.subscriptions,
+        let candidates = if subscription.is_follower() {
+            &self.asynchronous
+        } else {
+            &self.subscriptions
         };
-        let at = all
+        let index = candidates
             .binary_search_by(|ready| ready.subscription.name.cmp(&subscription.name))
             .ok()?;
-        let ready = &*all[at];
-        let same = ready.subscription.id == subscription.id
+
+        let ready = &*candidates[index];
+        let is_same = ready.subscription.id == subscription.id
             && ready.subscription.settings.version == subscription.settings.version;
-        same.then_some(ready)
+        is_same.then_some(ready)
     }
 }

@@ -51,81 +51,106 @@ impl Shares<'_> {
         Box::pin(self.decide_in_trial(places)).await
     }
 
+    /// Has each version decide its share of the events. With `fallback`, the current version also
+    /// decides those on which the canary fails.
     async fn decide_in_trial(&self, places: Vec<usize>) -> Result<Vec<Decided>, PlanError> {
-        let is_tried = |place: &usize| self.ready.draw(self.events[*place]) == Slot::Trial;
-        let (tried, own) = places.into_iter().partition(is_tried);
-        let both = try_join(self.run(Slot::Present, own), self.run(Slot::Trial, tried));
-        let (mut all, mut tried) = both.await?;
+        let is_for_trial = |place: &usize| self.ready.draw(self.events[*place]) == Slot::Trial;
+        let (trial_places, current_places) = places.into_iter().partition(is_for_trial);
+        let current_run = self.run(Slot::Present, current_places);
+        let trial_run = self.run(Slot::Trial, trial_places);
+        let (mut decided, mut decided_by_trial) = try_join(current_run, trial_run).await?;
+
         let canary = self.ready.subscription.settings.config.canary.as_ref();
-        if canary.is_some_and(|it| it.fallback) {
+        if canary.is_some_and(|canary| canary.fallback) {
+            // A decision that cannot be applied is a failure too.
             let check = self.check();
-            let fails = |it: &mut Decided| {
-                let decision = it.verdict.said.as_ref().ok();
-                let outputs = |decision| check.outputs(self.events[it.place], decision, true);
-                decision.and_then(outputs).is_none()
+            let has_failed = |Decided { place, verdict, .. }: &mut Decided| match &verdict.said {
+                Ok(decision) => check.outputs(self.events[*place], decision, true).is_none(),
+                Err(_) => true,
             };
-            let failed = tried.extract_if(.., fails).map(|it| it.place).collect();
-            all.extend(self.run(Slot::Present, failed).await?);
+            let failures = decided_by_trial.extract_if(.., has_failed);
+            let failed_places = failures.map(|failure| failure.place).collect();
+            decided.extend(self.run(Slot::Present, failed_places).await?);
         }
-        all.extend(tried);
-        all.sort_by_key(|it| it.place);
-        Ok(all)
+
+        decided.extend(decided_by_trial);
+        decided.sort_by_key(|decided| decided.place);
+        Ok(decided)
     }
 
+    /// Has one version decide the events at these places.
     async fn run(&self, slot: Slot, places: Vec<usize>) -> Result<Vec<Decided>, PlanError> {
-        let Some(chain) = self.ready.chain_in(slot).filter(|_| !places.is_empty()) else {
+        let Some(chain) = self.ready.chain_in(slot) else {
             return Ok(Vec::new());
         };
+        if places.is_empty() {
+            return Ok(Vec::new());
+        }
+
         let events = Vec::from_iter(places.iter().map(|place| self.events[*place]));
-        let numbered = self.numbered(slot, &[]).map(|it| it.lend());
+        let versioned_state = self.numbered(slot, &[]).map(|state| state.lend());
         let run = Run {
-            memory: numbered.as_ref().or(self.run.memory),
+            memory: versioned_state.as_ref().or(self.run.memory),
             ..self.run
         };
         let verdicts = decide(chain, &events, run, self.budget).await?;
         self.compare(slot, &events, &verdicts);
-        let decided = places.into_iter().zip(verdicts);
-        let decided = decided.map(|(place, verdict)| Decided {
-            place,
-            slot,
-            verdict,
-        });
+
+        let decided = places
+            .into_iter()
+            .zip(verdicts)
+            .map(|(place, verdict)| Decided {
+                place,
+                slot,
+                verdict,
+            });
         Ok(decided.collect())
     }
 
-    /// The state for a version whose timers get its number.
+    /// The state as a version sees it, which marks each timer with the version's number. `None` if
+    /// the version has no timers.
     pub(crate) fn numbered(&self, slot: Slot, inherited: &[u64]) -> Option<Arc<Numbered>> {
-        let (memory, subscription) = (self.run.memory?, &self.ready.subscription);
+        let memory = self.run.memory?;
         let number = self.ready.number(slot)?;
-        let numbered = || Numbered::new(memory, (self.topic, subscription), number, inherited);
-        subscription.versions.has_timers(number).then(numbered)
+        let subscription = &self.ready.subscription;
+        if !subscription.versions.has_timers(number) {
+            return None;
+        }
+        Some(Numbered::new(
+            memory,
+            (self.topic, subscription),
+            number,
+            inherited,
+        ))
     }
 
     /// Whether the events that a version decides count in the score.
     pub(crate) fn is_compared(&self, slot: Slot) -> bool {
-        let comparison = self.ready.comparison.as_ref().filter(|_| self.is_scored);
-        comparison.is_some_and(|it| {
-            slot == if it.is_shadow() {
-                Slot::Present
-            } else {
-                Slot::Trial
-            }
-        })
+        let Some(comparison) = &self.ready.comparison else {
+            return false;
+        };
+
+        // A shadow decides nothing, so it is compared on the events of the current version.
+        let compared_slot = if comparison.is_shadow() {
+            Slot::Present
+        } else {
+            Slot::Trial
+        };
+        self.is_scored && slot == compared_slot
     }
 
-    /// Has a stateless version run on the events that the other one has decided.
+    /// Scores the events that the version in `slot` has decided against the other version, which
+    /// must be stateless.
     pub(crate) fn compare(&self, slot: Slot, events: &[&Event], verdicts: &[Verdict]) {
-        let both = self
-            .ready
-            .comparison
-            .as_ref()
-            .zip(self.ready.chain_in(slot));
-        let Some((comparison, chain)) = both.filter(|_| self.is_compared(slot)) else {
-            return;
-        };
-        match self.run.are_timers {
-            true => comparison.count_unmatched_timers(events, verdicts, &self.check()),
-            false => comparison.add(chain, events, verdicts, Check::Subscription(self.check())),
+        if let Some(comparison) = &self.ready.comparison
+            && let Some(chain) = self.ready.chain_in(slot)
+            && self.is_compared(slot)
+        {
+            if self.run.are_timers {
+                comparison.count_unmatched_timers(events, verdicts, &self.check());
+            } else {
+                comparison.add(chain, events, verdicts, Check::Subscription(self.check()));
+            }
         }
     }
 
@@ -143,10 +168,10 @@ pub(crate) async fn decide(
     run: Run<'_>,
     budget: &PlanBudget<'_>,
 ) -> Result<Vec<Verdict>, PlanError> {
-    let span = begin(chain, events.len());
+    let span = start_span(chain, events.len());
     let run = chain.decide(events, run, budget);
     let verdicts = run.instrument(span.clone()).await?;
-    end(&span, verdicts.iter());
+    finish_span(&span, verdicts.iter());
     Ok(verdicts)
 }
 
@@ -162,7 +187,7 @@ pub(crate) fn output_check(request: &PlanRequest, topic: &Name, ready: &Ready) -
 }
 
 /// The span of a plugin that runs: see [`SPANS`].
-pub(super) fn begin(chain: &Chain, events: usize) -> Span {
+pub(super) fn start_span(chain: &Chain, events: usize) -> Span {
     info_span!(
         target: SPANS,
         "run",
@@ -174,13 +199,14 @@ pub(super) fn begin(chain: &Chain, events: usize) -> Span {
 }
 
 /// Records the fuel and the code of the first failure in the span.
-pub(super) fn end<'v>(span: &Span, verdicts: impl Iterator<Item = &'v Verdict> + Clone) {
+pub(super) fn finish_span<'v>(span: &Span, verdicts: impl Iterator<Item = &'v Verdict> + Clone) {
     if span.is_disabled() {
         return;
     }
+
     let fuel: u64 = verdicts.clone().map(|verdict| verdict.fuel).sum();
     span.record("millrace.plugin.fuel", fuel);
-    let mut failures = verdicts.filter_map(|it| it.said.as_ref().err());
+    let mut failures = verdicts.filter_map(|verdict| verdict.said.as_ref().err());
     if let Some(failure) = failures.next() {
         span.record("error.type", &*failure.code);
     }

@@ -23,7 +23,7 @@ pub(crate) struct SideBySide<'r> {
     comparison: &'r Comparison,
     state: StateAt<'r>,
     /// The overlay of the compared version, if it decides no events.
-    copy: Option<Arc<dyn Memory>>,
+    overlay: Option<Arc<dyn Memory>>,
     /// `None` if the events do not count in the score.
     check: Option<OutputCheck>,
 }
@@ -31,12 +31,17 @@ pub(crate) struct SideBySide<'r> {
 impl<'r> SideBySide<'r> {
     /// The compared version of a subscription, if it has such a trial.
     pub(crate) fn of(shares: &Shares<'r>) -> Option<Self> {
-        let (run, comparison) = (shares.run, shares.ready.comparison.as_deref());
+        let run = shares.run;
         let memory = run.memory?;
+        let comparison = shares.ready.comparison.as_deref()?;
+        if !comparison.other().is_stateful() {
+            return None;
+        }
+
         Some(Self {
-            comparison: comparison.filter(|it| it.other().is_stateful())?,
+            comparison,
             state: StateAt::new(memory, run.accepted_at).for_timers(run.are_timers),
-            copy: memory.beside(),
+            overlay: memory.beside(),
             check: shares.is_scored.then(|| shares.check()),
         })
     }
@@ -44,12 +49,13 @@ impl<'r> SideBySide<'r> {
     /// Runs it on an event, before the deciding version changes the state.
     pub(crate) async fn run(&self, event: &Event, is_compared: bool) -> Option<Verdict> {
         // The overlay needs the writes of an event that is not scored, too.
-        if let Some(copy) = &self.copy {
-            return self.run_on_copy(copy, event).await;
+        if let Some(overlay) = &self.overlay {
+            return self.run_on_overlay(overlay, event).await;
         }
         if !is_compared {
             return None;
         }
+
         self.state.memory.save();
         let verdict = self.run_other(event, self.state).await;
         self.state.memory.undo();
@@ -65,40 +71,54 @@ impl<'r> SideBySide<'r> {
 
     /// Runs the compared version on its overlay, where it has timers of its own. Those that are due
     /// before `event` fire first. A timer that only one version has delivers nothing in the other.
-    async fn run_on_copy(&self, copy: &Arc<dyn Memory>, event: &Event) -> Option<Verdict> {
+    async fn run_on_overlay(&self, overlay: &Arc<dyn Memory>, event: &Event) -> Option<Verdict> {
         let StateAt { at, are_timers, .. } = self.state;
-        let key = event.subject.clone().filter(|_| are_timers);
-        let fired = key.map(|key| TimerId { due: at, key });
-        let is_earlier = |it: &Timer| fired.as_ref().map_or(it.id.due <= at, |id| it.id < *id);
+        let fired_id = if are_timers {
+            event.subject.clone().map(|key| TimerId { due: at, key })
+        } else {
+            None
+        };
+
+        let is_earlier = |timer: &Timer| match &fired_id {
+            Some(fired_id) => timer.id < *fired_id,
+            None => timer.id.due <= at,
+        };
         for _ in 0..OWN_TIMERS_MAX {
-            let Some(timer) = copy.next_timer().filter(is_earlier) else {
+            let Some(timer) = overlay.next_timer().filter(is_earlier) else {
                 break;
             };
-            let (own, verdict) = self.fire_other(copy, &timer).await;
-            self.count(&own, &Verdict::not_fired(), verdict.as_ref());
+            let (timer_event, verdict) = self.fire_other(overlay, &timer).await;
+            self.count(&timer_event, &Verdict::not_fired(), verdict.as_ref());
         }
         // If a failure undid these firings, they would be repeated and scored again.
-        copy.keep();
-        let Some(id) = fired else {
-            return self.run_other(event, StateAt::new(copy, at)).await;
+        overlay.keep();
+
+        let Some(id) = fired_id else {
+            return self.run_other(event, StateAt::new(overlay, at)).await;
         };
-        match copy.timer(id.key.clone()).await.ok()? {
+
+        // The event is a timer of the deciding version. It fires here only if the overlay has it too.
+        match overlay.timer(id.key.clone()).await.ok()? {
             Some(timer) if timer.id == id && self.comparison.other().has_timers() => {
-                let is_own = copy.next_timer().is_some_and(|it| it.id == id);
-                if !is_own && self.check.is_some() {
+                let is_set_in_overlay = overlay.next_timer().is_some_and(|next| next.id == id);
+                if !is_set_in_overlay && self.check.is_some() {
                     self.comparison.count_inherited_timer();
                 }
-                self.fire_other(copy, &timer).await.1
+                self.fire_other(overlay, &timer).await.1
             }
             _ => Some(Verdict::not_fired()),
         }
     }
 
-    async fn fire_other(&self, copy: &Arc<dyn Memory>, timer: &Timer) -> (Event, Option<Verdict>) {
-        copy.remove_timer(&timer.id.key);
-        copy.keep();
+    async fn fire_other(
+        &self,
+        overlay: &Arc<dyn Memory>,
+        timer: &Timer,
+    ) -> (Event, Option<Verdict>) {
+        overlay.remove_timer(&timer.id.key);
+        overlay.keep();
         let event = self.comparison.other().timer_event(timer);
-        let state = StateAt::new(copy, timer.id.due).for_timers(true);
+        let state = StateAt::new(overlay, timer.id.due).for_timers(true);
         let verdict = self.run_other(&event, state).await;
         (event, verdict)
     }

@@ -34,7 +34,8 @@ const WRITTEN_BYTES_MAX: usize = 4 << 20;
 /// It also ends after this many timers, of which a gap between two events can have any number.
 const TIMERS_MAX: usize = 1_000;
 
-/// The subscription under each version, and the planner of the events on which they disagree.
+/// The subscription under each version, and the planner of the events on which they disagree. In
+/// each pair, side 0 is the current version and side 1 the new one.
 struct Versions<'v> {
     shared: &'v Arc<Shared>,
     all_routes: &'v Routes,
@@ -58,42 +59,59 @@ pub(crate) async fn run(
     routes: &Routes,
     backtest: BacktestRequest,
 ) -> Result<Vec<Compared>, PlanError> {
-    let [own, other] = &backtest.versions;
-    let ready = |one| ReadyRoute::in_backtest(shared, &backtest.route, one, &backtest.catalog);
-    let (own, other) = (Arc::new(ready(own)?), Arc::new(ready(other)?));
+    let [current, new] = &backtest.versions;
+    let current = Arc::new(ReadyRoute::in_backtest(
+        shared,
+        &backtest.route,
+        current,
+        &backtest.catalog,
+    )?);
+    let new = Arc::new(ReadyRoute::in_backtest(
+        shared,
+        &backtest.route,
+        new,
+        &backtest.catalog,
+    )?);
+
     let request = rehearsal(&backtest);
     let mut planner = Planner::new(shared, routes, &request);
-    planner.keeps = false;
-    let taken = taken([&own, &other], &backtest.events).await?;
+    planner.retains_events = false;
+    let taken = run_filters([&current, &new], &backtest.events).await?;
     let mut versions = Versions {
         shared,
         all_routes: routes,
-        routes: [&own, &other],
+        routes: [&current, &new],
         times: &backtest.accepted_at,
         taken: &taken,
-        checks: [&own, &other].map(|it| output_check(&request, it.topic(), &it.subscriptions[0])),
+        checks: [&current, &new]
+            .map(|route| output_check(&request, route.topic(), &route.subscriptions[0])),
         planner,
         plans_all: backtest.plans_all,
     };
+
     if let Some(scratch) = &backtest.scratch {
         return versions.run_in_order(scratch, backtest.until).await;
     }
-    let mut all = vec![Compared::default(); backtest.events.len()];
-    // The events of one call share a clock.
-    let either = Vec::from_iter((0..taken.len()).filter(|at| taken[*at] != [false; 2]));
-    let simultaneous =
-        either.chunk_by(|one, next| backtest.accepted_at[*one] == backtest.accepted_at[*next]);
-    for places in simultaneous.flat_map(|all| all.chunks(shared.sandbox.limits.batch_events_max)) {
+
+    // Stateless versions run in batches. The events of one call share a clock, so a batch has only
+    // events that were accepted at the same time.
+    let times = &backtest.accepted_at;
+    let batch_size = shared.sandbox.limits.batch_events_max;
+    let taken_by_either = Vec::from_iter((0..taken.len()).filter(|at| taken[*at] != [false; 2]));
+    let simultaneous = taken_by_either.chunk_by(|at, next| times[*at] == times[*next]);
+
+    let mut comparisons = vec![Compared::default(); backtest.events.len()];
+    for places in simultaneous.flat_map(|places| places.chunks(batch_size)) {
         let budget = shared.plan_budget();
-        let verdicts = versions.run_batch(0, places, &budget).await?;
-        let others = versions.run_batch(1, places, &budget).await?;
-        for ((at, one), two) in places.iter().zip(verdicts).zip(others) {
-            all[*at] = versions.compare(*at, [one, two])?;
+        let current_verdicts = versions.run_batch(0, places, &budget).await?;
+        let new_verdicts = versions.run_batch(1, places, &budget).await?;
+        for ((at, current), new) in places.iter().zip(current_verdicts).zip(new_verdicts) {
+            comparisons[*at] = versions.compare(*at, [current, new])?;
         }
         // Lets waiting publishes run.
         tokio::task::yield_now().await;
     }
-    Ok(all)
+    Ok(comparisons)
 }
 
 impl Versions<'_> {
@@ -104,40 +122,57 @@ impl Versions<'_> {
         places: &[usize],
         budget: &PlanBudget<'_>,
     ) -> Result<Vec<Verdict>, PlanError> {
-        let (request, taken) = (self.planner.request, self.taken);
-        let own = places.iter().filter(|at| taken[**at][side]);
-        let events = Vec::from_iter(own.map(|at| &request.events[*at]));
+        let request = self.planner.request;
+        let taken = self.taken;
+        let matching = places.iter().filter(|at| taken[**at][side]);
+        let events = Vec::from_iter(matching.map(|at| &request.events[*at]));
         let verdicts = match &self.routes[side].subscriptions[0].chain {
             Some(chain) if !events.is_empty() => {
                 chain.run(&events, self.times[places[0]], budget).await?
             }
             _ => vec![Verdict::of(Ok(Decision::Keep(true))); events.len()],
         };
+
+        // Fill in the events that this version's filter did not take.
         let mut verdicts = verdicts.into_iter();
-        let next = |at: &usize| taken[*at][side].then(|| verdicts.next()).flatten();
-        let all = places.iter().map(next);
-        Ok(all.map(|it| it.unwrap_or_else(Verdict::filtered)).collect())
+        let verdict_at = |at: &usize| {
+            if taken[*at][side]
+                && let Some(verdict) = verdicts.next()
+            {
+                verdict
+            } else {
+                Verdict::filtered()
+            }
+        };
+        Ok(places.iter().map(verdict_at).collect())
     }
 
     /// Compares the verdicts of both versions for the event at index `at`.
-    fn compare(&mut self, at: usize, [one, two]: [Verdict; 2]) -> Result<Compared, PlanError> {
-        let mut compared = costs(&one, &two);
-        (compared.is_included, compared.is_excluded) = (one.is_filtered, two.is_filtered);
-        let is_stored = is_stored(&one) || is_stored(&two);
+    fn compare(&mut self, at: usize, [current, new]: [Verdict; 2]) -> Result<Compared, PlanError> {
+        let mut compared = costs(&current, &new);
+        compared.is_included = current.is_filtered;
+        compared.is_excluded = new.is_filtered;
+
         let event = &self.planner.request.events[at];
         for check in &mut self.checks {
             check.accepted_at = self.times[at];
         }
-        compared.outputs = outputs(&self.checks[1], event, &two);
-        let is_alike = is_alike(&self.checks, event, &one, &two, compared.outputs.as_deref());
+        compared.outputs = outputs(&self.checks[1], event, &new);
+        let is_alike = is_alike(
+            &self.checks,
+            event,
+            &current,
+            &new,
+            compared.outputs.as_deref(),
+        );
+        compared.is_stored = is_alike && (is_stored(&current) || is_stored(&new));
+
         if self.plans_all || !is_alike {
-            let plans = [(self.routes[0], one), (self.routes[1], two)];
-            let [one, two] =
-                plans.map(|(route, verdict)| self.planner.rehearse(route, at, verdict));
-            compared.plans = Some(Box::new([one?, two?]));
+            let current_plan = self.planner.rehearse(self.routes[0], at, current);
+            let new_plan = self.planner.rehearse(self.routes[1], at, new);
+            compared.plans = Some(Box::new([current_plan?, new_plan?]));
             compared.are_plans_alike = is_alike;
         }
-        compared.is_stored = is_stored && is_alike;
         Ok(compared)
     }
 
@@ -148,8 +183,13 @@ impl Versions<'_> {
         scratch: &[Arc<dyn Memory>; 2],
         until: Option<Timestamp>,
     ) -> Result<Vec<Compared>, PlanError> {
-        let (mut all, mut written, mut at) = (Vec::new(), 0, 0);
-        while written < WRITTEN_BYTES_MAX && all.len() - at < TIMERS_MAX {
+        let mut comparisons = Vec::new();
+        let mut written = 0;
+        let mut at = 0;
+
+        // `at` is the index of the next event, so the other comparisons so far are those of timers.
+        while written < WRITTEN_BYTES_MAX && comparisons.len() - at < TIMERS_MAX {
+            // The timers that are due before the next event fire first.
             let due = timers::due(scratch, self.times.get(at).copied().or(until));
             scratch.iter().for_each(|state| state.save());
             let compared = match due {
@@ -161,15 +201,18 @@ impl Versions<'_> {
                 None if self.taken[at] == [false; 2] => Ok(Compared::default()),
                 None => self.compare_with_state(at, scratch, &mut written).await,
             };
+
             match compared {
                 // The next call has more memory for plans, unless this event is the first.
-                Ok(compared) if all.is_empty() || !is_too_large(&compared) => {
-                    at += usize::from(compared.fired.is_none());
-                    all.push(compared);
+                Ok(compared) if comparisons.is_empty() || !is_too_large(&compared) => {
+                    if compared.fired.is_none() {
+                        at += 1;
+                    }
+                    comparisons.push(compared);
                 }
                 unfinished => {
                     scratch.iter().for_each(|state| state.undo());
-                    if all.is_empty() {
+                    if comparisons.is_empty() {
                         unfinished?;
                     }
                     break;
@@ -177,7 +220,7 @@ impl Versions<'_> {
             }
             tokio::task::coop::consume_budget().await;
         }
-        Ok(all)
+        Ok(comparisons)
     }
 
     async fn compare_with_state(
@@ -186,13 +229,14 @@ impl Versions<'_> {
         scratch: &[Arc<dyn Memory>; 2],
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
-        let (request, budget) = (self.planner.request, self.shared.plan_budget());
-        let mut verdicts = [(); 2].map(|()| Verdict::filtered());
-        let taken = self.taken[at];
-        for (side, verdict) in verdicts.iter_mut().enumerate().filter(|it| taken[it.0]) {
-            let state = StateAt::new(&scratch[side], self.times[at]);
-            let handled = self.handle(side, (&request.events[at], state), &budget, written);
-            *verdict = handled.await?;
+        let event = &self.planner.request.events[at];
+        let budget = self.shared.plan_budget();
+        let mut verdicts = [Verdict::filtered(), Verdict::filtered()];
+        for (side, verdict) in verdicts.iter_mut().enumerate() {
+            if self.taken[at][side] {
+                let state = StateAt::new(&scratch[side], self.times[at]);
+                *verdict = self.handle(side, (event, state), &budget, written).await?;
+            }
         }
         self.compare(at, verdicts)
     }
@@ -209,8 +253,10 @@ impl Versions<'_> {
             return Ok(Verdict::of(Ok(Decision::Keep(true))));
         };
         let verdict = chain.handle(&[event], state, budget).await?.swap_remove(0);
+
         let check = &mut self.checks[side];
         check.accepted_at = state.at;
+
         match &verdict.said {
             Ok(decision @ Decision::Handled(_, writes))
                 if check.outputs(event, decision, false).is_some() =>
@@ -222,7 +268,9 @@ impl Versions<'_> {
             _ => {
                 state.memory.undo();
                 state.memory.save();
-                if let Some(key) = event.subject.as_ref().filter(|_| state.are_timers) {
+                if state.are_timers
+                    && let Some(key) = &event.subject
+                {
                     state.memory.remove_timer(key);
                 }
             }
@@ -255,27 +303,33 @@ fn rehearsal(backtest: &BacktestRequest) -> PlanRequest {
 
 /// For each event, whether the filter of each version takes it. As in a publish, an event over the
 /// filter budget reaches no plugin.
-async fn taken(
-    routes: [&Arc<ReadyRoute>; 2],
+async fn run_filters(
+    [current, new]: [&Arc<ReadyRoute>; 2],
     events: &[Event],
 ) -> Result<Vec<[bool; 2]>, PlanError> {
-    let [one, other] = routes.map(|it| &it.subscriptions[0].subscription.settings.config.filter);
-    let takes = async |route: &Arc<ReadyRoute>, event| {
-        let matches = Matcher::default().run(route, event, &mut 0).await?;
-        let ready = &route.subscriptions[0];
-        Ok::<_, PlanError>(matches.is_ok_and(|it| it.filter_result(0).is_taken_by(ready)))
-    };
-    let (mut all, is_same) = (Vec::with_capacity(events.len()), one == other);
+    let current_config = &current.subscriptions[0].subscription.settings.config;
+    let new_config = &new.subscriptions[0].subscription.settings.config;
+    let is_same_filter = current_config.filter == new_config.filter;
+
+    let mut taken = Vec::with_capacity(events.len());
     for event in events {
-        let first = takes(routes[0], event).await?;
-        let second = match is_same {
-            true => first,
-            false => takes(routes[1], event).await?,
+        let by_current = is_taken(current, event).await?;
+        let by_new = if is_same_filter {
+            by_current
+        } else {
+            is_taken(new, event).await?
         };
-        all.push([first, second]);
+        taken.push([by_current, by_new]);
         tokio::task::coop::consume_budget().await;
     }
-    Ok(all)
+    Ok(taken)
+}
+
+/// Whether the only subscription of `route` takes an event.
+async fn is_taken(route: &Arc<ReadyRoute>, event: &Event) -> Result<bool, PlanError> {
+    let matches = Matcher::default().run(route, event, &mut 0).await?;
+    let ready = &route.subscriptions[0];
+    Ok(matches.is_ok_and(|matches| matches.filter_result(0).is_taken_by(ready)))
 }
 
 /// Whether a version has only set or cancelled a timer.
@@ -292,36 +346,36 @@ fn outputs(check: &OutputCheck, event: &Event, verdict: &Verdict) -> Option<Vec<
 /// Whether two versions do the same with an event, given the outputs of the second one. Two
 /// failures count as the same.
 fn is_alike(
-    [check, other_check]: &[OutputCheck; 2],
+    [check, new_check]: &[OutputCheck; 2],
     event: &Event,
-    one: &Verdict,
-    other: &Verdict,
-    others: Option<&[Output]>,
+    current: &Verdict,
+    new: &Verdict,
+    new_outputs: Option<&[Output]>,
 ) -> bool {
-    match (&one.said, &other.said) {
+    match (&current.said, &new.said) {
         // A result that was too large to keep is known only after the event is planned again in a
         // smaller batch.
         (Ok(Decision::NoRoom), _) | (_, Ok(Decision::NoRoom)) => false,
-        (Ok(one), Ok(other)) if one == other && check.targets == other_check.targets => true,
-        _ => match (outputs(check, event, one), others) {
-            (Some(one), Some(other)) => Original::new(event).is_same(&one, other),
-            (one, other) => one.is_none() && other.is_none(),
+        (Ok(current), Ok(new)) if current == new && check.targets == new_check.targets => true,
+        _ => match (outputs(check, event, current), new_outputs) {
+            (Some(current), Some(new)) => Original::new(event).is_same(&current, new),
+            (current, new) => current.is_none() && new.is_none(),
         },
     }
 }
 
 /// The comparison of an event that both versions ran on, with only their costs filled in.
-pub(crate) fn costs(one: &Verdict, other: &Verdict) -> Compared {
+pub(crate) fn costs(current: &Verdict, new: &Verdict) -> Compared {
     let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     Compared {
         is_taken: true,
         fuel: Both {
-            from: one.fuel,
-            to: other.fuel,
+            from: current.fuel,
+            to: new.fuel,
         },
         time_ns: Both {
-            from: nanoseconds(one.time),
-            to: nanoseconds(other.time),
+            from: nanoseconds(current.time),
+            to: nanoseconds(new.time),
         },
         ..Compared::default()
     }

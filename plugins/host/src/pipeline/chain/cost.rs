@@ -57,27 +57,36 @@ pub(super) async fn run_within(
 ) -> Result<Vec<Verdict>, PlanError> {
     let is_cheap = |(cost, count): &(Cost, usize)| *count <= SLICE_INPUTS && !cost.is_spent();
     let is_stateful = stage.is_stateful() && run.memory.is_some();
-    let (mut verdicts, mut rest) = (Vec::with_capacity(inputs.len()), inputs);
-    for events in costs.chunk_by(|one, next| is_cheap(one) && is_cheap(next)) {
-        let own;
-        (own, rest) = rest.split_at(events.iter().map(|(_, count)| count).sum());
-        let (end, mut cost) = (verdicts.len() + own.len(), events[0].0);
-        let slice = match is_cheap(&events[0]) {
-            true => own.len().max(1),
-            false => SLICE_INPUTS,
+    let mut verdicts = Vec::with_capacity(inputs.len());
+    let mut remaining = inputs;
+
+    // A group is either a series of cheap events, which run in one call, or one expensive event,
+    // which runs in slices.
+    for group in costs.chunk_by(|cost, next| is_cheap(cost) && is_cheap(next)) {
+        let input_count = group.iter().map(|(_, count)| count).sum();
+        let (group_inputs, later_inputs) = remaining.split_at(input_count);
+        remaining = later_inputs;
+        let group_end = verdicts.len() + input_count;
+        let slice_len = if is_cheap(&group[0]) {
+            input_count.max(1)
+        } else {
+            SLICE_INPUTS
         };
+
+        let (mut cost, _) = group[0];
         let mut has_failed = false;
-        for inputs in own.chunks(slice) {
+        for slice in group_inputs.chunks(slice_len) {
             if cost.is_spent() || has_failed {
                 has_failed = true;
                 break;
             }
-            let results = run.stage(stage, inputs, budget).await?;
-            results.iter().for_each(|it| cost.add(it));
-            has_failed = results.iter().any(|it| it.said.is_err());
+            let results = run.stage(stage, slice, budget).await?;
+            results.iter().for_each(|verdict| cost.add(verdict));
+            has_failed = results.iter().any(|verdict| verdict.said.is_err());
             verdicts.extend(results);
         }
-        verdicts.resize_with(end, || Verdict::of(Err(spent(cost))));
+        verdicts.resize_with(group_end, || Verdict::of(Err(budget_spent(cost))));
+
         // The state of later events must not depend on writes that are dropped.
         if is_stateful && has_failed {
             verdicts.resize_with(inputs.len(), Verdict::over_budget);
@@ -87,11 +96,10 @@ pub(super) async fn run_within(
     Ok(verdicts)
 }
 
-fn spent(
-    Cost {
+fn budget_spent(cost: Cost) -> Failure {
+    let Cost {
         fuel_max, ms_max, ..
-    }: Cost,
-) -> Failure {
+    } = cost;
     let detail = format!(
         "the event has used the pipeline's budget of {ms_max} ms or {fuel_max} \
          instructions over all stages"

@@ -1,7 +1,5 @@
 //! [`Flow`]: the events of one run as they pass through the stages of a pipeline.
 
-use std::time::Duration;
-
 use millrace_model::Problem;
 use millrace_model::event::Event;
 use millrace_model::limit::{EVENT_FORMS_BYTES_MAX, PIPELINE_OUTPUTS_MAX};
@@ -82,8 +80,10 @@ impl<'e> Flow<'e> {
 
     /// Each event's cost so far, and its number of [`Self::inputs`].
     pub(super) fn costs(&self) -> impl Iterator<Item = (Cost, usize)> {
-        let passages = self.passages.iter();
-        passages.map(|it| (Cost::of(it.original, &it.verdict), it.pieces.len()))
+        self.passages.iter().map(|passage| {
+            let cost = Cost::of(passage.original, &passage.verdict);
+            (cost, passage.pieces.len())
+        })
     }
 
     /// Applies the verdicts of a stage for [`Self::inputs`]. The results are charged to `budget`.
@@ -101,7 +101,7 @@ impl<'e> Flow<'e> {
         let mut has_ended = false;
         for (place, passage) in self.passages.iter_mut().enumerate() {
             let pieces = std::mem::take(&mut passage.pieces);
-            let own: Vec<_> = verdicts.by_ref().take(pieces.len()).collect();
+            let event_verdicts: Vec<_> = verdicts.by_ref().take(pieces.len()).collect();
             if has_ended {
                 passage.verdict = Verdict::over_budget();
                 continue;
@@ -109,15 +109,22 @@ impl<'e> Flow<'e> {
             if pieces.is_empty() {
                 continue;
             }
+
             passage.verdict.stage = index;
-            passage.verdict.fuel += own.iter().map(|it| it.fuel).sum::<u64>();
-            passage.verdict.time += own.iter().map(|it| it.time).sum::<Duration>();
-            passage.verdict.ran += own.iter().map(|it| it.ran).sum::<Duration>();
-            let results = pieces.iter().zip(own);
-            let passed = match index + 1 == self.stages {
-                true => passage.conclude(results),
-                false => passage.pass_on(results, self.site),
+            for verdict in &event_verdicts {
+                passage.verdict.fuel += verdict.fuel;
+                passage.verdict.time += verdict.time;
+                passage.verdict.ran += verdict.ran;
+            }
+
+            let results = pieces.iter().zip(event_verdicts);
+            let is_last_stage = index + 1 == self.stages;
+            let passed = if is_last_stage {
+                passage.conclude(results)
+            } else {
+                passage.pass_on(results, self.site)
             };
+
             let precedes_timers = self.timers_at.is_some_and(|at| index < at);
             let halt = match passed {
                 Ok(_) if precedes_timers && passage.pieces.iter().any(Piece::has_choice) => {
@@ -147,12 +154,14 @@ impl<'e> Flow<'e> {
             if has_ended {
                 return Ok(Verdict::over_budget());
             }
+
             verdict.said = verdict.said.map(|decision| match decision {
                 Decision::Outputs(outputs) if self.is_stateful => {
                     Decision::Handled(outputs, passage.writes)
                 }
                 other => other,
             });
+
             let verdict = kept(budget, verdict)?;
             has_ended = self.is_stateful && !matches!(verdict.said, Ok(Decision::Handled(..)));
             Ok(verdict)
@@ -182,6 +191,7 @@ impl<'e> EventRun<'e> {
                 let code = "plugin_output_too_large";
                 return Err(Halt::Invalid(Failure::new(code, detail)));
             }
+
             for output in outputs {
                 let next = piece.apply(output, site).map_err(Halt::Invalid)?;
                 bytes += next.bytes();
@@ -189,6 +199,8 @@ impl<'e> EventRun<'e> {
                 self.pieces.push(next);
             }
         }
+
+        // The ids of the outputs depend on how many there are.
         let count = self.pieces.len();
         for (place, piece) in (1..).zip(&mut self.pieces) {
             piece.number(self.original, site, place, count);
@@ -204,16 +216,18 @@ impl<'e> EventRun<'e> {
     where
         'e: 'p,
     {
-        let (mut all, mut bytes) = (Vec::new(), 0);
+        let mut outputs = Vec::new();
+        let mut bytes = 0;
         for (piece, verdict) in results {
             for output in self.outputs(verdict)? {
                 let output = piece.compose(self.original, output);
                 bytes += output_bytes(&output);
                 check_bytes(bytes)?;
-                all.push(output);
+                outputs.push(output);
             }
         }
-        self.verdict.said = Ok(Decision::Outputs(all));
+
+        self.verdict.said = Ok(Decision::Outputs(outputs));
         Ok(bytes)
     }
 
@@ -261,8 +275,8 @@ fn choice_before_timers() -> Failure {
 }
 
 fn check_bytes(bytes: usize) -> Result<(), Halt> {
-    match bytes > EVENT_FORMS_BYTES_MAX {
-        true => Err(Halt::Invalid(edit::forms_too_large())),
-        false => Ok(()),
+    if bytes > EVENT_FORMS_BYTES_MAX {
+        return Err(Halt::Invalid(edit::forms_too_large()));
     }
+    Ok(())
 }

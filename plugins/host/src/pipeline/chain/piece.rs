@@ -61,6 +61,7 @@ impl<'e> Piece<'e> {
     /// The failure that the output would have if this stage were the last.
     pub(super) fn apply(&self, mut output: Output, site: &Site) -> Result<Self, Failure> {
         check_delay(output.delay_ms)?;
+
         let mut to = std::mem::take(&mut output.to);
         let is_unknown = |name: &&String| site.destinations.binary_search(name).is_err();
         if let Some(name) = to.iter().find(is_unknown) {
@@ -69,13 +70,15 @@ impl<'e> Piece<'e> {
         if to.is_empty() {
             to.clone_from(&self.to);
         }
+
         Ok(Self {
             is_replaced: self.is_replaced || matches!(output.payload, Payload::Replaced(_)),
             to,
             delay_ms: self.delay_after(&output),
-            event: match edit::is_untouched(&output) {
-                true => self.event.clone(),
-                false => Cow::Owned(edit::edited(&self.event, output, None)?),
+            event: if edit::is_untouched(&output) {
+                self.event.clone()
+            } else {
+                Cow::Owned(edit::edited(&self.event, output, None)?)
             },
         })
     }
@@ -87,8 +90,16 @@ impl<'e> Piece<'e> {
 
     /// The delay of an output. One that edits `deliverat` has chosen its own time.
     fn delay_after(&self, output: &Output) -> Option<u64> {
-        let has_time = || output.attributes.iter().any(|it| it.name == "deliverat");
-        output.delay_ms.or(self.delay_ms.filter(|_| !has_time()))
+        if output.delay_ms.is_some() {
+            return output.delay_ms;
+        }
+
+        let inherited = self.delay_ms?;
+        let has_own_time = output
+            .attributes
+            .iter()
+            .any(|edit| edit.name == "deliverat");
+        if has_own_time { None } else { Some(inherited) }
     }
 
     /// Gives the piece the id that it would have as output number `place` (one-based) of `count`.
@@ -102,8 +113,10 @@ impl<'e> Piece<'e> {
         } else {
             return;
         };
+
         let event = self.event.to_mut();
-        (event.id, event.text) = (id, None);
+        event.id = id;
+        event.text = None;
     }
 
     /// Turns an output of the last stage into an output for the original event.
@@ -123,7 +136,12 @@ impl<'e> Piece<'e> {
 
     /// The bytes that the next stage may have to copy.
     pub(super) fn bytes(&self) -> usize {
-        self.own_bytes() + self.event.data.bytes().len() * usize::from(!self.is_replaced)
+        let shared_data = if self.is_replaced {
+            0
+        } else {
+            self.event.data.bytes().len()
+        };
+        self.own_bytes() + shared_data
     }
 
     /// Approximate bytes that it holds in addition to the original event.
@@ -133,13 +151,18 @@ impl<'e> Piece<'e> {
         let Cow::Owned(event) = &self.event else {
             return bytes;
         };
+
         let context = EDITABLE.iter().filter_map(|name| event.attribute(name));
         let extensions = event.extensions.iter().map(|(name, value)| match value {
             Attribute::Text(text) => name.len() + text.len(),
             _ => name.len(),
         });
         let texts = context.map(|text| text.len()).chain(extensions);
-        let data = event.data.bytes().len() * usize::from(self.is_replaced);
+        let data = if self.is_replaced {
+            event.data.bytes().len()
+        } else {
+            0
+        };
         bytes + event.id.len() + size_of_val(&*event.extensions) + texts.sum::<usize>() + data
     }
 }
@@ -157,7 +180,7 @@ fn changes(from: &Event, to: &Event) -> Vec<AttributeEdit> {
     let set = to
         .extensions
         .iter()
-        .filter(|it| !from.extensions.contains(it));
+        .filter(|extension| !from.extensions.contains(extension));
     let context = EDITABLE.into_iter().filter(is_changed);
     let names = context.chain(removed).chain(set.map(|(name, _)| &**name));
     names.map(edit).collect()

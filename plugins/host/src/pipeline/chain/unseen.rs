@@ -19,10 +19,11 @@ pub(super) fn refuse(event: &Event, verdict: &mut Verdict) {
 }
 
 fn problem(event: &Event, output: &Output) -> Option<Problem> {
-    if event.extension(TEXTS).is_some() && output.attributes.iter().all(|it| it.name != TEXTS) {
+    if event.extension(TEXTS).is_some() && output.attributes.iter().all(|edit| edit.name != TEXTS) {
         let detail = "the topic transforms only the default text: omit MessageStructure";
         return Some(Problem::new(format!("/{TEXTS}"), "protocol_texts", detail));
     }
+
     let data = event.data.bytes();
     let is_json = |text: &&str| serde_json::from_str::<IgnoredAny>(text).is_ok();
     let json = str::from_utf8(&data).ok().filter(is_json)?;

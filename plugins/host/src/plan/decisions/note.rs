@@ -1,6 +1,6 @@
 //! [`DecisionNote`]: a subscription's decision, for the topic's record and for explanations.
 
-use millrace_model::messaging::decision::{self, Detail, Verdict as Word};
+use millrace_model::messaging::decision::{self, Detail, Verdict as Outcome};
 use millrace_model::messaging::output::UNTOUCHED;
 use millrace_model::router::Explained;
 use millrace_model::{Name, QueueId};
@@ -12,12 +12,12 @@ use crate::plan::planner::EventAtSubscription;
 /// A subscription's decision about an event.
 #[derive(Clone, Copy)]
 pub(super) struct DecisionNote<'n> {
-    pub(super) outcome: Word,
+    pub(super) outcome: Outcome,
     pub(super) to: &'n [&'n Target],
     /// Payload and delay for each target. Empty when all get the unchanged event.
-    pub(super) forms: &'n [(u32, Option<u64>)],
-    /// The form of each delivery into a queue, as the topic keeps it. Empty in the same case.
-    pub(super) kept: &'n [u64],
+    pub(super) payloads: &'n [(u32, Option<u64>)],
+    /// The hash of each delivery into a queue, for the delivery record. Empty in the same case.
+    pub(super) message_hashes: &'n [u64],
     /// As [`decision::Edited::details`].
     pub(super) details: &'n [Detail],
     pub(super) reason: Option<&'n str>,
@@ -26,12 +26,12 @@ pub(super) struct DecisionNote<'n> {
 }
 
 impl<'n> DecisionNote<'n> {
-    pub(super) fn of(outcome: Word, reason: Option<&'n str>) -> Self {
+    pub(super) fn of(outcome: Outcome, reason: Option<&'n str>) -> Self {
         Self {
             outcome,
             to: &[],
-            forms: &[],
-            kept: &[],
+            payloads: &[],
+            message_hashes: &[],
             details: &[],
             reason,
             edited_bytes: 0,
@@ -44,29 +44,32 @@ impl<'n> DecisionNote<'n> {
         here: EventAtSubscription<'_>,
         has_details: bool,
     ) -> decision::Decision {
-        let topic = |target: &&Target| match target {
+        let topic_id = |target: &&Target| match target {
             Target::Topic(id, _) => Some(*id),
             _ => None,
         };
-        let topics: Vec<_> = self.to.iter().filter_map(topic).collect();
-        let number = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
-        let is_edited = self.edited_bytes > 0 || self.kept.iter().any(|form| *form > 0);
-        // Empty details show that a plugin asked for no delay.
+        let topics: Vec<_> = self.to.iter().filter_map(topic_id).collect();
+
+        // Even empty details are worth keeping: they show that a plugin asked for no delay.
+        let is_changed = self.edited_bytes > 0 || self.message_hashes.iter().any(|hash| *hash > 0);
         let is_detailed = has_details && here.fuel > 0 && !self.to.is_empty();
-        let is_edited = is_edited || is_detailed || !self.details.is_empty();
+        let is_edited = is_changed || is_detailed || !self.details.is_empty();
+
+        let saturate = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
         let mut decision = decision::Decision {
             subscription: here.ready.subscription.id,
             outcome: self.outcome,
-            deliveries: number((self.to.len() - topics.len()) as u64),
+            deliveries: saturate((self.to.len() - topics.len()) as u64),
             topics,
-            fuel: number(here.fuel.div_ceil(decision::Decision::FUEL_UNIT)),
+            fuel: saturate(here.fuel.div_ceil(decision::Decision::FUEL_UNIT)),
             edited: is_edited.then(|| decision::Edited {
-                bytes: number(self.edited_bytes as u64),
-                forms: self.kept.to_vec(),
+                bytes: saturate(self.edited_bytes as u64),
+                forms: self.message_hashes.to_vec(),
                 details: has_details.then(|| self.details.to_vec()),
             }),
             reason: self.reason.map(decision::Decision::reason),
         };
+
         if has_details {
             inherit(&mut decision, here.routed);
         }
@@ -90,12 +93,16 @@ impl<'n> DecisionNote<'n> {
                 .iter()
                 .map(|target| target.name().to_string())
                 .collect(),
-            forms: match self.forms {
-                [] => vec![here.routed.form(); self.to.len()],
-                forms => forms.to_vec(),
+            forms: match self.payloads {
+                [] => vec![here.routed.payload_and_delay(); self.to.len()],
+                payloads => payloads.to_vec(),
             },
             fuel: here.fuel,
-            plugin: plugin.filter(|_| self.outcome != Word::Filtered),
+            plugin: if self.outcome == Outcome::Filtered {
+                None
+            } else {
+                plugin
+            },
             config_digest: None,
             lookups: Vec::new(),
             reason: self.reason.or(self.outcome.reason()).map(str::to_owned),
@@ -123,7 +130,7 @@ fn inherit(decision: &mut decision::Decision, routed: &RoutedEvent) {
 pub(super) fn bytes(explained: &Explained) -> usize {
     let texts = [&explained.topic, &explained.plugin, &explained.reason];
     let texts = texts.into_iter().flatten().chain(&explained.to);
-    let texts: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
-    let forms = size_of_val(&explained.forms[..]);
-    size_of::<Explained>() + explained.name.len() + texts + forms
+    let text_bytes: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
+    let payload_bytes = size_of_val(&explained.forms[..]);
+    size_of::<Explained>() + explained.name.len() + text_bytes + payload_bytes
 }

@@ -43,7 +43,7 @@ impl ReadyRoute {
                 let before = self.find(&new);
                 let mut ready =
                     Ready::new(shared, self.topic(), Some(route), &new, catalog, before)?;
-                ready.tally = shared.scores.tallies.of(new.id, &self.seen);
+                ready.tally = shared.scores.tallies.synchronous(new.id, &self.seen);
                 places = places.and(ready.filters());
                 plugin_users += usize::from(ready.runs_plugin());
 
@@ -64,7 +64,7 @@ impl ReadyRoute {
             None => Self::of(route, catalog, subscriptions),
         };
         Ok(Some(Self {
-            followers: self.followers.clone(),
+            asynchronous: self.asynchronous.clone(),
             admission: self.admission.clone(),
             seen: Arc::clone(&self.seen),
             arrivals: Arc::clone(&self.arrivals),

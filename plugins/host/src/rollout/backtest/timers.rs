@@ -27,8 +27,8 @@ pub(super) struct Due {
 /// The next timer of either version, if it is due by `until`.
 pub(super) fn due(scratch: &[Arc<dyn Memory>; 2], until: Option<Timestamp>) -> Option<Due> {
     let next = scratch.each_ref().map(|state| state.next_timer());
-    let first = next.iter().flatten().min_by_key(|it| &it.id)?.clone();
-    let next = next.map(|timer| timer.filter(|it| it.id == first.id));
+    let first = next.iter().flatten().min_by_key(|timer| &timer.id)?.clone();
+    let next = next.map(|timer| timer.filter(|timer| timer.id == first.id));
     (first.id.due <= until?).then(|| Due {
         is_last: false,
         fires: next.each_ref().map(Option::is_some),
@@ -39,39 +39,50 @@ pub(super) fn due(scratch: &[Arc<dyn Memory>; 2], until: Option<Timestamp>) -> O
 impl Versions<'_> {
     pub(super) async fn compare_timers(
         &mut self,
-        Due {
-            timers,
-            fires,
-            is_last,
-        }: Due,
+        due: Due,
         scratch: &[Arc<dyn Memory>; 2],
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
-        let (id, budget) = (&timers[0].id, self.shared.plan_budget());
-        let (topic, name) = (&self.checks[0].topic, &self.checks[0].subscription.name);
-        let events = timers.each_ref().map(|timer| timer.event(topic, name));
-        let mut verdicts = [(); 2].map(|()| Verdict::not_fired());
+        let Due {
+            timers,
+            fires,
+            is_last,
+        } = due;
+        let id = &timers[0].id;
+        let budget = self.shared.plan_budget();
+        let topic = &self.checks[0].topic;
+        let subscription = &self.checks[0].subscription.name;
+        let events = timers
+            .each_ref()
+            .map(|timer| timer.event(topic, subscription));
+
+        // Fire the timer in each version that has it.
+        let mut verdicts = [Verdict::not_fired(), Verdict::not_fired()];
         for side in (0..2).filter(|side| fires[*side]) {
             scratch[side].remove_timer(&id.key);
             let state = StateAt::new(&scratch[side], id.due).for_timers(true);
             verdicts[side] = self
                 .handle(side, (&events[side], state), &budget, written)
                 .await?;
-            if let Ok(Decision::Handled(_, writes)) = &verdicts[side].said {
-                let set = writes.timers.iter().filter(|_| is_last);
-                set.for_each(|it| scratch[side].remove_timer(&it.key));
+            if is_last && let Ok(Decision::Handled(_, writes)) = &verdicts[side].said {
+                for timer in &writes.timers {
+                    scratch[side].remove_timer(&timer.key);
+                }
             }
         }
+
         let [from, to] = fires.map(u64::from);
         let mut compared = Compared {
             fired: Some(Both { from, to }),
             timer_key: Some(id.key.clone()),
             ..costs(&verdicts[0], &verdicts[1])
         };
-        let is_alike = match [0, 1].map(|side| self.resolved(side, &events[side], &verdicts[side]))
-        {
-            [Some(one), Some(other)] => Original::new(&events[0]).is_same(&one, &other),
-            [one, other] => one.is_none() && other.is_none(),
+
+        let current_outputs = self.resolved(0, &events[0], &verdicts[0]);
+        let new_outputs = self.resolved(1, &events[1], &verdicts[1]);
+        let is_alike = match (current_outputs, new_outputs) {
+            (Some(current), Some(new)) => Original::new(&events[0]).is_same(&current, &new),
+            (current, new) => current.is_none() && new.is_none(),
         };
         if !is_alike {
             let plans = self.plans(events, id.due, verdicts)?;
@@ -84,13 +95,12 @@ impl Versions<'_> {
 
     /// The outputs of a version, independent of its event: the two timers may have different data.
     fn resolved(&self, side: usize, event: &Event, verdict: &Verdict) -> Option<Vec<Output>> {
-        let (mut all, original) = (
-            outputs(&self.checks[side], event, verdict)?,
-            Original::new(event),
-        );
-        all.iter_mut()
-            .for_each(|it| it.content = original.resolve(it.content));
-        Some(all)
+        let mut outputs = outputs(&self.checks[side], event, verdict)?;
+        let original = Original::new(event);
+        for output in &mut outputs {
+            output.content = original.resolve(output.content);
+        }
+        Some(outputs)
     }
 
     /// The plans of both versions. Each has its timer's event as a body, since no topic stores it.
@@ -98,7 +108,7 @@ impl Versions<'_> {
         &self,
         events: [Event; 2],
         accepted_at: Timestamp,
-        [one, other]: [Verdict; 2],
+        [current, new]: [Verdict; 2],
     ) -> Result<[Plan; 2], PlanError> {
         let request = PlanRequest {
             events: Arc::new(events),
@@ -107,13 +117,18 @@ impl Versions<'_> {
             ..self.planner.request.clone()
         };
         let mut planner = Planner::new(self.shared, self.all_routes, &request);
+
         let mut plan = |side: usize, verdict| {
             let mut plan = planner.rehearse(self.routes[side], side, verdict)?;
+            // The event becomes the first body, which shifts the payload numbers by one.
             plan.bodies.insert(0, request.events[side].stored());
-            let forms = plan.explained.iter_mut().flat_map(|it| &mut it.forms);
+            let forms = plan
+                .explained
+                .iter_mut()
+                .flat_map(|explained| &mut explained.forms);
             forms.for_each(|(payload, _)| *payload += 1);
             Ok::<_, PlanError>(plan)
         };
-        Ok([plan(0, one)?, plan(1, other)?])
+        Ok([plan(0, current)?, plan(1, new)?])
     }
 }
