@@ -101,9 +101,11 @@ impl Host {
     /// of deployments and subscriptions that are not in `catalog`. Call this periodically.
     pub fn clean_up<'h>(&'h self, catalog: &'h Arc<Catalog>) -> BoxFuture<'h, ()> {
         Box::pin(async move {
-            let (shared, revision) = (&self.shared, catalog.revision.0);
+            let shared = &self.shared;
             shared.idle.expire(shared.sandbox.limits.idle_time_max);
             shared.lookups.expire();
+
+            let revision = catalog.revision.0;
             if self.cleaned_at.swap(revision, Ordering::Relaxed) != revision {
                 self.routes.refresh(shared, catalog).await;
             }
@@ -151,6 +153,7 @@ impl Host {
             let why = format!("{}@{}: {error}", version.name, version.version);
             return Err(ConfigureError::Unavailable(why));
         }
+
         let config = binding.config.0.to_string();
         let binding = Binding::new(
             &self.shared,
@@ -160,13 +163,16 @@ impl Host {
             destinations,
             None,
         );
+
         match binding.try_out().await {
             Ok(Ok(Ok(wishes))) => Ok(wishes),
             Ok(Ok(Err(problems))) => Err(ConfigureError::Refused(
                 problems
                     .into_iter()
                     .take(limit::PROBLEMS_MAX)
-                    .map(|said| problem(said.pointer, "refused_by_plugin", &said.message))
+                    .map(|objection| {
+                        problem(objection.pointer, "refused_by_plugin", &objection.message)
+                    })
                     .collect(),
             )),
             Ok(Err(failure)) => Err(ConfigureError::Failed(failure.detail)),

@@ -27,7 +27,10 @@ impl<'n> SubscriptionPath<'n> {
 /// across subscriptions and hops, since names contain no slash. A consumer that deduplicates by
 /// `source` and `id` would drop an event with a repeated id.
 pub(crate) fn piece_id(event: &Event, path: SubscriptionPath<'_>, place: usize) -> String {
-    let (topic, subscription) = (path.topic, path.subscription);
+    let SubscriptionPath {
+        topic,
+        subscription,
+    } = path;
     format!("{}#{topic}/{subscription}/{place}", event.id)
 }
 

@@ -55,7 +55,8 @@ impl Binding {
             self.repeat_run();
             return;
         };
-        let said = verdicts
+
+        let decisions = verdicts
             .iter()
             .map(|verdict| verdict.said.as_ref().ok().cloned());
         let audit = Audit {
@@ -65,9 +66,11 @@ impl Binding {
                 .map(|event| (*event).clone())
                 .collect(),
             accepted_at,
-            said: said.take(EVENTS_MAX).collect(),
+            said: decisions.take(EVENTS_MAX).collect(),
         };
-        let (binding, other) = (Arc::downgrade(self), self.for_audit());
+
+        let binding = Arc::downgrade(self);
+        let other = self.for_audit();
         tokio::spawn(async move {
             let _turn = turn;
             if let Some(event) = audit.differing(&binding, &other).await
@@ -83,17 +86,21 @@ impl Audit {
     /// The `id` of an event for which `other` returns a different result when it is alone. Ends
     /// early when the audited binding is dropped.
     async fn differing(self, audited: &Weak<Binding>, other: &Binding) -> Option<String> {
-        let (budget, began) = (other.shared.plan_budget(), Instant::now());
-        for (done, (event, said)) in self.events.iter().zip(&self.said).enumerate() {
+        let budget = other.shared.plan_budget();
+        let began = Instant::now();
+
+        for (done, (event, in_batch)) in self.events.iter().zip(&self.said).enumerate() {
             if audited.strong_count() == 0 || (done >= 2 && began.elapsed() > TIME_MAX) {
                 break;
             }
+
             // A new instance has already confirmed each failure.
-            let Some(said) = said else { continue };
+            let Some(in_batch) = in_batch else { continue };
             let mut verdicts = other.run(&[event], self.accepted_at, &budget).await.ok()?;
             let alone = verdicts.pop().and_then(|verdict| verdict.said.ok());
-            let is_kept = |one: &Decision| !matches!(one, Decision::NoRoom);
-            if is_kept(said) && alone.is_some_and(|alone| is_kept(&alone) && alone != *said) {
+            let is_kept = |decision: &Decision| !matches!(decision, Decision::NoRoom);
+            if is_kept(in_batch) && alone.is_some_and(|alone| is_kept(&alone) && alone != *in_batch)
+            {
                 return Some(event.id.clone());
             }
         }

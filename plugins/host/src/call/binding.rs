@@ -131,10 +131,12 @@ impl Binding {
             Some(owner) => shared.stats.of(&plugin, owner),
             None => Arc::default(),
         };
+
         let account = owner.as_ref().map(|owner| Arc::clone(&owner.account));
         let account = account.unwrap_or_else(|| Arc::new(FuelAccount::new(None)));
         // The plugins of a subscription share its fuel account.
         let tenant = Tenant::of(&version.name, Arc::as_ptr(&account).addr() as u64);
+
         let withholds = withheld::applies(&version, owner.as_ref());
         let source = Source {
             plugin: plugin.clone(),
@@ -142,6 +144,7 @@ impl Binding {
         };
         let mut log = LogWriter::new(&shared.sandbox.log, source, Arc::clone(&stats));
         log.withholds = withholds;
+
         Self {
             key: BindingKey {
                 account: tenant.account,
@@ -185,21 +188,24 @@ impl Binding {
             .try_acquire()
             .map_err(|_| PlanError::Overloaded)?;
         let _turn = self.turn().await?;
-        self.settle().await?;
+        self.wait_for_fuel().await?;
+
         let mut verdicts = Vec::with_capacity(events.len());
         let mut restarts = 0;
-        let ran = loop {
+        let result = loop {
             let attempt = self.run_in_turn(events, accepted_at, budget, &mut verdicts);
             let attempt = attempt.await;
             if !self.restarts(&attempt, &mut restarts) {
                 break attempt;
             }
         };
-        if let Err(not_ready) = ran {
+        if let Err(not_ready) = result {
             // The plugin cannot be started: all remaining events get this failure.
-            let (failure, left) = (self.failure(not_ready)?, events.len() - verdicts.len());
-            fail_all(budget, left, &failure, 0, &mut verdicts)?;
+            let failure = self.failure(not_ready)?;
+            let remaining = events.len() - verdicts.len();
+            fail_all(budget, remaining, &failure, 0, &mut verdicts)?;
         }
+
         self.try_again(events, accepted_at, budget, &mut verdicts)
             .await?;
         assert_eq!(verdicts.len(), events.len(), "one verdict for each event");
@@ -207,6 +213,7 @@ impl Binding {
         Ok(verdicts)
     }
 
+    /// Decides the events that have no verdict yet, batch by batch. The caller holds a turn.
     async fn run_in_turn(
         &self,
         events: &[&Event],
@@ -223,16 +230,22 @@ impl Binding {
             } else {
                 batching.count(rest, instance.wants_body())
             };
+
             let was_fresh = instance.is_fresh();
             let result = self
                 .call(&mut instance, &rest[..count], accepted_at)
                 .await?;
+
+            // The plugin drew random numbers, which must be seeded for each event: start over with
+            // one event in each call.
             if instance.drew_unseeded() {
                 self.is_impure.store(true, Ordering::Relaxed);
                 instance = self.renew(instance).await?;
                 continue;
             }
-            let is_spent = result.is_err() || self.keeps_state() || instance.retains_random();
+
+            let needs_new_instance =
+                result.is_err() || self.keeps_state() || instance.retains_random();
             // Batching weighs a call against its limits, which grow with its events.
             let ran = instance.ran() / instance.units();
             match result {
@@ -253,13 +266,15 @@ impl Binding {
                     }
                 }
             }
-            if is_spent {
+
+            if needs_new_instance {
                 if verdicts.len() == events.len() {
                     return Ok(());
                 }
                 instance = self.renew(instance).await?;
             }
         }
+
         if instance.keeps() && !self.keeps_state() {
             self.keep(instance);
         }
@@ -344,6 +359,7 @@ impl Binding {
         if self.account.is_heavy() {
             instance.begin_slowly(self.shared.sandbox.slow_place(self.tenant).await);
         }
+
         let began = Instant::now();
         let draws = self.is_impure() || self.is_stateful();
         let result = instance.run(events, accepted_at, draws).await;
@@ -351,11 +367,13 @@ impl Binding {
         let time = began.elapsed();
         self.stats.ran(events.len(), instance.units(), time, fuel);
         self.account.charge(fuel);
+
         match result {
             Ok(results) => {
                 let fuel = fuel / events.len() as u64;
                 let count = u32::try_from(events.len()).unwrap_or(u32::MAX);
-                let (time, ran) = (time / count, instance.ran() / count);
+                let time = time / count;
+                let ran = instance.ran() / count;
                 let verdicts = results.into_iter().map(|result| Verdict {
                     fuel,
                     time,
@@ -370,10 +388,10 @@ impl Binding {
     }
 
     /// Waits until the subscription is within its fuel limit.
-    async fn settle(&self) -> Result<(), PlanError> {
+    async fn wait_for_fuel(&self) -> Result<(), PlanError> {
         let waits = self.waits_for_fuel && !self.account.has_cursor;
-        let most = self.shared.sandbox.limits.binding_wait_max;
-        if waits && !self.account.settle(most).await {
+        let wait_max = self.shared.sandbox.limits.binding_wait_max;
+        if waits && !self.account.settle(wait_max).await {
             return Err(PlanError::FuelSpent(self.plugin.clone()));
         }
         Ok(())
@@ -465,8 +483,8 @@ impl Binding {
 
 /// Charges the verdict to `budget`, or makes it [`Decision::NoRoom`] if it does not fit.
 pub(crate) fn kept(budget: &PlanBudget<'_>, verdict: Verdict) -> Result<Verdict, PlanError> {
-    let said = verdict.said.as_ref();
-    let bytes = said.map_or_else(Failure::bytes, Decision::bytes);
+    let result = verdict.said.as_ref();
+    let bytes = result.map_or_else(Failure::bytes, Decision::bytes);
     if budget.take(size_of::<Verdict>() + bytes)? {
         return Ok(verdict);
     }

@@ -22,10 +22,8 @@ impl fmt::Debug for Instances {
 
 impl Collector for Instances {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (name, help) = (
-            "millrace_plugin_instances",
-            "Plugin instances that are running or idle.",
-        );
+        let name = "millrace_plugin_instances";
+        let help = "Plugin instances that are running or idle.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         let Shared {
             sandbox,
@@ -38,10 +36,9 @@ impl Collector for Instances {
             let mut gauge = family.encode_family(&labels)?;
             gauge.encode_gauge(&i64::try_from(count).unwrap_or(i64::MAX))?;
         }
-        let (name, help) = (
-            "millrace_plugin_memory_bytes",
-            "Plugin memory budget held by running or idle instances.",
-        );
+
+        let name = "millrace_plugin_memory_bytes";
+        let help = "Plugin memory budget held by running or idle instances.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         let (running, idle) = budget.held();
         for (state, bytes) in [("running", running), ("idle", idle)] {
@@ -49,17 +46,15 @@ impl Collector for Instances {
             let mut gauge = family.encode_family(&labels)?;
             gauge.encode_gauge(&i64::try_from(bytes).unwrap_or(i64::MAX))?;
         }
-        let (name, help) = (
-            "millrace_plugin_memory_limit_bytes",
-            "Memory budget of all plugin instances.",
-        );
+
+        let name = "millrace_plugin_memory_limit_bytes";
+        let help = "Memory budget of all plugin instances.";
         let limit = i64::try_from(sandbox.limits.node_memory_bytes_max).unwrap_or(i64::MAX);
         let mut gauge = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         gauge.encode_gauge(&limit)?;
-        let (name, help) = (
-            "millrace_plugin_memory_waits",
-            "Plugin instances that had to wait for memory.",
-        );
+
+        let name = "millrace_plugin_memory_waits";
+        let help = "Plugin instances that had to wait for memory.";
         let counter = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         ConstCounter::new(budget.waits()).encode(counter)?;
 

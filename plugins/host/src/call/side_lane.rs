@@ -59,19 +59,24 @@ impl SideLane {
 impl Backlog {
     /// Reserves memory for as many of the first events as fit; `None` if none does.
     pub(crate) fn reserve(&self, events: &[&Event]) -> Option<Reservation> {
-        let [own, node] = self.bytes.each_ref().map(|bytes| bytes.load(Relaxed));
+        let [backlog_bytes, node_bytes] = self.bytes.each_ref().map(|bytes| bytes.load(Relaxed));
         let free = BACKLOG_BYTES_MAX
-            .saturating_sub(own)
-            .min(NODE_BYTES_MAX.saturating_sub(node))
-            .max(RESERVED_BYTES.saturating_sub(own));
-        let (mut count, mut bytes) = (0, 0);
+            .saturating_sub(backlog_bytes)
+            .min(NODE_BYTES_MAX.saturating_sub(node_bytes))
+            .max(RESERVED_BYTES.saturating_sub(backlog_bytes));
+
+        // An empty backlog takes its first event, however large.
+        let mut count = 0;
+        let mut bytes = 0;
         for event in events {
-            let more = event.data.bytes().len().max(EVENT_BYTES_MIN);
-            if bytes + more > free && own + bytes > 0 {
+            let event_bytes = event.data.bytes().len().max(EVENT_BYTES_MIN);
+            if bytes + event_bytes > free && backlog_bytes + bytes > 0 {
                 break;
             }
-            (count, bytes) = (count + 1, bytes + more);
+            count += 1;
+            bytes += event_bytes;
         }
+
         for counter in &self.bytes {
             counter.fetch_add(bytes, Relaxed);
         }
@@ -89,8 +94,10 @@ impl Backlog {
         is_urgent: bool,
         comparison: impl Future<Output = ()> + Send + 'static,
     ) {
-        let (background, tenant) = (self.background.clone(), self.tenant);
+        let background = self.background.clone();
+        let tenant = self.tenant;
         let order = Arc::clone(&self.order);
+
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {

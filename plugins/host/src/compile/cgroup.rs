@@ -52,14 +52,20 @@ impl Cgroup {
             Some(path) => (&V1, "cgroup", path),
             None => (&V2, "cgroup2", member_of(&str::is_empty)?),
         };
+
+        // Find where that hierarchy is mounted.
         mounts.lines().find_map(|line| {
             let (mount, filesystem) = line.split_once(" - ")?;
-            let (mut mount, mut filesystem) = (mount.split(' '), filesystem.split(' '));
-            let (root, point) = (mount.nth(3)?, Path::new(mount.next()?));
-            let (found, options) = (filesystem.next()?, filesystem.nth(1)?);
-            if found != kind || (kind == "cgroup" && !has_memory(options)) {
+            let mut mount = mount.split(' ');
+            let root = mount.nth(3)?;
+            let point = Path::new(mount.next()?);
+            let mut filesystem = filesystem.split(' ');
+            let filesystem_kind = filesystem.next()?;
+            let options = filesystem.nth(1)?;
+            if filesystem_kind != kind || (kind == "cgroup" && !has_memory(options)) {
                 return None;
             }
+
             // A container may have its own cgroup mounted as the top.
             let below = path.strip_prefix(root).ok()?;
             let levels = below.ancestors().map(|level| point.join(level)).collect();
@@ -77,7 +83,9 @@ impl Cgroup {
         let read = |file: &str| fs::read_to_string(level.join(file)).ok();
         let number = |file: &str| read(file)?.trim().parse::<u64>().ok();
         // Without a limit, version 2 has the word `max`, and version 1 a huge number.
-        let (limit, usage) = (number(self.layout.limit)?, number(self.layout.usage)?);
+        let limit = number(self.layout.limit)?;
+        let usage = number(self.layout.usage)?;
+
         let stat = read("memory.stat").unwrap_or_default();
         let entries = stat.lines().filter_map(|line| line.split_once(' '));
         let cache = entries.filter(|(name, _)| self.layout.cache.contains(name));

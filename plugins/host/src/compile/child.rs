@@ -46,13 +46,16 @@ fn report(code: u8, why: &str) -> u8 {
 fn work() -> io::Result<Result<(), String>> {
     let request = read_request()?;
     let (has_component, wait) = mpsc::channel();
+
     // The threads' stacks are allocated before memory is limited, so that only compiling can hit
     // the limit.
     std::thread::Builder::new().spawn(move || end_with_the_broker(&wait))?;
     start_threads(request.threads)?;
     restrain(&request)?;
+
     let component = component()?;
     has_component.send(()).map_err(io::Error::other)?;
+
     let engine =
         engine::compiling(&request.form).map_err(|error| io::Error::other(format!("{error:#}")))?;
     let compiled = match engine.precompile_component(&component) {
@@ -65,6 +68,7 @@ fn work() -> io::Result<Result<(), String>> {
             request.output_bytes_max >> 20
         )));
     }
+
     let mut output = OpenOptions::new()
         .write(true)
         .create_new(true)

@@ -149,11 +149,11 @@ impl Compiler {
         bytes: u64,
         bound: bool,
     ) -> Result<(), CompileError> {
-        let (source, patience) = (Source::Stored(bytes), Duration::MAX);
+        let source = Source::Stored(bytes);
         if bound {
-            return self.get(digest, &source, patience).await.map(drop);
+            return self.get(digest, &source, Duration::MAX).await.map(drop);
         }
-        self.compiled(digest, &source, patience).await
+        self.compiled(digest, &source, Duration::MAX).await
     }
 
     /// Whether the folder has the component.
@@ -218,13 +218,15 @@ impl Compiler {
 
     /// Reads the component from disk, if it is there and intact.
     async fn read(&self, digest: &str) -> Result<Option<Compiled>, CompileError> {
-        let (sandbox, cache) = (Arc::clone(&self.sandbox), Arc::clone(&self.cache));
+        let sandbox = Arc::clone(&self.sandbox);
+        let cache = Arc::clone(&self.cache);
         let wanted = digest.to_owned();
-        let found = run_blocking(move || match cache.load(&sandbox.engine, &wanted) {
+        let lookup = run_blocking(move || match cache.load(&sandbox.engine, &wanted) {
             CacheLookup::Component(component) => Ok(Compiled::new(&sandbox, &component)),
             missing => Err(missing),
         });
-        match found.await? {
+
+        match lookup.await? {
             Ok(Ok(compiled)) => {
                 self.stats.loaded();
                 Ok(Some(compiled))
@@ -246,7 +248,8 @@ impl Compiler {
         patience: Duration,
     ) -> Result<(), CompileError> {
         let job = self.jobs.join(digest, || {
-            let (compiler, digest) = (Arc::clone(self), digest.to_owned());
+            let compiler = Arc::clone(self);
+            let digest = digest.to_owned();
             let source = source.clone();
             async move { compiler.work(&digest, source).await }
         });
@@ -303,7 +306,9 @@ impl Compiler {
             let _ = tokio::fs::remove_file(&part).await;
             return Ok(Err(error));
         }
-        let (cache, digest) = (Arc::clone(&self.cache), digest.to_owned());
+
+        let cache = Arc::clone(&self.cache);
+        let digest = digest.to_owned();
         let taken = run_blocking(move || cache.take(&part, &digest)).await?;
         Ok(taken.map_err(|error| {
             ProcessError::Failed(format!("failed to store the compiled component: {error}"))

@@ -66,16 +66,20 @@ impl Jobs {
         if let Some(job) = jobs.get(digest) {
             return job.outcome.clone();
         }
+
         let (sender, outcome) = watch::channel(None);
         let job = Job {
             outcome: outcome.clone(),
             failed: None,
         };
         jobs.insert(digest.to_owned(), job);
-        let (all, digest, work) = (Arc::clone(&self.0), digest.to_owned(), work());
+
+        let all_jobs = Arc::clone(&self.0);
+        let digest = digest.to_owned();
+        let work = work();
         tokio::spawn(async move {
             let outcome = work.await;
-            end(&all, &digest, &outcome);
+            end(&all_jobs, &digest, &outcome);
             sender.send_replace(Some(outcome));
         });
         outcome

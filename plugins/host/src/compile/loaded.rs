@@ -65,7 +65,10 @@ impl Loaded {
     /// Whether the component is loaded.
     pub(crate) fn has(&self, digest: &str) -> bool {
         let places = self.lock();
-        places.of.peek(digest).is_some_and(|it| it.initialized())
+        places
+            .of
+            .peek(digest)
+            .is_some_and(|cell| cell.initialized())
     }
 
     /// Sets the components that are never evicted.

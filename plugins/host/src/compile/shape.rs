@@ -60,6 +60,7 @@ impl Shape {
             }
             Err(ShapeError::Over(why)) => return Err(why),
         }
+
         check_imports(&reader.imports)?;
         if reader.core_instances > limits.core_instances_max {
             return Err(format!(
@@ -67,13 +68,15 @@ impl Shape {
                 reader.core_instances, limits.core_instances_max
             ));
         }
+
         let exports = |name: &str| reader.exports.iter().any(|export| export == name);
         let world = contract::world(exports)?;
-        if let Some(name) = reader.imports.iter().find(|it| !is_for(world, it)) {
+        if let Some(name) = reader.imports.iter().find(|import| !is_for(world, import)) {
             return Err(format!(
                 "imports {name}, which is only available in the stateful world"
             ));
         }
+
         Ok(Self {
             world,
             migrates: world == World::Stateful && exports(MIGRATE),
@@ -175,8 +178,9 @@ impl<'l> Reader<'l> {
             }
             Payload::InstanceSection(instances) => {
                 for instance in instances {
-                    let instance = matches!(instance?, Instance::Instantiate { .. });
-                    self.core_instances += usize::from(instance);
+                    if matches!(instance?, Instance::Instantiate { .. }) {
+                        self.core_instances += 1;
+                    }
                 }
             }
             other => return self.core(other),
@@ -199,6 +203,7 @@ impl<'l> Reader<'l> {
         let Some(open) = self.open.last_mut() else {
             return Ok(());
         };
+
         match payload {
             Payload::TypeSection(types) => {
                 for kind in types.into_iter_err_on_gc_types() {
@@ -273,6 +278,7 @@ fn check_function(
     for group in body.get_locals_reader()? {
         locals = locals.saturating_add(u64::from(group?.0));
     }
+
     let mut branches: u64 = 0;
     for operator in body.get_operators_reader()? {
         branches += match operator? {
@@ -286,6 +292,7 @@ fn check_function(
             _ => 0,
         };
     }
+
     if locals.saturating_mul(branches) <= limits.function_flow_max {
         return Ok(());
     }

@@ -40,7 +40,7 @@ impl FuelAccount {
         let now = Instant::now();
         let books = Mutex::new(Balances {
             light: Allowance::new(LIGHT_PER_SECOND, now),
-            limited: per_second.map(|it| Allowance::new(it, now)),
+            limited: per_second.map(|rate| Allowance::new(rate, now)),
         });
         Self {
             books,
@@ -50,7 +50,8 @@ impl FuelAccount {
 
     /// Charges the instructions that a call has used.
     pub(crate) fn charge(&self, fuel: u64) {
-        let (mut books, now) = (self.books(), Instant::now());
+        let mut books = self.books();
+        let now = Instant::now();
         books.light.take(fuel, now);
         if let Some(limited) = &mut books.limited {
             limited.take(fuel, now);

@@ -160,16 +160,19 @@ impl LogRing {
 impl Ring {
     fn add(&mut self, now_us: u64, line: Line) {
         self.last_us = now_us.max(self.last_us + 1);
-        let (source, bytes) = (Arc::clone(&line.source), line.bytes());
+        let source = Arc::clone(&line.source);
+        let bytes = line.bytes();
         self.lines.insert(self.last_us, line);
         self.bytes += bytes;
-        let own = self.sources.entry(Arc::clone(&source)).or_default();
-        own.times.push_back(self.last_us);
-        own.bytes += bytes;
-        while let Some(own) = self.sources.get(&source)
-            && own.bytes > SOURCE_BYTES_MAX
+        let of_source = self.sources.entry(Arc::clone(&source)).or_default();
+        of_source.times.push_back(self.last_us);
+        of_source.bytes += bytes;
+
+        // Drop the oldest lines: first those of this source, and then those of all.
+        while let Some(of_source) = self.sources.get(&source)
+            && of_source.bytes > SOURCE_BYTES_MAX
         {
-            self.drop_line(own.times[0]);
+            self.drop_line(of_source.times[0]);
         }
         while self.bytes > BYTES_MAX
             && let Some((&oldest, _)) = self.lines.first_key_value()
@@ -248,9 +251,10 @@ impl PluginLog for LogRing {
 }
 
 /// The first lines, up to `limit` and `READ_BYTES_MAX`, and whether these are all.
-fn first(all: impl Iterator<Item = LogLine>, limit: u32) -> (Vec<LogLine>, bool) {
-    let (mut lines, mut bytes) = (Vec::new(), 0);
-    for line in all {
+fn first(candidates: impl Iterator<Item = LogLine>, limit: u32) -> (Vec<LogLine>, bool) {
+    let mut lines = Vec::new();
+    let mut bytes = 0;
+    for line in candidates {
         bytes += line.bytes();
         if lines.len() == limit as usize || bytes > READ_BYTES_MAX {
             return (lines, false);

@@ -65,6 +65,7 @@ impl LogWriter {
                           they could quote an event: see them with `millrace plugin try`";
             lines = vec![(Level::Info, notice.to_owned())];
         }
+
         let called = Arc::new(CallEvents::with(events, &self.source));
         let wanted = lines.len();
         let (taken, lost_before, loses) = {
@@ -72,6 +73,7 @@ impl LogWriter {
             let mut allowance = allowance.unwrap_or_else(PoisonError::into_inner);
             allowance.take(Instant::now(), wanted, lost.into())
         };
+
         if lost_before > 0 {
             self.add(
                 ring,
@@ -89,6 +91,7 @@ impl LogWriter {
             );
             self.add(ring, Level::Warn, text, &called);
         }
+
         let lost = u64::from(lost) + (wanted - taken) as u64;
         self.stats.logged(taken as u64, lost);
     }

@@ -96,21 +96,25 @@ impl Counter {
     /// guard, so that a rollback does not depend on the speed of the previous version. The previous
     /// version is presumed to fail on the same fraction of these as of the compared failures.
     fn report(&self, now: Instant) -> Score {
-        let (score, own) = (&self.score, self.score.to.failed);
-        let is_due = own > 0 || self.first_failure.is_some_and(|at| now >= at + GRACE);
-        let shared = own.saturating_sub(score.newly_failed);
-        let presumed = (self.waiting_failures.saturating_mul(shared)).div_ceil(own.max(1));
-        let mut all = score.clone();
-        all.events += self.waiting;
-        all.to.failed += self.waiting_failures;
-        all.newly_failed += self.waiting_failures.saturating_sub(presumed);
-        let is_broken = self.guard.has_enough(&all)
+        let score = &self.score;
+        let new_failures = score.to.failed;
+        let is_due = new_failures > 0 || self.first_failure.is_some_and(|at| now >= at + GRACE);
+
+        let failures_of_both = new_failures.saturating_sub(score.newly_failed);
+        let presumed =
+            (self.waiting_failures.saturating_mul(failures_of_both)).div_ceil(new_failures.max(1));
+        let mut with_waiting = score.clone();
+        with_waiting.events += self.waiting;
+        with_waiting.to.failed += self.waiting_failures;
+        with_waiting.newly_failed += self.waiting_failures.saturating_sub(presumed);
+
+        let is_broken = self.guard.has_enough(&with_waiting)
             && self
                 .guard
                 .failures_percent
-                .is_passed_by(all.newly_failed, all.events);
+                .is_passed_by(with_waiting.newly_failed, with_waiting.events);
         if is_due && self.waiting_failures > 0 && is_broken {
-            all
+            with_waiting
         } else {
             score.clone()
         }

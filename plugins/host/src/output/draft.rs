@@ -56,7 +56,7 @@ impl RoutedEvent {
         }
     }
 
-    /// The event in its present form.
+    /// The event in its current form.
     pub(crate) fn event<'e>(&'e self, events: &'e [Event]) -> &'e Event {
         self.changed.as_deref().unwrap_or(&events[self.index])
     }
@@ -398,7 +398,7 @@ mod tests {
         let node = NodePlanBudget::new(0);
         let budget = PlanBudget::new(&node, 100);
         let (mut large, mut small) = (Draft::default(), Draft::default());
-        assert!(large.reserve_step(&budget, 60)? && !large.steps(&budget, 60)?);
+        assert!(large.reserve_step(&budget, 60)? && !large.reserve_step(&budget, 60)?);
         assert!(large.is_over() && !large.reserve(&budget, 1)?);
         assert!(
             small.reserve_step(&budget, 100)?,

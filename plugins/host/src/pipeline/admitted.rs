@@ -74,7 +74,7 @@ impl AdmissionCheck {
     }
 
     /// Adds one event to a score. Refusing is a plugin's job, so a refusal is a failure only if the
-    /// present version accepts the event. Otherwise a version could offset the good events that it
+    /// current version accepts the event. Otherwise a version could offset the good events that it
     /// refuses by accepting bad ones.
     pub(crate) async fn compare(
         &self,

@@ -94,7 +94,7 @@ impl Comparison {
         }
     }
 
-    /// Whether the present version decides about the events that are compared.
+    /// Whether the current version decides about the events that are compared.
     pub(crate) fn is_shadow(&self) -> bool {
         self.scorer.is_shadow
     }
@@ -256,7 +256,7 @@ impl Scorer {
         score.events += 1;
         score.drifted += u64::from(drifts);
 
-        // A timer of only the present version runs nothing in the new one.
+        // A timer of only the current version runs nothing in the new one.
         if event.kind == timer::EVENT_TYPE && (new.fuel > 0 || new.said.is_err()) {
             score.timers.fired += 1;
             score.timers.drifted += u64::from(drifts);

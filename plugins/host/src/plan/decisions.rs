@@ -333,6 +333,7 @@ impl Planner<'_> {
         subscription: &Name,
     ) -> Result<(), PlanError> {
         let draft = &mut self.drafts[routed.index];
+
         match target {
             Target::Queue { id, kind, .. } => {
                 if draft.reserve_step(&self.budget, size_of::<Delivery>() + ROW_BYTES)? {

@@ -148,7 +148,8 @@ impl<'o> OneByOne<'o> {
         let shares = self.shares;
         let ready = shares.ready;
 
-        // The first attempt shows which timers the event touches, so a second one can choose better.
+        // The first attempt shows which timers the event touches, so a second one can choose
+        // better.
         let mut origins = inherited.clone();
         for _ in 0..2 {
             let Some(slot) = self.compatible_version(preferred, &origins) else {

@@ -23,7 +23,7 @@ use crate::pipeline::versions::Versions;
 /// The role of the version that handles an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Slot {
-    /// The version in force.
+    /// The current version.
     Present,
     /// The version on trial.
     Trial,

@@ -47,7 +47,7 @@ pub(crate) struct ReadyRoute {
     pub(crate) seen: EventCount,
     /// Counts of the refused and unmatched events.
     pub(crate) arrivals: Arc<Arrivals>,
-    /// If the topic has members of an open change: its number, and the side that is not in force.
+    /// If the topic has members of an open change: its number, and the side that is not active.
     other_side: Option<(u64, Arc<Self>)>,
 }
 

@@ -97,7 +97,8 @@ impl<'r> SideBySide<'r> {
             return self.run_other(event, StateAt::new(overlay, at)).await;
         };
 
-        // The event is a timer of the deciding version. It fires here only if the overlay has it too.
+        // The event is a timer of the deciding version. It fires here only if the overlay has it
+        // too.
         match overlay.timer(id.key.clone()).await.ok()? {
             Some(timer) if timer.id == id && self.comparison.other().has_timers() => {
                 let is_set_in_overlay = overlay.next_timer().is_some_and(|next| next.id == id);

@@ -26,45 +26,49 @@ pub(crate) async fn run(
     shared: &Arc<Shared>,
     request: &TrialRequest,
 ) -> Result<Vec<TrialOutcome>, PlanError> {
-    let (together, single) = (binding(shared, request), binding(shared, request));
+    let together = binding(shared, request);
+    let single = binding(shared, request);
     let budget = shared.plan_budget();
     let events: Vec<&Event> = request.events.iter().collect();
+
     if let Some(memory) = &request.memory {
         let state = StateAt::new(memory, request.accepted_at);
         if let Some(failure) = migrate(&together, request, state).await? {
-            let tried = TrialOutcome {
+            let outcome = TrialOutcome {
                 answer: failed(failure),
                 alone: None,
                 fuel: 0,
             };
-            return Ok(vec![tried; events.len()]);
+            return Ok(vec![outcome; events.len()]);
         }
+
         // A case may have the type of a timer, to test what the plugin does when one fires.
         let verdicts = together.handle(&events, state.for_timers(true), &budget);
         let verdicts = verdicts.await?.into_iter().zip(&events);
-        let tried = verdicts.map(|(verdict, event)| TrialOutcome {
+        let outcomes = verdicts.map(|(verdict, event)| TrialOutcome {
             fuel: verdict.fuel,
             answer: answer(event, verdict, &request.destinations),
             alone: None,
         });
-        return Ok(tried.collect());
+        return Ok(outcomes.collect());
     }
+
     let verdicts = together.run(&events, request.accepted_at, &budget).await?;
-    let mut tried = Vec::with_capacity(verdicts.len());
+    let mut outcomes = Vec::with_capacity(verdicts.len());
     for (event, verdict) in events.chunks(1).zip(verdicts).rev() {
         let fuel = verdict.fuel;
         let answer = answer(event[0], verdict, &request.destinations);
         let mut verdicts = single.run(event, request.accepted_at, &budget).await?;
         let alone = verdicts.pop().expect("one verdict for each event");
         let alone = self::answer(event[0], alone, &request.destinations);
-        tried.push(TrialOutcome {
+        outcomes.push(TrialOutcome {
             alone: Some(alone).filter(|alone| *alone != answer),
             answer,
             fuel,
         });
     }
-    tried.reverse();
-    Ok(tried)
+    outcomes.reverse();
+    Ok(outcomes)
 }
 
 /// Lets the plugin migrate the state of another version. Returns the failure, if there is one.
@@ -115,9 +119,10 @@ fn answer(event: &Event, verdict: Verdict, destinations: &[String]) -> PluginAns
         )),
         Err(failure) => failed(failure),
     };
+
     let named = match &answer {
         PluginAnswer::To(names) => names.iter().collect(),
-        PluginAnswer::Outputs(outputs) => outputs.iter().flat_map(|one| &one.to).collect(),
+        PluginAnswer::Outputs(outputs) => outputs.iter().flat_map(|output| &output.to).collect(),
         PluginAnswer::Keep(_) | PluginAnswer::Reject(_) => Vec::new(),
     };
     let is_known = |name: &&&String| destinations.is_empty() || destinations.contains(name);

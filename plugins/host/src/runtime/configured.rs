@@ -177,14 +177,19 @@ impl Configured {
         } else {
             Vec::new()
         };
+
         let handed = (0..events.len()).map(|at| contract::Event {
             attributes: &values[at * names.len()..(at + 1) * names.len()],
             accepted_at_ms: accepted_at.0,
             body: bodies.get(at).and_then(Option::as_deref),
         });
         let batch: Vec<contract::Event<'_>> = handed.collect();
-        let only = events.first().filter(|_| draws && events.len() == 1);
-        self.instance.prepare(accepted_at, only.copied());
+
+        let seed_event = match events {
+            [only] if draws => Some(*only),
+            _ => None,
+        };
+        self.instance.prepare(accepted_at, seed_event);
         let result = self.instance.run(&batch).await;
         self.instance.write_lines(events);
         result

@@ -160,10 +160,10 @@ fn functions(error: &Error) -> String {
     let names: Vec<_> = names
         .map(|name| format!("{:#}", rustc_demangle::demangle(name)))
         .collect();
-    match names.is_empty() {
-        true => String::new(),
-        false => format!(", in {}", names.join(", called by ")),
+    if names.is_empty() {
+        return String::new();
     }
+    format!(", in {}", names.join(", called by "))
 }
 
 impl CallError {
@@ -185,6 +185,7 @@ impl CallError {
         if error.is::<PoolConcurrencyLimitError>() || has_moved(error) {
             return Self::Busy;
         }
+
         let failed = |code, detail: String| Self::Failed(Failure::new(code, detail));
         if error.is::<TimedOut>() {
             return failed("plugin_timeout", TimedOut.to_string());
@@ -192,6 +193,7 @@ impl CallError {
         if let Some(denied) = error.downcast_ref::<Denied>() {
             return failed("plugin_denied", denied.to_string());
         }
+
         let trap = error.downcast_ref::<Trap>();
         if trap == Some(&Trap::OutOfFuel) {
             return failed(
@@ -209,6 +211,7 @@ impl CallError {
             let detail = format!("the plugin trapped: {trap}{}", functions(error));
             return failed("plugin_trap", detail);
         }
+
         // The type of this error is private to wasmtime.
         let text = format!("{error:#}");
         if text.contains("fuel allocated for hostcalls has been exhausted") {

@@ -26,7 +26,11 @@ impl Footprint {
     /// Runs a call. Each poll is measured alone, since other tasks use the thread in between.
     pub(super) async fn measure<F: Future>(&mut self, mut call: Pin<&mut F>) -> F::Output {
         poll_fn(|context| {
-            let before = millrace_platform::faulted_bytes().filter(|_| *HAS_SMALL_PAGES);
+            let before = if *HAS_SMALL_PAGES {
+                millrace_platform::faulted_bytes()
+            } else {
+                None
+            };
             let progress = call.as_mut().poll(context);
             let after = millrace_platform::faulted_bytes();
 

@@ -127,7 +127,8 @@ impl Guest {
 
     /// Gives the plugin access to its state; `None` takes the access away.
     pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
-        (self.memory, self.timer_attributes) = (memory, None);
+        self.memory = memory;
+        self.timer_attributes = None;
     }
 
     /// Lets the plugin set timers for `event`, until the next [`Self::lend`].
@@ -311,19 +312,23 @@ impl Guest {
         if !guest.takes_line() {
             return Ok(());
         }
+
         let bytes_max = guest.limits.log_line_bytes_max;
         let is_first_slice = guest.ran.is_zero();
         let began = thread_time();
         // wasmtime decodes the whole line, which is most of the cost of a long one.
         let text = message.to_str(&store)?;
-        let (bytes, line) = (text.len(), cut(&text, bytes_max).to_owned());
+        let bytes = text.len();
+        let line = cut(&text, bytes_max).to_owned();
         drop(text);
+
         let guest = store.data_mut();
         let level = Level::from(level);
         if level == Level::Error {
             guest.said.add(line.as_bytes());
             guest.said.add(b"\n");
         }
+
         guest.lines.push((level, line));
         guest.log_bytes_left = guest.log_bytes_left.saturating_sub(bytes);
         if is_first_slice {

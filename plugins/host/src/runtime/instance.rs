@@ -135,9 +135,11 @@ impl Instance {
                 .measure(pin!(compiled.pre.instantiate_async(&mut store)))
                 .await
         };
+
         footprint.initial_bytes = store.data().memory_bytes();
         store.data_mut().end();
         store.data_mut().write_lines(&[]);
+
         let instance = started.map_err(|error| failed(&error, store.data()))?;
         let run = function(&mut store, instance, entry(compiled.world))?;
         Ok(Self {
@@ -202,6 +204,7 @@ impl Instance {
         self.batches += 1;
         let sizes = batch.iter().filter_map(|event| event.body.map(<[u8]>::len));
         self.units = plugin_call_units(sizes.max().unwrap_or(0));
+
         let time = self.sandbox.limits.run_time_max;
         let results: Vec<Result<Decision, Failure>> = match self.world {
             World::Filter => decisions(self.call(self.run, time, (batch,)).await?, Decision::Keep),
@@ -224,6 +227,7 @@ impl Instance {
                 decisions((vec![returned],), Decision::Outputs)
             }
         };
+
         if results.len() != batch.len() {
             let detail = format!(
                 "the plugin returned {} results for {} events",

@@ -35,6 +35,7 @@ pub(crate) fn link(state: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     state.func_wrap_async("get-many", |store, (keys,): (Vec<String>,)| {
         Box::new(get_many(lent(&store), keys))
     })?;
+
     state.func_wrap_async(
         "put",
         |store, (key, value, ttl_ms): (String, Vec<u8>, Option<u64>)| {
@@ -52,6 +53,7 @@ pub(crate) fn link(state: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     state.func_wrap_async("add", |store, (key, number): (String, i64)| {
         Box::new(add(lent(&store), key, number))
     })?;
+
     state.func_wrap_async(
         "scan",
         |store, (prefix, after, limit): (String, Option<String>, u32)| {

@@ -22,8 +22,11 @@ pub(crate) fn link(timers: &mut LinkerInstance<'_, Guest>) -> Result<()> {
     timers.func_wrap_async(
         "set",
         |store, (key, at_ms, data): (String, u64, Vec<u8>)| {
-            let (now, due) = (store.data().now(), Timestamp(at_ms));
-            let id = TimerId { due, key };
+            let now = store.data().now();
+            let id = TimerId {
+                due: Timestamp(at_ms),
+                key,
+            };
             Box::new(change(store, move |attributes| {
                 set(now, id, attributes, &data)
             }))

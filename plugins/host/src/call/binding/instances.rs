@@ -52,7 +52,9 @@ impl Binding {
 
     /// A new instance, or the plugin's objections to its configuration.
     pub(super) async fn configured(&self) -> Result<Result<Configured, Vec<Problem>>, NotReady> {
-        let (shared, version) = (&self.shared, &self.version);
+        let Self {
+            shared, version, ..
+        } = self;
         let compiled = shared.compiler.load(&version.digest, version.bytes).await;
         let compiled = compiled.map_err(|error| {
             NotReady::Now(match error {

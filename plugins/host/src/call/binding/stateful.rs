@@ -72,7 +72,7 @@ impl Binding {
         let place = self.places.try_acquire();
         let _place = place.map_err(|_| PlanError::Overloaded)?;
         let _turn = self.turn().await?;
-        self.settle().await?;
+        self.wait_for_fuel().await?;
         let mut verdicts = Vec::with_capacity(events.len());
         let mut restarts = 0;
         let handled = loop {
@@ -116,13 +116,16 @@ impl Binding {
         Ok(())
     }
 
+    /// Runs one event on the state, and returns its verdict with the instance to use next. A
+    /// failure in a used instance is retried in a new one.
     async fn handle_one(
         &self,
         mut instance: Configured,
         event: &Event,
         state: StateAt<'_>,
     ) -> Result<(Verdict, Configured), NotReady> {
-        let (StateAt { memory, at, .. }, has_timers) = (state, self.has_timers());
+        let StateAt { memory, at, .. } = state;
+        let has_timers = self.has_timers();
         if has_timers && !state.are_timers && event.kind == timer::EVENT_TYPE {
             let detail = format!(
                 "the plugin would mistake an event of the type {} for its own timer: give the \
@@ -132,6 +135,7 @@ impl Binding {
             let failure = Failure::new("reserved_type", detail);
             return Ok((Verdict::of(Err(failure)), instance));
         }
+
         if instance.retains_random() {
             instance = self.renew(instance).await?;
         }
@@ -141,6 +145,7 @@ impl Binding {
             if has_timers {
                 instance.allow_timers(event);
             }
+
             memory.begin(at);
             match self.call(&mut instance, &[event], at).await? {
                 Ok(mut verdicts) => {
@@ -151,6 +156,7 @@ impl Binding {
                         instance = self.renew(instance).await?;
                         continue;
                     }
+
                     let writes = memory.end(verdict.said.is_ok());
                     verdict.said = verdict.said.map(|decision| match decision {
                         Decision::Outputs(outputs) => Decision::Handled(outputs, writes),
@@ -183,7 +189,9 @@ impl Binding {
         let place = self.places.try_acquire();
         let _place = place.map_err(|_| PlanError::Overloaded)?;
         let _turn = self.turn().await?;
-        let (mut migrated, mut restarts) = (Migrated::default(), 0);
+
+        let mut migrated = Migrated::default();
+        let mut restarts = 0;
         loop {
             match self.migrate_in_turn(old, state, &mut migrated).await {
                 attempt if self.restarts(&attempt, &mut restarts) => {}
@@ -206,23 +214,28 @@ impl Binding {
         if old.is_empty() {
             return Ok(());
         }
+
         let StateAt { memory, at, .. } = state;
         let mut instance = self.fresh().await?;
         instance.lend(Some(Arc::clone(memory)));
-        let (mut most, mut ran) = (STATE_GET_KEYS_MAX, Duration::ZERO);
+
+        let mut part_keys_max = STATE_GET_KEYS_MAX;
+        let mut ran = Duration::ZERO;
         while migrated.keys < old.len() && writes_bytes(&migrated.writes) < MIGRATED_BYTES_MAX {
-            let part = first_part(&old[migrated.keys..], most);
+            let part = first_part(&old[migrated.keys..], part_keys_max);
             memory.begin(at);
             let result = instance.migrate(part, at).await;
-            let holds = matches!(result, Ok(Ok(())));
-            migrated.writes.extend(memory.end(holds).values);
+            let has_succeeded = matches!(result, Ok(Ok(())));
+            migrated.writes.extend(memory.end(has_succeeded).values);
+
             if part.len() > 1 && matches!(result, Err(CallError::Failed(_))) {
                 // The limits of a call may be too tight for these keys together.
-                most = part.len() / 2;
+                part_keys_max = part.len() / 2;
                 instance = self.renew(instance).await?;
                 instance.lend(Some(Arc::clone(memory)));
                 continue;
             }
+
             result?.map_err(NotReady::Failed)?;
             migrated.keys += part.len();
             ran += instance.ran();

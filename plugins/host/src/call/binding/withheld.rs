@@ -11,7 +11,7 @@ use crate::runtime::failure::Failure;
 /// Whether a plugin's text is withheld. The world `admission` writes its messages for publishers.
 pub(super) fn applies(version: &PluginVersion, owner: Option<&Owner>) -> bool {
     version.description.world != World::Admission
-        && owner.is_some_and(|it| it.subscription == Owner::ADMISSION)
+        && owner.is_some_and(|owner| owner.subscription == Owner::ADMISSION)
 }
 
 impl Binding {

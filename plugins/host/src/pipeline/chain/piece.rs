@@ -54,7 +54,7 @@ impl<'e> Piece<'e> {
         }
     }
 
-    /// Applies an output of a stage that is not the last. Destinations and a delay stay in force
+    /// Applies an output of a stage that is not the last. Destinations and a delay carry over
     /// unless the output has its own.
     ///
     /// # Errors

@@ -44,10 +44,12 @@ pub(super) fn streams(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
         };
         interface.func_wrap(&format!("[method]input-stream.{read}"), closed)?;
     }
+
     for stream in ["input-stream", "output-stream"] {
         let pollable = |_: Store<'_>, _: (Handle,)| Ok((handle(),));
         interface.func_wrap(&format!("[method]{stream}.subscribe"), pollable)?;
     }
+
     let budget =
         |_: Store<'_>, _: (Handle,)| -> StreamResult<u64> { Ok((Ok(WRITE_BYTES_MAX as u64),)) };
     interface.func_wrap("[method]output-stream.check-write", budget)?;
@@ -66,6 +68,7 @@ pub(super) fn streams(interface: &mut LinkerInstance<'_, Guest>) -> Result<()> {
             };
         interface.func_wrap(&format!("[method]output-stream.{write}"), print)?;
     }
+
     for flush in ["flush", "blocking-flush"] {
         let done = |_: Store<'_>, _: (Handle,)| -> StreamResult<()> { Ok((Ok(()),)) };
         interface.func_wrap(&format!("[method]output-stream.{flush}"), done)?;
