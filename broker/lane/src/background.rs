@@ -54,13 +54,17 @@ impl Background {
     pub async fn run<T>(&self, tenant: Tenant, step: impl Future<Output = T>) -> (T, Pause) {
         let _step = self.steps.take(tenant).await;
         let mut turn = Some(self.core.take(tenant).await);
-        let (began, mut step) = (Instant::now(), pin!(step));
+
+        // A step that takes too long gives up its turn, and runs on without it.
+        let began = Instant::now();
+        let mut step = pin!(step);
         let result = if let Ok(result) = timeout(TURN_MAX, &mut step).await {
             result
         } else {
             turn = None;
             step.await
         };
+
         let until = Instant::now() + DutyCycle::BACKGROUND.pause_after(began.elapsed());
         (result, Pause { until, _turn: turn })
     }

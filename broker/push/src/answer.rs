@@ -1,4 +1,4 @@
-//! Reads the answer of an endpoint, and turns it into a verdict on the request.
+//! Reads the response of an endpoint, and turns it into a verdict on the request.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,7 +13,7 @@ use crate::health::Blame;
 /// Longest pause that an endpoint may ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
-/// The limits of size and time for reading the body of an answer. The body is read so that the
+/// The limits of size and time for reading the body of a response. The body is read so that the
 /// connection can be reused, and to report the reason of a failure.
 pub(crate) const BODY_BYTES_MAX: usize = 64 * 1024;
 const BODY_MAX: Duration = Duration::from_secs(1);
@@ -32,11 +32,11 @@ pub(crate) enum Verdict {
         /// The pause that the endpoint asked for with `Retry-After`.
         retry_after: Option<Duration>,
     },
-    /// The endpoint answered with one of the push's `reject_statuses`.
+    /// The endpoint responded with one of the push's `reject_statuses`.
     Rejected(String),
-    /// The endpoint did not answer.
+    /// The endpoint did not respond.
     Silent(String),
-    /// The endpoint answered 410 Gone: it wants no more messages.
+    /// The endpoint responded with 410 Gone: it wants no more messages.
     Gone,
 }
 
@@ -51,46 +51,52 @@ impl Verdict {
     }
 }
 
-/// Reads an answer. With `has_credentials` its body is not quoted in the reason: an endpoint may
+/// Reads a response. With `has_credentials` its body is not quoted in the reason: an endpoint may
 /// repeat the headers that it refuses.
 ///
 /// Also returns the start of the body of an error, under the same condition.
 pub(crate) async fn read(
-    answer: http::Response<Incoming>,
+    response: http::Response<Incoming>,
     has_credentials: bool,
     reject_statuses: &[u16],
 ) -> (Verdict, String) {
-    let (head, body) = answer.into_parts();
+    let (head, body) = response.into_parts();
     let is_quoted = !has_credentials && !head.status.is_success();
-    let (mut body, mut start) = (Limited::new(body, BODY_BYTES_MAX), Vec::new());
+
+    // The body is read even if it is not quoted, so that the connection can be reused.
+    let mut body = Limited::new(body, BODY_BYTES_MAX);
+    let mut quoted = Vec::new();
     let _ = tokio::time::timeout(BODY_MAX, async {
         while let Some(Ok(frame)) = body.frame().await {
-            if let Some(data) = frame.data_ref().filter(|_| is_quoted) {
-                start.extend_from_slice(data);
+            if is_quoted && let Some(data) = frame.data_ref() {
+                quoted.extend_from_slice(data);
             }
         }
     })
     .await;
+
     let verdict = match head.status {
         status if status.is_success() => Verdict::Taken,
         status if reject_statuses.contains(&status.as_u16()) => {
-            Verdict::Rejected(reason(status, &start))
+            Verdict::Rejected(reason(status, &quoted))
         }
         StatusCode::GONE => Verdict::Gone,
         status => Verdict::Refused {
             blame: blame(status),
-            reason: reason(status, &start),
+            reason: reason(status, &quoted),
             retry_after: retry_after(status, &head.headers),
         },
     };
-    start.truncate(limit::REJECT_REASON_BYTES_MAX);
+
+    quoted.truncate(limit::REJECT_REASON_BYTES_MAX);
     (
         verdict,
-        shortened(String::from_utf8_lossy(&start).into_owned()),
+        shortened(String::from_utf8_lossy(&quoted).into_owned()),
     )
 }
 
-/// The likely cause of a refusal. Many endpoints answer 500 to a message that they cannot read.
+/// The likely cause of a refusal. Many endpoints respond with 500 to a message that they cannot
+/// read.
 fn blame(status: StatusCode) -> Blame {
     match status.as_u16() {
         400 | 413 | 415 | 422 => Blame::Message,
@@ -99,7 +105,7 @@ fn blame(status: StatusCode) -> Blame {
     }
 }
 
-/// Status and first line of the answer, as a dead letter keeps it.
+/// Status and first line of the response, as a dead letter keeps it.
 fn reason(status: StatusCode, body: &[u8]) -> String {
     let mut reason = format!("the endpoint answered {status}");
     let text = std::str::from_utf8(body).unwrap_or_default();
@@ -118,26 +124,24 @@ pub(crate) fn shortened(mut reason: String) -> String {
     reason
 }
 
-/// The `Retry-After` of an answer 429 or 503, given in seconds or as a date.
+/// The `Retry-After` of a response 429 or 503, given in seconds or as a date.
 pub(crate) fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
-    let is_busy = [
-        StatusCode::TOO_MANY_REQUESTS,
-        StatusCode::SERVICE_UNAVAILABLE,
-    ]
-    .contains(&status);
-    let asked = headers
-        .get(RETRY_AFTER)
-        .filter(|_| is_busy)?
-        .to_str()
-        .ok()?;
-    let asked = match asked.trim().parse() {
+    if !matches!(
+        status,
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE
+    ) {
+        return None;
+    }
+
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    let pause = match text.trim().parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => {
-            let date = httpdate::parse_http_date(asked).ok()?;
+            let date = httpdate::parse_http_date(text).ok()?;
             date.duration_since(SystemTime::now()).unwrap_or_default()
         }
     };
-    Some(asked.min(RETRY_AFTER_MAX))
+    Some(pause.min(RETRY_AFTER_MAX))
 }
 
 #[cfg(test)]

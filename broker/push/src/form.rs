@@ -41,15 +41,17 @@ pub(crate) fn parcels(
     queue: &str,
     is_stamped: IsStamped<'_>,
 ) -> Vec<Parcel> {
-    let all = messages.into_iter();
+    let messages = messages.into_iter();
     match push.format {
-        PushFormat::Cmq => all.map(|it| cmq::whole(it, queue)).collect(),
-        PushFormat::CmqSimplified => all.map(cmq::simplified).collect(),
-        PushFormat::Sns => all.map(|it| sns::parcel(it, push, is_stamped)).collect(),
-        PushFormat::Binary => all.map(binary).collect(),
-        PushFormat::Structured => all.map(structured).collect(),
-        PushFormat::Batch if all.len() == 0 => Vec::new(),
-        PushFormat::Batch => vec![batch(all.collect())],
+        PushFormat::Cmq => messages.map(|message| cmq::whole(message, queue)).collect(),
+        PushFormat::CmqSimplified => messages.map(cmq::simplified).collect(),
+        PushFormat::Sns => messages
+            .map(|message| sns::parcel(message, push, is_stamped))
+            .collect(),
+        PushFormat::Binary => messages.map(binary).collect(),
+        PushFormat::Structured => messages.map(structured).collect(),
+        PushFormat::Batch if messages.len() == 0 => Vec::new(),
+        PushFormat::Batch => vec![batch(messages.collect())],
     }
 }
 
@@ -124,6 +126,7 @@ fn headers(event: &Event) -> HeaderMap {
             headers.insert(name, value);
         }
     };
+
     for name in [
         "specversion",
         "id",
@@ -140,6 +143,7 @@ fn headers(event: &Event) -> HeaderMap {
     for (name, value) in &event.extensions {
         add(name, &value.text());
     }
+
     let media_type = match (&event.content_type, &event.data) {
         (Some(media_type), _) => HeaderValue::try_from(media_type).ok(),
         (None, Data::Json(_)) => Some(HeaderValue::from_static("application/json")),

@@ -34,7 +34,7 @@ pub(crate) fn origin(public_url: Option<&str>) -> HeaderValue {
 /// asked about the default one, the only one that release 0.1.0 named.
 ///
 /// # Errors
-/// The reason, in words, if the endpoint does not answer or does not agree.
+/// A message with the reason, if the endpoint does not respond or does not agree.
 pub(crate) async fn ask(
     poster: &Poster,
     url: &Uri,
@@ -57,16 +57,17 @@ pub(crate) async fn ask(
 
 fn agreement<B>(response: &Response<B>, origin: &HeaderValue) -> Result<Agreement, String> {
     let header = |name: &str| response.headers().get(name)?.to_str().ok();
-    let (own, status) = (origin.to_str().unwrap_or_default(), response.status());
+    let origin_text = origin.to_str().unwrap_or_default();
+    let status = response.status();
+    let is_agreed = |allowed: &str| allowed == "*" || allowed.eq_ignore_ascii_case(origin_text);
+
     match header("webhook-allowed-origin") {
-        Some(it) if status.is_success() && (it == "*" || it.eq_ignore_ascii_case(own)) => {
-            Ok(Agreement {
-                origin: origin.clone(),
-                rate: header("webhook-allowed-rate").and_then(rate),
-            })
-        }
+        Some(allowed) if status.is_success() && is_agreed(allowed) => Ok(Agreement {
+            origin: origin.clone(),
+            rate: header("webhook-allowed-rate").and_then(rate),
+        }),
         allowed => Err(format!(
-            "the endpoint did not agree to pushes from {own}: it returned {status} with \
+            "the endpoint did not agree to pushes from {origin_text}: it returned {status} with \
              WebHook-Allowed-Origin: {}",
             allowed.unwrap_or("(none)")
         )),

@@ -1,9 +1,9 @@
 //! Tracks the failures of an endpoint, and pauses the pushes to it.
 //!
-//! An endpoint that fails several times in a row is taken to be away: then one message at a time is
-//! tried, and ever more rarely. So a long backlog does not use up the tries of its messages while
-//! nobody is there to take them. The failures may also be due to a few bad messages, so retries
-//! lengthen only the pause of other retries: an untried message gets its turn soon.
+//! An endpoint that fails several times in a row counts as down: then one message at a time is
+//! tried, and ever more rarely. So a long backlog does not use up the attempts of its messages
+//! during an outage. The failures may also be due to a few bad messages, so retries lengthen only
+//! the pause of other retries: an untried message gets its turn soon.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,10 +11,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// So many failures in a row mean that the endpoint is away.
+/// So many failures in a row mean that the endpoint is down.
 const FAILURES_MAX: u32 = 5;
 
-/// The first and the longest pause between two tries of an endpoint that is away. Each pause is
+/// The first and the longest pause between two tries of an endpoint that is down. Each pause is
 /// twice as long as the one before.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -42,7 +42,7 @@ pub(crate) enum Attempt {
 pub(crate) enum Blame {
     /// The message: the endpoint may take other messages.
     Message,
-    /// The message or the endpoint: the answer does not tell which.
+    /// The message or the endpoint: the response does not tell which.
     Either,
     /// The endpoint.
     Endpoint,
@@ -55,7 +55,7 @@ pub(crate) struct AskedPause(Arc<Mutex<Option<Instant>>>);
 impl AskedPause {
     /// Whether it has not ended yet, or a task may still extend it.
     pub(crate) fn is_needed(&self) -> bool {
-        Arc::strong_count(&self.0) > 1 || self.until().is_some_and(|it| it > Instant::now())
+        Arc::strong_count(&self.0) > 1 || self.until().is_some_and(|until| until > Instant::now())
     }
 
     fn until(&self) -> Option<Instant> {
@@ -86,7 +86,7 @@ pub(crate) struct Health {
 struct State {
     /// Consecutive failures.
     failures: u32,
-    /// Failures of untried messages since the endpoint is away, weighted by what they cost.
+    /// Failures of untried messages since the endpoint is down, weighted by what they cost.
     first_failures: u32,
     succeeded_at: Option<Instant>,
     resumes_at: Option<Instant>,
@@ -99,14 +99,22 @@ impl State {
         self.resumes_at.max(self.asked.until())
     }
 
-    fn rests(&self) -> bool {
+    fn is_paused(&self) -> bool {
         self.paused_until()
             .is_some_and(|until| until > Instant::now())
     }
 
-    fn rest(&mut self, pause: Duration) {
+    fn pause_for(&mut self, pause: Duration) {
         let until = Instant::now() + pause;
-        self.resumes_at = Some(self.resumes_at.map_or(until, |it| it.max(until)));
+        self.resumes_at = Some(self.resumes_at.map_or(until, |current| current.max(until)));
+    }
+}
+
+/// The pause after so many doublings. It grows only if the endpoint is surely at fault.
+fn backoff(blame: Blame, doublings: u32) -> Duration {
+    match blame {
+        Blame::Endpoint => (PAUSE_MIN * 2_u32.pow(doublings.min(10))).min(PAUSE_MAX),
+        Blame::Message | Blame::Either => PAUSE_MIN,
     }
 }
 
@@ -117,51 +125,55 @@ impl Health {
         health
     }
 
-    /// Notes a successful request. Returns whether the endpoint counted as away before.
+    /// Notes a successful request. Returns whether the endpoint counted as down before.
     pub(crate) fn succeeded(&self) -> bool {
         let mut state = self.lock();
         state.succeeded_at = Some(Instant::now());
-        (state.first_failures, state.retries_resume_at) = (0, None);
+        state.first_failures = 0;
+        state.retries_resume_at = None;
         std::mem::take(&mut state.failures) >= FAILURES_MAX
     }
 
-    /// Notes that the endpoint refused a request, and how long it asked to wait, if it did. True if
-    /// the endpoint counts as away from now on.
+    /// Notes that the endpoint refused a request, and how long it asked to wait, if it did. Returns
+    /// whether this failure makes the endpoint count as down.
     pub(crate) fn failed(&self, blame: Blame, attempt: Attempt, asked: Option<Duration>) -> bool {
         let mut state = self.lock();
-        let is_up = state
+        let has_just_succeeded = state
             .succeeded_at
             .is_some_and(|at| at.elapsed() < SUCCESS_COUNTS_FOR);
-        let is_message = blame == Blame::Message || (attempt == Attempt::Retry && is_up);
+        let is_due_to_message =
+            blame == Blame::Message || (attempt == Attempt::Retry && has_just_succeeded);
+
         // Requests that were under way when a pause began tell nothing new.
-        let counts = !is_message && !state.rests();
-        state.failures += u32::from(counts);
-        let doublings = state.failures.checked_sub(FAILURES_MAX).filter(|_| counts);
-        let doubled = |times: u32| match blame {
-            Blame::Endpoint => (PAUSE_MIN * 2_u32.pow(times.min(10))).min(PAUSE_MAX),
-            Blame::Message | Blame::Either => PAUSE_MIN,
-        };
-        let pause = doublings.map(|doublings| {
-            state.retries_resume_at = Some(Instant::now() + doubled(doublings));
-            let pause = doubled(state.first_failures / FIRSTS_PER_DOUBLING);
+        let counts = !is_due_to_message && !state.is_paused();
+        if counts {
+            state.failures += 1;
+        }
+
+        // Once the endpoint is down, retries back off with each failure. All other requests back
+        // off only with the failures of untried messages.
+        let mut pause = None;
+        if counts && let Some(doublings) = state.failures.checked_sub(FAILURES_MAX) {
+            state.retries_resume_at = Some(Instant::now() + backoff(blame, doublings));
+            pause = Some(backoff(blame, state.first_failures / FIRSTS_PER_DOUBLING));
             state.first_failures += match attempt {
                 Attempt::First => 1,
                 Attempt::Only => FIRSTS_PER_DOUBLING,
                 Attempt::Retry => 0,
             };
-            pause
-        });
+        }
+
         if let Some(asked) = asked {
             state.asked.extend(asked);
         }
         if let Some(pause) = pause.max(asked) {
-            state.rest(pause);
+            state.pause_for(pause);
             self.pauses.notify_waiters();
         }
         counts && state.failures == FAILURES_MAX
     }
 
-    /// Ends all pauses. An endpoint that is away is still probed with one message first.
+    /// Ends all pauses. An endpoint that is down is still probed with one message first.
     pub(crate) fn resume(&self) {
         let mut state = self.lock();
         state.resumes_at = None;
@@ -183,14 +195,14 @@ impl Health {
 
     /// Whether no request may be sent now.
     pub(crate) fn is_paused(&self) -> bool {
-        self.lock().rests()
+        self.lock().is_paused()
     }
 
     /// How long retries stay paused; zero if they are not.
     pub(crate) fn retry_pause(&self) -> Duration {
         let until = self.lock().retries_resume_at;
-        until.map_or(Duration::ZERO, |it| {
-            it.saturating_duration_since(Instant::now())
+        until.map_or(Duration::ZERO, |until| {
+            until.saturating_duration_since(Instant::now())
         })
     }
 
@@ -200,7 +212,11 @@ impl Health {
             let resumed = self.resumes.notified();
             let until = {
                 let state = self.lock();
-                let retries = state.retries_resume_at.filter(|_| for_retries);
+                let retries = if for_retries {
+                    state.retries_resume_at
+                } else {
+                    None
+                };
                 state.paused_until().max(retries)
             };
             match until.filter(|until| *until > Instant::now()) {
@@ -215,7 +231,7 @@ impl Health {
         let begins = self.pauses.notified();
         tokio::pin!(begins);
         begins.as_mut().enable();
-        if !self.lock().rests() {
+        if !self.lock().is_paused() {
             begins.await;
         }
     }

@@ -5,7 +5,8 @@ use millrace_model::ports::Message;
 
 /// The id of a request that carries one message in a format other than `batch`.
 pub(crate) fn of_message(message: &Message) -> String {
-    let (queue, sequence) = (message.lease.receipt.queue, message.lease.receipt.sequence);
+    let queue = message.lease.receipt.queue;
+    let sequence = message.lease.receipt.sequence;
     match message.lease.stamp.id(queue, sequence, &message.event) {
         Some(id) => format!("msg_{queue}_{:032x}_{sequence}", u128::from_be_bytes(id)),
         None => format!("msg_{queue}_{sequence}"),

@@ -2,11 +2,11 @@
 //! here, too ([`NotificationSender`]).
 //!
 //! A queue whose configuration has `push` is served by the node that leads its group. It is an
-//! ordinary consumer: it leases messages, posts each of them, and acks what was answered with 2xx.
+//! ordinary consumer: it leases messages, posts each of them, and acks those that get a 2xx.
 //! So nothing here is lost by a crash, and dead letters, order and delays are those of the queue.
 //!
 //! Each queue has its own task, its own number of requests at one time, its own pauses and its
-//! share of the memory: an endpoint that is slow or away delays no other one.
+//! share of the memory: an endpoint that is slow or down delays no other one.
 
 mod answer;
 mod form;

@@ -31,7 +31,7 @@ pub struct Mailer {
 /// The reason why an e-mail was not delivered to the server.
 #[derive(Debug)]
 pub(crate) struct Refusal {
-    /// Why, in words.
+    /// The reason, as a message.
     pub(crate) reason: String,
     pub(crate) scope: Scope,
 }

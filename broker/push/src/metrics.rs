@@ -21,14 +21,14 @@ pub(crate) struct Metrics {
     times: Histogram,
     /// Queues that this node pushes.
     pub(crate) queues: Gauge,
-    /// The queues among these whose endpoint is away.
+    /// The queues among these whose endpoint is down.
     away: Gauge,
     /// The state of the endpoints, which is reported to other nodes.
     pub(crate) status: Arc<PushStatus>,
 }
 
 impl Metrics {
-    /// Counters at zero, known to `registry`. The queues whose endpoint is away are in `failing`.
+    /// Counters at zero, known to `registry`. The queues whose endpoint is down are in `failing`.
     pub(crate) fn new(failing: Arc<PushStatus>, registry: &mut Registry) -> Self {
         let metrics = Self {
             requests: Family::default(),
@@ -52,7 +52,7 @@ impl Metrics {
         metrics
     }
 
-    /// The endpoint of a queue is away from now on, or there again.
+    /// Notes that the endpoint of a queue is down, or up again.
     pub(crate) fn note_away(&self, queue: QueueId, is_away: bool) {
         self.status.set_failing(queue, is_away);
         self.away.inc_by(if is_away { 1 } else { -1 });

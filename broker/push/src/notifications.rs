@@ -41,7 +41,7 @@ use crate::post::Poster;
 /// How often the node checks for new notifications.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long an endpoint may take to answer.
+/// How long an endpoint may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The first and the longest pause between two tries. Each is twice as long as the one before.
@@ -60,7 +60,7 @@ pub struct NotificationSettings {
     pub is_muted: bool,
 }
 
-/// Tells the notifiers of this broker.
+/// Sends notifications to this broker's notifiers.
 pub struct NotificationSender {
     service: Service,
     poster: Poster,
@@ -142,22 +142,26 @@ impl NotificationSender {
 /// Never returns, since a record can arrive before the supervisor notices that none was left.
 async fn run_notifier(sender: Arc<NotificationSender>, task: Task) {
     loop {
-        sender.tell_all(&task).await;
+        sender.send_pending(&task).await;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Sends heartbeats and emergencies. A newer one replaces one that still waits for its notifier.
 async fn run_alerts(sender: Arc<NotificationSender>) {
-    let (mut alone, mut tasks, mut latest) = (Alone::default(), JoinSet::new(), BTreeMap::new());
+    let mut quorum_loss = Alone::default();
+    let mut tasks = JoinSet::new();
+    let mut latest_by_notifier = BTreeMap::new();
     while !sender.service.context().is_stopping() {
-        for (notifier, record) in alone.alerts(&sender.service) {
-            let (sender, name) = (Arc::clone(&sender), notifier.clone());
+        for (notifier, record) in quorum_loss.alerts(&sender.service) {
+            let sender = Arc::clone(&sender);
+            let name = notifier.clone();
             let task = tasks.spawn(async move { sender.alert(&name, &record).await });
-            if let Some(before) = latest.insert(notifier, task) {
-                before.abort();
+            if let Some(replaced) = latest_by_notifier.insert(notifier, task) {
+                replaced.abort();
             }
         }
+
         while tasks.try_join_next().is_some() {}
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -169,38 +173,44 @@ fn trial(record: &Record) -> Option<u64> {
 }
 
 impl NotificationSender {
-    /// Tells a notifier all that it has to hear, in order, until nothing is left.
-    async fn tell_all(&self, (notifier, of): &Task) {
-        let (mut pause, mut progress) = (PAUSE_MIN, Progress::default());
+    /// Sends a notifier its pending notifications, in order, until none is left.
+    async fn send_pending(&self, (notifier, test): &Task) {
         let pending = || {
             let leadership = self.service.context().leadership();
-            let all = leadership.pending_notifications();
-            let own = all.filter(|(name, record)| *name == notifier && trial(record) == *of);
-            own.map(|(_, it)| Arc::clone(it)).collect::<Vec<_>>()
+            leadership
+                .pending_notifications()
+                .filter(|(name, record)| *name == notifier && trial(record) == *test)
+                .map(|(_, record)| Arc::clone(record))
+                .collect::<Vec<_>>()
         };
-        let newest = |records: &[Arc<Record>]| records.iter().map(|it| it.number).max();
+        let newest = |records: &[Arc<Record>]| records.iter().map(|record| record.number).max();
+
+        let mut pause = PAUSE_MIN;
+        let mut progress = Progress::default();
         loop {
-            let mut own = pending();
-            if own.is_empty() {
+            let mut records = pending();
+            if records.is_empty() {
                 return;
             }
-            progress.begin_round(&mut own);
-            if self.tell_some(notifier, &own, &mut progress).await {
+
+            progress.begin_round(&mut records);
+            if self.send_records(notifier, &records, &mut progress).await {
                 pause = PAUSE_MIN;
                 continue;
             }
+
             // A new notification does not wait for the backoff of an old one.
             let until = Instant::now() + pause;
             tokio::time::sleep(progress.retry_after.max(PAUSE_MIN)).await;
-            while Instant::now() < until && newest(&pending()) <= newest(&own) {
+            while Instant::now() < until && newest(&pending()) <= newest(&records) {
                 tokio::time::sleep_until(until.min(Instant::now() + PAUSE_MIN)).await;
             }
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 
-    /// Tells a notifier of some records; false if one of them has to be tried again.
-    async fn tell_some(
+    /// Sends these records to a notifier. Returns false if one of them has to be tried again.
+    async fn send_records(
         &self,
         notifier: &Name,
         records: &[Arc<Record>],
@@ -227,6 +237,7 @@ impl NotificationSender {
                 }
                 failure = Some(failed.reason);
             }
+
             progress.failures.remove(&record.alarm);
             // If the catalog was not reached the first time, the first outcome still holds.
             let failure = progress.ended.entry(record.number).or_insert_with(|| {
@@ -245,7 +256,8 @@ impl NotificationSender {
 
     /// Sends a notification that is not in the log of alarms, and retries for an hour.
     async fn alert(&self, notifier: &Name, record: &Record) {
-        let (mut pause, mut progress) = (PAUSE_MIN, Progress::default());
+        let mut pause = PAUSE_MIN;
+        let mut progress = Progress::default();
         while let Err(failure) = self.tell(notifier, record, &mut progress).await {
             let age = self.service.context().clock().now().since(record.at);
             let reason = failure.reason;
@@ -253,6 +265,7 @@ impl NotificationSender {
             if failure.is_final || age > ALERT_MS_MAX {
                 return self.count("given_up");
             }
+
             self.count("failed");
             progress.deferred.clear();
             tokio::time::sleep(pause.max(std::mem::take(&mut progress.retry_after))).await;
@@ -359,12 +372,13 @@ impl NotificationSender {
             .map_err(|_| Failure::last("the notifier's URL is invalid"))?;
         let id = self.origin().notification_id(record);
         let headers = headers(media_type, id, &body, keys);
-        let answer = self
+
+        let request = self
             .poster
             .send(Method::POST, &url, headers, Bytes::from(body), TIMEOUT);
-        let (reason, blame, is_final) = match answer.await {
+        let (reason, blame, is_final) = match request.await {
             Err(reason) => (reason, Blame::Endpoint, false),
-            Ok(answer) => match answer::read(answer, false, &[]).await.0 {
+            Ok(response) => match answer::read(response, false, &[]).await.0 {
                 Verdict::Taken => return Ok(()),
                 Verdict::Refused {
                     blame,
@@ -383,6 +397,7 @@ impl NotificationSender {
                 ),
             },
         };
+
         Err(Failure {
             reason,
             is_final,

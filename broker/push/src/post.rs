@@ -45,10 +45,10 @@ impl Poster {
         })
     }
 
-    /// Sends a request, and gives the head of the answer.
+    /// Sends a request, and returns the response once its head has arrived.
     ///
     /// # Errors
-    /// Why there is no answer, in words.
+    /// A message that says why there is no response.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -60,21 +60,23 @@ impl Poster {
         let allowed = self.route.guard.check(url);
         allowed.map_err(|closed| closed.to_string())?;
         let client = self.client.get_or_init(|| client::open(&self.route, None));
+
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
         *request.uri_mut() = url.clone();
         *request.headers_mut() = headers;
         let agent = HeaderValue::from_static(AGENT);
         request.headers_mut().entry(USER_AGENT).or_insert(agent);
-        let answer = async {
+
+        let response = async {
             match client.request(request.clone()).await {
                 // The endpoint has closed a connection that was kept, as it may at any time.
                 Err(error) if was_cut(&error) => client.request(request).await,
-                answer => answer,
+                response => response,
             }
         };
-        match tokio::time::timeout(timeout, answer).await {
-            Ok(Ok(answer)) => Ok(answer),
+        match tokio::time::timeout(timeout, response).await {
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) => Err(shortened(format!(
                 "the endpoint cannot be reached: {}",
                 cause(&error)
@@ -84,7 +86,7 @@ impl Poster {
     }
 }
 
-/// Whether the connection ended before there was any answer.
+/// Whether the connection ended before there was any response.
 fn was_cut(error: &(dyn Error + 'static)) -> bool {
     let causes = std::iter::successors(Some(error), |cause| (*cause).source());
     let mut causes = causes.filter_map(|cause| cause.downcast_ref::<hyper::Error>());

@@ -51,25 +51,25 @@ impl Pusher {
         let pauses = Mutex::new(BTreeMap::<_, AskedPause>::new());
         let wanted = move |leadership: &Leadership| {
             let mut pauses = pauses.lock().unwrap_or_else(PoisonError::into_inner);
-            pauses.retain(|_, it| it.is_needed());
-            let wanted: BTreeMap<_, _> = leadership
-                .tended_queues()
-                .filter(|it| {
-                    it.settings
-                        .config
-                        .push
-                        .as_ref()
-                        .is_some_and(|it| !it.paused && !leadership.is_held())
-                })
-                .map(|it| {
-                    let asked = pauses.entry((it.id, it.settings.version)).or_default();
-                    let key = (it.id, it.settings.version, it.group);
-                    (key, (Arc::clone(it), asked.clone()))
-                })
-                .collect();
+            pauses.retain(|_, pause| pause.is_needed());
+
+            let mut wanted = BTreeMap::new();
+            for queue in leadership.tended_queues() {
+                let push = queue.settings.config.push.as_ref();
+                if push.is_some_and(|push| !push.paused && !leadership.is_held()) {
+                    // A move to another group restarts the task, but keeps the endpoint's pause.
+                    let pause = pauses
+                        .entry((queue.id, queue.settings.version))
+                        .or_default();
+                    let key = (queue.id, queue.settings.version, queue.group);
+                    wanted.insert(key, (Arc::clone(queue), pause.clone()));
+                }
+            }
+
             gauge.set(i64::try_from(wanted.len()).unwrap_or(i64::MAX));
             wanted
         };
+
         let run = move |queue, task| push(Arc::clone(&self.0), queue, task);
         supervisor.spawn_each("push", Stop::Graceful(STOP_MAX), wanted, run);
     }

@@ -47,7 +47,7 @@ const KEYS_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// How often untried messages are looked for while only retries are paused.
 const UNTRIED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many messages ahead the probe of an endpoint that is away can look.
+/// How many messages ahead the probe of an endpoint that is down can look.
 const LOOK_AHEAD: u32 = 100;
 
 /// The state that the tasks of all queues share.
@@ -111,52 +111,64 @@ impl Pushed {
 
     /// Pushes until the task or the node stops or `push` changes; then waits for open requests.
     pub(crate) async fn run(self, task: &Task) {
-        let most = self.push.max_in_flight;
+        let in_flight_max = self.push.max_in_flight;
         let pushed = Arc::new(self);
         let status = &pushed.shared.metrics.status;
         let registered = Arc::downgrade(&pushed) as Weak<dyn ResumePush>;
         status.register(pushed.queue.id, Weak::clone(&registered));
-        let places = Arc::new(Semaphore::new(most as usize));
-        let (done, to_settle) = mpsc::channel(most.max(LOOK_AHEAD) as usize);
+
+        // Each open request holds a permit, and sends its results to the settler.
+        let permits = Arc::new(Semaphore::new(in_flight_max as usize));
+        let (done, to_settle) = mpsc::channel(in_flight_max.max(LOOK_AHEAD) as usize);
         let service = pushed.shared.service.clone();
         let settler = settler::run(service, pushed.queue.name.to_string(), to_settle);
         let settler = tokio::spawn(settler);
-        let pushing = async {
-            pushed.find_keys().await;
-            let pace = pushed.agree().await;
-            *pushed.pace.lock().await = pace;
-            while let Some((received, places)) = pushed.next(&places, &done).await {
-                // At format 1 a request that misses the start of a pause is better than an attempt
-                // that is counted without one.
-                let must_post = !pushed.shared.service.messaging().has_uncounted_return();
-                if pushed.may_post() || (must_post && pushed.is_in_force()) {
-                    let count = u32::try_from(received.messages.len()).unwrap_or(u32::MAX);
-                    pushed.post_all(received, places, &done);
-                    pushed.pace.lock().await.spend(count);
-                } else {
-                    pushed.return_all(received.messages, places, &done);
-                }
-            }
-        };
+
         tokio::select! {
             biased;
             () = task.stopped() => {}
             () = pushed.shared.service.context().stopped() => {}
-            () = pushing => {}
+            () = pushed.push_until_changed(&permits, &done) => {}
         }
+
         // A request releases its permit once it has handed its messages to the settler.
-        let _ = places.acquire_many(most).await;
+        let _ = permits.acquire_many(in_flight_max).await;
         drop(done);
         let _ = settler.await;
+
         status.unregister(pushed.queue.id, &registered);
         if pushed.health.is_away() {
             pushed.shared.metrics.note_away(pushed.queue.id, false);
         }
     }
 
-    /// Ready when the keys that sign the requests are known. Nothing is pushed without them.
+    /// Waits for the keys and the handshake, and then receives and posts until `push` changes.
+    async fn push_until_changed(
+        self: &Arc<Self>,
+        permits: &Arc<Semaphore>,
+        done: &mpsc::Sender<Done>,
+    ) {
+        self.find_keys().await;
+        let pace = self.agree().await;
+        *self.pace.lock().await = pace;
+
+        while let Some((received, permits)) = self.next(permits, done).await {
+            // At format 1 a request that misses the start of a pause is better than an attempt
+            // that is counted without one.
+            let must_post = !self.shared.service.messaging().has_uncounted_return();
+            if self.may_post() || (must_post && self.is_current()) {
+                let count = u32::try_from(received.messages.len()).unwrap_or(u32::MAX);
+                self.post_all(received, permits, done);
+                self.pace.lock().await.spend(count);
+            } else {
+                self.return_all(received.messages, permits, done);
+            }
+        }
+    }
+
+    /// Waits until the node can decrypt the queue's secrets. Nothing is pushed without them.
     async fn find_keys(&self) {
-        let mut is_told = false;
+        let mut is_logged = false;
         loop {
             if let Some(keys) =
                 Credentials::open(&self.push, &self.shared.service.auth().sealing_keys())
@@ -164,12 +176,14 @@ impl Pushed {
                 self.keys.get_or_init(|| keys);
                 return;
             }
+
             self.record_obstacle(
                 Instant::now(),
                 "the node lacks the shared secret that encrypted the queue's secrets: add it to \
                  --shared-secrets, or set them again",
             );
-            if !std::mem::replace(&mut is_told, true) {
+            if !is_logged {
+                is_logged = true;
                 let queue = &self.queue.name;
                 tracing::warn!(%queue, "cannot push: the node lacks the shared secret that \
                     encrypted the queue's secrets; add it to --shared-secrets, or set \
@@ -182,39 +196,47 @@ impl Pushed {
     /// Waits until the endpoint agrees to the handshake, if one is configured. Returns the allowed
     /// rate.
     async fn agree(&self) -> Pace {
-        let own = self.push.max_per_second.map(f64::from);
+        let configured_rate = self.push.max_per_second.map(f64::from);
         while self.push.handshake.is_some() {
             self.health.rested(true).await;
             let Some(custom) = self.credential_headers().await else {
                 continue;
             };
-            let (origin, began) = (&self.shared.origin, Instant::now());
-            let asked =
+
+            let origin = &self.shared.origin;
+            let began = Instant::now();
+            let response =
                 handshake::ask(&self.poster, &self.url, origin, &custom, self.timeout()).await;
-            match asked.inspect_err(|reason| self.record_obstacle(began, reason)) {
+            match response.inspect_err(|reason| self.record_obstacle(began, reason)) {
                 Ok(agreed) => {
                     self.agreed_origin.get_or_init(|| agreed.origin);
-                    let least = own.into_iter().chain(agreed.rate).reduce(f64::min);
-                    return Pace::new(least);
+                    let lowest_rate = configured_rate
+                        .into_iter()
+                        .chain(agreed.rate)
+                        .reduce(f64::min);
+                    return Pace::new(lowest_rate);
                 }
                 Err(reason) => self.failed(
-                    (Blame::Endpoint, Attempt::Only),
+                    Blame::Endpoint,
+                    Attempt::Only,
                     &reason,
                     Some(TRY_AGAIN_AFTER),
                 ),
             }
         }
-        Pace::new(own)
+        Pace::new(configured_rate)
     }
 
     /// The custom headers and the token. If there is no token, that counts as a failure of the
     /// endpoint.
     async fn credential_headers(&self) -> Option<HeaderMap> {
-        let (keys, began) = (self.keys.get()?, Instant::now());
+        let keys = self.keys.get()?;
+        let began = Instant::now();
         let mut headers = keys.headers.clone();
         let Some(tokens) = &self.tokens else {
             return Some(headers);
         };
+
         match Box::pin(tokens.header(keys.client_secret.as_deref())).await {
             Ok(token) => {
                 headers.insert(AUTHORIZATION, token);
@@ -223,7 +245,8 @@ impl Pushed {
             Err(reason) => {
                 self.record_obstacle(began, &reason);
                 self.failed(
-                    (Blame::Endpoint, Attempt::Only),
+                    Blame::Endpoint,
+                    Attempt::Only,
                     &reason,
                     Some(TRY_AGAIN_AFTER),
                 );
@@ -238,25 +261,24 @@ impl Pushed {
             self.push.format,
             PushFormat::Binary | PushFormat::Structured | PushFormat::Batch
         );
-        let own = is_cloud_event.then_some(&self.shared.origin);
-        self.agreed_origin.get().or(own)
+        let default_origin = is_cloud_event.then_some(&self.shared.origin);
+        self.agreed_origin.get().or(default_origin)
     }
 
     /// Whether the queue still has this `push`. The task is stopped only some time after a change.
-    fn is_in_force(&self) -> bool {
-        let known = self
-            .shared
-            .service
-            .context()
-            .known_queue(self.queue.name.as_str());
-        known.is_some_and(|it| {
-            it.id == self.queue.id && it.settings.config.push.as_deref() == Some(&self.push)
-        })
+    fn is_current(&self) -> bool {
+        let context = self.shared.service.context();
+        context
+            .known_queue(self.queue.name.as_str())
+            .is_some_and(|queue| {
+                queue.id == self.queue.id
+                    && queue.settings.config.push.as_deref() == Some(&self.push)
+            })
     }
 
     /// Whether a request may be sent now.
     fn may_post(&self) -> bool {
-        !self.health.is_paused() && self.is_in_force()
+        !self.health.is_paused() && self.is_current()
     }
 
     fn rotation(&self) -> MutexGuard<'_, Rotation> {
@@ -267,7 +289,7 @@ impl Pushed {
     /// `push` has changed.
     async fn next(
         self: &Arc<Self>,
-        places: &Arc<Semaphore>,
+        permits: &Arc<Semaphore>,
         done: &mpsc::Sender<Done>,
     ) -> Option<(Received, OwnedSemaphorePermit)> {
         // Should the return fail, the skipped messages lose an attempt: never their only one.
@@ -277,79 +299,118 @@ impl Pushed {
             self.health.rested(!can_skip).await;
             // Nothing is leased while there is no token.
             if self.tokens.is_some()
-                && self.is_in_force()
+                && self.is_current()
                 && self.credential_headers().await.is_none()
             {
                 continue;
             }
-            let allowed = {
-                let pace = self.pace.lock().await;
-                pace.ready().await;
-                pace.allowance()
-            };
+
+            let allowed = self.wait_for_rate().await;
+
+            // The acks that arrive while waiting for permits go out with the next receive.
             let mut carried = self.accepted.open(done);
             // A probe waits for all open requests, and acks must not wait that long.
             if self.health.is_away() {
                 carried.close();
             }
-            let (mut places, most) = self.room(places, allowed).await;
+            let (mut permits, message_limit) = self.room(permits, allowed).await;
             carried.close();
-            if !self.is_in_force() {
+            if !self.is_current() {
                 return None;
             }
+
+            // While the endpoint fails, prefer untried messages: the failures may be due to a few
+            // bad ones.
             let retry_pause = self.health.retry_pause();
             let looks_ahead = may_look_ahead && can_skip && self.health.should_look_ahead();
-            let most = if looks_ahead { LOOK_AHEAD } else { most };
+            let message_limit = if looks_ahead {
+                LOOK_AHEAD
+            } else {
+                message_limit
+            };
             let pick = self.rotation().pick(looks_ahead || !retry_pause.is_zero());
             let pick = if can_skip { pick } else { Pick::Next };
-            let received = tokio::select! {
+
+            let result = tokio::select! {
                 // First: nothing is leased during a pause.
                 biased;
                 // A push has failed: the queue pauses. What was being leased is returned.
                 () = self.health.pauses() => continue,
-                received = self.receive(most, pick, carried) => received,
+                result = self.receive(message_limit, pick, carried) => result,
             };
-            match received {
-                Ok(mut received) => {
-                    let receipts = received.messages.iter().map(|it| it.lease.receipt);
-                    let receipts: Vec<_> = receipts.collect();
-                    self.rotation().received(pick, &receipts);
-                    if looks_ahead && receipts.len() > 1 {
-                        let untried = receipts.iter().rposition(|it| it.receive_count == 1);
-                        let probe = received.messages.remove(untried.unwrap_or(0));
-                        let skipped = std::mem::replace(&mut received.messages, vec![probe]);
-                        let none = places.split(0).expect("no permits can always be split off");
-                        self.return_all(skipped, none, done);
-                    }
-                    if !receipts.is_empty() {
-                        return Some((received, places));
-                    }
-                    may_look_ahead &= !looks_ahead;
-                    if !retry_pause.is_zero() {
-                        tokio::time::sleep(retry_pause.min(UNTRIED_POLL_INTERVAL)).await;
-                    }
-                }
+            let mut received = match result {
+                Ok(received) => received,
                 Err(denied) => {
                     let queue = &self.queue.name;
                     tracing::debug!(%queue, code = denied.code(), "cannot receive for push");
                     tokio::time::sleep(TRY_AGAIN_AFTER).await;
+                    continue;
                 }
+            };
+
+            let receipts = Vec::from_iter(
+                received
+                    .messages
+                    .iter()
+                    .map(|message| message.lease.receipt),
+            );
+            self.rotation().received(pick, &receipts);
+
+            if looks_ahead && receipts.len() > 1 {
+                self.keep_only_probe(&mut received.messages, &mut permits, done);
+            }
+            if !receipts.is_empty() {
+                return Some((received, permits));
+            }
+
+            if looks_ahead {
+                may_look_ahead = false;
+            }
+            if !retry_pause.is_zero() {
+                tokio::time::sleep(retry_pause.min(UNTRIED_POLL_INTERVAL)).await;
             }
         }
     }
 
+    /// Waits until the rate limit allows a message, and returns how many it allows.
+    async fn wait_for_rate(&self) -> u32 {
+        let pace = self.pace.lock().await;
+        pace.ready().await;
+        pace.allowance()
+    }
+
+    /// After looking ahead, keeps one message to probe the endpoint with: the last untried one, or
+    /// else the first. The others go back to the queue.
+    fn keep_only_probe(
+        self: &Arc<Self>,
+        messages: &mut Vec<Message>,
+        permits: &mut OwnedSemaphorePermit,
+        done: &mpsc::Sender<Done>,
+    ) {
+        let is_untried = |message: &Message| message.lease.receipt.receive_count == 1;
+        let index = messages.iter().rposition(is_untried).unwrap_or(0);
+        let probe = messages.remove(index);
+        let skipped = std::mem::replace(messages, vec![probe]);
+
+        let no_permits = permits
+            .split(0)
+            .expect("no permits can always be split off");
+        self.return_all(skipped, no_permits, done);
+    }
+
     /// Takes permits for the next requests. Returns them with the number of messages to receive,
     /// which is at most `allowed`.
-    async fn room(&self, places: &Arc<Semaphore>, allowed: u32) -> (OwnedSemaphorePermit, u32) {
+    async fn room(&self, permits: &Arc<Semaphore>, allowed: u32) -> (OwnedSemaphorePermit, u32) {
         let take = |count| {
-            let taken = Arc::clone(places).acquire_many_owned(count);
+            let taken = Arc::clone(permits).acquire_many_owned(count);
             async { taken.await.expect("the semaphore is never closed") }
         };
+
         if self.health.is_away() {
             // One message at a time: wait until all running requests have ended.
-            let mut all = take(self.push.max_in_flight).await;
-            let one = all.split(1).expect("there is one place at least");
-            return (one, 1);
+            let mut all_permits = take(self.push.max_in_flight).await;
+            let permit = all_permits.split(1).expect("there is one place at least");
+            return (permit, 1);
         }
 
         // The permits beyond the throttle's limit are taken too, so that one within it is free.
@@ -357,22 +418,25 @@ impl Pushed {
             let limit = self.throttle.limit();
             let mut beyond_limit = take(self.push.max_in_flight - limit + 1).await;
             if self.throttle.limit() >= limit {
-                let one = beyond_limit.split(1).expect("one more was taken");
-                break (one, beyond_limit);
+                let permit = beyond_limit.split(1).expect("one more was taken");
+                break (permit, beyond_limit);
             }
         };
+
         if self.push.format == PushFormat::Batch {
             return (taken, allowed.min(BATCH_MAX));
         }
-        // Before format 3, a receive could bring several messages of a key.
+
+        // Take as many further permits as are free, one for each message. Before format 3, a
+        // receive could bring several messages of a key.
         let more = if self.is_fifo() && self.max_per_key().is_none() {
             0
         } else {
-            places.available_permits()
+            permits.available_permits()
         };
         let more = more.min(allowed as usize - 1);
         if let Ok(more) =
-            Arc::clone(places).try_acquire_many_owned(u32::try_from(more).unwrap_or(0))
+            Arc::clone(permits).try_acquire_many_owned(u32::try_from(more).unwrap_or(0))
         {
             taken.merge(more);
         }
@@ -387,6 +451,7 @@ impl Pushed {
         (is_needed && format.has(Feature::FlowControl)).then_some(1)
     }
 
+    /// Leases up to `max` messages. If possible, the same command acks the `carried` ones.
     async fn receive(
         &self,
         max: u32,
@@ -404,12 +469,14 @@ impl Pushed {
             Some(_) => 2 * (self.push.timeout_seconds + token::SECONDS_MAX),
             None => self.push.timeout_seconds,
         };
+
         let request = ReceiveRequest {
             max,
             wait_seconds: Some(WAIT_SECONDS),
             visibility_seconds: Some(posts * seconds + SETTLE_SECONDS),
             max_per_key: self.max_per_key(),
         };
+
         let service = &self.shared.service;
         if !carried.receipts.is_empty()
             && pick.after().is_none()
@@ -423,6 +490,7 @@ impl Pushed {
                 return Ok(received);
             }
         }
+
         drop(carried);
         let received = service
             .messaging()
@@ -433,7 +501,7 @@ impl Pushed {
     fn post_all(
         self: &Arc<Self>,
         received: Received,
-        mut places: OwnedSemaphorePermit,
+        mut permits: OwnedSemaphorePermit,
         done: &mpsc::Sender<Done>,
     ) {
         let charge = Arc::new(received.charge);
@@ -442,29 +510,33 @@ impl Pushed {
         let service = &self.shared.service;
         let is_stamped =
             |text: &str, stamp: &str| service.auth().is_stamped(&account.full(text), stamp);
+
         for parcel in parcels(received.messages, &self.push, queue, &is_stamped) {
-            let place = places.split(1);
-            let (pushed, charge, done) = (Arc::clone(self), Arc::clone(&charge), done.clone());
+            let permit = permits.split(1);
+            let pushed = Arc::clone(self);
+            let charge = Arc::clone(&charge);
+            let done = done.clone();
             tokio::spawn(async move {
                 pushed.post(parcel, &done).await;
-                drop((place, charge));
+                drop((permit, charge));
             });
         }
     }
 
-    /// Returns messages to their queue unposted, and then releases `places`.
+    /// Returns messages to their queue unposted, and then releases `permits`.
     fn return_all(
         self: &Arc<Self>,
         messages: Vec<Message>,
-        places: OwnedSemaphorePermit,
+        permits: OwnedSemaphorePermit,
         done: &mpsc::Sender<Done>,
     ) {
-        let (pushed, done) = (Arc::clone(self), done.clone());
+        let pushed = Arc::clone(self);
+        let done = done.clone();
         tokio::spawn(async move {
             for message in messages {
                 pushed.settle(message.lease.receipt, None, &done).await;
             }
-            drop(places);
+            drop(permits);
         });
     }
 
@@ -472,8 +544,9 @@ impl Pushed {
         Duration::from_secs(self.push.timeout_seconds.into())
     }
 
-    fn failed(&self, (blame, attempt): (Blame, Attempt), reason: &str, asked: Option<Duration>) {
-        if self.health.failed(blame, attempt, asked) {
+    /// Counts a failed request, and reports it if the endpoint is down from now on.
+    fn failed(&self, blame: Blame, attempt: Attempt, reason: &str, retry_after: Option<Duration>) {
+        if self.health.failed(blame, attempt, retry_after) {
             self.shared.metrics.note_away(self.queue.id, true);
             let queue = &self.queue.name;
             tracing::warn!(%queue, reason, "pushes keep failing; retrying with backoff");

@@ -68,17 +68,21 @@ impl Rotation {
 
     /// Notes the leases that a receive got.
     pub(crate) fn received(&mut self, pick: Pick, receipts: &[Receipt]) {
-        let last = receipts.iter().map(|it| it.sequence).max();
+        let last = receipts.iter().map(|receipt| receipt.sequence).max();
         self.highest = self.highest.max(last.unwrap_or(0));
         if self.is_sequential || matches!(pick, Pick::Untried(_)) {
             self.tried_to = self.tried_to.max(last.unwrap_or(0));
         }
+
         let end = match pick {
-            Pick::Untried(_) if last.is_none() => return self.owed = Duration::ZERO,
+            Pick::Untried(_) if last.is_none() => {
+                self.owed = Duration::ZERO;
+                return;
+            }
             Pick::Untried(_) => return,
             Pick::Retries(_) => self.round.map(|(_, end)| end),
             Pick::Next => {
-                let has_retry = receipts.iter().any(|it| it.receive_count > 1);
+                let has_retry = receipts.iter().any(|receipt| receipt.receive_count > 1);
                 has_retry.then_some(self.highest)
             }
         };

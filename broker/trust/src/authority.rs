@@ -56,18 +56,21 @@ impl Authority {
     /// is `key`.
     ///
     /// # Errors
-    /// What is wrong with the file, in words; also when none of its certificates has this key.
+    /// A message that describes the problem with the file; also when none of its certificates has
+    /// this key.
     pub fn load(certificates: &Path, key: &str) -> Result<Self, String> {
         let key = read_key(key)?;
-        let own = chain(certificates)?.into_iter().find(|certificate| {
-            let has_key = |it: &X509Certificate<'_>| {
-                *it.public_key().subject_public_key.data == *key.public_key_raw()
-            };
-            parse(certificate).is_some_and(|certificate| has_key(&certificate))
-        });
+        let has_key = |certificate: X509Certificate<'_>| {
+            *certificate.public_key().subject_public_key.data == *key.public_key_raw()
+        };
+        let certificate = chain(certificates)?
+            .into_iter()
+            .find(|der| parse(der).is_some_and(has_key));
+
         let file = certificates.display();
-        let own = own.ok_or_else(|| format!("{file}: the key belongs to another certificate"))?;
-        let issuer = Issuer::from_ca_cert_der(&own, key);
+        let certificate =
+            certificate.ok_or_else(|| format!("{file}: the key belongs to another certificate"))?;
+        let issuer = Issuer::from_ca_cert_der(&certificate, key);
         Ok(Self(issuer.map_err(|error| format!("{file}: {error}"))?))
     }
 
@@ -136,7 +139,7 @@ fn read_key(key: &str) -> Result<KeyPair, String> {
     KeyPair::from_pem(key).map_err(|error| format!("not a key: {error}"))
 }
 
-/// A certificate that says nothing yet.
+/// A certificate whose fields are still empty.
 fn basic(serial: [u8; SERIAL_BYTES], until: SystemTime) -> CertificateParams {
     let mut certificate = CertificateParams::default();
     certificate.distinguished_name = rcgen::DistinguishedName::new();

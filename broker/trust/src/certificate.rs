@@ -1,4 +1,4 @@
-//! Certificates and keys in files (PEM), and what certificates say.
+//! Reads certificates and keys from PEM files, and extracts the fields of a certificate.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
@@ -17,7 +17,7 @@ use x509_parser::x509::X509Version;
 
 use crate::pem;
 
-/// What a certificate says.
+/// The fields of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// The names and addresses that it is for.
@@ -46,15 +46,13 @@ impl Certificate {
     }
 }
 
-/// Reads what the certificates of a file say.
+/// Reads the fields of each certificate in a file.
 ///
 /// # Errors
-/// What is wrong with the file, in words.
+/// A message that names the file and its problem.
 pub fn certificates(file: &Path) -> Result<Vec<Certificate>, String> {
-    let wrong = || format!("{}: a certificate cannot be read", file.display());
-    let chain = chain(file)?;
-    let read = chain.iter().map(read).collect::<Option<_>>();
-    read.ok_or_else(wrong)
+    let certificates = chain(file)?.iter().map(read).collect::<Option<_>>();
+    certificates.ok_or_else(|| format!("{}: a certificate cannot be read", file.display()))
 }
 
 /// The certificates of a file: one at least.
@@ -96,9 +94,12 @@ pub(crate) fn identity(
     certificate_file: &Path,
     key_file: &Path,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
-    let (chain, key) = (chain(certificate_file)?, key(key_file)?);
-    let (name, key_name) = (certificate_file.display(), key_file.display());
-    if parse(&chain[0]).is_some_and(|it| it.version() == X509Version::V1) {
+    let chain = chain(certificate_file)?;
+    let key = key(key_file)?;
+    let name = certificate_file.display();
+    let key_name = key_file.display();
+
+    if parse(&chain[0]).is_some_and(|certificate| certificate.version() == X509Version::V1) {
         return Err(format!(
             "{name}: the certificate is X.509 version 1: reissue it with a subjectAltName \
              extension (`openssl x509 -req -extfile FILE`)"
@@ -106,6 +107,7 @@ pub(crate) fn identity(
     }
     ParsedCertificate::try_from(&chain[0])
         .map_err(|error| format!("{name}: the certificate cannot be used: {error}"))?;
+
     let provider = aws_lc_rs::default_provider();
     match CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider) {
         Ok(_) => Ok((chain, key)),
@@ -118,8 +120,11 @@ pub(crate) fn identity(
 
 /// When the first of these certificates ends, as far as they can be read.
 pub(crate) fn expires(chain: &[CertificateDer<'_>]) -> Option<u64> {
-    let ends = chain.iter().filter_map(parse).map(|it| said(&it).expires);
-    ends.min()
+    chain
+        .iter()
+        .filter_map(read)
+        .map(|certificate| certificate.expires)
+        .min()
 }
 
 /// Refuses to replace a valid certificate by one from `file` that is not valid now.
@@ -155,7 +160,7 @@ pub(crate) fn node_name(node: u64) -> String {
 
 /// The nodes that a certificate is for.
 pub(crate) fn nodes(certificate: &CertificateDer<'_>) -> Vec<u64> {
-    let names = parse(certificate).map_or_else(Vec::new, |it| said(&it).names);
+    let names = read(certificate).map_or_else(Vec::new, |certificate| certificate.names);
     names.iter().filter_map(|name| node(name)).collect()
 }
 
@@ -167,9 +172,9 @@ fn node(name: &str) -> Option<u64> {
     (node_name(node) == name).then_some(node)
 }
 
-/// What a certificate says, if it can be read.
+/// The fields of a certificate, if it can be parsed.
 pub(crate) fn read(der: &CertificateDer<'_>) -> Option<Certificate> {
-    Some(said(&parse(der)?))
+    Some(fields(&parse(der)?))
 }
 
 pub(crate) fn parse<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
@@ -182,18 +187,20 @@ pub(crate) fn id(issuer: &str, serial: &str) -> String {
     format!("{issuer} {serial}")
 }
 
-fn said(certificate: &X509Certificate<'_>) -> Certificate {
+fn fields(certificate: &X509Certificate<'_>) -> Certificate {
     let names = certificate.subject_alternative_name().ok().flatten();
     let names = names.map_or(&[][..], |names| &names.value.general_names);
     let uris = names.iter().filter_map(|name| match name {
         GeneralName::URI(uri) => Some((*uri).to_owned()),
         _ => None,
     });
+
     let mut common_names = certificate.subject().iter_common_name();
     let common_name = match (common_names.next(), common_names.next()) {
         (Some(name), None) => name.as_str().ok().map(str::to_owned),
         _ => None,
     };
+
     let validity = certificate.validity();
     let issuer = certificate.issuer().to_string();
     let seconds = |time: i64| u64::try_from(time).unwrap_or(0);
@@ -209,17 +216,21 @@ fn said(certificate: &X509Certificate<'_>) -> Certificate {
     }
 }
 
+/// A DNS name or an IP address as text; `None` for any other kind of name.
 fn name(name: &GeneralName<'_>) -> Option<String> {
-    let address = |bytes: &[u8]| -> Option<IpAddr> {
-        let v4 = <[u8; 4]>::try_from(bytes).map(|it| Ipv4Addr::from(it).into());
-        v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(|it| Ipv6Addr::from(it).into()))
-            .ok()
-    };
     match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
-        GeneralName::IPAddress(bytes) => address(bytes).map(|it| it.to_string()),
+        GeneralName::IPAddress(bytes) => ip_address(bytes).map(|address| address.to_string()),
         _ => None,
     }
+}
+
+fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
+    if let Ok(octets) = <[u8; 4]>::try_from(bytes) {
+        return Some(Ipv4Addr::from(octets).into());
+    }
+    let octets = <[u8; 16]>::try_from(bytes).ok()?;
+    Some(Ipv6Addr::from(octets).into())
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ impl ClientTls {
     /// Trusts the certificates of a PEM file; without one, those that the system trusts.
     ///
     /// # Errors
-    /// What is wrong with the file, in words.
+    /// A message that describes the problem with the file.
     pub fn new(authority: Option<&Path>) -> Result<Self, String> {
         Ok(Self(Arc::new(config_of(authority)?)))
     }
@@ -68,7 +68,7 @@ impl ClientTls {
     /// has its key as well.
     ///
     /// # Errors
-    /// What is wrong with the file, in words.
+    /// A message that describes the problem with the file.
     pub fn with_certificate(self, file: &Path) -> Result<Self, String> {
         let (chain, key) = certificate::identity(file, file)?;
         let own = CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider());

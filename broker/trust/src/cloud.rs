@@ -64,20 +64,25 @@ impl Signer<'_> {
                 ("x-tc-version", "2020-02-17"),
             ],
         };
+
         let scheme = url.scheme_str().unwrap_or_default();
-        let host = url.authority().map_or("", |it| it.as_str());
+        let host = url.authority().map_or("", |authority| authority.as_str());
         let headers = [&[("host", host)], headers].concat();
         let signed = self.sign(path, &headers, body);
         let signed = signed.iter().map(|(name, value)| (*name, value.as_str()));
+
         let request = http::Request::post(format!("{scheme}://{host}{path}"));
         let headers = headers.into_iter().chain(signed);
-        headers.fold(request, |it, (name, value)| it.header(name, value))
+        headers.fold(request, |request, (name, value)| {
+            request.header(name, value)
+        })
     }
 
     /// Returns the headers that authenticate a `POST` now. `headers` must include `host`.
     #[must_use]
     pub fn sign(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Vec<Header> {
-        let (now, service) = (Timestamp::now(), self.service.name());
+        let now = Timestamp::now();
+        let service = self.service.name();
         let is_tencent = self.service == Service::Tdmq;
         let (time, token_header) = if is_tencent {
             let seconds = now.as_second().to_string();
@@ -87,10 +92,15 @@ impl Signer<'_> {
             (("x-amz-date", date), "x-amz-security-token")
         };
         let mut added = vec![time];
-        added.extend(self.session_token.map(|it| (token_header, it.to_owned())));
+        added.extend(
+            self.session_token
+                .map(|token| (token_header, token.to_owned())),
+        );
+
         let Some((key_id, secret)) = self.key_id.zip(self.secret) else {
             return added;
         };
+
         let mut headers = headers.to_vec();
         headers.extend(added.iter().map(|(name, value)| (*name, value.as_str())));
         let request = sigv4::Request {

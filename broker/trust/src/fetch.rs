@@ -18,22 +18,23 @@ const MEDIA_TYPES: &str = "application/jwk-set+json, application/json";
 /// How long a document may take to arrive.
 const FETCH_MAX: Duration = Duration::from_secs(10);
 
-/// Fetches the JSON document of at most `most` bytes at an https URL. Redirects are not followed.
+/// Fetches the JSON document of at most `bytes_max` at an https URL. Redirects are not followed.
 /// The server is trusted by the authorities of a PEM file, or else by those of the system.
 /// It gets `token` as a bearer token.
 ///
 /// # Errors
-/// Why there is no document, in words.
+/// A message that says why there is no document.
 pub async fn fetch(
     url: &Uri,
     route: &Route,
     authority: Option<&Path>,
     token: Option<&str>,
-    most: usize,
+    bytes_max: usize,
 ) -> Result<Bytes, String> {
     if url.scheme_str() != Some("https") {
         return Err("only https:// URLs are supported".to_owned());
     }
+
     let client = HttpClient::https_only(route, &ClientTls::new(authority)?);
     let mut request = Request::get(url).header(ACCEPT, MEDIA_TYPES);
     if let Some(token) = token {
@@ -45,19 +46,23 @@ pub async fn fetch(
     let request = request
         .body(Full::default())
         .map_err(|error| error.to_string())?;
-    let answer = async {
-        let answer = client
+
+    let response = async {
+        let response = client
             .request(request)
             .await
             .map_err(|error| cause(&error))?;
-        if answer.status() != StatusCode::OK {
-            return Err(format!("the server returned {}", answer.status()));
+        if response.status() != StatusCode::OK {
+            return Err(format!("the server returned {}", response.status()));
         }
-        let body = Limited::new(answer.into_body(), most).collect().await;
+        let body = Limited::new(response.into_body(), bytes_max)
+            .collect()
+            .await;
         Ok(body.map_err(|error| cause(&*error))?.to_bytes())
     };
+
     let late = |_| format!("no response within {} s", FETCH_MAX.as_secs());
-    tokio::time::timeout(FETCH_MAX, answer)
+    tokio::time::timeout(FETCH_MAX, response)
         .await
         .map_err(late)?
 }

@@ -121,12 +121,16 @@ impl Guard {
     /// The proxy may find other addresses, and decides about names that only it can resolve.
     pub(crate) async fn check_for_proxy(&self, url: &Uri) -> Result<(), String> {
         let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        if ALL.iter().all(|it| self.allowed.contains(it)) {
+        if ALL.iter().all(|network| self.allowed.contains(network)) {
             return Ok(());
         }
-        let found = tokio::time::timeout(LOOKUP_MAX, tokio::net::lookup_host((host, 0))).await;
-        let found = found.ok().and_then(Result::ok).into_iter().flatten();
-        let addresses: Vec<IpAddr> = found.map(|address| address.ip()).collect();
+
+        // A lookup that fails or times out gives no addresses.
+        let lookup = tokio::time::timeout(LOOKUP_MAX, tokio::net::lookup_host((host, 0))).await;
+        let addresses: Vec<IpAddr> = match lookup {
+            Ok(Ok(resolved)) => resolved.map(|address| address.ip()).collect(),
+            Ok(Err(_)) | Err(_) => Vec::new(),
+        };
         self.check_name(host, &addresses)
     }
 
@@ -137,13 +141,18 @@ impl Guard {
                 "{host} is not a public name, and the broker cannot resolve it to check its address"
             ));
         }
-        let checked = addresses.iter().try_for_each(|it| self.check_address(*it));
+        let checked = addresses
+            .iter()
+            .try_for_each(|address| self.check_address(*address));
         checked.map_err(|closed| closed.to_string())
     }
 
     fn check_address(&self, address: IpAddr) -> Result<(), Closed> {
         let address = address.to_canonical();
-        let is_allowed = self.allowed.iter().any(|it| it.contains(&address));
+        let is_allowed = self
+            .allowed
+            .iter()
+            .any(|network| network.contains(&address));
         if is_allowed || is_public(address) {
             Ok(())
         } else {
@@ -160,15 +169,15 @@ fn may_be_public(host: &str) -> bool {
     let Some((_, top_level)) = host.rsplit_once('.') else {
         return false;
     };
-    top_level.starts_with(|it: char| it.is_ascii_alphabetic())
-        && !PRIVATE_DOMAINS.iter().any(|it| host.ends_with(it))
+    top_level.starts_with(|first: char| first.is_ascii_alphabetic())
+        && !PRIVATE_DOMAINS.iter().any(|domain| host.ends_with(domain))
 }
 
 fn is_public(address: IpAddr) -> bool {
     match address {
-        IpAddr::V4(address) => !CLOSED_4.iter().any(|it| it.contains(&address)),
+        IpAddr::V4(address) => !CLOSED_4.iter().any(|network| network.contains(&address)),
         IpAddr::V6(address) => {
-            OPEN_6.contains(&address) && !CLOSED_6.iter().any(|it| it.contains(&address))
+            OPEN_6.contains(&address) && !CLOSED_6.iter().any(|network| network.contains(&address))
         }
     }
 }
@@ -185,20 +194,24 @@ impl Service<Name> for Guard {
     fn call(&mut self, host: Name) -> Self::Future {
         let guard = self.clone();
         Box::pin(async move {
-            let (mut open, mut closed) = (Vec::new(), None);
+            let mut allowed = Vec::new();
+            let mut last_refusal = None;
             for address in tokio::net::lookup_host((host.as_str(), 0)).await? {
                 match guard.check_address(address.ip()) {
-                    Ok(()) => open.push(address),
-                    Err(refused) => closed = Some(refused),
+                    Ok(()) => allowed.push(address),
+                    Err(refusal) => last_refusal = Some(refusal),
                 }
             }
-            match closed.filter(|_| open.is_empty()) {
-                Some(closed) => Err(io::Error::new(
+
+            if allowed.is_empty()
+                && let Some(refusal) = last_refusal
+            {
+                return Err(io::Error::new(
                     ErrorKind::PermissionDenied,
-                    closed.to_string(),
-                )),
-                None => Ok(open.into_iter()),
+                    refusal.to_string(),
+                ));
             }
+            Ok(allowed.into_iter())
         })
     }
 }

@@ -48,14 +48,14 @@ struct JwtKey {
     key: DecodingKey,
 }
 
-/// What a good token says.
+/// The claims of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims {
     /// The `sub` claim: the provider's name for the caller.
     pub subject: String,
     /// When the token ends, in seconds since 1970, with the time that clocks may differ by.
     pub expires: u64,
-    /// Everything that it says.
+    /// All its claims.
     pub all: Map<String, Value>,
 }
 
@@ -64,7 +64,7 @@ pub struct Claims {
 pub enum BadToken {
     /// The provider has no such key, as far as is known.
     UnknownKey,
-    /// It is wrong, in words that say what a provider or a client has to change.
+    /// It is invalid. The message says what a provider or a client has to change.
     Wrong(String),
 }
 
@@ -80,7 +80,9 @@ impl JwtKeys {
         }
         let set: Set = serde_json::from_slice(document)
             .map_err(|error| format!("not a JSON Web Key Set: {error}"))?;
-        let (mut keys, mut ignored) = (Vec::new(), Vec::new());
+
+        let mut keys = Vec::new();
+        let mut ignored = Vec::new();
         // Keys for encryption are no concern of the broker.
         for key in set.keys.into_iter().filter(|key| key["use"] != "enc") {
             let description = describe(&key);
@@ -90,6 +92,7 @@ impl JwtKeys {
                 _ => {}
             }
         }
+
         if keys.is_empty() {
             return Err("the key set has no RSA, ECDSA or EdDSA signing key".into());
         }
@@ -159,7 +162,7 @@ impl JwtKey {
         let purpose = &key.common.public_key_use;
         if purpose
             .as_ref()
-            .is_some_and(|it| *it != PublicKeyUse::Signature)
+            .is_some_and(|purpose| *purpose != PublicKeyUse::Signature)
         {
             return None;
         }
@@ -174,9 +177,9 @@ impl JwtKey {
 /// The algorithm that a key names, or else all of its type. None for shared secrets: whoever checks
 /// such a signature could make one.
 fn algorithms(key: &Jwk) -> Option<Vec<Algorithm>> {
-    let own = match &key.algorithm {
+    let possible = match &key.algorithm {
         AlgorithmParameters::RSA(_) => RSA.as_slice(),
-        AlgorithmParameters::EllipticCurve(it) => match it.curve {
+        AlgorithmParameters::EllipticCurve(parameters) => match parameters.curve {
             EllipticCurve::P256 => &[Algorithm::ES256],
             EllipticCurve::P384 => &[Algorithm::ES384],
             _ => return None,
@@ -184,8 +187,9 @@ fn algorithms(key: &Jwk) -> Option<Vec<Algorithm>> {
         AlgorithmParameters::OctetKeyPair(_) => &[Algorithm::EdDSA],
         _ => return None,
     };
+
     let Some(named) = key.common.key_algorithm else {
-        return Some(own.to_vec());
+        return Some(possible.to_vec());
     };
     let named = match named {
         KeyAlgorithm::RS256 => Algorithm::RS256,
@@ -199,7 +203,7 @@ fn algorithms(key: &Jwk) -> Option<Vec<Algorithm>> {
         KeyAlgorithm::EdDSA => Algorithm::EdDSA,
         _ => return None,
     };
-    own.contains(&named).then(|| vec![named])
+    possible.contains(&named).then(|| vec![named])
 }
 
 /// Whether a token may have a member named `$serde_json::private::RawValue`. `serde_json` reads the
@@ -233,7 +237,8 @@ impl Claims {
         if text("iss") != Some(issuer) {
             return Err("its `iss` is not a string");
         }
-        let subject = text("sub").filter(|it| (1..=SUBJECT_BYTES_MAX).contains(&it.len()));
+        let subject =
+            text("sub").filter(|subject| (1..=SUBJECT_BYTES_MAX).contains(&subject.len()));
         let subject = subject.ok_or("its `sub` is not a string of 1 to 255 bytes")?;
         // Some providers write a fraction.
         let expires = all.get("exp").and_then(Value::as_f64);

@@ -1,6 +1,6 @@
 //! TLS, signatures of requests, and the reader of users' text files, as plain functions.
 //!
-//! rustls and the cryptography under it are named in this room alone. Nothing here knows queues,
+//! rustls and the cryptography under it are used only in this crate. Nothing here knows queues,
 //! users or the configuration of the broker.
 
 mod authority;

@@ -21,16 +21,18 @@ pub(crate) struct Named {
 impl ServerCertVerifier for Named {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if !self.certificates.iter().any(|it| it == own) {
-            return self.others.verify_server_cert(own, chain, name, ocsp, now);
+        if !self.certificates.iter().any(|trusted| trusted == presented) {
+            return self
+                .others
+                .verify_server_cert(presented, chain, name, ocsp, now);
         }
-        verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        verify_server_name(&ParsedCertificate::try_from(presented)?, name)?;
         Ok(ServerCertVerified::assertion())
     }
 

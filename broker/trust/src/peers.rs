@@ -65,7 +65,8 @@ impl PeerTls {
     /// Reads the files of node `node`.
     ///
     /// # Errors
-    /// What is wrong with them, in words; also when the certificate is for another node.
+    /// A message that describes the problem with the files; also when the certificate is for
+    /// another node.
     pub fn load(node: u64, files: PeerFiles) -> Result<Self, String> {
         let used = Mutex::new(Arc::new(read(node, &files)?));
         Ok(Self { node, files, used })
@@ -135,7 +136,7 @@ impl PeerTls {
         })
     }
 
-    /// When the certificate ends, in seconds since 1970, if it says so.
+    /// When the certificate expires, in seconds since 1970, if that can be read.
     #[must_use]
     pub fn expires(&self) -> Option<u64> {
         self.used().expires
@@ -202,30 +203,36 @@ fn describe(wrong: &CertificateError) -> String {
 fn read(node: u64, files: &PeerFiles) -> Result<Used, String> {
     let (chain, key) = certificate::identity(&files.certificate, &files.key)?;
     if !certificate::nodes(&chain[0]).contains(&node) {
-        let (file, name) = (files.certificate.display(), certificate::node_name(node));
+        let file = files.certificate.display();
+        let name = certificate::node_name(node);
         return Err(format!("{file}: the certificate is not for {name}"));
     }
+
     let roots = certificate::roots(&files.authority)?;
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let wrong = |error: Error| format!("{}: {error}", files.key.display());
+    let key_error = |error: Error| format!("{}: {error}", files.key.display());
+
     let nodes = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider.clone());
     let nodes = nodes.build().map_err(|error| error.to_string())?;
     let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&[&TLS13])
-        .map_err(wrong)?
+        .map_err(key_error)?
         .with_client_cert_verifier(nodes)
         .with_single_cert(chain.clone(), key.clone_key())
-        .map_err(wrong)?;
+        .map_err(key_error)?;
+
     let verifier = any_node::verifier(Arc::clone(&roots), Arc::clone(&provider))?;
     let mut client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
-        .map_err(wrong)?
+        .map_err(key_error)?
         .with_root_certificates(roots)
         .with_client_auth_cert(chain.clone(), key)
-        .map_err(wrong)?;
+        .map_err(key_error)?;
+
     // Each connection shows certificates anew, so that those that were replaced count no longer.
     server.send_tls13_tickets = 0;
     client.resumption = Resumption::disabled();
+
     let mut any_node = client.clone();
     any_node.dangerous().set_certificate_verifier(verifier);
     Ok(Used {

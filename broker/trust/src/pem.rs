@@ -14,7 +14,8 @@ const DER_SEQUENCE: u8 = 0x30;
 /// # Errors
 /// The file cannot be read, or is binary.
 pub fn read(file: &Path) -> Result<String, String> {
-    let (name, bytes) = (file.display(), text::read_bytes(file)?);
+    let name = file.display();
+    let bytes = text::read_bytes(file)?;
     let pem = text::decode_lossy(&name, &bytes)?;
     let is_binary = matches!(bytes[..], [DER_SEQUENCE, ..]) && !pem.contains("-----BEGIN ");
     if is_binary {
@@ -33,7 +34,8 @@ pub fn read(file: &Path) -> Result<String, String> {
 pub fn read_key(file: &Path) -> Result<String, String> {
     let pem = read(file)?;
     let mut labels = pem.lines().filter(|line| line.starts_with("-----BEGIN "));
-    let has_plain_key = labels.any(|it| it.contains("PRIVATE KEY") && !it.contains("ENCRYPTED"));
+    let has_plain_key =
+        labels.any(|label| label.contains("PRIVATE KEY") && !label.contains("ENCRYPTED"));
     let is_encrypted = pem.contains("Proc-Type: 4,ENCRYPTED")
         || (!has_plain_key && pem.contains("-----BEGIN ENCRYPTED PRIVATE KEY"));
     if is_encrypted {

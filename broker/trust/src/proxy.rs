@@ -40,13 +40,17 @@ impl Proxy {
         let variable = |name: &str| {
             let values = [variable(name), variable(&name.to_lowercase())];
             let mut values = values.into_iter().flatten();
-            values.find(|it| !it.trim().is_empty()).unwrap_or_default()
+            values
+                .find(|value| !value.trim().is_empty())
+                .unwrap_or_default()
         };
         let url_in = |name: &str| checked(&variable(name)).map_err(|why| format!("{name} {why}"));
+
         let (matcher, except) = match setting.trim() {
             "" => return Ok(Self(None)),
             FROM_ENVIRONMENT => {
-                let (http, https) = (url_in("HTTP_PROXY")?, url_in("HTTPS_PROXY")?);
+                let http = url_in("HTTP_PROXY")?;
+                let https = url_in("HTTPS_PROXY")?;
                 let mut matcher = Matcher::builder();
                 if http.is_empty() || https.is_empty() {
                     matcher = matcher.all(url_in("ALL_PROXY")?);
@@ -132,9 +136,10 @@ fn checked(url: &str) -> Result<String, String> {
     if url.is_empty() {
         return Ok(String::new());
     }
-    let is_right = |url: Uri| {
-        let (host, authority) = (url.host().unwrap_or_default(), url.authority());
-        let address = authority.map_or("", |it| it.as_str());
+
+    let is_valid = |url: Uri| {
+        let host = url.host().unwrap_or_default();
+        let address = url.authority().map_or("", |authority| authority.as_str());
         let has_port = !address.ends_with(host);
         url.scheme().is_none_or(|scheme| *scheme == Scheme::HTTP)
             && !host.is_empty()
@@ -143,7 +148,7 @@ fn checked(url: &str) -> Result<String, String> {
             && matches!(url.path(), "" | "/")
             && url.query().is_none()
     };
-    if url.contains('#') || !url.parse().is_ok_and(is_right) {
+    if url.contains('#') || !url.parse().is_ok_and(is_valid) {
         return Err(
             "must be a URL such as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with \
                     special characters percent-encoded; https:// and SOCKS proxies are not \

@@ -29,7 +29,7 @@ pub struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// Checks that `secret` signed the request. How long that takes tells nothing about the secret.
+    /// Checks that `secret` signed the request. Its timing does not leak the secret.
     ///
     /// # Errors
     /// [`Wrong`].

@@ -33,9 +33,10 @@ impl Revocations {
             let list = parsed(list)
                 .ok_or_else(|| format!("{}: a revocation list is damaged", file.display()))?;
             let issuer = list.issuer().to_string();
-            let all = list.iter_revoked_certificates();
-            revoked.extend(all.map(|it| id(&issuer, &it.raw_serial_as_string())));
+            let entries = list.iter_revoked_certificates();
+            revoked.extend(entries.map(|entry| id(&issuer, &entry.raw_serial_as_string())));
         }
+
         if lists.is_empty() {
             let file = file.display();
             return Err(format!("{file}: there is no revocation list in this file"));
@@ -54,19 +55,21 @@ impl Authority {
     /// there is such a file, and the first one of each of `files`.
     ///
     /// # Errors
-    /// What is wrong with a file, in words.
+    /// A message that describes the problem with a file.
     pub fn revoke(&self, before: &Path, files: &[&Path]) -> Result<String, String> {
         let now = SystemTime::now();
-        let mut revoked = match before.exists() {
-            true => named(before)?,
-            false => Vec::new(),
+        let mut revoked = if before.exists() {
+            named(before)?
+        } else {
+            Vec::new()
         };
         for file in files {
-            let own = chain(file)?;
-            let own = own.first().and_then(parse);
-            let own = own.ok_or_else(|| format!("{}: not a certificate", file.display()))?;
-            revoked.push((own.raw_serial().to_vec(), now));
+            let certificates = chain(file)?;
+            let first = certificates.first().and_then(parse);
+            let first = first.ok_or_else(|| format!("{}: not a certificate", file.display()))?;
+            revoked.push((first.raw_serial().to_vec(), now));
         }
+
         let number = now.duration_since(SystemTime::UNIX_EPOCH);
         let list = CertificateRevocationListParams {
             this_update: now.into(),
@@ -81,19 +84,19 @@ impl Authority {
     }
 }
 
-/// The numbers that the lists of a file name, and since when.
+/// The serial numbers that the lists of a file revoke, each with the time of its revocation.
 fn named(file: &Path) -> Result<Vec<(Vec<u8>, SystemTime)>, String> {
     let lists = Revocations::read(file)?.lists;
     let lists = lists.iter().filter_map(parsed);
-    let mut all = Vec::new();
+    let mut revoked = Vec::new();
     for list in lists {
-        all.extend(list.iter_revoked_certificates().map(|it| {
-            let at = u64::try_from(it.revocation_date.timestamp()).unwrap_or(0);
+        revoked.extend(list.iter_revoked_certificates().map(|entry| {
+            let at = u64::try_from(entry.revocation_date.timestamp()).unwrap_or(0);
             let at = SystemTime::UNIX_EPOCH + Duration::from_secs(at);
-            (it.raw_serial().to_vec(), at)
+            (entry.raw_serial().to_vec(), at)
         }));
     }
-    Ok(all)
+    Ok(revoked)
 }
 
 fn entry((serial, at): (Vec<u8>, SystemTime)) -> RevokedCertParams {

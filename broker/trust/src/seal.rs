@@ -1,4 +1,4 @@
-//! Secrets that are stored: encrypted, so that the disk of a node does not tell them.
+//! Secrets that are stored: encrypted, so that the disk of a node does not reveal them.
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 

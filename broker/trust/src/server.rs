@@ -56,7 +56,7 @@ impl ServerTls {
     /// Reads the files.
     ///
     /// # Errors
-    /// What is wrong with them, in words.
+    /// A message that describes the problem with the files.
     pub fn load(files: ServerFiles) -> Result<Self, String> {
         let used = Mutex::new(read(&files)?);
         Ok(Self { files, used })
@@ -81,7 +81,7 @@ impl ServerTls {
         self.lock().revoked.contains(certificate)
     }
 
-    /// When the certificate ends, in seconds since 1970, if it says so.
+    /// When the certificate expires, in seconds since 1970, if that can be read.
     #[must_use]
     pub fn expires(&self) -> Option<u64> {
         self.lock().expires
@@ -131,6 +131,7 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
     let expires = certificate::expires(&chain);
     let leaf = certificate::read(&chain[0]);
     let provider = Arc::new(aws_lc_rs::default_provider());
+
     let Revocations { lists, revoked } = match &files.client_revocations {
         Some(file) => Revocations::read(file)?,
         None => Revocations::default(),
@@ -156,6 +157,7 @@ fn read(files: &ServerFiles) -> Result<Used, String> {
         }
         None => WebPkiClientVerifier::no_client_auth(),
     };
+
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

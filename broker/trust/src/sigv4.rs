@@ -44,7 +44,7 @@ pub struct Request<'a> {
     pub body: &'a [u8],
 }
 
-/// What the `Authorization` header of a request says.
+/// The parts of the `Authorization` header of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Authorization<'a> {
     /// The id of the access key.
@@ -78,7 +78,10 @@ impl<'a> Authorization<'a> {
     pub fn read(header: &'a str) -> Option<Result<Self, Wrong>> {
         let rest = header.strip_prefix(SCHEME)?;
         let parts = rest.split(',').map(str::trim);
-        let (mut credential, mut signed, mut signature) = (None, None, None);
+
+        let mut credential = None;
+        let mut signed = None;
+        let mut signature = None;
         for part in parts {
             match part.split_once('=') {
                 Some(("Credential", value)) => credential = Some(value),
@@ -92,6 +95,7 @@ impl<'a> Authorization<'a> {
             let why = "Authorization needs Credential, SignedHeaders and Signature";
             return Some(Err(Wrong::Incomplete(why)));
         };
+
         let scope: Vec<_> = credential.split('/').collect();
         let [key, day, region, service, END] = scope[..] else {
             let why = "Credential must be KEY/DATE/REGION/SERVICE/aws4_request";
@@ -121,13 +125,14 @@ impl<'a> Authorization<'a> {
                 "X-Amz-Date must be a time such as 20300131T080000Z, on the date in Credential";
             return Err(Wrong::Incomplete(why));
         }
+
         let part = |from: usize| &date[from..from + 2];
-        let (year, month, day) = (&date[..4], part(4), part(6));
-        let (hour, minute, second) = (part(9), part(11), part(13));
+        let year = &date[..4];
+        let [month, day, hour, minute, second] = [4, 6, 9, 11, 13].map(part);
         Ok(format!("{year}-{month}-{day}T{hour}:{minute}:{second}Z"))
     }
 
-    /// Checks that `secret` signed the request. How long that takes tells nothing about the secret.
+    /// Checks that `secret` signed the request. Its timing does not leak the secret.
     /// The key that is made of the secret is found among those `known`, or remembered there.
     ///
     /// # Errors
@@ -222,8 +227,10 @@ pub fn authorization(
     let date = request.header("x-amz-date").unwrap_or_default();
     let mut names: Vec<_> = request.headers.iter().map(|(name, _)| *name).collect();
     names.sort_unstable();
+
     let day = date.get(..8).unwrap_or_default();
-    let (credential, signed) = ([key, day, region, service, END].join("/"), names.join(";"));
+    let credential = [key, day, region, service, END].join("/");
+    let signed = names.join(";");
     let unsigned = Authorization {
         key,
         region,
@@ -233,6 +240,7 @@ pub fn authorization(
         signed: &signed,
         signature: "",
     };
+
     let body = hex(digest(&SHA256, request.body).as_ref());
     let day_key = unsigned.key_of_the_day(secret);
     let signature = unsigned.sign(&day_key, request.path, request, &body);
@@ -287,16 +295,20 @@ fn encode(bytes: &[u8], kept: &[u8]) -> String {
 /// Inverse of [`encode`]; a `%` without two hex digits stands for itself.
 fn decode(text: &str) -> Vec<u8> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
-    let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
     while let [first, tail @ ..] = rest {
         let encoded = match (first, tail) {
             (b'%', [high, low, ..]) => digit(*high).zip(digit(*low)),
             _ => None,
         };
-        match encoded.and_then(|(high, low)| u8::try_from(high * 16 + low).ok()) {
-            Some(byte) => (bytes.push(byte), rest = &tail[2..]),
-            None => (bytes.push(*first), rest = tail),
-        };
+        if let Some(byte) = encoded.and_then(|(high, low)| u8::try_from(high * 16 + low).ok()) {
+            bytes.push(byte);
+            rest = &tail[2..];
+        } else {
+            bytes.push(*first);
+            rest = tail;
+        }
     }
     bytes
 }

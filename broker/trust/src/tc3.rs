@@ -16,7 +16,7 @@ const SCHEME: &str = "TC3-HMAC-SHA256";
 /// What the key for one day and service ends with.
 const END: &str = "tc3_request";
 
-/// What the `Authorization` header of a request says.
+/// The parts of the `Authorization` header of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Authorization<'a> {
     /// The id of the access key.
@@ -110,7 +110,8 @@ impl<'a> Authorization<'a> {
             format!("{name}:{}\n", write(&value))
         });
         let headers = headers.collect::<String>();
-        let (method, path, signed) = (request.method, request.path, self.signed);
+        let Request { method, path, .. } = request;
+        let signed = self.signed;
         format!("{method}\n{path}\n{query}\n{headers}\n{signed}\n{body}")
     }
 }

@@ -1,4 +1,4 @@
-//! Tokens: whoever sends one of them may use the broker.
+//! Bearer tokens, each of which grants access to the broker.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -29,11 +29,12 @@ struct Numbered {
 }
 
 impl Numbered {
-    fn find(&self, own: &Digest) -> Option<u64> {
-        let equal = |it: &Digest| verify_slices_are_equal(it.as_ref(), own.as_ref()).is_ok();
+    fn find(&self, presented: &Digest) -> Option<u64> {
+        let equal =
+            |digest: &Digest| verify_slices_are_equal(digest.as_ref(), presented.as_ref()).is_ok();
         // Compares all digests, also after a match.
-        let found = self.digests.iter().filter(|(_, it)| equal(it));
-        found.map(|(number, _)| *number).min()
+        let matching = self.digests.iter().filter(|(_, digest)| equal(digest));
+        matching.map(|(number, _)| *number).min()
     }
 
     /// Replaces the tokens, and returns the numbers of those that were removed.
@@ -44,7 +45,9 @@ impl Numbered {
             numbered.push((self.find(&digest).unwrap_or(self.last), digest));
         }
         let before = std::mem::replace(&mut self.digests, numbered);
-        let removed = before.iter().filter(|(_, it)| self.find(it).is_none());
+        let removed = before
+            .iter()
+            .filter(|(_, digest)| self.find(digest).is_none());
         removed.map(|(number, _)| *number).collect()
     }
 }
@@ -53,7 +56,7 @@ impl Tokens {
     /// Reads the tokens of a file.
     ///
     /// # Errors
-    /// What is wrong with the file, in words.
+    /// A message that describes the problem with the file.
     pub fn load(file: &Path) -> Result<Self, String> {
         let mut current = Numbered::default();
         current.replace(read(file)?);

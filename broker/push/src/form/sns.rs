@@ -51,7 +51,9 @@ impl Notification {
     /// the tokens of a subscription are known only to its consumers.
     fn is_genuine(&self, push: &Push, is_stamped: IsStamped<'_>) -> bool {
         let mut arn = push.subscription_arn.as_deref().unwrap_or("").rsplit(':');
-        let (name, topic) = (arn.next().unwrap_or(""), arn.next().unwrap_or(""));
+        let name = arn.next().unwrap_or("");
+        let topic = arn.next().unwrap_or("");
+
         match self.r#type.as_str() {
             // Nothing is signed here, and a subscription of the native API has no token.
             PLAIN if push.signing_key.is_none() => true,
@@ -62,8 +64,8 @@ impl Notification {
             }
             CONFIRMATION | UNSUBSCRIBED => {
                 let token = self.token.as_deref().and_then(ConfirmToken::parse);
-                token.is_some_and(|it| {
-                    is_stamped(&ConfirmToken::text(topic, name, it.until), it.stamp)
+                token.is_some_and(|token| {
+                    is_stamped(&ConfirmToken::text(topic, name, token.until), token.stamp)
                 })
             }
             _ => false,
@@ -75,13 +77,17 @@ impl Notification {
 pub(super) fn parcel(message: Message, push: &Push, is_stamped: IsStamped<'_>) -> Parcel {
     let event = Event::from_json(message.event.clone()).unwrap_or_default();
     let body = event.data.bytes();
-    let wrapped = (event.kind == NOTIFICATION).then(|| serde_json::from_slice(&body).ok());
-    let wrapped = wrapped
-        .flatten()
-        .filter(|it: &Notification| it.is_genuine(push, is_stamped));
-    let wrapped = wrapped.map(|it| it.r#type);
+    let notification_type = if event.kind == NOTIFICATION
+        && let Ok(notification) = serde_json::from_slice::<Notification>(&body)
+        && notification.is_genuine(push, is_stamped)
+    {
+        Some(notification.r#type)
+    } else {
+        None
+    };
+
     Parcel {
-        headers: headers(&event.id, wrapped.as_deref(), push),
+        headers: headers(&event.id, notification_type.as_deref(), push),
         messages: vec![message],
         body,
     }
@@ -92,21 +98,27 @@ fn headers(id: &str, wrapped: Option<&str>, push: &Push) -> HeaderMap {
     let subscription = push.subscription_arn.as_deref();
     let topic = subscription.and_then(|arn| Some(arn.rsplit_once(':')?.0));
     let kind = wrapped.unwrap_or(PLAIN);
-    let own_type = push.content_type.as_deref().filter(|_| kind == PLAIN);
-    let all = [
+    let content_type = match &push.content_type {
+        Some(content_type) if kind == PLAIN => content_type,
+        _ => TEXT,
+    };
+    let subscription_header = if kind == CONFIRMATION {
+        None
+    } else {
+        subscription
+    };
+
+    let values = [
         (USER_AGENT.as_str(), Some(AGENT)),
-        (CONTENT_TYPE.as_str(), own_type.or(Some(TEXT))),
+        (CONTENT_TYPE.as_str(), Some(content_type)),
         ("x-amz-sns-message-type", Some(kind)),
         ("x-amz-sns-message-id", Some(id)),
         ("x-amz-sns-topic-arn", topic),
-        (
-            "x-amz-sns-subscription-arn",
-            subscription.filter(|_| kind != CONFIRMATION),
-        ),
+        ("x-amz-sns-subscription-arn", subscription_header),
         (RAW, wrapped.is_none().then_some("true")),
     ];
     let mut headers = HeaderMap::new();
-    for (name, value) in all {
+    for (name, value) in values {
         // An id that a producer chose may not be a valid header value.
         if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
             headers.insert(name, value);
@@ -158,18 +170,18 @@ pub(crate) async fn signed(
 }
 
 fn sign(body: &Bytes, notary: &Notary, version: SignatureVersion) -> Option<Bytes> {
-    let mut told = document::object(body)?;
-    let signature = notary.signature(&covered(&told), version)?;
-    told.insert("SignatureVersion".to_owned(), version.as_str().into());
-    told.insert("Signature".to_owned(), signature.into());
-    Some(Value::Object(told).to_string().into())
+    let mut notification = document::object(body)?;
+    let signature = notary.signature(&covered(&notification), version)?;
+    notification.insert("SignatureVersion".to_owned(), version.as_str().into());
+    notification.insert("Signature".to_owned(), signature.into());
+    Some(Value::Object(notification).to_string().into())
 }
 
 /// The text to sign: for each member a line with its name, and a line with its value.
-fn covered(told: &Map<String, Value>) -> String {
+fn covered(notification: &Map<String, Value>) -> String {
     let mut text = String::new();
     for name in SIGNED {
-        if let Some(value) = told.get(name).and_then(Value::as_str) {
+        if let Some(value) = notification.get(name).and_then(Value::as_str) {
             text.extend([name, "\n", value, "\n"]);
         }
     }

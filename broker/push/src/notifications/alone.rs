@@ -9,7 +9,7 @@ use millrace_model::{Name, Timestamp};
 use millrace_service::Service;
 use tokio::time::Instant;
 
-/// Notifiers are told when there has been no majority for so long.
+/// Notifiers are alerted when there has been no majority for so long.
 const LOST_MAX: Duration = Duration::from_secs(30);
 
 /// A notification, and the notifier that gets it.
@@ -48,12 +48,14 @@ impl Alone {
     /// The end of an emergency goes only to the notifiers that were sent its beginning.
     fn address(&mut self, record: Record, mut notifiers: Vec<Name>) -> Vec<Alert> {
         match record.news.kind {
-            NewsKind::Cleared => notifiers.retain(|it| self.notified.contains(it)),
+            NewsKind::Cleared => notifiers.retain(|notifier| self.notified.contains(notifier)),
             _ => self.notified.clone_from(&notifiers),
         }
         let record = Arc::new(record);
         let notifiers = notifiers.into_iter();
-        notifiers.map(|it| (it, Arc::clone(&record))).collect()
+        notifiers
+            .map(|notifier| (notifier, Arc::clone(&record)))
+            .collect()
     }
 
     /// The notification that the majority is lost or back, if one is due. `lost` is the last entry
@@ -61,18 +63,20 @@ impl Alone {
     fn emergency(&mut self, lost: Option<u64>, now: Timestamp) -> Option<Record> {
         let Some(last) = lost else {
             self.lost = None;
-            let mut over = self.told.take()?;
-            (over.at, over.news.kind) = (now, NewsKind::Cleared);
-            over.news
-                .objects
-                .iter_mut()
-                .for_each(|it| it.value = 1.into());
-            return Some(over);
+            let mut cleared = self.told.take()?;
+            cleared.at = now;
+            cleared.news.kind = NewsKind::Cleared;
+            for object in &mut cleared.news.objects {
+                object.value = 1.into();
+            }
+            return Some(cleared);
         };
+
         let (began, since) = *self.lost.get_or_insert_with(|| (Instant::now(), now));
         if self.told.is_some() || began.elapsed() < LOST_MAX {
             return None;
         }
+
         let fired = Fired {
             since,
             value: 0.into(),

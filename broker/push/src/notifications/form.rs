@@ -22,14 +22,15 @@ const SUBJECT_OBJECTS: usize = 3;
 pub(super) fn event(record: &Record, origin: &Origin) -> Value {
     let Record { rule, news, .. } = record;
     let alarm = name(record);
-    let objects = news.objects.iter().map(|seen| {
-        let since = seen.since.to_string();
-        let mut object = json!({"name": seen.name, "value": seen.value, "since": since});
-        if let Some(diagnosis) = &seen.diagnosis {
+    let objects = news.objects.iter().map(|observed| {
+        let since = observed.since.to_string();
+        let mut object = json!({"name": observed.name, "value": observed.value, "since": since});
+        if let Some(diagnosis) = &observed.diagnosis {
             object["diagnosis"] = json!(diagnosis);
         }
         object
     });
+
     let kind = match news.kind {
         NewsKind::Test | NewsKind::Heartbeat => "notifiers",
         NewsKind::Firing | NewsKind::Cleared => "alarms",
@@ -38,6 +39,7 @@ pub(super) fn event(record: &Record, origin: &Origin) -> Value {
         NewsKind::Heartbeat => "Alarms are being evaluated.".to_owned(),
         _ => rule.note.text(),
     };
+
     json!({
         "specversion": "1.0",
         "id": origin.notification_id(record),
@@ -79,7 +81,7 @@ pub(super) fn slack(record: &Record, origin: &Origin) -> Value {
 /// The e-mail of a record, the same each time.
 ///
 /// # Errors
-/// Why there is none, in words.
+/// A message that says why it cannot be built.
 pub(super) fn mail(
     record: &Record,
     origin: &Origin,
@@ -88,16 +90,18 @@ pub(super) fn mail(
 ) -> Result<Message, String> {
     let head = format!("{}{} {}", origin.prefix(), name(record), said(record));
     let objects = record.news.objects.iter().take(SUBJECT_OBJECTS);
-    let objects: Vec<_> = objects.map(|seen| called(record, seen)).collect();
+    let objects: Vec<_> = objects.map(|object| called(record, object)).collect();
     let subject = match &*objects {
         [] => head.clone(),
         _ => format!("{head}: {}", objects.join(", ")),
     };
     // A control character in a name could end the header line.
     let subject = subject.replace(char::is_control, " ");
+
     let mut text = vec![head];
     text.extend(lines_of(record));
     text.extend(origin.footer());
+
     let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
     let mut mail = Message::builder()
         .from(from.clone())
@@ -136,18 +140,23 @@ fn said(record: &Record) -> String {
 /// The rule, the objects, and what to do.
 fn lines_of(record: &Record) -> Vec<String> {
     let Record { rule, news, .. } = record;
-    let (metric, sign, threshold) = (&rule.metric, rule.comparison.sign(), &rule.threshold);
+    let metric = &rule.metric;
+    let sign = rule.comparison.sign();
+    let threshold = &rule.threshold;
+
     let mut lines = Vec::new();
     let is_empty = matches!(news.kind, NewsKind::Test | NewsKind::Heartbeat);
     if !is_empty {
         lines.push(format!("{metric} {sign} {threshold}"));
     }
+
     let shown = news.objects.iter().take(LINES);
-    lines.extend(shown.map(|seen| line(record, seen)));
+    lines.extend(shown.map(|object| line(record, object)));
     let others = news.objects.len().saturating_sub(LINES) as u64 + news.more;
     if others > 0 {
         lines.push(format!("… and {others} more"));
     }
+
     let has_note = !matches!(news.kind, NewsKind::Cleared | NewsKind::Heartbeat);
     if !rule.note.is_empty() && has_note {
         lines.push(rule.note.text());
@@ -163,12 +172,13 @@ fn called(record: &Record, seen: &ObjectValue) -> String {
     }
 }
 
-fn line(record: &Record, seen: &ObjectValue) -> String {
-    let (name, value, since) = (called(record, seen), &seen.value, seen.since);
+fn line(record: &Record, object: &ObjectValue) -> String {
+    let name = called(record, object);
+    let ObjectValue { value, since, .. } = object;
     match record.news.kind {
         NewsKind::Cleared => format!("• {name}: {value} now; was firing since {since}"),
         _ => {
-            let why = seen.diagnosis.as_ref().map(|why| format!(". {why}"));
+            let why = object.diagnosis.as_ref().map(|why| format!(". {why}"));
             format!("• {name}: {value} since {since}{}", why.unwrap_or_default())
         }
     }

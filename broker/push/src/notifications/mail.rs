@@ -25,15 +25,19 @@ impl NotificationSender {
             is_final: false,
             blame: Blame::Endpoint,
         })?;
+
         let mail = form::mail(record, &self.origin(), &mailer.from, email);
         let mail = mail.map_err(|reason| Failure::last(&reason))?;
-        let (text, mailed) = (
-            mail.formatted(),
-            progress.mailed.entry(record.number).or_default(),
-        );
-        let (mut waiting, mut server_failures) = (Vec::new(), 0);
+        let text = mail.formatted();
+
+        // The addresses on which the server has failed come last, so that they cannot block the
+        // rest.
         let mut addresses = mail.envelope().to().to_vec();
         addresses.sort_by_key(|to| progress.server_failures.get(&to.to_string()).copied());
+
+        let mailed = progress.mailed.entry(record.number).or_default();
+        let mut waiting = Vec::new();
+        let mut server_failures = 0;
         for to in &addresses {
             let address = to.to_string();
             if mailed.contains_key(&address) || server_failures == SERVER_FAILURES_MAX {
@@ -43,26 +47,29 @@ impl NotificationSender {
                 waiting.push(format!("{address}: an earlier e-mail is still pending"));
                 continue;
             }
+
             match mailer.send(to, &text).await {
                 Ok(()) => drop(mailed.insert(address, None)),
-                Err(it) if it.scope == Scope::Final => {
-                    mailed.insert(address, Some(it.reason));
+                Err(error) if error.scope == Scope::Final => {
+                    mailed.insert(address, Some(error.reason));
                 }
-                Err(it) => {
-                    if it.scope == Scope::Server {
+                Err(error) => {
+                    if error.scope == Scope::Server {
                         server_failures += 1;
                         *progress.server_failures.entry(address.clone()).or_default() += 1;
                     }
                     progress.deferred.insert(address);
-                    waiting.push(it.reason);
+                    waiting.push(error.reason);
                 }
             }
         }
+
         let is_final = waiting.is_empty();
         let reasons: Vec<_> = mailed.values().flatten().cloned().chain(waiting).collect();
         if reasons.is_empty() {
             return Ok(());
         }
+
         let reason = reasons.join("; ");
         let reached_some = mailed.values().any(Option::is_none);
         if is_final && reached_some && trial(record).is_none() {
@@ -72,6 +79,7 @@ impl NotificationSender {
             );
             return Ok(());
         }
+
         let blame = if server_failures > 0 && !reached_some {
             Blame::Endpoint
         } else {

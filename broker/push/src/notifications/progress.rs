@@ -31,13 +31,15 @@ impl Progress {
     /// Begins a round: forgets what is not pending any more, and sorts `records` into the order in
     /// which to try them. Those of one alarm keep their order.
     pub(super) fn begin_round(&mut self, records: &mut [Arc<Record>]) {
-        let numbers: BTreeSet<_> = records.iter().map(|it| it.number).collect();
-        let alarms: BTreeSet<_> = records.iter().map(|it| it.alarm.clone()).collect();
+        let numbers: BTreeSet<_> = records.iter().map(|record| record.number).collect();
+        let alarms: BTreeSet<_> = records.iter().map(|record| record.alarm.clone()).collect();
         self.ended.retain(|number, _| numbers.contains(number));
         self.mailed.retain(|number, _| numbers.contains(number));
         self.failures.retain(|alarm, _| alarms.contains(alarm));
         self.deferred.clear();
         self.retry_after = Duration::ZERO;
-        records.sort_by_key(|it| self.failures.get(&it.alarm).unwrap_or(&0) / TRIES_PER_TURN);
+
+        records
+            .sort_by_key(|record| self.failures.get(&record.alarm).unwrap_or(&0) / TRIES_PER_TURN);
     }
 }

@@ -52,7 +52,8 @@ impl Drop for Carried<'_> {
         if !self.receipts.is_empty()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            let (receipts, done) = (std::mem::take(&mut self.receipts), self.done.clone());
+            let receipts = std::mem::take(&mut self.receipts);
+            let done = self.done.clone();
             runtime.spawn(async move {
                 for receipt in receipts {
                     let _ = done

@@ -26,10 +26,12 @@ impl Credentials {
                 .ok()
         };
         let secrets = push.secrets.iter().flatten();
+
         let notary = match &push.signing_key {
             Some(key) => Notary::new(&opened(&key.bytes())?).map(Arc::new),
             None => None,
         };
+
         let mut headers = HeaderMap::new();
         for (name, value) in push.open_headers(opened)? {
             let mut value = HeaderValue::try_from(value).ok()?;
@@ -37,6 +39,7 @@ impl Credentials {
             value.set_sensitive(true);
             headers.insert(HeaderName::try_from(name).ok()?, value);
         }
+
         let client_secret = match &push.oauth {
             Some(oauth) if oauth.has_stored_secret() => Some(push.open_client_secret(opened)?),
             _ => None,

@@ -26,11 +26,11 @@ use crate::id;
 use crate::settler::Done;
 use crate::throttle::Excuse;
 
-/// A message of a queue without `retry_seconds` rests for 1 s after its first try, and twice as
+/// A message of a queue without `retry_seconds` waits for 1 s after its first attempt, and twice as
 /// long each time, up to this.
 const REST_SECONDS_MAX: u64 = 512;
 
-/// The pause after an answer 410 Gone, in case the queue could not be paused.
+/// The pause after a response 410 Gone, in case the queue could not be paused.
 const GONE_MAX: Duration = Duration::from_secs(60);
 
 /// From this attempt on a message is posted alone instead of in a batch.
@@ -42,13 +42,15 @@ impl Pushed {
     pub(super) async fn post(&self, parcel: Parcel, done: &mpsc::Sender<Done>) {
         let until = Instant::now() + self.timeout();
         let (parcel, mut alone) = self.without_suspects(parcel);
+
         let mut refusal = None;
         if let Some(mut parcel) = parcel {
             let verdict = self.try_once(&parcel).await;
             let may_be_message = verdict.as_ref().is_some_and(Verdict::may_be_due_to_message);
             if may_be_message && parcel.messages.len() > 1 {
                 parcel.messages.append(&mut alone);
-                (alone, refusal) = (parcel.messages, verdict);
+                alone = parcel.messages;
+                refusal = verdict;
             } else {
                 for message in parcel.messages {
                     self.settle(message.lease.receipt, verdict.as_ref(), done)
@@ -56,6 +58,7 @@ impl Pushed {
                 }
             }
         }
+
         self.post_alone(alone, refusal, until, done).await;
     }
 
@@ -74,6 +77,7 @@ impl Pushed {
         if !splits || !self.shared.service.messaging().has_uncounted_return() {
             return (Some(parcel), Vec::new());
         }
+
         let messages = parcel.messages.into_iter();
         let (alone, rest): (Vec<_>, Vec<_>) =
             messages.partition(|message| self.is_fifo() || is_suspect(message));
@@ -91,13 +95,22 @@ impl Pushed {
         done: &mpsc::Sender<Done>,
     ) {
         let is_repeat = refusal.is_some();
-        let fallback = refusal.filter(|_| !self.shared.service.messaging().has_uncounted_return());
+        let fallback = match refusal {
+            Some(refusal) if !self.shared.service.messaging().has_uncounted_return() => {
+                Some(refusal)
+            }
+            _ => None,
+        };
+
         let mut held_keys = BTreeSet::new();
-        for (at, message) in messages.into_iter().enumerate() {
-            let (receipt, key) = (message.lease.receipt, self.order_key(&message));
+        for (index, message) in messages.into_iter().enumerate() {
+            let receipt = message.lease.receipt;
+            let key = self.order_key(&message);
             let is_held = key.as_ref().is_some_and(|key| held_keys.contains(key));
             // The lease is long enough for the first in any case.
-            let may_go = !is_held && (at == 0 || Instant::now() < until);
+            let may_go = !is_held && (index == 0 || Instant::now() < until);
+
+            // After a refused batch, each request counts against the rate once more.
             if may_go && is_repeat && self.may_post() {
                 let mut pace = self.pace.lock().await;
                 pace.ready().await;
@@ -107,6 +120,7 @@ impl Pushed {
             if may_go && self.may_post() {
                 verdict = self.try_once(&batch(vec![message])).await;
             }
+
             // At format 1 the messages behind a dead letter have used up their attempts with it,
             // so this is their only chance to be posted alone.
             let frees_key = fallback.is_some() && self.is_last(receipt.receive_count);
@@ -159,6 +173,7 @@ impl Pushed {
             headers.insert(REQUEST_ORIGIN, origin.clone());
         }
         self.sign(&mut headers, &parcel.messages, &body);
+
         let sent = self
             .poster
             .send(Method::POST, &self.url, headers, body, self.timeout());
@@ -182,13 +197,17 @@ impl Pushed {
 
         let began = Instant::now();
         let request = self.throttle.begin(first.lease.receipt.sequence);
-        let answer = self.send_with_fresh_token(parcel, body, headers).await?;
-        let head = answer.as_ref().ok();
+        let response = self.send_with_fresh_token(parcel, body, headers).await?;
+
+        let head = response.as_ref().ok();
         let status = head.map(Response::status);
         let retry_after = head.and_then(|head| answer::retry_after(head.status(), head.headers()));
         let excuse = request.end(status, retry_after);
-        let (verdict, text) = match answer {
-            Ok(answer) => answer::read(answer, has_credentials, &self.push.reject_statuses).await,
+        let (verdict, text) = match response {
+            Ok(response) => {
+                answer::read(response, has_credentials, &self.push.reject_statuses).await
+            }
+
             Err(reason) => (Verdict::Silent(reason.clone()), reason),
         };
 
@@ -209,12 +228,12 @@ impl Pushed {
 
         self.rotation()
             .posted(attempt == Attempt::Retry, verdict == Verdict::Taken, took);
-        self.note(&verdict, attempt).await;
+        self.update_health(&verdict, attempt).await;
         Some(verdict)
     }
 
-    /// Sends a request, and once more if its token is refused and there is a new one. Returns `None`
-    /// if no token is left.
+    /// Sends a request, and once more if its token is refused and there is a new one. Returns
+    /// `None` if no token is left.
     async fn send_with_fresh_token(
         &self,
         parcel: &Parcel,
@@ -222,20 +241,20 @@ impl Pushed {
         headers: HeaderMap,
     ) -> Option<Result<Response<Incoming>, String>> {
         let token = headers.get(AUTHORIZATION).cloned();
-        let answer = self.send(parcel, body.clone(), headers).await;
+        let response = self.send(parcel, body.clone(), headers).await;
         let (Some(tokens), Some(token)) = (&self.tokens, token) else {
-            return Some(answer);
+            return Some(response);
         };
-        if !refuses_token(&answer) || !tokens.discard(&token) {
-            return Some(answer);
+        if !refuses_token(&response) || !tokens.discard(&token) {
+            return Some(response);
         }
 
         let headers = self.credential_headers().await?;
-        let answer = self.send(parcel, body, headers).await;
-        if refuses_token(&answer) {
+        let response = self.send(parcel, body, headers).await;
+        if refuses_token(&response) {
             tokens.note_futile_renewal();
         }
-        Some(answer)
+        Some(response)
     }
 
     fn record_request(
@@ -276,7 +295,10 @@ impl Pushed {
     }
 
     fn attempt(&self, messages: &[Message]) -> Attempt {
-        if messages.iter().all(|it| it.lease.receipt.receive_count > 1) {
+        if messages
+            .iter()
+            .all(|message| message.lease.receipt.receive_count > 1)
+        {
             Attempt::Retry
         } else if self.is_last(1) {
             Attempt::Only
@@ -296,6 +318,7 @@ impl Pushed {
         };
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let now = now.unwrap_or_default().as_secs();
+
         let mut add = |name: &'static str, value: String| {
             let value = HeaderValue::try_from(value);
             headers.insert(name, value.expect("letters, digits and marks"));
@@ -315,7 +338,7 @@ impl Pushed {
     }
 
     /// Updates the health of the endpoint, and pauses the queue after 410 Gone.
-    async fn note(&self, verdict: &Verdict, attempt: Attempt) {
+    async fn update_health(&self, verdict: &Verdict, attempt: Attempt) {
         let queue = &self.queue.name;
         match verdict {
             Verdict::Taken if self.health.succeeded() => {
@@ -330,9 +353,9 @@ impl Pushed {
             } => {
                 // What follows the status is the endpoint's own text, which can quote an event.
                 let status = reason.split(": ").next().unwrap_or_default();
-                self.failed((*blame, attempt), status, *retry_after);
+                self.failed(*blame, attempt, status, *retry_after);
             }
-            Verdict::Silent(reason) => self.failed((Blame::Endpoint, attempt), reason, None),
+            Verdict::Silent(reason) => self.failed(Blame::Endpoint, attempt, reason, None),
             Verdict::Gone => {
                 // The task of a paused queue ends a moment later: nothing may go out until then.
                 self.health.failed(Blame::Endpoint, attempt, Some(GONE_MAX));
@@ -356,13 +379,16 @@ impl Pushed {
         verdict: Option<&Verdict>,
         done: &mpsc::Sender<Done>,
     ) {
-        let fail = |reason: &String, asked: Option<Duration>| {
-            let asked = asked.map_or(0, |asked| asked.as_secs());
+        let fail = |reason: &String, retry_after: Option<Duration>| {
+            let requested_seconds = retry_after.map_or(0, |pause| pause.as_secs());
             SettleAction::Fail {
-                rest_seconds: self.rest_seconds(receipt.receive_count).max(asked),
+                rest_seconds: self
+                    .rest_seconds(receipt.receive_count)
+                    .max(requested_seconds),
                 reason: reason.clone(),
             }
         };
+
         let settling = match verdict {
             None => {
                 self.rotation().returned(receipt);
@@ -384,6 +410,7 @@ impl Pushed {
                 ..
             }) => fail(reason, *retry_after),
         };
+
         // The settler outlives all senders.
         let _ = done.send(Done { receipt, settling }).await;
     }
@@ -391,16 +418,16 @@ impl Pushed {
     /// How long a message rests after `tries` failed attempts.
     fn rest_seconds(&self, tries: u32) -> u64 {
         let rests = &self.queue.settings.config.retry_seconds;
-        let own = rests.get(tries as usize - 1).or(rests.last()).copied();
-        own.unwrap_or_else(|| {
+        let configured = rests.get(tries as usize - 1).or(rests.last()).copied();
+        configured.unwrap_or_else(|| {
             backoff_seconds(tries, self.shared.service.context().entropy().number())
         })
     }
 }
 
-/// Some APIs answer a stale token with 403.
-fn refuses_token(answer: &Result<Response<Incoming>, String>) -> bool {
-    let status = answer.as_ref().map(Response::status);
+/// Some APIs respond to a stale token with 403.
+fn refuses_token(response: &Result<Response<Incoming>, String>) -> bool {
+    let status = response.as_ref().map(Response::status);
     matches!(status, Ok(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
 }
 
@@ -409,7 +436,9 @@ fn refuses_token(answer: &Result<Response<Incoming>, String>) -> bool {
 fn backoff_seconds(tries: u32, random: u64) -> u64 {
     let rest = 1_u64.checked_shl(tries.saturating_sub(1));
     let rest = rest.map_or(REST_SECONDS_MAX, |rest| rest.clamp(1, REST_SECONDS_MAX));
-    rest * (80 + random % 41) / 100 + u64::from(rest < 3)
+    let jittered = rest * (80 + random % 41) / 100;
+    // Rounding down could otherwise remove a short backoff altogether.
+    if rest < 3 { jittered + 1 } else { jittered }
 }
 
 #[cfg(test)]

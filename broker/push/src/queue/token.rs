@@ -67,10 +67,11 @@ impl Tokens {
         })
     }
 
-    /// Returns the `Authorization` header. A token that is still valid is renewed in the background.
+    /// Returns the `Authorization` header. A token that is still valid is renewed in the
+    /// background.
     ///
     /// # Errors
-    /// Why there is no token, in words.
+    /// A message that says why there is no token.
     pub(super) async fn header(
         self: &Arc<Self>,
         secret: Option<&[u8]>,
@@ -95,8 +96,8 @@ impl Tokens {
         })
     }
 
-    /// Drops a token that the endpoint has refused, unless renewals are backing off. Returns whether
-    /// the next header is another one.
+    /// Drops a token that the endpoint has refused, unless renewals are backing off. Returns
+    /// whether the next header is another one.
     pub(super) fn discard(&self, refused: &HeaderValue) -> bool {
         let mut state = self.lock();
         let is_current = state

@@ -6,10 +6,8 @@ use std::collections::HashSet;
 /// each: that of a long header, named thousands of times, would take gigabytes.
 pub(crate) fn names(signed: &str) -> HashSet<&str> {
     let names: HashSet<_> = signed.split(';').collect();
-    match names.len() == signed.split(';').count() {
-        true => names,
-        false => HashSet::new(),
-    }
+    let has_repeats = names.len() != signed.split(';').count();
+    if has_repeats { HashSet::new() } else { names }
 }
 
 #[cfg(test)]

@@ -153,7 +153,8 @@ impl Issuer {
             ));
         }
 
-        let (id, secret) = (encode(oauth.client_id.as_bytes()), encode(secret));
+        let id = encode(oauth.client_id.as_bytes());
+        let secret = encode(secret);
         match oauth.client_auth {
             ClientAuth::Basic => {
                 let basic = sensitive(PushOAuth::basic(&id, &secret));
