@@ -124,10 +124,15 @@ impl std::fmt::Display for Problem {
             (code, 0) => write!(f, " ({code})")?,
             (code, status) => write!(f, " ({code}, status {status})")?,
         }
+
         if let Some(pointer) = &self.pointer {
             write!(f, "\n  at {}", output::one_line(pointer))?;
         }
-        for cause in self.errors.iter().filter(|it| it.detail != self.detail) {
+        for cause in self
+            .errors
+            .iter()
+            .filter(|cause| cause.detail != self.detail)
+        {
             let pointer = output::one_line(cause.pointer.as_deref().unwrap_or(""));
             write!(f, "\n  {pointer}: {}", indented(&cause.detail))?;
         }
@@ -210,7 +215,9 @@ pub(crate) fn warn(sentence: &str) {
 /// Returns whether the broker is too old for a field of the request.
 pub(crate) fn is_unknown_field(error: &anyhow::Error, pointer: &str) -> bool {
     let problem = error.downcast_ref::<Problem>();
-    problem.is_some_and(|it| it.code == "unknown_field" && it.pointer.as_deref() == Some(pointer))
+    problem.is_some_and(|problem| {
+        problem.code == "unknown_field" && problem.pointer.as_deref() == Some(pointer)
+    })
 }
 
 /// Returns whether the broker refused a request with this error code.

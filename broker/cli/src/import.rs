@@ -89,6 +89,7 @@ impl ImportArgs {
                        sqs, sns or cmq";
             return Err(Usage::new(why).into());
         };
+
         let broker_flags = [
             ("--from-profile", self.from_profile.is_some()),
             ("--from-token-file", self.from_token_file.is_some()),
@@ -100,6 +101,7 @@ impl ImportArgs {
             let why = format!("{flag} applies only to an import from another Millrace");
             return Err(Usage::new(why).into());
         }
+
         let servers = servers::parse(&self.client.merge_with(self.client.saved()?)?.server)?;
         let scheme = if servers.has_tls { "https" } else { "http" };
         Ok(Some(cloud::Options {
@@ -122,16 +124,23 @@ impl ImportArgs {
                 return Err(Usage::new(why).into());
             }
         }
+
         let token = match &self.from_token_file {
             Some(file) => first_token("--from-token-file", file)?,
             None => std::env::var("MILLRACE_FROM_TOKEN").ok(),
+        };
+
+        // A certificate on the command line replaces the profile's token.
+        let saved_token = if self.from_cert.is_some() {
+            None
+        } else {
+            saved.token
         };
         Ok(Profile {
             server: self.from.clone(),
             ca: self.from_ca.clone().or(saved.ca),
             cert: self.from_cert.clone().or(saved.cert),
-            // A certificate on the command line replaces the profile's token.
-            token: token.or(saved.token.filter(|_| self.from_cert.is_none())),
+            token: token.or(saved_token),
             account: self.from_account.clone().or(saved.account),
         })
     }
@@ -150,15 +159,18 @@ struct Account {
 impl Account {
     /// Reads both brokers, and changes neither.
     async fn survey(from: &Profile, to: &Profile, prefix: String) -> Result<Self> {
-        let (mut source, mut target) = (Source::new(from)?, Target::new(to)?);
+        let mut source = Source::new(from)?;
+        let mut target = Target::new(to)?;
         let inventory = source.inventory().await?;
         let current = target.inventory().await?;
+
         let is_same_address = source.authority() == target.authority();
         if (is_same_address && from.account == to.account) || inventory.is_same_as(&current) {
             let why = "the source is the target, or one was restored from a backup of the other: \
                        select the new broker with --server or --profile";
             return Err(Usage::new(why).into());
         }
+
         Ok(Self {
             plan: Plan::new(&inventory, &current),
             prefix,
@@ -172,8 +184,8 @@ impl Account {
     /// only reads the target's position in a list.
     async fn has_earlier_import(&mut self) -> bool {
         for list in &self.inventory.lists {
-            let position = self.target.append(list, 0, &[]).await;
-            if position.is_ok_and(|it| it.position > 0) {
+            let appended = self.target.append(list, 0, &[]).await;
+            if appended.is_ok_and(|appended| appended.position > 0) {
                 return true;
             }
         }
@@ -192,6 +204,7 @@ impl Account {
                 report.created.push(resource);
                 continue;
             };
+
             // A target that ships the same component needs no upload, and so no signature.
             let target_digest = self.target.plugin_digest(name, version).await;
             if target_digest.as_ref() == self.inventory.plugins.get(key) {
@@ -201,7 +214,11 @@ impl Account {
             // Skip the resources that use the plugin. They would get a shipped plugin of the same
             // name, which would then block the upload.
             let plugin = format!("{name}@{version}");
-            for change in self.plan.changes.extract_if(.., |it| it.uses(&plugin)) {
+            for change in self
+                .plan
+                .changes
+                .extract_if(.., |change| change.uses(&plugin))
+            {
                 let resource = item::resource(&change.kind, &self.prefix, &change.name);
                 report.add_failure(resource, format!("its plugin {plugin} was not copied"));
             }
@@ -216,13 +233,16 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
     }
     let from = args.source()?;
     let to = args.client.merge_with(args.client.saved()?)?;
+
     let mut report = Report::default();
     let mut accounts = survey(&from, &to, &mut report).await?;
     check_conflicts(&mut accounts, args.keep_existing, &mut report).await?;
+
     if let Err(error) = copy(&mut accounts, &mut report).await {
         output::eprint_line("the import is incomplete; run the same command to resume");
         return Err(error);
     }
+
     let failures = report.failed.len();
     report.print(args.client.output())?;
     match failures {
@@ -239,11 +259,12 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
 async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec<Account>> {
     let mut first_account = Account::survey(from, to, String::new()).await?;
     let mut other_numbers = first_account.inventory.names("accounts");
+
     if from.account.is_some() || to.account.is_some() {
         first_account
             .plan
             .changes
-            .retain(|it| it.kind != "accounts");
+            .retain(|change| change.kind != "accounts");
         for number in other_numbers.drain(..) {
             let why = if from.account.as_ref() == Some(&number) {
                 "its own settings, such as limits; only its resources are copied"
@@ -253,6 +274,7 @@ async fn survey(from: &Profile, to: &Profile, report: &mut Report) -> Result<Vec
             report.omit(format!("account {number}"), why);
         }
     }
+
     let mut accounts = vec![first_account];
     for number in other_numbers {
         let in_account = |profile: &Profile| Profile {
@@ -276,11 +298,14 @@ async fn check_conflicts(
 ) -> Result<()> {
     let mut conflicts = Vec::new();
     for account in &*accounts {
-        let account_conflicts = account.plan.conflicts.iter();
-        conflicts.extend(
-            account_conflicts.map(|it| (it.resource(&account.prefix), it.difference.clone())),
-        );
+        for conflict in &account.plan.conflicts {
+            conflicts.push((
+                conflict.resource(&account.prefix),
+                conflict.difference.clone(),
+            ));
+        }
     }
+
     let mut may_continue = keeps_existing || conflicts.is_empty();
     for account in accounts {
         may_continue = may_continue || account.has_earlier_import().await;
@@ -295,12 +320,14 @@ async fn check_conflicts(
             lines.collect::<Vec<_>>().concat()
         );
     }
+
     for (resource, difference) in conflicts {
         report.omit(resource, format!("the target keeps its own {difference}"));
     }
     Ok(())
 }
 
+/// Creates the resources of all accounts, and then copies their messages.
 async fn copy(accounts: &mut [Account], report: &mut Report) -> Result<()> {
     // Refused changes get a second attempt after all accounts have had their first, because the
     // first account's subscriptions may lead to queues in the accounts that it creates.
@@ -316,6 +343,7 @@ async fn copy(accounts: &mut [Account], report: &mut Report) -> Result<()> {
                 };
                 lookups.run(report).await?;
             }
+
             let mut refused = account.target.create(&account.plan.changes).await?;
             let changes = std::mem::take(&mut account.plan.changes);
             for (index, change) in changes.into_iter().enumerate() {
@@ -328,6 +356,7 @@ async fn copy(accounts: &mut [Account], report: &mut Report) -> Result<()> {
             }
         }
     }
+
     for account in accounts {
         report.add_gaps(&account.prefix, &account.inventory.gaps);
         report.add_gaps(&account.prefix, &account.plan.gaps);

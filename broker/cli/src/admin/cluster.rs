@@ -118,6 +118,8 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
         }
         ClusterVerb::Move(args) => return moves::run(&mut client, out, args).await,
     }
+
+    // The verbs that change the membership or a leader end by showing the result.
     status(&mut client, out).await
 }
 
@@ -130,22 +132,26 @@ async fn status(client: &mut Client, out: Output) -> Result<()> {
     if out.is_json() {
         return out.object(&response);
     }
+
     let cluster: Cluster = decode(&response)?;
-    cluster
+    for reason in cluster
         .groups
         .iter()
-        .filter_map(|it| it.halted.as_deref())
-        .for_each(crate::failure::note);
+        .filter_map(|group| group.halted.as_deref())
+    {
+        crate::failure::note(reason);
+    }
     let sicknesses = cluster
         .nodes
         .iter()
         .filter_map(|node| node.sickness.as_deref());
-    BTreeSet::from_iter(sicknesses)
-        .into_iter()
-        .for_each(crate::failure::warn);
+    for sickness in BTreeSet::from_iter(sicknesses) {
+        crate::failure::warn(sickness);
+    }
     if cluster.on_hold {
         crate::failure::note("the cluster is on hold until `millrace cluster end-hold`");
     }
+
     let rows = member_rows(&cluster);
     let columns = [
         "group",
@@ -182,9 +188,11 @@ async fn add_member(client: &mut Client, member: &Member) -> Result<()> {
 async fn wait_until_voter(client: &mut Client, node: u64, deadline: Instant) -> Result<()> {
     let poll = async || {
         let cluster: Cluster = decode(&fetch(client).await?)?;
+
         // Progress compares the node's log positions with the leaders', summed over all groups.
         let mut progress = Progress::default();
-        let (mut is_member, mut is_learner) = (false, false);
+        let mut is_member = false;
+        let mut is_learner = false;
         for group in &cluster.groups {
             for member in &group.members {
                 let index = member.match_index.unwrap_or(0);
@@ -198,9 +206,11 @@ async fn wait_until_voter(client: &mut Client, node: u64, deadline: Instant) -> 
                 }
             }
         }
+
         let is_voter = is_member && !is_learner && placement::is_replicated(client).await?;
         Ok((is_voter, (!is_voter).then_some(progress)))
     };
+
     let wait = Wait {
         label: Some("catching up"),
         deadline: Some(deadline),
@@ -217,17 +227,19 @@ fn member_rows(cluster: &Cluster) -> Vec<Value> {
     let mut rows = Vec::new();
     for group in &cluster.groups {
         for member in &group.members {
-            let node = cluster.nodes.iter().find(|it| it.node == member.node);
+            let node = cluster.nodes.iter().find(|node| node.node == member.node);
             let state = match member.reachable {
                 Some(false) if node.is_some_and(|node| node.sickness.is_some()) => "sick",
                 Some(false) => "unreachable",
                 _ => &member.state,
             };
-            let formats = node.and_then(|it| it.format_version_min.zip(it.format_version_max));
+            let formats =
+                node.and_then(|node| node.format_version_min.zip(node.format_version_max));
+
             rows.push(json!({
                 "group": group.id, "leader": group.leader, "term": group.term, "node": member.node,
                 "state": state, "match_index": member.match_index, "format": cluster.format_version,
-                "address": node.map(|it| &it.address),
+                "address": node.map(|node| &node.address),
                 "supports": formats.map(|(min, max)| format!("{min}–{max}")),
             }));
         }

@@ -74,19 +74,21 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
     // Without a quorum, a node cannot confirm that a permission is missing.
     let is_forbidden = cluster_check
         .as_ref()
-        .is_err_and(|it| ["forbidden", "no_quorum"].contains(&failure::code(it)));
+        .is_err_and(|error| ["forbidden", "no_quorum"].contains(&failure::code(error)));
     let mut cli_findings = if is_forbidden {
         Vec::new()
     } else {
         cluster_check?
     };
+
     let mut findings = broker::check(&mut client).await;
     if is_forbidden {
         let text = "the nodes were not checked: that needs `cluster:get`";
         findings.push(Finding::without_fix(Severity::Info, "partial", text));
         return report(out, findings);
     }
-    let has_code = |code: &str| findings.iter().any(|it| it.code == code);
+
+    let has_code = |code: &str| findings.iter().any(|finding| finding.code == code);
     let is_down = has_code("no_leader") || has_code("group_halted");
     // These checks would only time out on the missing nodes.
     if !has_code("node_away") && !is_down {
@@ -95,6 +97,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
     if !is_down {
         cli_findings.extend(plugins::check(&mut client).await);
     }
+
     nodes.insert(0, client);
     let mut reports = Vec::new();
     for node in &mut nodes {
@@ -104,6 +107,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
         }
     }
     cli_findings.extend(node::evaluate(&reports, &nodes[0].hints));
+
     // Drop the CLI's findings that repeat a finding of the broker.
     cli_findings.retain(|finding| {
         let broker_has_code = has_code(&finding.code);
@@ -120,10 +124,12 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
         };
         !is_duplicate
     });
+
     // The problems of nodes go before those of queues, which they may have caused.
-    let is_about_cluster = |it: &&Finding| CLUSTER_CODES.contains(&it.code.as_str());
+    let is_about_cluster = |finding: &&Finding| CLUSTER_CODES.contains(&finding.code.as_str());
     let after_cluster = findings.iter().take_while(is_about_cluster).count();
     findings.splice(after_cluster..after_cluster, cli_findings);
+
     if is_down && out.is_json() {
         let text = "cannot check the queues of a group without a leader";
         findings.push(Finding::without_fix(Severity::Bad, "queues_unseen", text));
@@ -140,7 +146,11 @@ fn report(out: Output, mut findings: Vec<Finding>) -> Result<()> {
         lines => lines.join("\n"),
     };
     out.done(&text, &json!({ "findings": findings }))?;
-    match findings.iter().filter(|it| it.needs_action()).count() {
+    match findings
+        .iter()
+        .filter(|finding| finding.needs_action())
+        .count()
+    {
         0 => Ok(()),
         1 => Err(Verdict::new(1, "1 problem needs attention".to_owned()).into()),
         count => Err(Verdict::new(1, format!("{count} problems need attention")).into()),

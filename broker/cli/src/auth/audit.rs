@@ -74,7 +74,8 @@ async fn save(client: &mut Client, file: &Path) -> Result<usize> {
     let name = file.display();
     let last_saved =
         read_last_record(file).with_context(|| format!("cannot read the last record of {name}"))?;
-    let last_sequence = decode::<Position>(&last_saved).map_or(0, |it| it.sequence);
+    let last_sequence = decode::<Position>(&last_saved).map_or(0, |position| position.sequence);
+
     let mut pages = Pages::new(Endpoint::of(["v1", "audit"]));
     let mut lines = Vec::new();
     // The broker lists the newest record first. Read until one that the file should already have.
@@ -90,11 +91,13 @@ async fn save(client: &mut Client, file: &Path) -> Result<usize> {
             lines.push(format!("{record}\n"));
         }
     }
+
     ensure!(
         brokers_copy == last_saved,
         "change {last_sequence} in {name} does not match the broker's audit log: it was \
          modified, or is too old. Save to another file and compare"
     );
+
     let count = lines.len();
     lines.reverse();
     let mut file = OpenOptions::new().create(true).append(true).open(file)?;

@@ -75,6 +75,7 @@ pub(crate) async fn run(args: Group<KeyVerb>) -> Result<()> {
                 };
                 json!({ "statements": statements })
             });
+
             let body = Fields::default()
                 .with(
                     "lifetime_seconds",
@@ -84,6 +85,7 @@ pub(crate) async fn run(args: Group<KeyVerb>) -> Result<()> {
                 .with("access_key", access_key.then_some(true));
             let endpoint = Endpoint::of(["v1", "users", &user, "keys"]);
             let key = client.post(endpoint, &body).await?;
+
             let NewKey { id, token } = decode(&key)?;
             match &token {
                 // Standard output has only the token, so that `>FILE` creates a token file.

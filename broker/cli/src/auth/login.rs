@@ -37,16 +37,23 @@ pub(crate) async fn login(args: LoginArgs) -> Result<()> {
     let client_args = &args.client;
     let name = client_args.profile_name();
     let mut profiles = Profiles::read()?;
+
     // Reuse the saved settings for the same broker, so that a new token needs no other flags.
     // The saved token is dropped, because logging in replaces it.
-    let saved_profile = profiles.0.get(name).filter(|it| client_args.is_for(it));
-    let saved_settings = saved_profile
-        .cloned()
-        .map(|it| Profile { token: None, ..it });
+    let saved_profile = profiles
+        .0
+        .get(name)
+        .filter(|saved| client_args.is_for(saved));
+    let saved_settings = saved_profile.cloned().map(|saved| Profile {
+        token: None,
+        ..saved
+    });
     let mut profile = client_args.merge_with(saved_settings)?;
+
     let me = authenticate(&mut profile).await?;
     profile.ca = absolute(profile.ca)?;
     profile.cert = absolute(profile.cert)?;
+
     let Description { sentence, json } = describe(&me, &profile, Some(name))?;
     profiles.0.insert(name.to_owned(), profile);
     let file = profiles.write()?;

@@ -108,12 +108,12 @@ pub(crate) fn statement(allow: &[String], deny: &[String], from: &[String]) -> O
         (allow, []) => ("allow", allow),
         (_, deny) => ("deny", deny),
     };
-    let from = Vec::from_iter(from.iter().map(|it| network(it)));
+    let from = Vec::from_iter(from.iter().map(|address| network(address)));
     Some(json!({ "effect": effect, "actions": trimmed(actions), "from": from }))
 }
 
 pub(crate) fn trimmed(items: &[String]) -> Vec<&str> {
-    items.iter().map(|it| it.trim()).collect()
+    items.iter().map(|item| item.trim()).collect()
 }
 
 /// Converts a single address to CIDR notation, and leaves a network unchanged.
@@ -141,8 +141,11 @@ impl Resource for PolicyConfig {
     };
 
     fn fields(&self, _: &Value) -> Result<Fields, Usage> {
-        let from_options = self.statement.given()?.map(|it| json!([it]));
-        let from_json = self.statements.as_ref().map(|it| it.0.clone());
+        let from_options = self.statement.given()?.map(|statement| json!([statement]));
+        let from_json = self
+            .statements
+            .as_ref()
+            .map(|statements| statements.0.clone());
         let statements = from_json.or(from_options);
         if statements.is_none() {
             let why = "a statement is required, such as --allow queue:receive --on queue/orders";

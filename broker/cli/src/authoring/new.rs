@@ -50,7 +50,9 @@ const PYTHON_TOOLS: &str =
 /// When the directory exists, the name is invalid, or a file cannot be written.
 pub(crate) fn run(args: &NewArgs) -> Result<()> {
     write(Path::new("."), args)?;
-    let (name, source) = (&args.name, args.language.source());
+
+    let name = &args.name;
+    let source = args.language.source();
     let mut text = format!("Created {name}/. The plugin is {name}/{source}");
     if args.sdk.is_none() {
         text.push_str(&format!(", and the guide is {name}/{SDK}/README.md"));
@@ -122,9 +124,9 @@ fn sdk_path(dir: &Path, language: Language) -> Result<String> {
 fn check_name(name: &str) -> Result<(), Usage> {
     let is_valid = name.starts_with(|first: char| first.is_ascii_alphabetic())
         && name.len() <= 64
-        && name
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || it == '-' || it == '_');
+        && name.chars().all(|character| {
+            character.is_ascii_alphanumeric() || character == '-' || character == '_'
+        });
     if is_valid {
         return Ok(());
     }

@@ -129,7 +129,9 @@ pub(crate) struct PeekArgs {
 
 impl Verbs for QueueVerb {
     async fn run(self, queues: &mut Collection) -> Result<()> {
-        let (client, out) = (&mut queues.client, queues.out);
+        let client = &mut queues.client;
+        let out = queues.out;
+
         match self {
             Self::Create { name, kind, config } => {
                 let fields = config.fields(&Value::Null)?;
@@ -185,7 +187,12 @@ struct Retried {
 }
 
 fn counts(name: &str, counters: &Counters) -> String {
-    let (ready, leased, delayed) = (counters.ready, counters.leased, counters.delayed);
+    let Counters {
+        ready,
+        leased,
+        delayed,
+        ..
+    } = counters;
     let mut text = format!("{name}: {ready} ready, {leased} leased, {delayed} delayed");
     if let Some(age) = counters.oldest_ready_age_seconds {
         text.push_str(&format!("; the oldest ready event is {age} s old"));
@@ -218,7 +225,7 @@ async fn rewind(
 
     let response = client.post(endpoint(name).then("rewind"), &body).await;
     let advice = "Each run of this command is a new rewind: raise the limit before the next one.";
-    let response = response.map_err(|it| with_advice(it, "queue_full", advice))?;
+    let response = response.map_err(|error| with_advice(error, "queue_full", advice))?;
     let restored = output::count(decode::<Rewound>(&response)?.rewound, "event");
     out.done(&format!("{restored} restored to {name}"), &response)
 }
@@ -259,7 +266,9 @@ impl PeekArgs {
 fn message_columns(page: &Verbatim) -> &'static [&'static str] {
     match page.member("items") {
         Some(Verbatim::Array(items))
-            if items.iter().any(|it| it.member("dead_letter").is_some()) =>
+            if items
+                .iter()
+                .any(|item| item.member("dead_letter").is_some()) =>
         {
             &dead_letters::COLUMNS
         }

@@ -45,7 +45,7 @@ impl Conditions {
             .with("tags", self.tags.as_ref())
             .with("keys", self.keys.as_ref());
         Fields::default()
-            .with("filter", Some(filter).filter(|it| !it.0.is_empty()))
+            .with("filter", (!filter.0.is_empty()).then_some(filter))
             .with("from_time", self.from_time.as_ref())
             .with("to_time", self.to_time.as_ref())
     }
@@ -178,6 +178,7 @@ impl SearchArgs {
             result = searching => result,
             _ = tokio::signal::ctrl_c() => Err(anyhow!("the search was interrupted")),
         };
+
         let scanned = scan.total.scanned;
         let next = scan.total.next.take();
         // Clear the progress bar and print the scan's warning before the results.
@@ -200,5 +201,5 @@ fn combined_page(items: Vec<Verbatim>, scanned: u64, next: Option<&str>) -> Verb
         ("scanned", Verbatim::Other(json!(scanned))),
         ("next", Verbatim::Other(json!(next))),
     ];
-    Verbatim::Object(members.map(|(name, it)| (name.to_owned(), it)).into())
+    Verbatim::Object(members.map(|(name, value)| (name.to_owned(), value)).into())
 }

@@ -283,9 +283,10 @@ impl Resource for SubscriptionConfig {
         if self.filter.is_given() || self.plugins.is_given() {
             timers::warn(client, &subscription).await;
         }
+
         let named_destinations = self.destination.iter().map(|(_, to)| to);
         let mut destinations = self.to.iter().chain(named_destinations);
-        let goes_to_topic = destinations.any(|it| matches!(it, Destination::Topic(_)));
+        let goes_to_topic = destinations.any(|to| matches!(to, Destination::Topic(_)));
         if self.to_topic.is_some() || goes_to_topic {
             bypass::note(client, &format!("{}/{name}", subscription.topic)).await;
         }

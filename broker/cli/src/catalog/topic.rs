@@ -142,7 +142,8 @@ impl Resource for TopicConfig {
 
 impl Verbs for TopicVerb {
     async fn run(self, topics: &mut Collection) -> Result<()> {
-        let (client, out) = (&mut topics.client, topics.out);
+        let client = &mut topics.client;
+        let out = topics.out;
         match self {
             Self::Events(events) => events.run(client, out).await,
             Self::Search(search) => {

@@ -15,7 +15,10 @@ pub fn host_and_port(text: &str) -> Result<(&str, u16), String> {
     let port = port
         .parse()
         .map_err(|_| format!("`{port}` is not a port; expected a number from 0 to 65535"))?;
-    let inner = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+
+    let inner = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'));
     if inner.is_none() && host.contains(':') {
         return Err("an IPv6 address needs brackets, as in [::1]:7440".to_owned());
     }

@@ -84,7 +84,7 @@ impl ClientArgs {
     /// Collects the connection flags that a later command in the same shell would not inherit from
     /// the environment.
     fn hints(&self) -> Hints {
-        let path = |file: &Option<PathBuf>| file.as_ref().map(|it| it.display().to_string());
+        let path = |file: &Option<PathBuf>| file.as_ref().map(|file| file.display().to_string());
         let options = [
             ("--server", "MILLRACE_SERVER", self.server.clone()),
             ("--profile", "MILLRACE_PROFILE", self.profile.clone()),
@@ -93,7 +93,7 @@ impl ClientArgs {
             ("--account", "MILLRACE_ACCOUNT", self.account.clone()),
         ];
         let flags = options.into_iter().filter_map(|(flag, variable, value)| {
-            let value = value.filter(|it| std::env::var(variable).as_ref() != Ok(it))?;
+            let value = value.filter(|value| std::env::var(variable).as_ref() != Ok(value))?;
             Some((flag, value))
         });
         let token_file = path(&self.token_file).map(|file| ("--token-file", file));
@@ -123,7 +123,7 @@ impl ClientArgs {
         let profiles = Profiles::read()?;
         let profile = profiles.0.get(self.profile_name());
         let Some(name) = &self.profile else {
-            return Ok(profile.filter(|it| self.is_for(it)).cloned());
+            return Ok(profile.filter(|profile| self.is_for(profile)).cloned());
         };
         let profile = profile.ok_or_else(|| profiles.unknown(name))?;
         if self.is_for(profile) {
@@ -145,7 +145,9 @@ impl ClientArgs {
 
     /// Merges these arguments with the `saved` profile. The arguments take precedence.
     pub(crate) fn merge_with(&self, saved: Option<Profile>) -> Result<Profile> {
-        let saved_server = saved.as_ref().map_or(DEFAULT_SERVER, |it| &it.server);
+        let saved_server = saved
+            .as_ref()
+            .map_or(DEFAULT_SERVER, |profile| &profile.server);
         let server = self.server.as_deref().unwrap_or(saved_server).to_owned();
         let saved = saved.unwrap_or_default();
         // Drop the saved token: it would take precedence over the certificate of `--cert`.

@@ -31,6 +31,7 @@ impl Client {
         let has_key = headers
             .iter()
             .any(|(name, _)| name.eq_ignore_ascii_case("idempotency-key"));
+
         loop {
             self.select_node().await?;
             // An idempotency key protects only within the deduplication window, so its deadline
@@ -41,6 +42,7 @@ impl Client {
             let result = self
                 .exchange_once(method.clone(), endpoint.clone(), headers, body)
                 .await;
+
             let is_safe = has_key || is_read(&method, &endpoint);
             let may_retry = match &result {
                 Ok(response) => may_retry_after(response, &endpoint, is_safe),
@@ -54,6 +56,7 @@ impl Client {
             if !may_retry || Instant::now() >= deadline {
                 return result;
             }
+
             self.rotate();
             body = Payload::bytes(bytes.clone());
             sleep(RETRY_INTERVAL).await;
@@ -63,11 +66,16 @@ impl Client {
     /// Unless a connection is open, selects the first node that is ready, or else the first that
     /// responds: it can still report the cluster's status.
     pub(super) async fn select_node(&mut self) -> Result<()> {
-        let is_connected = self.connection.as_ref().is_some_and(|it| !it.is_closed());
+        let is_connected = self
+            .connection
+            .as_ref()
+            .is_some_and(|connection| !connection.is_closed());
         if self.alternatives.is_empty() || is_connected {
             return Ok(());
         }
-        let (mut first_unready, mut failures) = (None, Vec::new());
+
+        let mut first_unready = None;
+        let mut failures = Vec::new();
         for position in 0..=self.alternatives.len() {
             let probe = self.readiness_request()?;
             match self.round_trip(probe, PROBE_TIMEOUT).await {
@@ -77,6 +85,7 @@ impl Client {
             }
             self.rotate();
         }
+
         let Some(position) = first_unready else {
             bail!("no node responds:\n  {}", failures.join("\n  "))
         };
@@ -102,6 +111,7 @@ impl Client {
         if self.alternatives.is_empty() {
             return Ok(Some(self.authority.clone()));
         }
+
         let mut probes = JoinSet::new();
         let authorities = std::iter::once(&self.authority).chain(&self.alternatives);
         for (position, authority) in authorities.enumerate() {
@@ -118,7 +128,9 @@ impl Client {
                 Some((is_unready, position, node.authority))
             });
         }
-        let (mut responses, mut deadline) = (Vec::new(), Instant::now() + PROBE_TIMEOUT);
+
+        let mut responses = Vec::new();
+        let mut deadline = Instant::now() + PROBE_TIMEOUT;
         while let Ok(Some(response)) = timeout_at(deadline, probes.join_next()).await {
             if let Ok(Some(response)) = response {
                 responses.push(response);
@@ -164,12 +176,15 @@ fn may_retry_after(response: &HttpResponse, endpoint: &Endpoint, is_safe: bool) 
 fn is_read(method: &Method, endpoint: &Endpoint) -> bool {
     let reads = ["/search", "/dead-letters/count", "/receive"];
     method == Method::GET
-        || (method == Method::POST && reads.iter().any(|it| endpoint.as_str().ends_with(it)))
+        || (method == Method::POST
+            && reads
+                .iter()
+                .any(|suffix| endpoint.as_str().ends_with(suffix)))
 }
 
 /// Returns whether a request commits several times, and so can fail after it has had an effect.
 fn commits_in_steps(endpoint: &Endpoint) -> bool {
     ["/purge", "/redrive", "/retry", "/rewind"]
         .iter()
-        .any(|it| endpoint.as_str().ends_with(it))
+        .any(|suffix| endpoint.as_str().ends_with(suffix))
 }

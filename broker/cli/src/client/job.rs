@@ -50,15 +50,20 @@ pub async fn wait_for_job<T>(
     let bar = wait.label.map(|label| output::progress(0, "items", label));
     let bar = bar.unwrap_or_else(ProgressBar::hidden);
     let bar = bar.with_finish(ProgressFinish::AndClear);
+
     let began = Instant::now();
     loop {
         let (status, progress) = poll().await?;
         let Some(Progress { done, total }) = progress else {
             return Ok(status);
         };
-        if wait.deadline.is_some_and(|it| Instant::now() >= it) {
+        if wait
+            .deadline
+            .is_some_and(|deadline| Instant::now() >= deadline)
+        {
             return Ok(status);
         }
+
         bar.set_length(total);
         bar.set_position(done);
         if let Some(hint) = wait.hint.take_if(|_| began.elapsed() > HINT_AFTER) {
@@ -91,7 +96,7 @@ pub(crate) enum TaskState {
 impl Task {
     /// Returns the reason why the task failed, or an empty string.
     pub(crate) fn failure(&self) -> &str {
-        self.obstacle.as_ref().map_or("", |it| &it.detail)
+        self.obstacle.as_ref().map_or("", |reason| &reason.detail)
     }
 }
 
@@ -109,9 +114,12 @@ pub(crate) async fn wait_for_task(
             None => client.get_events(endpoint.clone()).await?.view(),
         };
         let task: Task = decode(&json)?;
-        let (done, total) = (task.processed, task.total);
         let is_running = task.state == TaskState::Running;
-        Ok((json, is_running.then_some(Progress { done, total })))
+        let progress = Progress {
+            done: task.processed,
+            total: task.total,
+        };
+        Ok((json, is_running.then_some(progress)))
     };
     wait_for_job(wait, poll).await
 }

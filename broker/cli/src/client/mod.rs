@@ -308,11 +308,13 @@ impl Client {
         headers: &[(&str, &str)],
         body: Payload,
     ) -> Result<HttpResponse> {
-        let (bytes, upload) = (body.remaining_bytes(), body.progress_bar());
+        let bytes = body.remaining_bytes();
+        let upload = body.progress_bar();
         let request = self.request(method.clone(), &endpoint, headers, body)?;
         if let Some(handler) = &self.local {
             return Ok(local::exchange(handler, request).await);
         }
+
         let response = if compiling::may_compile(&method, &endpoint, &bytes) {
             let response = self.round_trip(request, compiling::TIMEOUT);
             compiling::with_progress(&endpoint, upload, response).await?
@@ -322,6 +324,8 @@ impl Client {
         if !compiling::is_still_compiling(&response) {
             return Ok(response);
         }
+
+        // The broker is still compiling a plugin, so repeat the request until that has finished.
         let repeated = async {
             loop {
                 sleep(compiling::RETRY_INTERVAL).await;
@@ -390,6 +394,7 @@ impl Client {
         if self.proxy.forwards(&broker) {
             target.insert_str(0, &self.url());
         }
+
         let mut builder = Request::builder()
             .method(method)
             .uri(target)
@@ -406,6 +411,7 @@ impl Client {
         for (name, value) in headers {
             builder = builder.header(*name, *value);
         }
+
         builder
             .body(body)
             .map_err(|error| Usage::new(format!("invalid header: {error}")).into())

@@ -57,7 +57,8 @@ impl Profiles {
         let text = millrace_trust::text::read(&file)?;
         // The error of the parser may quote a token.
         let profiles = serde_json::from_str(&text).map_err(|error| {
-            let (file, line) = (file.display(), error.line());
+            let file = file.display();
+            let line = error.line();
             anyhow!("{file}, line {line}: invalid profile; fix or delete the file")
         })?;
         Ok(Self(profiles))
@@ -99,7 +100,7 @@ impl Profiles {
 /// Returns the path of the profiles, following the XDG Base Directory Specification.
 fn profiles_path() -> Option<PathBuf> {
     let folder = |name| std::env::var_os(name).map(PathBuf::from);
-    let config = folder("XDG_CONFIG_HOME").filter(|it| it.is_absolute());
+    let config = folder("XDG_CONFIG_HOME").filter(|path| path.is_absolute());
     let config = config.or_else(|| Some(std::env::home_dir()?.join(".config")))?;
     Some(config.join("millrace/profiles.json"))
 }

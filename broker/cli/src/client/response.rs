@@ -122,7 +122,8 @@ pub(crate) struct Counters {
 /// Lists queues with their counters.
 pub(crate) async fn queues(client: &mut Client, prefix: Option<&str>) -> Result<Vec<Queue>> {
     let list = Endpoint::of(["v1", "queues"]).query("usage", Some(true));
-    let (mut pages, mut queues) = (Pages::new(list.query("prefix", prefix)), Vec::new());
+    let mut pages = Pages::new(list.query("prefix", prefix));
+    let mut queues = Vec::new();
     while queues.len() < QUEUES_MAX
         && let Some(items) = pages.next(client).await?
     {

@@ -19,14 +19,14 @@ pub(crate) fn parse(list: &str) -> Result<Servers, Usage> {
             .map_err(|why| Usage::new(format!("--server {url}: {why}; expected http://HOST:PORT")))
     });
     let nodes: Vec<Server> = nodes.collect::<Result<_, _>>()?;
-    let has_tls = nodes.iter().any(|it| it.has_tls);
+    let has_tls = nodes.iter().any(|node| node.has_tls);
     // A failover must not send the token unencrypted.
-    if has_tls && nodes.iter().any(|it| !it.has_tls) {
+    if has_tls && nodes.iter().any(|node| !node.has_tls) {
         return Err(Usage::new(format!(
             "--server {list}: use https:// for all nodes or for none"
         )));
     }
-    let authorities = nodes.into_iter().map(|it| it.authority).collect();
+    let authorities = nodes.into_iter().map(|node| node.authority).collect();
     Ok(Servers {
         has_tls,
         authorities,
@@ -54,6 +54,7 @@ fn parse_one(server: &str) -> Result<Server, &'static str> {
         format!("http://{server}")
     };
     let uri: Uri = url.parse().map_err(|_| "not a valid URL")?;
+
     let (has_tls, default_port) = match uri.scheme_str() {
         Some("https") => (true, 443),
         Some("http") => (false, 80),
@@ -62,18 +63,21 @@ fn parse_one(server: &str) -> Result<Server, &'static str> {
     if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
         return Err("the URL must not have a path");
     }
+
     let host = uri
         .host()
-        .filter(|it| !it.is_empty())
+        .filter(|host| !host.is_empty())
         .ok_or("the host is missing")?;
+
     // The authority is `[USER@]HOST[:PORT]`. `Uri` does not tell an invalid port from none.
     let has_port = uri
         .authority()
-        .is_some_and(|it| it.as_str().rsplit('@').next() != Some(host));
+        .is_some_and(|authority| authority.as_str().rsplit('@').next() != Some(host));
     // Otherwise the token would go to the default port, where another program may listen.
     if has_port && uri.port_u16().is_none() {
         return Err("the port must be a number up to 65535");
     }
+
     let authority = format!("{host}:{}", uri.port_u16().unwrap_or(default_port));
     Ok(Server { has_tls, authority })
 }

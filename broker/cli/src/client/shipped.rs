@@ -62,8 +62,8 @@ pub(crate) async fn default_version(client: &mut Client, name: &str) -> String {
     let plugins = Endpoint::of(["v1", "plugins"]);
     let search = plugins.clone().query("prefix", Some(name));
     let shipped = listed(&client.get(search).await.unwrap_or_default());
-    let same_name = shipped.into_iter().filter(|it| it.name == name);
-    let listed_versions = Vec::from_iter(same_name.map(|it| it.version));
+    let same_name = shipped.into_iter().filter(|plugin| plugin.name == name);
+    let listed_versions = Vec::from_iter(same_name.map(|plugin| plugin.version));
     let mut built_in = versions(name);
     built_in.retain(|version| !is_beyond_default(name, version));
 

@@ -77,6 +77,7 @@ async fn convert(options: &Options<'_>, findings: &mut Findings) -> Result<Resou
         Cloud::Cmq => ("cmq", convert_cmq(options, findings).await?),
         _ => ("sqs", convert_aws(options, findings).await?),
     };
+
     let mut links = BTreeMap::new();
     for (queue, mut remote) in remotes {
         if !file["queues"].contains_key(&queue) {
@@ -87,6 +88,7 @@ async fn convert(options: &Options<'_>, findings: &mut Findings) -> Result<Resou
             findings.fail(&format!("queue {queue}"), why);
             continue;
         }
+
         remote["kind"] = json!(kind);
         let has_tls = response::text(&remote["urls"][0]).starts_with("https:");
         if has_tls && let Some(ca) = &ca {
@@ -98,13 +100,16 @@ async fn convert(options: &Options<'_>, findings: &mut Findings) -> Result<Resou
         });
         links.insert(format!("{kind}-{queue}"), link);
     }
+
     file.insert("links".to_owned(), links);
     Ok(file)
 }
 
 async fn convert_aws(options: &Options<'_>, findings: &mut Findings) -> Result<Conversion> {
-    let (source, prefix) = (options.api(Service::Sqs)?, options.prefix());
-    let (mut queues, mut topics) = (sqs::Queues::default(), sns::Topics::default());
+    let source = options.api(Service::Sqs)?;
+    let prefix = options.prefix();
+    let mut queues = sqs::Queues::default();
+    let mut topics = sns::Topics::default();
     if options.cloud != Cloud::Sns {
         queues.read(&source, prefix, findings).await?;
     }
@@ -119,7 +124,7 @@ async fn convert_aws(options: &Options<'_>, findings: &mut Findings) -> Result<C
 
     let account = queues.account().or(topics.account());
     if let Some(account) = account {
-        let is_number = account.len() == 12 && account.bytes().all(|it| it.is_ascii_digit());
+        let is_number = account.len() == 12 && account.bytes().all(|byte| byte.is_ascii_digit());
         ensure!(is_number, "the source has an invalid account {account:?}");
         findings.advise(format!(
             "run the broker with `--aws-account {account}`, so that ARNs stay valid"
@@ -134,11 +139,14 @@ async fn convert_aws(options: &Options<'_>, findings: &mut Findings) -> Result<C
 }
 
 async fn convert_cmq(options: &Options<'_>, findings: &mut Findings) -> Result<Conversion> {
-    let (source, data_url) = (options.api(Service::Tdmq)?, options.data_url()?);
+    let source = options.api(Service::Tdmq)?;
+    let data_url = options.data_url()?;
     let resources = cmq::Resources::read(&source, options.prefix(), findings).await?;
+
     let scratch = Scratch::start(None, &source.region).await?;
     let target = scratch.api(Service::Tdmq)?;
     resources.create(&target, findings).await?;
+
     let remotes = resources.remotes(options.prefix(), &data_url);
     let file = scratch.export().await?;
     Ok(Conversion { file, remotes })

@@ -72,7 +72,10 @@ impl List {
     pub(super) fn resource(&self, prefix: &str) -> String {
         match &self.place {
             Place::Queue(name) => format!("queue {prefix}{name}"),
-            Place::Parked(it) => format!("parked events of {prefix}{}/{}", it.topic, it.name),
+            Place::Parked(subscription) => format!(
+                "parked events of {prefix}{}/{}",
+                subscription.topic, subscription.name
+            ),
         }
     }
 

@@ -53,6 +53,7 @@ impl Plan {
             pushing: &pushing_queues(source) & &pushing_queues(target),
             foreign_links: foreign_links(source, target),
         };
+
         for (key, digest) in &source.plugins {
             match target.plugins.get(key) {
                 None => plan.plugins.push(key.clone()),
@@ -65,12 +66,17 @@ impl Plan {
             }
         }
         plan.compare_lookups(source, target);
+
         let mut missing = Resources::new();
         for (kind, configs) in &source.configs {
             for (name, config) in configs {
                 let mut config = config.clone();
                 let gaps = adapt(kind, name, &mut config);
-                if let Some(current) = target.configs.get(kind).and_then(|all| all.get(name)) {
+                if let Some(current) = target
+                    .configs
+                    .get(kind)
+                    .and_then(|of_kind| of_kind.get(name))
+                {
                     plan.compare(kind, name, &config, current);
                 } else {
                     plan.gaps.extend(gaps);
@@ -141,9 +147,13 @@ impl Plan {
 fn foreign_links(source: &Inventory, target: &Inventory) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (name, link) in target.configs.get("links").into_iter().flatten() {
-        let has_same_ends =
-            |it: &Value| it["direction"] == link["direction"] && it["local"] == link["local"];
-        let source_link = source.configs.get("links").and_then(|it| it.get(name));
+        let has_same_ends = |other: &Value| {
+            other["direction"] == link["direction"] && other["local"] == link["local"]
+        };
+        let source_link = source
+            .configs
+            .get("links")
+            .and_then(|links| links.get(name));
         if !source_link.is_some_and(has_same_ends) {
             names.insert(format!("link.{name}"));
         }
@@ -162,6 +172,7 @@ fn pushing_queues(inventory: &Inventory) -> BTreeSet<String> {
 fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
     let mut gaps = Vec::new();
     let mut gap = |kind, detail: &str| gaps.push(Gap::new(kind, name, detail));
+
     match kind {
         "queues" if config["push"].is_object() => {
             config["push"]["paused"] = json!(true);
@@ -173,11 +184,13 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
         }
         "links" => {
             config["paused"] = json!(true);
-            config.as_object_mut().and_then(|it| it.remove("start"));
+            config
+                .as_object_mut()
+                .and_then(|fields| fields.remove("start"));
             gap(
                 "links",
                 "it is paused in the target and has no credentials: let it drain in the source, \
-                 pause it there, set them, then resume it",
+                 pause fields there, set them, then resume fields",
             );
         }
         "schedules" if config["enabled"] == true => {
@@ -205,7 +218,9 @@ fn adapt(kind: &str, name: &str, config: &mut Value) -> Vec<Gap> {
             }
         }
         "subscriptions" => {
-            config.as_object_mut().and_then(|it| it.remove("start"));
+            config
+                .as_object_mut()
+                .and_then(|fields| fields.remove("start"));
             if end_trial(config) {
                 gap("subscriptions", "its canary or shadow: deploy it again");
             }

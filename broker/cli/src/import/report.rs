@@ -50,7 +50,7 @@ impl Report {
     /// `error` itself if it concerns all resources, as a lost connection does.
     pub(super) fn fail(&mut self, resource: String, error: anyhow::Error) -> Result<()> {
         let problem = error.downcast_ref::<Problem>();
-        if problem.is_none_or(|it| it.status >= 500 || it.status == 401) {
+        if problem.is_none_or(|problem| problem.status >= 500 || problem.status == 401) {
             return Err(error.context(resource));
         }
         self.add_failure(resource, format!("{error:#}").replace("\n  ", "; "));
@@ -78,11 +78,12 @@ impl Report {
     }
 
     pub(super) fn print(mut self, out: Output) -> Result<()> {
-        let events: u64 = self.copied.iter().map(|it| it.copied).sum();
+        let events: u64 = self.copied.iter().map(|list| list.copied).sum();
         if events > 0 {
             let detail = "sequence numbers, receive counts and retention periods restart";
             self.omit("all messages".to_owned(), detail);
         }
+
         let created = count(self.created.len() as u64, "resource");
         let mut text = format!("created {created}, copied {}", count(events, "event"));
         for (title, lines) in [("not copied", &self.not_copied), ("failed", &self.failed)] {

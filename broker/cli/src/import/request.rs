@@ -28,7 +28,7 @@ pub(super) async fn send_with_retries(
     content_type: Option<&str>,
     body: Bytes,
 ) -> Result<HttpResponse> {
-    let headers = Vec::from_iter(content_type.map(|it| ("content-type", it)));
+    let headers = Vec::from_iter(content_type.map(|content_type| ("content-type", content_type)));
     let mut attempt = 1;
     loop {
         let body = Payload::bytes(body.clone());
@@ -89,16 +89,19 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
         !matches!(kind, "queues" | "topics")
             && (is_forbidden || failure::has_code(error, "not_found"))
     };
+
     let raw_resources = config::read_resources(client, &mut record_and_tolerate).await?;
     let mut inventory = Inventory {
         configs: config::settings(raw_resources.clone(), &ReadOnly::fetch(client).await),
         ..Inventory::default()
     };
+
     match list_plugin_digests(client).await {
         Ok(plugins) => inventory.plugins = plugins,
         Err(error) if record_and_tolerate("plugins", &error) => {}
         Err(error) => return Err(error),
     }
+
     match config::list(client, &Endpoint::of(["v1", "lookups"])).await {
         Ok(listed) => {
             for (name, lookup) in listed {
@@ -108,6 +111,7 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
         Err(error) if record_and_tolerate("lookups", &error) => {}
         Err(error) => return Err(error),
     }
+
     for kind in ["queues", "topics"] {
         for (name, resource) in &raw_resources[kind] {
             let CreationTime { created_at } = decode(resource)?;
@@ -115,6 +119,7 @@ pub(super) async fn list_all(client: &mut Client) -> Result<Listing> {
             inventory.created.insert(key, created_at);
         }
     }
+
     Ok(Listing {
         inventory,
         raw_resources,

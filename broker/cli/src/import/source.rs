@@ -169,13 +169,17 @@ impl Reader<'_> {
         let (items, next) = if let Place::Queue(_) = self.list.place {
             let page: Listed<Peeked> = read(self.client, &endpoint_of("messages")).await?;
             let is_fifo = self.owner.kind.as_deref() == Some("fifo");
-            let items = page.items.into_iter().map(|it| it.into_item(is_fifo));
+            let items = page
+                .items
+                .into_iter()
+                .map(|message| message.into_item(is_fifo));
             (items.collect::<Vec<_>>(), page.next)
         } else {
             let page: Listed<Parked> = read(self.client, &endpoint_of("parked")).await?;
             let items = page.items.into_iter().map(Parked::into_item);
             (items.collect(), page.next)
         };
+
         if !items.is_empty() || self.owner.moving.is_some() {
             self.check_unchanged().await?;
         }
@@ -213,11 +217,20 @@ impl Peeked {
             first_received_at: None,
             dead_at: self.enqueued_at,
         });
+
         Item {
             sequence: self.sequence,
             state: State::Message {
-                deliver_at: self.visible_at.clone().filter(|_| is_delayed),
-                leased_until: self.visible_at.filter(|_| self.state == "leased"),
+                deliver_at: if is_delayed {
+                    self.visible_at.clone()
+                } else {
+                    None
+                },
+                leased_until: if self.state == "leased" {
+                    self.visible_at
+                } else {
+                    None
+                },
                 dead_letter: self.dead_letter.or(legacy_dead_letter),
             },
             event: self.event,
@@ -251,9 +264,11 @@ fn lists(responses: &Resources) -> Result<Vec<List>> {
         // The limit ends a cycle.
         chain.take(queues.len()).count()
     };
+
     let mut ordered_queues = Vec::from_iter(queues);
-    ordered_queues.retain(|(_, it)| it["transactions"].is_null());
+    ordered_queues.retain(|(_, queue)| queue["transactions"].is_null());
     ordered_queues.sort_by_cached_key(|(_, queue)| Reverse(chain_length(queue)));
+
     let list = |place: Place, owner: &Value| {
         let origin = origin(&place, &decode::<CreationTime>(owner)?.created_at);
         anyhow::Ok(List { place, origin })
@@ -276,7 +291,7 @@ fn lists(responses: &Resources) -> Result<Vec<List>> {
 /// subscriptions omits those.
 fn outbound_links(responses: &Resources) -> impl Iterator<Item = (&String, String)> {
     let links = responses.get("links").into_iter().flatten();
-    let outbound = links.filter(|(_, it)| it["direction"] == "outbound");
+    let outbound = links.filter(|(_, link)| link["direction"] == "outbound");
     outbound.filter_map(|(name, link)| {
         let topic = link["local"]["topic"].as_str()?;
         Some((name, format!("{topic}/link.{name}")))
@@ -288,7 +303,10 @@ fn outbound_links(responses: &Resources) -> impl Iterator<Item = (&String, Strin
 fn origin(place: &Place, created: &str) -> String {
     match place {
         Place::Queue(name) => format!("millrace {name} {created}"),
-        Place::Parked(it) => format!("millrace {}/{} {created}", it.topic, it.name),
+        Place::Parked(subscription) => format!(
+            "millrace {}/{} {created}",
+            subscription.topic, subscription.name
+        ),
     }
 }
 

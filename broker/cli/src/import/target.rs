@@ -135,7 +135,9 @@ impl Target {
         };
         let origin = &list.origin_of(partition);
         let body = serde_json::to_vec(&Batch { origin, items })?;
-        let (client, content_type) = (&mut self.client, Some("application/json"));
+
+        let client = &mut self.client;
+        let content_type = Some("application/json");
         let request =
             request::send_with_retries(client, Method::POST, &endpoint, content_type, body.into());
         let response = match request.await {

@@ -1,5 +1,5 @@
-//! Copies one queue or parked list, from the position that the target has stored. The partitions
-//! are copied in order, and each has its own position.
+//! Copies one queue or parked list, from the position that the target has stored: the sequence of
+//! the last item that it got. The partitions are copied in order, and each has its own position.
 //!
 //! A *foreign link* is a link of the target that the source lacks, or has with other ends.
 
@@ -69,45 +69,42 @@ impl Transfer<'_> {
     }
 
     async fn copy(&mut self, progress: &mut Progress<'_>) -> Result<()> {
-        if matches!(&self.list.place, Place::Parked(it) if self.plan.is_of_foreign_link(&it.name)) {
-            let mut reader = self.source.open(self.list).await?;
-            if reader.page(0).await?.items.is_empty() {
-                return Ok(());
-            }
-            let detail = "the target has another link of this name: redrive them in the source";
-            return Err(Problem::local("conflicting_settings", detail).into());
+        if let Place::Parked(subscription) = &self.list.place
+            && self.plan.is_of_foreign_link(&subscription.name)
+        {
+            return self.refuse_unless_empty().await;
         }
-        let mut partition = 0;
+
         // An empty append only reads the target's position.
+        let mut partition = 0;
         let start = self.target.append(self.list, partition, &[]).await?;
-        let mut position = start.position;
         progress.refused.insert(partition, start.refused);
+        let mut position = start.position;
+
         let mut reader = self.source.open(self.list).await?;
-        let (total, mut items_read) = (reader.total(), 0);
+        let total = reader.total();
         if let Some(total) = total {
             progress.bar = output::progress(total, "messages", "copying");
         }
+
+        let mut items_read = 0;
         loop {
-            let mut page = reader.page(position).await?;
-            let partition_of = |item: &Item| item.sequence >> SEQUENCE_BITS;
             // The items of a later partition are read again once that partition begins.
-            let mut partitions = page.items.iter().map(partition_of);
-            let next_partition = partitions.find(|it| *it > partition);
-            page.items.retain(|it| partition_of(it) == partition);
-            for item in &mut page.items {
-                // A redrive must not send the message through another link with the same name.
-                if let State::Message { dead_letter, .. } = &mut item.state
-                    && let Some(letter) = dead_letter
-                    && self.plan.is_of_foreign_link(&letter.queue)
-                {
-                    "link".clone_into(&mut letter.queue);
-                }
-            }
+            let mut page = reader.page(position).await?;
+            let next_partition = page
+                .items
+                .iter()
+                .map(partition_of)
+                .find(|later| *later > partition);
+            page.items.retain(|item| partition_of(item) == partition);
+
             if self.plan.pushes_twice(self.list) && !page.items.is_empty() {
                 let detail = "both brokers would push its messages: pause the push in the source";
                 return Err(Problem::local("conflicting_settings", detail).into());
             }
-            for batch in batches(&page.items, usize::MAX, BATCH_BYTES, |it| &it.event) {
+            detach_from_foreign_links(self.plan, &mut page.items);
+
+            for batch in batches(&page.items, usize::MAX, BATCH_BYTES, |item| &item.event) {
                 let appended = self.target.append(self.list, partition, batch).await?;
                 position = appended.position;
                 progress.add(partition, batch, &appended);
@@ -116,32 +113,71 @@ impl Transfer<'_> {
                     return Err(Problem::local("queue_full", detail).into());
                 }
             }
-            items_read += page.items.len() as u64;
+
             if let Some(next_partition) = next_partition {
-                let start = self.target.append(self.list, next_partition, &[]).await?;
                 partition = next_partition;
-                position = start.position.max(partition << SEQUENCE_BITS);
+                let start = self.target.append(self.list, partition, &[]).await?;
                 progress.refused.insert(partition, start.refused);
+                position = start.position.max(partition << SEQUENCE_BITS);
             } else if page.is_last {
                 return Ok(());
             }
+
+            // With more items than the list had at the start, the copy might never end.
+            items_read += page.items.len() as u64;
             if total.is_some_and(|total| items_read > total) {
                 let detail = "the source is still receiving messages: stop its publishers";
                 return Err(Problem::local("in_use", detail).into());
             }
         }
     }
+
+    /// Fails if the parked list of a foreign link has any events: the target would redrive them
+    /// through the wrong link.
+    async fn refuse_unless_empty(&mut self) -> Result<()> {
+        let mut reader = self.source.open(self.list).await?;
+        if reader.page(0).await?.items.is_empty() {
+            return Ok(());
+        }
+        let detail = "the target has another link of this name: redrive them in the source";
+        Err(Problem::local("conflicting_settings", detail).into())
+    }
+}
+
+/// The partition of an item, which is in the high bits of its sequence.
+fn partition_of(item: &Item) -> u64 {
+    item.sequence >> SEQUENCE_BITS
+}
+
+/// Replaces the origin of the dead letters that come from a foreign link, so that a redrive cannot
+/// send them through the target's link of the same name.
+fn detach_from_foreign_links(plan: &Plan, items: &mut [Item]) {
+    for item in items {
+        if let State::Message { dead_letter, .. } = &mut item.state
+            && let Some(letter) = dead_letter
+            && plan.is_of_foreign_link(&letter.queue)
+        {
+            "link".clone_into(&mut letter.queue);
+        }
+    }
 }
 
 impl Progress<'_> {
+    /// Counts the result of one append, reports its refused items, and updates the display.
     fn add(&mut self, partition: u64, batch: &[Item], appended: &Appended) {
         let resource = &self.copied.resource;
         self.copied.copied += appended.imported;
-        for item in batch.iter().filter(|it| it.sequence <= appended.position) {
-            if let State::Message { leased_until, .. } = &item.state {
-                self.copied.leased += u64::from(leased_until.is_some());
+        for item in batch
+            .iter()
+            .filter(|item| item.sequence <= appended.position)
+        {
+            if let State::Message { leased_until, .. } = &item.state
+                && leased_until.is_some()
+            {
+                self.copied.leased += 1;
             }
         }
+
         self.refused.insert(partition, appended.refused);
         for refusal in &appended.refusals {
             if self.named < REFUSALS_NAMED_MAX {
@@ -153,6 +189,7 @@ impl Progress<'_> {
                 self.report.add_failure(resource.clone(), detail);
             }
         }
+
         self.bar.set_position(self.copied.copied);
         if self.bar.is_hidden() && self.shown_at.elapsed() >= PROGRESS_INTERVAL {
             self.shown_at = Instant::now();
@@ -167,8 +204,10 @@ impl Progress<'_> {
         output::eprint_line(&format!("{resource}: {copied} copied{suffix}"));
     }
 
+    /// Adds the copied items to the report, and the refused ones that it does not name yet.
     fn finish(self) {
         self.bar.finish_and_clear();
+
         let refused: u64 = self.refused.values().sum();
         if refused > self.named {
             let events = count(refused - self.named, "event");
@@ -176,6 +215,7 @@ impl Progress<'_> {
             self.report
                 .add_failure(self.copied.resource.clone(), detail);
         }
+
         if self.copied.copied > 0 {
             self.show("");
             self.report.add_copied(self.copied);

@@ -29,9 +29,11 @@ type Settings = BTreeMap<String, String>;
 /// Reads an environment variable, unless it is blank.
 pub(crate) fn variable(name: &str) -> Option<String> {
     let value = std::env::var(name).ok()?;
-    Some(value.trim().to_owned()).filter(|it| !it.is_empty())
+    Some(value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
+/// Finds AWS credentials: in the variables, or else the profile's keys, or else from its
+/// `credential_process`.
 pub(crate) fn aws() -> Result<Credentials, Usage> {
     let names = [
         "AWS_ACCESS_KEY_ID",
@@ -44,11 +46,12 @@ pub(crate) fn aws() -> Result<Credentials, Usage> {
         credentials.expiration = variable("AWS_CREDENTIAL_EXPIRATION");
         return credentials.check_expiry();
     }
+
     let name = profile_name();
     let profile = aws_profile()?;
     let uses_role = profile
         .keys()
-        .any(|it| it == "role_arn" || it.starts_with("sso_"));
+        .any(|key| key == "role_arn" || key.starts_with("sso_"));
     // In a profile with a role, the keys only serve to assume that role.
     if uses_role && !profile.contains_key("credential_process") {
         return Err(Usage::new(format!(
@@ -56,6 +59,7 @@ pub(crate) fn aws() -> Result<Credentials, Usage> {
              aws configure export-credentials --profile {name}`"
         )));
     }
+
     let names = [
         "aws_access_key_id",
         "aws_secret_access_key",
@@ -64,7 +68,7 @@ pub(crate) fn aws() -> Result<Credentials, Usage> {
     let has_keys = profile.contains_key(names[0]) && !uses_role;
     match profile.get("credential_process") {
         Some(command) if !has_keys => from_process(command)?.check_expiry(),
-        _ => look_up(names, |it| profile.get(it).cloned(), missing)?.check_expiry(),
+        _ => look_up(names, |key| profile.get(key).cloned(), missing)?.check_expiry(),
     }
 }
 
@@ -78,10 +82,11 @@ pub(crate) fn tencent() -> Result<Credentials, Usage> {
     if variable(names[0]).is_some() {
         return look_up(names, variable, missing)?.check_expiry();
     }
+
     let file = file("TENCENTCLOUD_CREDENTIALS_FILE", ".tencentcloud/credentials");
     let profile = read_section(file, &["default"])?.unwrap_or_default();
     let names = ["secret_id", "secret_key", "token"];
-    look_up(names, |it| profile.get(it).cloned(), missing)?.check_expiry()
+    look_up(names, |key| profile.get(key).cloned(), missing)?.check_expiry()
 }
 
 /// Reads the selected AWS profile. The credentials file overrides the configuration file.
@@ -93,9 +98,11 @@ pub(crate) fn aws_profile() -> Result<Settings, Usage> {
     if name == "default" {
         titles.push(&name);
     }
+
     let config = read_section(file("AWS_CONFIG_FILE", ".aws/config"), &titles)?;
     let keys_file = file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");
     let keys = read_section(keys_file, &[&name])?;
+
     if config.is_none() && keys.is_none() && name != "default" {
         let why = format!("AWS profile {name} is in neither ~/.aws/config nor ~/.aws/credentials");
         return Err(Usage::new(why));
@@ -116,10 +123,12 @@ fn file(name: &str, in_home: &str) -> Option<PathBuf> {
 
 /// Reads the first of the sections `titles` that a file has. A missing file has none.
 fn read_section(file: Option<PathBuf>, titles: &[&str]) -> Result<Option<Settings>, Usage> {
-    let Some(file) = file.filter(|it| it.is_file()) else {
+    let Some(file) = file.filter(|file| file.is_file()) else {
         return Ok(None);
     };
-    let text = millrace_trust::text::read(&file).map_err(|it| Usage::new(format!("{it:#}")))?;
+    let text =
+        millrace_trust::text::read(&file).map_err(|error| Usage::new(format!("{error:#}")))?;
+
     let mut ini = Ini::new_cs();
     ini.set_default_section("");
     // Indented settings belong to the key above them, such as `s3`.
@@ -128,12 +137,15 @@ fn read_section(file: Option<PathBuf>, titles: &[&str]) -> Result<Option<Setting
     // The parser's error could quote a secret.
     let invalid = |_| Usage::new(format!("{} is not an INI file", file.display()));
     let mut sections = ini.read(text).map_err(invalid)?;
-    let Some(section) = titles.iter().find_map(|it| sections.remove(*it)) else {
+
+    let Some(section) = titles.iter().find_map(|title| sections.remove(*title)) else {
         return Ok(None);
     };
     let entries = section.into_iter();
     let settings = entries.filter_map(|(key, value)| Some((key.to_lowercase(), value?)));
-    Ok(Some(settings.filter(|(_, it)| !it.is_empty()).collect()))
+    Ok(Some(
+        settings.filter(|(_, value)| !value.is_empty()).collect(),
+    ))
 }
 
 /// Looks up the key id, secret and session token by their `names`. `missing` is the error if one of
@@ -146,11 +158,12 @@ fn look_up(
     let values = names.map(get);
     for (name, value) in names.iter().zip(&values) {
         let value = value.as_deref().unwrap_or_default();
-        if !value.bytes().all(|it| it.is_ascii_graphic()) {
+        if !value.bytes().all(|byte| byte.is_ascii_graphic()) {
             let why = format!("{name} must be printable ASCII without spaces");
             return Err(Usage::new(why));
         }
     }
+
     let [Some(key_id), Some(secret), session_token] = values else {
         return Err(Usage::new(missing));
     };
@@ -169,6 +182,7 @@ fn from_process(line: &str) -> Result<Credentials, Usage> {
     let (program, arguments) = words
         .split_first()
         .ok_or_else(|| failed("is not a command"))?;
+
     let mut command = Command::new(program);
     command
         .args(arguments)
@@ -176,10 +190,11 @@ fn from_process(line: &str) -> Result<Credentials, Usage> {
         .stderr(Stdio::inherit());
     let output = command
         .output()
-        .map_err(|it| failed(&format!("cannot be run: {it}")))?;
+        .map_err(|error| failed(&format!("cannot be run: {error}")))?;
     if !output.status.success() {
         return Err(failed(&format!("has failed with {}", output.status)));
     }
+
     let credentials = serde_json::from_slice(&output.stdout);
     credentials.map_err(|_| failed("must print JSON with AccessKeyId and SecretAccessKey"))
 }

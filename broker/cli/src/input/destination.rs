@@ -29,7 +29,7 @@ impl FromStr for Destination {
             ),
             "queue" => Ok(Self::Queue(name.to_owned())),
             // A queue of another account.
-            _ if kind.len() == 12 && kind.bytes().all(|it| it.is_ascii_digit()) => {
+            _ if kind.len() == 12 && kind.bytes().all(|byte| byte.is_ascii_digit()) => {
                 Ok(Self::Queue(text.to_owned()))
             }
             "topic" => Ok(Self::Topic(name.to_owned())),
@@ -50,8 +50,9 @@ pub(crate) fn field(
     named: &[(String, Destination)],
 ) -> Result<Option<Value>, Usage> {
     if named.is_empty() {
-        return Ok(only.map(|it| json!(it)));
+        return Ok(only.map(|destination| json!(destination)));
     }
+
     let mut destinations = Map::new();
     for (name, to) in named {
         if destinations.insert(name.clone(), json!(to)).is_some() {

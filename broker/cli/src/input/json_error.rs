@@ -13,7 +13,7 @@ fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
         return Some("it is empty");
     }
     let mut lines = text.lines().map(str::trim);
-    let first = lines.find(|it| !it.is_empty() && !it.starts_with('#'));
+    let first = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
     let first = first.unwrap_or_default();
     let is_json = first.starts_with(['{', '[', '/']);
     let has_yaml_key = first.split_once(':').is_some_and(|(key, value)| {

@@ -13,7 +13,8 @@ use super::json_error;
 /// The text is not JSON.
 pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>> {
     let mut stream = Deserializer::from_str(text).into_iter::<&RawValue>();
-    let (mut values, mut end) = (Vec::new(), 0);
+    let mut values = Vec::new();
+    let mut end = 0;
     while let Some(value) = stream.next() {
         let value = value.map_err(|error| {
             // The parser notices an unterminated value only in a later line.
@@ -27,6 +28,7 @@ pub(crate) fn values<'t>(name: &str, text: &'t str) -> Result<Vec<&'t RawValue>>
             anyhow!("{name} is not JSON: {error}, in the value that begins at line {line}")
         })?;
         end = stream.byte_offset();
+
         if value.get().starts_with('[') {
             values.extend(serde_json::from_str::<Vec<&RawValue>>(value.get())?);
         } else {

@@ -170,7 +170,7 @@ impl VersionArgs {
             shorthand::fetch_current(client, owner).await?
         };
 
-        let current_stages = in_force(&current);
+        let current_stages = inherited_stages(&current);
         if sets_pins || current_stages.iter().any(pins::is_beyond_defaults) {
             self.resolve_pins(client, &current_stages, sets_pins)
                 .await?;
@@ -229,7 +229,7 @@ impl VersionArgs {
 
 /// Returns the stages of a subscription or topic from which a deployment, backtest or redo
 /// inherits. During a guarded switch, they are those of the canary.
-fn in_force(current: &Value) -> Vec<Value> {
+fn inherited_stages(current: &Value) -> Vec<Value> {
     let mut trials = [&current["canary"], &current["admission_canary"]].into_iter();
     let switched = trials.find(|trial| trial["share_percent"] == 100 && trial["migrates"] != true);
     let holder = switched.or(current.get("admission")).unwrap_or(current);
@@ -273,7 +273,7 @@ impl AdmissionOptions {
     pub(crate) fn setting(&self, current: &Value) -> Result<Option<Value>, Usage> {
         let current_stages = Vec::from_iter(with_later(current).cloned());
         let bindings = self.bindings(&current_stages)?;
-        Ok(bindings.map(|it| admission(&it, current)))
+        Ok(bindings.map(|stages| admission(&stages, current)))
     }
 }
 
@@ -307,6 +307,7 @@ impl PluginOptions {
             None if current.get("plugin").is_none() => Vec::new(),
             None => return Ok(Map::new()),
         };
+
         let mut fields = Map::new();
         for field in ["plugin", "plugins"] {
             // During a trial, `plugin` is always sent: an update that names plugins ends the trial.
@@ -314,6 +315,7 @@ impl PluginOptions {
                 fields.insert(field.to_owned(), Value::Null);
             }
         }
+
         match &stages[..] {
             [] => None,
             [only] => fields.insert("plugin".to_owned(), only.clone()),
@@ -339,9 +341,14 @@ fn binding(
         ..
     } = &stages[index];
     let name = &plugin.name;
-    let count = |stages: &[Stage]| stages.iter().filter(|it| it.plugin.name == *name).count();
-    let same_plugin = Vec::from_iter(current_stages.iter().filter(|it| it["name"] == *name));
-    let has_same_config = |it: &&Value| it.get("config") == config.as_ref();
+    let count = |stages: &[Stage]| {
+        stages
+            .iter()
+            .filter(|stage| stage.plugin.name == *name)
+            .count()
+    };
+    let same_plugin = Vec::from_iter(current_stages.iter().filter(|stage| stage["name"] == *name));
+    let has_same_config = |stage: &&Value| stage.get("config") == config.as_ref();
     let inherited = match &same_plugin[..] {
         [] => None,
         [only] => Some(*only),
@@ -358,6 +365,7 @@ fn binding(
             )));
         }
     };
+
     let mut binding = inherited
         .cloned()
         .unwrap_or_else(|| json!({ "name": name }));
@@ -384,7 +392,12 @@ fn reconfigure(flags: &Flags, current_stages: &[Value], config: &Value) -> Resul
         [] => "has no plugin",
         _ => "has a pipeline, so list all its stages",
     };
-    let (config, plugin, owner) = (flags.config, flags.plugin, flags.owner);
+    let Flags {
+        config,
+        plugin,
+        owner,
+        ..
+    } = flags;
     let sentence = format!("--{config} requires --{plugin}: the {owner} {why}");
     Err(Usage::new(sentence))
 }
@@ -412,7 +425,8 @@ fn all_stages(config: &Value) -> impl Iterator<Item = &Value> {
 /// Returns the plugin versions that a topic or subscription uses.
 pub(crate) fn used(config: &Value) -> impl Iterator<Item = String> {
     all_stages(config).filter_map(|plugin| {
-        let (name, version) = (plugin["name"].as_str()?, plugin["version"].as_str()?);
+        let name = plugin["name"].as_str()?;
+        let version = plugin["version"].as_str()?;
         Some(format!("{name}@{version}"))
     })
 }
@@ -432,9 +446,10 @@ pub(crate) fn normalized(subscription: &Value) -> Value {
         let Some(holder) = holder.and_then(Value::as_object_mut) else {
             continue;
         };
-        if holder.get("plugin").is_some_and(|it| !it.is_null()) {
+        if holder.get("plugin").is_some_and(|plugin| !plugin.is_null()) {
             continue;
         }
+
         let stages = holder.get("plugins").and_then(Value::as_array);
         let plugin = match stages.map(Vec::as_slice) {
             Some([only]) => only.clone(),

@@ -23,7 +23,7 @@ impl Trial {
     pub(crate) fn from_config(config: &Value) -> Option<Self> {
         let canary = config
             .get(canary_field(config))
-            .filter(|it| it.is_object())?;
+            .filter(|canary| canary.is_object())?;
         Some(if canary["migrates"] == true {
             Self::Migration
         } else if canary["share_percent"] == 100 {
@@ -52,17 +52,20 @@ pub(crate) fn end(config: &mut Value, promotes: bool) {
     if !promotes {
         return;
     }
+
     let stages = stages::listed_in(&canary);
     if field == "admission_canary" {
         let current = fields.remove("admission").unwrap_or_default();
         fields.insert("admission".to_owned(), stages::admission(stages, &current));
         return;
     }
+
     for part in ["filter", "to"] {
         if let Some(value) = canary.get(part) {
             fields.insert(part.to_owned(), value.clone());
         }
     }
+
     fields.remove("plugins");
     fields.insert("plugin".to_owned(), Value::Null);
     match stages {

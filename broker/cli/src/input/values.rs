@@ -272,7 +272,7 @@ pub(crate) struct Pair {
 pub(crate) fn labels(given: &[Pair]) -> Option<Value> {
     let labels = given
         .iter()
-        .map(|it| (it.name.clone(), it.value.clone().into()));
+        .map(|pair| (pair.name.clone(), pair.value.clone().into()));
     (!given.is_empty()).then(|| Value::Object(labels.collect()))
 }
 

@@ -178,10 +178,12 @@ impl Resource for LinkConfig {
         } else {
             "outbound"
         };
+
         // The plugin options work on a subscription's fields, but a link has only `plugins`.
         let as_subscription = json!({"plugin": null, "plugins": current["plugins"]});
         let changes = self.plugins.fields(&as_subscription)?;
         let plugins = (!changes.is_empty()).then(|| stages::listed_in(&changes.into()).to_vec());
+
         Ok(Fields::default()
             .with("direction", local.as_ref().map(|_| direction))
             .with("local", local)
@@ -219,10 +221,11 @@ impl LinkConfig {
             }
             None => self.from_topic.clone().map(Destination::Topic),
         };
+
         let ca = self.remote_ca.as_deref();
-        let ca = ca.map(|it| read_ca("--remote-ca", it)).transpose()?;
+        let ca = ca.map(|file| read_ca("--remote-ca", file)).transpose()?;
         let Fields(mut remote) = Fields::from_stored(current)
-            .with("urls", Some(&self.url).filter(|it| !it.is_empty()))
+            .with("urls", (!self.url.is_empty()).then_some(&self.url))
             .with("kind", self.kind)
             .with("region", self.region.as_ref())
             .with("endpoint", self.endpoint.as_ref())
@@ -231,9 +234,10 @@ impl LinkConfig {
         // An empty value removes these settings.
         remote.retain(|field, value| !["ca", "endpoint"].contains(&field.as_str()) || value != "");
         let mut remote = Value::Object(remote);
+
         if let Some(file) = &self.remote_token_file {
             let token = first_token("--remote-token-file", file)
-                .map_err(|it| Usage::new(format!("{it:#}")))?;
+                .map_err(|error| Usage::new(format!("{error:#}")))?;
             if token.is_none() {
                 let file = file.display();
                 crate::failure::note(&format!(
@@ -242,6 +246,7 @@ impl LinkConfig {
             }
             remote["credentials"] = json!({ "token": token });
         }
+
         if self.credentials_from_env && !add_credentials(&mut remote)? {
             return Err(Usage::new(
                 "--credentials-from-env is for SQS and CMQ: use --remote-token-file",
@@ -260,14 +265,16 @@ fn add_credentials(remote: &mut Value) -> Result<bool, Usage> {
         _ => return Ok(false),
     };
     let key = key.map_err(|why| Usage::new(format!("--credentials-from-env: {why}")))?;
+
     if key.session_token.is_some() {
-        let when = key.expiration.as_ref().map(|it| format!(" at {it}"));
+        let when = key.expiration.as_ref().map(|time| format!(" at {time}"));
         output::eprint_line(&format!(
             "these credentials expire{}: before then, set new ones with `link update` and \
              `--credentials-from-env`",
             when.unwrap_or_default()
         ));
     }
+
     let credentials = Fields::default()
         .with("key_id", Some(key.key_id))
         .with("secret", Some(key.secret))
@@ -295,16 +302,24 @@ fn show(mut link: Value, hints: &Hints, out: Output) -> Result<()> {
     if out.is_json() {
         return out.object(&link);
     }
+
     let mut counters = Fields::non_null(&link["counters"]).0;
     let mut take = |name: &str| counters.remove(name).unwrap_or_default();
     let error: Option<Cause> = decode(&take("error"))?;
     let incidents: Option<Vec<Cause>> = decode(&take("incidents"))?;
+
     let format = |kind: &str, cause: &Cause| {
         let detail = hints.complete_advice(&cause.detail, &cause.commands);
         wrapped(&format!("{kind} {}: {detail}", cause.code), "")
     };
-    let mut lines = Vec::from_iter(error.iter().map(|it| format("error", it)));
-    lines.extend(incidents.iter().flatten().map(|it| format("incident", it)));
+    let mut lines = Vec::from_iter(error.iter().map(|cause| format("error", cause)));
+    lines.extend(
+        incidents
+            .iter()
+            .flatten()
+            .map(|cause| format("incident", cause)),
+    );
+
     link["counters"] = counters.into();
     let mut fields = Fields::non_null(&link).0;
     let remote = Fields::non_null(&fields.remove("remote")).0;

@@ -130,10 +130,11 @@ impl ScheduleConfig {
             .with("type", self.kind.as_ref())
             .with("data", data as Option<Value>);
         let attributes = self.attribute.iter();
-        given.extend(attributes.map(|it| (it.name.clone(), Value::from(it.value.as_str()))));
+        given.extend(attributes.map(|pair| (pair.name.clone(), Value::from(pair.value.as_str()))));
         if given.is_empty() {
             return None;
         }
+
         let mut event = current.as_object().cloned().unwrap_or_default();
         event.extend(given);
         Some(event)

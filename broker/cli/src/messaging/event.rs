@@ -112,13 +112,17 @@ impl EventArgs {
 
     fn read(&self) -> Result<Data> {
         let file = self.file();
-        let literal = self.data.as_ref().filter(|it| file.is_none() && *it != "-");
+        let literal = self
+            .data
+            .as_ref()
+            .filter(|data| file.is_none() && *data != "-");
         if let Some(text) = self.text.as_ref().or(literal) {
             return Ok(Data {
                 source: None,
                 bytes: text.as_str().into(),
             });
         }
+
         if let Some(file) = file
             && file.as_os_str() != "-"
         {
@@ -131,6 +135,7 @@ impl EventArgs {
             let source = Some(file.display().to_string());
             return Ok(Data { source, bytes });
         }
+
         if self.data.is_none() && file.is_none() && std::io::stdin().is_terminal() {
             let why =
                 "no event data; pass it as an argument, with --file FILE, or on standard input";

@@ -86,7 +86,7 @@ impl Selection {
 
     /// Builds the request body that selects these events, among `sequences` if there are any.
     fn body(&self, sequences: &[u64]) -> Fields {
-        Fields::non_null(self).with("sequences", Some(sequences).filter(|it| !it.is_empty()))
+        Fields::non_null(self).with("sequences", (!sequences.is_empty()).then_some(sequences))
     }
 }
 
@@ -280,6 +280,7 @@ impl RedriveArgs {
         let body = self.selection.body(&self.sequences);
         let mut body = body.with("max", self.max).with("after", self.after);
         let endpoint = || self.on.endpoint("parked").then("redrive");
+
         let steps = StepCounter::new("redriving", None);
         let mut still_parked = 0;
         let redriving = async {
@@ -298,6 +299,7 @@ impl RedriveArgs {
             None => resume_advice(count, "redriven"),
         };
         let next = steps.run(redriving, advice).await?;
+
         let events = output::count(steps.count(), "event");
         let mut summary = format!("{events} redriven, tried but still parked: {still_parked}");
         if still_parked > 0 {

@@ -104,6 +104,7 @@ impl Input {
         default_source: &str,
     ) -> Result<Option<Value>> {
         let headers = self.headers()?;
+
         if self.follow {
             let template = match &self.batch_file {
                 None => Some(self.event.template(default_source)?),
@@ -123,6 +124,7 @@ impl Input {
             follow::run(client, out, endpoint, options).await?;
             return Ok(None);
         }
+
         if let Some(file) = &self.batch_file {
             let endpoint = endpoint.query("ordered", self.ordered.then_some(true));
             let source = batch::Source {
@@ -133,6 +135,7 @@ impl Input {
             batch::post(client, out, &endpoint, source, &headers).await?;
             return Ok(None);
         }
+
         let request = self.event.request(headers, default_source)?;
         let headers = request.headers.pairs();
         let response = client
@@ -183,13 +186,13 @@ fn print_notes(out: Output, json: &Value, is_topic: bool) -> Result<()> {
         return Ok(());
     }
     let Published { messages } = decode(json)?;
-    if is_topic && messages.iter().any(|it| it.deliveries == Some(0)) {
+    if is_topic && messages.iter().any(|result| result.deliveries == Some(0)) {
         failure::note(
             "0 deliveries: the event was filtered out, dropped or parked, or an asynchronous \
-             subscription takes it later; see `millrace explain TOPIC ID`",
+             subscription takes result later; see `millrace explain TOPIC ID`",
         );
     }
-    note_duplicates(messages.iter().filter(|it| it.duplicate).count() as u64);
+    note_duplicates(messages.iter().filter(|result| result.duplicate).count() as u64);
     Ok(())
 }
 

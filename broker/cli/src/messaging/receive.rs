@@ -66,6 +66,7 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
     if args.follow {
         return follow::run(&mut client, out, &args).await;
     }
+
     let body = Fields::default()
         .with("max", args.max)
         .with("max_per_key", args.max_per_key)
@@ -75,14 +76,16 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
     let endpoint = Endpoint::of(["v1", "queues", &args.queue]);
     let response = client.post_json(endpoint.then("receive"), &body).await?;
     let response = response.verbatim()?;
+
     let is_empty =
-        matches!(response.member("messages"), Some(Verbatim::Array(it)) if it.is_empty());
+        matches!(response.member("messages"), Some(Verbatim::Array(items)) if items.is_empty());
     let empty = if is_empty && !out.is_json() {
         explain_empty(&mut client, &args.queue).await
     } else {
         String::new()
     };
     out.event_rows(&response, "messages", &COLUMNS, &empty)?;
+
     let receipts = receipts(&response.into_items("messages"))?;
     if receipts.is_empty() {
         return Ok(());
@@ -90,6 +93,7 @@ pub(crate) async fn run(args: ReceiveArgs) -> Result<()> {
     if !args.ack {
         return print_ack_command(&client, out, &args.queue, &receipts);
     }
+
     let fields = Fields::default();
     let acked = settle::post(&mut client, &args.queue, "ack", &receipts, fields).await;
     if acked.as_ref().is_err_and(failure::is_transient) {
@@ -104,10 +108,10 @@ async fn explain_empty(client: &mut Client, name: &str) -> String {
     let queue = client.get_as(Endpoint::of(["v1", "queues", name])).await;
     let queue: Option<Queue> = queue.ok();
     let is_at_lease_limit = |queue: &Queue| {
-        let has_ready = queue.counters.is_some_and(|it| it.ready > 0);
+        let has_ready = queue.counters.is_some_and(|counters| counters.ready > 0);
         has_ready && (queue.max_leased.is_some() || queue.max_leased_per_key.is_some())
     };
-    if queue.as_ref().is_some_and(|it| it.paused) {
+    if queue.as_ref().is_some_and(|queue| queue.paused) {
         let resume = client.hints.command("queue resume", &[name]);
         format!("{name} is paused; `{resume}` resumes it")
     } else if queue.as_ref().is_some_and(is_at_lease_limit) {

@@ -143,9 +143,10 @@ pub(crate) fn check(response: &Value) -> Result<()> {
     if failed.is_empty() {
         return Ok(());
     }
+
     let lines: Vec<String> = failed
         .iter()
-        .map(|it| format!("\n  {}: {}", it.receipt, it.code))
+        .map(|failure| format!("\n  {}: {}", failure.receipt, failure.code))
         .collect();
     let receipts = match failed.len() {
         1 => "1 receipt is".to_owned(),

@@ -253,7 +253,9 @@ impl AlarmConfig {
 
 impl Verbs for AlarmVerb {
     async fn run(self, alarms: &mut Collection) -> Result<()> {
-        let (client, out) = (&mut alarms.client, alarms.out);
+        let client = &mut alarms.client;
+        let out = alarms.out;
+
         match self {
             Self::Check {
                 name,
@@ -350,14 +352,20 @@ fn print_log(out: Output, mut response: Value) -> Result<()> {
     if out.is_json() {
         return out.object(&response);
     }
+
     for row in response["items"].as_array_mut().into_iter().flatten() {
         let record: Record = decode(row)?;
-        let mut objects = Vec::from_iter(record.objects.into_iter().map(|it| it.name)).join(", ");
+        let mut objects =
+            Vec::from_iter(record.objects.into_iter().map(|object| object.name)).join(", ");
         if record.more > 0 {
             objects += &format!(" and {} more", record.more);
         }
         let notified = record.notified.iter();
-        let notified = Vec::from_iter(notified.map(|it| format!("{} {}", it.notifier, it.state)));
+        let notified = Vec::from_iter(
+            notified
+                .map(|notification| format!("{} {}", notification.notifier, notification.state)),
+        );
+
         row["objects"] = objects.into();
         row["notified"] = if record.silenced {
             "(silenced)".into()

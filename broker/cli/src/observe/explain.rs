@@ -153,7 +153,8 @@ pub(crate) fn print_explanation(
     sequence: u64,
     explanation: &Explanation,
 ) -> Result<()> {
-    let (id, at) = (&explanation.event.id, &explanation.accepted_at);
+    let id = &explanation.event.id;
+    let at = &explanation.accepted_at;
     let sentence = format!("event {id}, number {sequence} of {topic}, accepted at {at}");
     out.done(&sentence, &Value::Null)?;
     if let Some(RoutedBy {
@@ -184,7 +185,7 @@ pub(crate) fn print_explanation(
     });
     let mut columns = COLUMNS.to_vec();
     let mut decisions = explanation.subscriptions.iter();
-    if decisions.all(|it| it.config_digest.is_none()) {
+    if decisions.all(|decision| decision.config_digest.is_none()) {
         columns.retain(|column| *column != "config_digest");
     }
     if explanation
@@ -199,7 +200,10 @@ pub(crate) fn print_explanation(
         &columns,
         "the topic had no subscriptions for this event, or you lack `subscription:get` on them",
     )?;
-    let lines = explanation.subscriptions.iter().flat_map(|it| &it.log);
+    let lines = explanation
+        .subscriptions
+        .iter()
+        .flat_map(|decision| &decision.log);
     let text: String = lines.map(|line| log_line::format(line) + "\n").collect();
     output::write(text.as_bytes())
 }
@@ -229,6 +233,7 @@ fn describe(location: &Location) -> String {
     if let Some(topic) = &location.topic {
         return format!("topic {topic}");
     }
+
     let caveat = if location.search_incomplete {
         "; not searched fully"
     } else {
@@ -246,9 +251,10 @@ fn describe(location: &Location) -> String {
         };
         return format!("a dead letter in {}: {why}{caveat}", describe(current));
     }
+
     let number = location
         .sequence
-        .map_or_else(String::new, |it| format!(" {it}"));
+        .map_or_else(String::new, |sequence| format!(" {sequence}"));
     let state = location.state.as_deref().unwrap_or("unknown to you");
     match location.queue.as_deref() {
         None if state == "parked" => format!("parked{number}"),

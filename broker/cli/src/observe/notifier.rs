@@ -85,13 +85,14 @@ impl Resource for NotifierConfig {
         };
         let target =
             |name: &str, field, value| Fields::from_stored(&current[name]).with(field, Some(value));
-        let secrets = Some(&self.secret).filter(|it| !it.is_empty());
+        let secrets = (!self.secret.is_empty()).then_some(&self.secret);
         let webhook = url.map(|url| target("webhook", "url", json!(url)).with("secrets", secrets));
         let slack = self
             .slack
             .as_ref()
             .map(|url| target("slack", "url", json!(url)));
         let email = (!self.email.is_empty()).then(|| target("email", "to", json!(self.email)));
+
         let fields = Fields::default()
             .with("webhook", webhook)
             .with("slack", slack)
@@ -99,6 +100,7 @@ impl Resource for NotifierConfig {
             .with("topic", self.topic.as_ref())
             .with("queue", self.queue.as_ref());
         let has_target = !fields.0.is_empty() || !current.is_null();
+
         let fields = fields
             .with("emergency", self.emergency)
             .with("heartbeat_seconds", self.heartbeat_seconds);
@@ -118,7 +120,7 @@ impl Resource for NotifierConfig {
             None if self.has_only_secret() => "webhook",
             None => return Vec::new(),
         };
-        Vec::from_iter(TARGETS.into_iter().filter(|it| *it != kept_target))
+        Vec::from_iter(TARGETS.into_iter().filter(|target| *target != kept_target))
     }
 }
 
@@ -138,7 +140,7 @@ impl NotifierConfig {
             self.topic.is_some(),
             self.queue.is_some(),
         ];
-        Some(TARGETS[given.iter().position(|it| *it)?])
+        Some(TARGETS[given.iter().position(|is_given| *is_given)?])
     }
 }
 

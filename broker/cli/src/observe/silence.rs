@@ -68,7 +68,9 @@ impl Resource for SilenceConfig {
             let why = "an end time is required, such as --minutes 30";
             return Err(Usage::new(why).into());
         }
-        let (fields, endpoint) = (self.fields(&Value::Null)?, silences.item(name));
+
+        let fields = self.fields(&Value::Null)?;
+        let endpoint = silences.item(name);
         delete_expired(&mut silences.client, endpoint).await;
         silences.create(name, fields).await
     }
@@ -92,7 +94,7 @@ struct Silence {
 async fn delete_expired(client: &mut Client, endpoint: Endpoint) {
     let current = client.get(endpoint.clone()).await;
     let current = current.and_then(|json| decode::<Silence>(&json));
-    let to = current.ok().and_then(|it| it.to.parse().ok());
+    let to = current.ok().and_then(|silence| silence.to.parse().ok());
     if to.is_some_and(|to: Timestamp| to <= Timestamp::now()) {
         // If this fails, the creation reports that the silence exists.
         let _ = client.delete(endpoint).await;

@@ -149,7 +149,9 @@ impl Watched {
         let sums = ["queues".to_owned(), "topics".to_owned()].into_iter();
         let queues = self.names.iter().map(|name| format!("queue:{name}"));
         let objects: Vec<_> = sums.chain(queues).collect();
-        let (mut at, mut stats) = (String::new(), BTreeMap::new());
+
+        let mut at = String::new();
+        let mut stats = BTreeMap::new();
         for objects in objects.chunks(OBJECTS_PER_REQUEST) {
             let live = Endpoint::of(["v1", "live"]).query("watch", Some(objects.join(",")));
             let sample: Sample = client.get_as(live).await?;
@@ -165,7 +167,7 @@ impl TopArgs {
     async fn sample(&self, client: &mut Client, watched: &mut Option<Watched>) -> Result<Sample> {
         let mut tries = 1;
         loop {
-            let selection = match watched.take().filter(|it| !it.is_old()) {
+            let selection = match watched.take().filter(|selection| !selection.is_old()) {
                 Some(selection) => selection,
                 None => self.select_queues(client).await?,
             };
@@ -187,7 +189,9 @@ impl TopArgs {
         let began = Instant::now();
         let queues = response::queues(client, self.prefix.as_deref()).await?;
         let mut ranked = Vec::from_iter(queues.into_iter().map(|queue| {
-            let size = queue.counters.and_then(|it| self.sort.counter(it));
+            let size = queue
+                .counters
+                .and_then(|counters| self.sort.counter(counters));
             (Reverse(size), queue.name)
         }));
         ranked.sort_unstable();
@@ -207,7 +211,8 @@ impl TopArgs {
         let key = |row: &Value| row[self.sort.column()].as_f64().unwrap_or(0.0);
         queues.sort_by(|one, other| key(other).total_cmp(&key(one)));
         queues.truncate(self.limit);
-        let published = increase(now, before, "topics", |it| it.published) / seconds;
+
+        let published = increase(now, before, "topics", |stats| stats.published) / seconds;
         let sentence = format!(
             "{published:.1} published, {} in, {} out per second; {} ready, {} leased, {} delayed",
             totals["in_per_second"],
@@ -241,7 +246,7 @@ fn rows(now: &Sample, before: &Sample, seconds: f64) -> BTreeMap<String, Value> 
     let row = |name: &String| {
         let stats = stats_of(now, name)?;
         // Events out = events in, less the growth of the queue.
-        let incoming = increase(now, before, name, |it| it.incoming);
+        let incoming = increase(now, before, name, |stats| stats.incoming);
         let growth = entries(stats) - stats_of(before, name).map_or(0.0, entries);
         let row = json!({
             "queue": name.strip_prefix("queue:"),

@@ -103,7 +103,9 @@ pub(super) fn row_table(items: &[Value], columns: &[&str]) -> String {
 
 /// Returns the member of `item` that the column `path` shows.
 fn column_value<'a>(item: &'a Value, path: &str) -> Option<&'a Value> {
-    let value = item.pointer(&format!("/{path}")).filter(|it| !it.is_null());
+    let value = item
+        .pointer(&format!("/{path}"))
+        .filter(|value| !value.is_null());
     match path {
         // A pipeline is shown in the column of a single plugin.
         "plugin" | "to" => value.or(item.get("plugins")),
@@ -163,7 +165,8 @@ fn statement(value: &Value) -> Option<String> {
         let items = value[field].as_array()?.iter().map(Value::as_str);
         Some(items.collect::<Option<Vec<_>>>()?.join(", "))
     };
-    let (effect, actions) = (value["effect"].as_str()?, list("actions")?);
+    let effect = value["effect"].as_str()?;
+    let actions = list("actions")?;
     let from = list("from").map_or_else(String::new, |from| format!(" from {from}"));
     Some(format!(
         "{effect} {actions} on {}{from}",
@@ -173,7 +176,8 @@ fn statement(value: &Value) -> Option<String> {
 
 /// Formats a plugin as `NAME@VERSION` with its pins, but without its configuration.
 fn plugin(value: &Value) -> Option<String> {
-    let (name, version) = (value["name"].as_str()?, value["version"].as_str()?);
+    let name = value["name"].as_str()?;
+    let version = value["version"].as_str()?;
     let pins = value["lookups"].as_object().into_iter().flatten();
     let pins = pins.filter_map(|(name, version)| Some((name.as_str(), version.as_str()?)));
     Some(with_pins(format!("{name}@{version}"), pins))

@@ -13,7 +13,10 @@ fn is_unsafe(character: char) -> bool {
 
 /// Replaces unsafe characters with U+FFFD. Newlines and tabs stay.
 pub(crate) fn sanitize_text(text: &str) -> String {
-    text.replace(|it| is_unsafe(it) && !matches!(it, '\n' | '\t'), "\u{fffd}")
+    text.replace(
+        |character| is_unsafe(character) && !matches!(character, '\n' | '\t'),
+        "\u{fffd}",
+    )
 }
 
 /// Returns `text` as one line, with unsafe characters escaped: `\n`, `\u{1b}`.

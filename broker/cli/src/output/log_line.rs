@@ -25,7 +25,9 @@ pub(crate) fn format(line: &LogLine) -> String {
         (None, 0) => String::new(),
         (None, events) => format!(" ({})", output::count(events, "event")),
     };
-    let (at, level, text) = (&line.at, &line.level, &line.text);
+    let LogLine {
+        at, level, text, ..
+    } = line;
     output::one_line(&format!("{at} {level}{source}{events_part}: {text}"))
 }
 

@@ -127,7 +127,8 @@ impl Verbatim {
 
 /// Iterates over the characters of `json`, each with whether it is inside a string.
 fn characters(json: &str) -> impl Iterator<Item = (char, bool)> {
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut in_string = false;
+    let mut is_escaped = false;
     json.chars().map(move |character| {
         let was_in_string = in_string;
         if character == '"' && !is_escaped {
@@ -166,12 +167,20 @@ pub(crate) fn compact(json: &str) -> String {
 
 /// Indents `json`, with each member and item on its own line.
 pub(crate) fn indented(json: &str) -> String {
-    let (mut text, mut level, mut previous) = (String::new(), 0, ' ');
+    let mut text = String::new();
+    let mut level = 0;
+    let mut previous = ' ';
     for (character, in_string) in characters(&compact(json)) {
         let token = if in_string { '"' } else { character };
         let follows_opening = matches!(previous, '{' | '[');
         let is_closing = matches!(token, '}' | ']');
-        level = level + usize::from(follows_opening) - usize::from(is_closing);
+        if follows_opening {
+            level += 1;
+        }
+        if is_closing {
+            level -= 1;
+        }
+
         // If both hold, the object or array is empty, and stays on one line.
         if follows_opening != is_closing || previous == ',' {
             text.push('\n');
@@ -188,11 +197,14 @@ pub(crate) fn indented(json: &str) -> String {
 
 /// Returns the first number in `json` that a [`Value`] would change.
 pub(crate) fn inexact_number(json: &str) -> Option<String> {
-    let blanked = characters(json).map(|(it, in_string)| if in_string { ' ' } else { it });
+    let blanked =
+        characters(json).map(|(character, in_string)| if in_string { ' ' } else { character });
     let blanked: String = blanked.collect();
-    let tokens = blanked.split(|it: char| it.is_ascii_whitespace() || "[]{},:".contains(it));
-    let mut numbers = tokens.filter(|token| token.contains(|it: char| it.is_ascii_digit()));
-    numbers.find(|it| !is_exact(it)).map(str::to_owned)
+    let tokens = blanked
+        .split(|character: char| character.is_ascii_whitespace() || "[]{},:".contains(character));
+    let mut numbers =
+        tokens.filter(|token| token.contains(|character: char| character.is_ascii_digit()));
+    numbers.find(|number| !is_exact(number)).map(str::to_owned)
 }
 
 fn is_exact(number: &str) -> bool {

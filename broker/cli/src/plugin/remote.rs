@@ -76,7 +76,11 @@ pub(super) async fn upload(
     let bar = output::progress(bytes.len() as u64, "bytes", "uploading");
     let body = Payload::bytes(bytes).with_progress(bar);
     let mut headers = vec![("content-type", "application/wasm")];
-    headers.extend(signature.as_deref().map(|it| ("plugin-signature", it)));
+    headers.extend(
+        signature
+            .as_deref()
+            .map(|signature| ("plugin-signature", signature)),
+    );
     client.send(method, endpoint, &headers, body).await
 }
 
@@ -141,6 +145,7 @@ impl ShowArgs {
                 return out.rows(&response, "versions", &VERSION_COLUMNS, empty);
             }
         };
+
         match (self.wasm, self.on) {
             (Some(file), _) => download(client, out, &version, &file).await,
             (None, Some(on)) => {

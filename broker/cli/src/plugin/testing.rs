@@ -67,6 +67,7 @@ impl TestArgs {
         } else if !self.arguments.is_empty() {
             crate::failure::note("the arguments after `--` have no effect without a directory");
         }
+
         let files = match self.cases.as_slice() {
             [] if is_directory => case_files(&self.plugin.join(FOLDER))?,
             [] => return Err(Usage::new("testing a component file requires --cases FILE").into()),
@@ -75,12 +76,14 @@ impl TestArgs {
         if files.is_empty() {
             return Ok(());
         }
+
         let component = if is_directory {
             project::compile(&self.plugin)?
         } else {
             self.plugin.clone()
         };
         let run = run_cases(&component, &files, self.update).await?;
+
         let bytes = run.component_bytes;
         let rows: Vec<_> = run.results.iter().map(Verbatim::view).collect();
         let results = rows.iter().map(decode).collect::<Result<Vec<_>>>()?;
@@ -90,6 +93,7 @@ impl TestArgs {
         ]);
         let summary = summary(&component, bytes, &results);
         out.headed_rows(&summary, &rows, &COLUMNS, &json)?;
+
         if self.update {
             return Ok(());
         }

@@ -202,7 +202,7 @@ async fn run(client: &mut Client, plugin: &PluginVersion, trial: &str) -> Result
 pub(super) fn read(file: &Path) -> Result<String> {
     let trial = text::read(file)?;
     let parsed = serde_json::from_str::<&RawValue>(&trial);
-    let parsed = parsed.map_err(|it| anyhow!(json_error::explain(&trial, &it)));
+    let parsed = parsed.map_err(|error| anyhow!(json_error::explain(&trial, &error)));
     parsed.with_context(|| format!("{} is not JSON", file.display()))?;
     Ok(trial)
 }
@@ -228,12 +228,18 @@ pub(super) fn update(file: &Path, trial: &str, results: &[Verbatim]) -> Result<(
 
 /// Fails if a result is not the expected one, or depends on the other events in its batch.
 pub(super) fn check_results(results: &[CaseResult]) -> Result<()> {
-    let impure = results.iter().filter(|it| it.alone.is_some()).count();
+    let impure = results
+        .iter()
+        .filter(|result| result.alone.is_some())
+        .count();
     if impure > 0 {
         let events = output::count(impure as u64, "event");
         bail!("different results for {events} {IMPURE}");
     }
-    let failed = results.iter().filter(|it| it.is_expected == Some(false));
+
+    let failed = results
+        .iter()
+        .filter(|result| result.is_expected == Some(false));
     let failed = failed.count();
     if failed > 0 {
         bail!(

@@ -61,6 +61,7 @@ impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
         if verb == "list" {
             return collection.list(&ListArgs::from_arg_matches(matches)?).await;
         }
+
         let name = matches.get_one::<String>(name_arg(&R::KIND).get_id().as_str());
         let name = name.context("a name is required")?;
         let topic = if R::KIND.is_per_topic {
@@ -75,6 +76,7 @@ impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
                 missing::create(&mut collection, topic, &fields).await?;
             }
         }
+
         match verb {
             "create" => {
                 let config = R::from_arg_matches(matches)?;
@@ -93,14 +95,14 @@ impl<R: Resource, V: Verbs> ResourceArgs<R, V> {
                 }
                 unset.extend(config.replaced());
                 collection
-                    .update(name, |it| config.fields(it), &unset)
+                    .update(name, |current| config.fields(current), &unset)
                     .await?;
                 config.note(&mut collection.client, topic, name).await;
                 Ok(())
             }
             _ => {
                 let flag = R::KIND.delete_flag.map(|flag| flag.name);
-                let given_flag = flag.filter(|it| matches.get_flag(it));
+                let given_flag = flag.filter(|flag| matches.get_flag(flag));
                 collection.delete(name, given_flag).await
             }
         }
@@ -159,7 +161,10 @@ const CREATE_MISSING: &str = "create-missing";
 /// Adds the standard `verbs` and the kind's `own_verbs`, which replace those of the same name.
 fn with_verbs(parent: Command, mut verbs: Vec<Command>, own_verbs: &Command) -> Command {
     for verb in own_verbs.get_subcommands().cloned() {
-        match verbs.iter().position(|it| it.get_name() == verb.get_name()) {
+        match verbs
+            .iter()
+            .position(|standard| standard.get_name() == verb.get_name())
+        {
             Some(index) => verbs[index] = verb,
             None => verbs.push(verb),
         }
@@ -177,6 +182,7 @@ fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> 
         topic.value_name("TOPIC").help("Name of the topic")
     });
     let with_name = |verb: &'static str| Command::new(verb).args(topic.clone()).arg(name_arg(kind));
+
     let unset = kind.unset.map(|ArgHelp { name, help }| {
         let unset = Arg::new(UNSET).long(UNSET).action(ArgAction::Append);
         unset.value_name(name).help(help).help_heading(None)
@@ -190,9 +196,11 @@ fn standard_verbs(kind: &Kind, options: fn(Command) -> Command) -> Vec<Command> 
         let help = "Also create the topic and the destinations, if they do not exist";
         flag.action(ArgAction::SetTrue).help(help)
     });
+
     let create = options(with_name("create").args(create_missing)).after_help(kind.examples);
     let update = options(with_name("update")).after_help(kind.update_examples);
     let list = ListArgs::augment_args(Command::new("list"));
+
     let is_vowel = kind.noun.starts_with(['a', 'e', 'i', 'o']);
     let a_noun = format!("{} {}", if is_vowel { "an" } else { "a" }, kind.noun);
     let verbs = [

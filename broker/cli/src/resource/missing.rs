@@ -17,8 +17,9 @@ pub(super) async fn create(
         return Ok(());
     };
     let named_destinations = to["destinations"].as_object().into_iter().flatten();
-    let targets = named_destinations.map(|(_, it)| it).chain([to]);
+    let targets = named_destinations.map(|(_, target)| target).chain([to]);
     let destinations = targets.filter_map(destination);
+
     for (noun, name) in [("topic", topic)].into_iter().chain(destinations) {
         let endpoint = Endpoint::of(["v1", &format!("{noun}s"), name]);
         let created = collection.client.create(endpoint, &json!({})).await;

@@ -199,8 +199,9 @@ impl Collection {
         } = self.kind;
         let default_message = format!("there are no {path}; see `millrace {noun} create --help`");
         let empty = self.kind.empty.unwrap_or(&default_message);
-        let (client, endpoint) = (&mut self.client, self.endpoint.clone());
-        list.run(client, self.out, endpoint, columns, empty).await
+        let endpoint = self.endpoint.clone();
+        list.run(&mut self.client, self.out, endpoint, columns, empty)
+            .await
     }
 
     pub(crate) async fn get(&mut self, name: &str) -> Result<Value> {
@@ -217,19 +218,25 @@ impl Collection {
 
     /// Creates a resource. If it exists, this changes nothing, and fails unless it has `fields`.
     pub(crate) async fn create(&mut self, name: &str, fields: Fields) -> Result<()> {
-        let (noun, out, mut wanted) = (self.kind.noun, self.out, Value::Object(fields.0));
+        let noun = self.kind.noun;
+        let out = self.out;
+        let mut wanted = Value::Object(fields.0);
         if shorthand::is_used(&wanted) {
             let endpoint = self.item(name);
             let current = shorthand::fetch_current(&mut self.client, endpoint).await?;
             shorthand::resolve(&mut self.client, &mut wanted, &current, Purpose::Create).await?;
         }
+
         if let Some(created) = self.client.create(self.item(name), &wanted).await? {
             return out.done(&format!("{noun} {name} created"), &created.json()?);
         }
+
         let current = self.get(name).await?;
         if has(&current, &wanted) {
             return out.done(&format!("{noun} {name} already exists"), &current);
         }
+
+        // It exists with other settings: name each difference.
         let mut differences = Vec::new();
         let mut changed_fields = Vec::new();
         for (field, value) in wanted.as_object().into_iter().flatten() {
@@ -243,7 +250,11 @@ impl Collection {
             });
             changed_fields.push(field.as_str());
         }
-        let advice = match FIXED_FIELDS.iter().find(|it| changed_fields.contains(it)) {
+
+        let advice = match FIXED_FIELDS
+            .iter()
+            .find(|field| changed_fields.contains(field))
+        {
             Some(field) => format!("Its {field} cannot be changed: choose another name."),
             None => "`update` changes it.".to_owned(),
         };
@@ -274,10 +285,12 @@ impl Collection {
         changes: impl FnOnce(&Value) -> Result<Fields, Usage>,
         unset: &[&str],
     ) -> Result<Value> {
-        let (endpoint, Kind { fields, .. }) = (self.item(name), self.kind);
+        let endpoint = self.item(name);
+        let Kind { fields, .. } = self.kind;
         let client = &mut self.client;
         let fetched = client.fetch(endpoint.clone()).await?;
         let mut config = read_only::put_body(&fetched.json()?);
+
         for &field in unset {
             if !fields.contains(&field) {
                 let known = fields.join(", ");
@@ -287,12 +300,14 @@ impl Collection {
                 config.insert(field.to_owned(), false.into());
             }
         }
+
         let current = Value::Object(config.clone());
         let Fields(new_fields) = changes(&current)?;
         let names = new_fields.keys().map(String::as_str);
         let mut changed_names = names.chain(unset.iter().copied());
         let changes_version = changed_names.any(crate::input::trial::is_version_field);
         config.extend(new_fields);
+
         let mut config = Value::Object(config);
         shorthand::resolve(client, &mut config, &current, Purpose::Update).await?;
         if changes_version {

@@ -52,13 +52,17 @@ impl ReadOnly {
             let reference = body["content"]["application/json"]["schema"]["$ref"].as_str()?;
             document.pointer(reference.strip_prefix('#')?)?["properties"].as_object()
         };
+
         let paths = document["paths"].as_object().into_iter().flatten();
         let kinds = paths.filter_map(|(path, operations)| {
             let settings = properties(&operations["put"]["requestBody"])?;
             let response = properties(&operations["put"]["responses"]["200"])?;
-            let read_only_fields = response.keys().filter(|it| !settings.contains_key(*it));
+            let read_only_fields = response
+                .keys()
+                .filter(|field| !settings.contains_key(*field));
             let segments = path.strip_prefix("/v1/")?.split('/');
-            let fixed_segments = Vec::from_iter(segments.filter(|it| !it.starts_with('{')));
+            let fixed_segments =
+                Vec::from_iter(segments.filter(|segment| !segment.starts_with('{')));
             Some((
                 fixed_segments.join("/"),
                 read_only_fields.cloned().collect(),

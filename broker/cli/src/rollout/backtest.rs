@@ -118,10 +118,13 @@ impl FromStr for Condition {
                 METRICS.join(", ")
             )
         };
+
         let at = text.find(['>', '<']).ok_or_else(invalid)?;
-        let (metric, limit) = (text[..at].trim(), text[at + 1..].trim());
+        let metric = text[..at].trim();
+        let limit = text[at + 1..].trim();
         let number = limit.strip_suffix('%');
         let value = number.unwrap_or(limit).trim().parse::<f64>();
+
         match value {
             Ok(value) if value >= 0.0 && METRICS.contains(&metric) => Ok(Self {
                 text: text.to_owned(),
@@ -150,6 +153,7 @@ impl Condition {
             "fuel_p99" => (report.costs.fuel_p99.to, report.costs.fuel_p99.from),
             _ => (report.changed, compared),
         };
+
         let value = if !self.is_percentage {
             value as f64
         } else if total == 0 {
@@ -179,6 +183,7 @@ impl Candidate {
         {
             started = client.post_json(endpoint, &range).await;
         }
+
         let started = started?.verbatim()?.view();
         let Task { id, .. } = decode(&started)?;
         let hint = format!(
@@ -204,7 +209,9 @@ fn into_report(mut json: Value) -> Result<Value> {
     match task.state {
         TaskState::Done => Ok(json["report"].take()),
         TaskState::Cancelled => {
-            let (processed, total) = (task.processed, task.total);
+            let Task {
+                processed, total, ..
+            } = task;
             let sentence =
                 format!("the backtest was cancelled after {processed} of {total} events");
             Err(Verdict::new(4, sentence).into())
@@ -225,10 +232,11 @@ impl BacktestArgs {
             let sentence = format!("backtest {id} compared {processed} of {total} events");
             return out.headed_rows(&sentence, &[], &[], &task);
         }
+
         self.candidate.resolve(client).await?;
         let until = self
             .follow
-            .map(|it| Instant::now() + Duration::from_secs(it));
+            .map(|seconds| Instant::now() + Duration::from_secs(seconds));
         let range = json!({"from_sequence": self.from_sequence, "to_sequence": self.to_sequence});
         let options = &self.backtest_options;
         let mut report = match options.compare(client, &self.candidate, range).await {
@@ -236,11 +244,12 @@ impl BacktestArgs {
             Err(error) if until.is_some() && failure::has_code(&error, NO_EVENTS) => Value::Null,
             result => result?,
         };
+
         while let Some(until) = until
             && Instant::now() < until
         {
             let report_so_far: Option<Report> = decode(&report)?;
-            let next_sequence = report_so_far.as_ref().map(|it| it.to_sequence + 1);
+            let next_sequence = report_so_far.as_ref().map(|report| report.to_sequence + 1);
             let report_so_far = report_so_far.unwrap_or_default();
             if options.first_met(&report_so_far).is_some() {
                 break;
@@ -252,6 +261,7 @@ impl BacktestArgs {
                            with `millrace plugin deploy --mode shadow --follow`";
                 return Err(failure::Usage::new(why).into());
             }
+
             sleep(FOLLOW_INTERVAL).await;
             let from = next_sequence.or(self.from_sequence);
             let range = json!({"from_sequence": from, "sample": options.sample});
@@ -260,6 +270,7 @@ impl BacktestArgs {
                 next_report => report::add(&mut report, next_report?),
             }
         }
+
         if report.is_null() {
             return out.done("there were no events", &report);
         }
@@ -313,7 +324,9 @@ impl BacktestOptions {
 
     /// Returns the first condition that is met.
     fn first_met(&self, report: &Report) -> Option<&Condition> {
-        self.fail_if.iter().find(|it| it.holds(report))
+        self.fail_if
+            .iter()
+            .find(|condition| condition.holds(report))
     }
 
     /// Fails if a condition is met, or if some events of the range are no longer retained.
@@ -322,7 +335,10 @@ impl BacktestOptions {
         if let Some(met) = self.first_met(&report) {
             return Err(Verdict::new(3, format!("condition {} is met", met.text)).into());
         }
-        let is_ratio = |it: &&Condition| it.is_percentage && it.metric.starts_with("fuel");
+
+        let is_ratio = |condition: &&Condition| {
+            condition.is_percentage && condition.metric.starts_with("fuel")
+        };
         if report.from.is_none()
             && let Some(ratio) = self.fail_if.iter().find(is_ratio)
         {
@@ -333,6 +349,7 @@ impl BacktestOptions {
             );
             return Err(failure::Usage::new(sentence).into());
         }
+
         if report.gone > 0 {
             let events = output::count(report.gone, "event");
             let sentence = format!("the topic no longer retains {events} of the range");

@@ -74,12 +74,16 @@ pub(crate) fn show(out: Output, done: &str, response: &Value) -> Result<()> {
 
 impl Capabilities {
     fn new(permissions: Permissions, replaced: Option<ReplacedVersion>) -> Self {
-        let replaces = replaced.map(|it| {
-            let subscription = it
+        let replaces = replaced.map(|replaced| {
+            let subscription = replaced
                 .subscription
                 .map_or_else(String::new, |name| format!("/{name}"));
-            format!("version {} in {}{subscription}", it.version, it.topic)
+            format!(
+                "version {} in {}{subscription}",
+                replaced.version, replaced.topic
+            )
         });
+
         let reads = match permissions.attributes {
             Some(mut names) => {
                 if permissions.data {
@@ -95,6 +99,7 @@ impl Capabilities {
             [] => json!("as configured"),
             destinations => json!(destinations),
         };
+
         Self {
             kind: permissions.world,
             imports: permissions.imports,

@@ -227,10 +227,11 @@ impl DeployArgs {
             }
             verdict?;
         }
+
         let fields = Fields::default()
             .with("mode", Some(self.mode.unwrap_or(Mode::Switch)))
             .with("share_percent", self.share)
-            .with("steps", Some(&self.steps).filter(|it| !it.is_empty()))
+            .with("steps", (!self.steps.is_empty()).then_some(&self.steps))
             .with("fallback", self.fallback)
             .with("adopt_timers", self.adopt_timers.then_some(true))
             .with("guard", self.guard.map(|Guard(guard)| guard))
@@ -241,6 +242,7 @@ impl DeployArgs {
         self.candidate.add_to(&mut request)?;
         let endpoint = self.candidate.on.endpoint("deployments");
         let deployment = client.post(endpoint, &request).await?;
+
         let Status { id, state, .. } = decode(&deployment)?;
         let follows = self.follow && state == "running";
         if !follows || !out.is_json() {
@@ -372,6 +374,7 @@ fn print_deployment(out: Output, json: &Value) -> Result<()> {
     let stages = Vec::from_iter(stages.map(Binding::label));
     let had_plugins = deployment.from.is_some() || deployment.from_plugins.is_some();
     let name = |label: &str| numbered_name(label, deployment.version);
+
     let mut sentence = match &stages[..] {
         [] if let Some(number) = deployment.version
             && had_plugins
@@ -384,6 +387,7 @@ fn print_deployment(out: Output, json: &Value) -> Result<()> {
         [] => "the plugin is removed".to_owned(),
         stages => format!("{} is deployed", name(&stages.join(" | "))),
     };
+
     if deployment.old_state.as_deref() == Some("migrate") && deployment.state == "running" {
         sentence += " once it has migrated the state";
     } else if deployment.mode == "shadow" {
@@ -398,6 +402,7 @@ fn print_deployment(out: Output, json: &Value) -> Result<()> {
             sentence += &format!(", then {share} %");
         }
     }
+
     if !deployment.unchanged
         && let Some(to) = &deployment.destinations
     {
@@ -409,7 +414,10 @@ fn print_deployment(out: Output, json: &Value) -> Result<()> {
     if deployment.unchanged {
         sentence += "; nothing changed";
     }
-    let adds_nothing = deployment.permissions.is_none_or(|it| it.added.is_empty());
+
+    let adds_nothing = deployment
+        .permissions
+        .is_none_or(|permissions| permissions.added.is_empty());
     if had_plugins && adds_nothing {
         out.done(&sentence, json)
     } else {

@@ -74,14 +74,19 @@ pub(crate) async fn deployments(client: &mut Client, out: Output, on: &Subscript
     if out.is_json() {
         return out.object(&history);
     }
+
     let mut columns = vec!["id", "at", "by", "to", "config_digest"];
     if let Some(items) = history["items"].as_array_mut() {
-        if items.first().is_some_and(|it| it.get("version").is_some()) {
+        if items
+            .first()
+            .is_some_and(|item| item.get("version").is_some())
+        {
             columns.insert(1, "version");
         }
-        if items.iter().any(|it| it.get("destinations").is_some()) {
+        if items.iter().any(|item| item.get("destinations").is_some()) {
             columns.push("destinations");
         }
+
         move_rollback_reasons(items);
         for item in items {
             if item["to"].is_null() && item["plugins"].is_null() {

@@ -57,6 +57,7 @@ pub(crate) async fn follow(
             }
             id += 1;
         };
+
         if json != last_printed {
             out.line(&json, || status.line())?;
         }
@@ -68,6 +69,7 @@ pub(crate) async fn follow(
     if status.state != "rolled_back" {
         return Ok(());
     }
+
     parked::note_remaining(client, on).await;
     let reason = status.ended.and_then(|end| end.reason);
     let reason = reason.as_deref().unwrap_or("no reason");
@@ -77,7 +79,7 @@ pub(crate) async fn follow(
 impl Status {
     /// Returns whether the broker has raised the canary's share, which starts a new deployment.
     fn has_next_step(&self) -> bool {
-        let by = self.ended.as_ref().and_then(|it| it.by.as_deref());
+        let by = self.ended.as_ref().and_then(|end| end.by.as_deref());
         self.state == "replaced" && by == Some("broker") && !self.steps.is_empty()
     }
 
@@ -89,7 +91,8 @@ impl Status {
         let Some(score) = &self.score else {
             return state;
         };
-        let (failed, fuel) = (&score.failed, &score.fuel_p99);
+        let failed = &score.failed;
+        let fuel = &score.fuel_p99;
         format!(
             "{state}: {} events compared, {} differed, {} failed (was {}), p99 {} instructions \
              (was {})",

@@ -121,6 +121,7 @@ impl RedoArgs {
         if self.consumed {
             return list_consumed(client, out, &self.on, usize::MAX).await;
         }
+
         self.version.resolve(client, &self.on).await?;
         let started = client.post(endpoint.clone(), &self.body()).await?;
         let hint = "the redo continues if you interrupt this command; --cancel stops it";
@@ -131,6 +132,7 @@ impl RedoArgs {
         };
         let ended = wait_for_task(client, endpoint, started, wait).await?;
         show(out, &ended)?;
+
         let redo: Redo = decode(&ended)?;
         let left_out = redo.consumed.events;
         if self.waiting_only && left_out > 0 && !out.is_json() {
@@ -142,9 +144,11 @@ impl RedoArgs {
                 ));
             }
         }
+
         note_filters(client, &self.on).await;
         let subscription = client.get_as(self.on.path()).await;
-        let is_paused = subscription.is_ok_and(|it: response::Subscription| it.paused);
+        let is_paused =
+            subscription.is_ok_and(|subscription: response::Subscription| subscription.paused);
         if is_paused && redo.changed != 0 {
             failure::note("the subscription is paused, but a redo delivers despite the pause");
         }
@@ -155,7 +159,7 @@ impl RedoArgs {
         let fields = Fields::default()
             .with("from", self.from.as_ref())
             .with("waiting_only", self.waiting_only.then_some(true))
-            .with("accept", Some(&self.accept).filter(|it| !it.is_empty()))
+            .with("accept", (!self.accept.is_empty()).then_some(&self.accept))
             .with("ids", self.new_ids.then_some("new"))
             .with("dry_run", self.dry_run.then_some(true));
         let mut body = Value::Object(fields.0);
@@ -176,7 +180,10 @@ async fn note_filters(client: &mut Client, on: &Subscription) {
     let Ok(Page::<Version> { items, .. }) = versions else {
         return;
     };
-    if items.iter().any(|it| it.filter != items[0].filter) {
+    if items
+        .iter()
+        .any(|version| version.filter != items[0].filter)
+    {
         failure::note(
             "the filter has changed before, and this redo skips the events that were filtered out. \
              If `millrace changes` lists that change, `millrace redo` delivers them. Otherwise \
@@ -208,13 +215,20 @@ async fn list_consumed(
 
 /// Prints what a redo has changed, or would.
 fn show(out: Output, json: &Value) -> Result<()> {
-    let (task, redo): (Task, Redo) = (decode(json)?, decode(json)?);
-    let rows = Vec::from_iter(redo.queues.iter().map(|it| {
-        let queue = it.queue.as_deref().unwrap_or("(deleted)");
-        json!({"queue": queue, "retracted": it.recalled, "consumed": it.consumed, "sent": it.sent})
+    let task: Task = decode(json)?;
+    let redo: Redo = decode(json)?;
+
+    let rows = Vec::from_iter(redo.queues.iter().map(|queue| {
+        json!({
+            "queue": queue.queue.as_deref().unwrap_or("(deleted)"),
+            "retracted": queue.recalled,
+            "consumed": queue.consumed,
+            "sent": queue.sent,
+        })
     }));
     let columns = ["queue", "retracted", "consumed", "sent"];
     out.headed_rows(&summary(&task, &redo), &rows, &columns, json)?;
+
     if redo.may_reuse_ids {
         let advice = if redo.dry_run {
             "Add --new-ids to give them their own."
@@ -226,6 +240,7 @@ fn show(out: Output, json: &Value) -> Result<()> {
              drops them. {advice}"
         ));
     }
+
     let why = task.failure();
     ensure!(task.state != TaskState::Failed, "the redo failed: {why}");
     Ok(())
@@ -237,13 +252,15 @@ fn summary(task: &Task, redo: &Redo) -> String {
     } else {
         "changed"
     };
-    let (plugin, changed) = (numbered_name(&redo.plugin, redo.version), redo.changed);
+    let plugin = numbered_name(&redo.plugin, redo.version);
+    let changed = redo.changed;
     let processed = task.processed;
     let mut text = format!("{plugin} {verb} {changed} of {processed} events");
     if task.state == TaskState::Cancelled {
         text += "; cancelled";
     }
-    let why = redo.failure.as_ref().map_or("", |it| &it.detail);
+
+    let why = redo.failure.as_ref().map_or("", |failure| &failure.detail);
     for (number, outcome) in [
         (redo.unparked, "removed from the parked list"),
         (redo.failed, &format!("failed and left unchanged: {why}")),

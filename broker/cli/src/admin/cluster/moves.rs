@@ -63,7 +63,9 @@ pub(crate) async fn run(client: &mut Client, out: Output, args: MoveArgs) -> Res
 /// Repeats the request until the move ends or `deadline` passes, and returns the last response.
 /// After the first response, errors are retried until the deadline.
 async fn follow(client: &mut Client, body: &Value, deadline: Instant) -> Result<Value> {
-    let (mut total, mut entries_left, mut last_response) = (0, 0, Value::Null);
+    let mut total = 0;
+    let mut entries_left = 0;
+    let mut last_response = Value::Null;
     let poll = async || {
         let endpoint = Endpoint::of(["v1", "cluster", "move"]);
         match client.post(endpoint, body).await {
@@ -73,6 +75,7 @@ async fn follow(client: &mut Client, body: &Value, deadline: Instant) -> Result<
             }
             Err(_) => {}
         }
+
         let status: Move = decode(&last_response)?;
         entries_left = status.entries_left.unwrap_or(entries_left);
         total = entries_left.max(total);
@@ -80,6 +83,7 @@ async fn follow(client: &mut Client, body: &Value, deadline: Instant) -> Result<
         let progress = status.is_moving.then_some(Progress { done, total });
         Ok((last_response.clone(), progress))
     };
+
     let wait = Wait {
         label: Some("moving"),
         deadline: Some(deadline),

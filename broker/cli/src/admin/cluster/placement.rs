@@ -128,36 +128,46 @@ struct PlacementStep {
 }
 
 impl Plan {
-    /// Estimates `copies` for a broker up to release 0.4.0, which does not count them.
+    /// The fewest complete replicas that any data group has on running nodes. This estimates
+    /// `copies` for a broker up to release 0.4.0, which does not count them.
     fn responding_replicas(&self) -> Option<usize> {
-        let responds = |node: &&u64| {
-            let mut nodes = self.nodes.iter();
-            nodes.any(|it| it.node == **node && ["up", "recovering"].contains(&it.health.as_str()))
-        };
-        let groups = self.groups.iter().filter(|it| it.group != CATALOG_GROUP);
-        let copies = groups.map(|it| {
-            let complete = it.nodes.iter().filter(|node| !it.joining.contains(node));
-            complete.filter(responds).count()
+        let counts = self.data_groups().map(|group| {
+            let complete = group
+                .nodes
+                .iter()
+                .filter(|node| !group.joining.contains(node));
+            complete.filter(|node| self.is_responding(**node)).count()
         });
-        copies.min()
+        counts.min()
     }
 
-    /// Returns the data groups that have a replica on `node`.
+    fn is_responding(&self, number: u64) -> bool {
+        self.nodes
+            .iter()
+            .any(|node| node.node == number && matches!(node.health.as_str(), "up" | "recovering"))
+    }
+
+    fn data_groups(&self) -> impl Iterator<Item = &PlannedGroup> {
+        self.groups
+            .iter()
+            .filter(|group| group.group != CATALOG_GROUP)
+    }
+
+    /// Returns the data groups that have a replica on `node`, even one that is leaving it.
     fn groups_on(&self, node: u64) -> impl Iterator<Item = &PlannedGroup> {
-        self.groups.iter().filter(move |it| {
-            it.group != CATALOG_GROUP && (it.nodes.contains(&node) || it.leaving.contains(&node))
-        })
+        self.data_groups()
+            .filter(move |group| group.nodes.contains(&node) || group.leaving.contains(&node))
     }
 }
 
-async fn fetch(client: &mut Client) -> Result<Value> {
+async fn fetch_plan(client: &mut Client) -> Result<Value> {
     client.get(Endpoint::of(["v1", "cluster", "plan"])).await
 }
 
 /// Returns whether every group has all the replicas that the controller can give it. This is always
 /// true while balancing is off.
 pub(super) async fn is_replicated(client: &mut Client) -> Result<bool> {
-    let plan: Plan = match fetch(client).await {
+    let plan: Plan = match fetch_plan(client).await {
         Ok(response) => decode(&response)?,
         // Older brokers and formats have no plan.
         Err(error) => return Ok(!failure::is_transient(&error)),
@@ -165,7 +175,9 @@ pub(super) async fn is_replicated(client: &mut Client) -> Result<bool> {
     let Some(balancing) = plan.balancing else {
         return Ok(true);
     };
-    let remaining_nodes = plan.nodes.iter().filter(|it| !it.draining).count();
+
+    // A group cannot have more replicas than there are nodes that stay in the cluster.
+    let remaining_nodes = plan.nodes.iter().filter(|node| !node.draining).count();
     Ok(plan.groups.iter().all(|group| {
         let replicas = if group.group == CATALOG_GROUP {
             CATALOG_REPLICAS
@@ -178,21 +190,24 @@ pub(super) async fn is_replicated(client: &mut Client) -> Result<bool> {
     }))
 }
 
+/// Prints the controller's plan, or with `history` the steps that it has taken.
 pub(super) async fn plan(client: &mut Client, out: Output, history: bool) -> Result<()> {
-    let response = fetch(client).await?;
+    let response = fetch_plan(client).await?;
     if !history || out.is_json() {
         return print(out, &response);
     }
+
     let plan: Plan = decode(&response)?;
     let rows: Vec<_> = plan
         .history
         .iter()
-        .map(|it| step_row(&it.step, &it.at))
+        .map(|past| step_row(&past.step, &past.at))
         .collect();
     let empty = "the controller has taken no steps";
     out.items(&json!({ "items": rows }), &STEP_COLUMNS, empty)
 }
 
+/// Changes the settings that `args` names, and prints the resulting plan.
 pub(super) async fn balance(client: &mut Client, out: Output, args: BalanceArgs) -> Result<()> {
     let body = Fields::default()
         .with("replicas", args.replicas)
@@ -200,14 +215,18 @@ pub(super) async fn balance(client: &mut Client, out: Output, args: BalanceArgs)
         .with("copy_mib_per_second", args.copy_mib_per_second)
         .with("dead_after_seconds", args.dead_after_seconds)
         .with("paused", (args.pause || args.resume).then_some(args.pause));
+
     if let Some(group) = args.cancel_move {
         let endpoint = Endpoint::of(["v1", "cluster", "balancing", "cancel"]);
         client.post(endpoint, &json!({ "group": group })).await?;
     }
+
     let endpoint = Endpoint::of(["v1", "cluster", "balancing"]);
     print(out, &client.post(endpoint, &body).await?)
 }
 
+/// Starts or cancels the drain of a node. Unless `--wait` is 0, waits until the controller has
+/// moved all replicas off the node and removed it.
 pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> Result<()> {
     let node = args.node;
     let endpoint = Endpoint::of(["v1", "cluster", "members", &node.to_string(), "drain"]);
@@ -215,23 +234,28 @@ pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> 
         let json = json!({ "node": node, "state": state });
         out.done(&format!("node {node} is {state}"), &json)
     };
+
     if args.cancel {
         client.delete(endpoint).await?;
         return report_state("active");
     }
+
     let plan: Plan = decode(&client.post(endpoint, &json!({})).await?)?;
-    plan.warnings.iter().for_each(|it| failure::note(it));
-    if plan.balancing.is_some_and(|it| it.paused) {
+    for warning in &plan.warnings {
+        failure::note(warning);
+    }
+    if plan.balancing.is_some_and(|balancing| balancing.paused) {
         failure::note("the drain starts after `millrace cluster balance --resume`");
     }
     if args.wait == 0 {
         return report_state("draining");
     }
+
     let total = plan.groups_on(node).count() as u64;
     let mut responded_at = Instant::now();
-    // The status of the job is whether the node has been removed.
+    // Each poll returns whether the node has been removed, and how many groups have left it.
     let poll = async || {
-        let plan: Plan = match fetch(client).await {
+        let plan: Plan = match fetch_plan(client).await {
             // The drain moves leaders, possibly the controller's.
             Err(error) if failure::is_transient(&error) && responded_at.elapsed() < OUTAGE_MAX => {
                 return Ok((false, Some(Progress { done: 0, total })));
@@ -239,13 +263,15 @@ pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> 
             response => decode(&response?)?,
         };
         responded_at = Instant::now();
+
         let done = total.saturating_sub(plan.groups_on(node).count() as u64);
-        match plan.nodes.iter().find(|it| it.node == node) {
+        match plan.nodes.iter().find(|member| member.node == node) {
             None => Ok((true, None)),
-            Some(it) if it.draining => Ok((false, Some(Progress { done, total }))),
+            Some(member) if member.draining => Ok((false, Some(Progress { done, total }))),
             Some(_) => bail!("the drain of node {node} was cancelled"),
         }
     };
+
     let wait = Wait {
         label: Some("draining"),
         deadline: Some(Instant::now() + Duration::from_secs(args.wait.into())),
@@ -259,18 +285,24 @@ pub(super) async fn drain(client: &mut Client, out: Output, args: DrainArgs) -> 
     report_state("removed")
 }
 
+/// Prints a plan: the nodes, the moves in progress, the next steps, and the warnings.
 fn print(out: Output, response: &Value) -> Result<()> {
     if out.is_json() {
         return out.object(response);
     }
+
     let plan: Plan = decode(response)?;
     let print_table = |heading: &str, rows: &[Value], columns: &[&str]| {
         out.headed_rows(heading, rows, columns, response)
     };
-    let nodes: Vec<_> = plan.nodes.iter().map(|it| node_row(&plan, it)).collect();
+    let nodes: Vec<_> = plan
+        .nodes
+        .iter()
+        .map(|node| node_row(&plan, node))
+        .collect();
     print_table(&describe_balancing(plan.balancing), &nodes, &NODE_COLUMNS)?;
 
-    let is_moving = |it: &&PlannedGroup| !it.joining.is_empty() || !it.leaving.is_empty();
+    let is_moving = |group: &&PlannedGroup| !group.joining.is_empty() || !group.leaving.is_empty();
     let moves: Vec<_> = plan.groups.iter().filter(is_moving).map(move_row).collect();
     if !moves.is_empty() {
         print_table("Moves in progress:", &moves, &["group", "from", "to"])?;
@@ -279,23 +311,27 @@ fn print(out: Output, response: &Value) -> Result<()> {
         let columns = ["resource", "from", "to"];
         print_table("Moving between groups:", &plan.moves, &columns)?;
     }
-    let heading = match plan.balancing {
-        _ if plan.steps.is_empty() => "No further steps.",
-        Some(_) => "Next steps:",
-        None => "`millrace cluster balance` would take these steps:",
+
+    let heading = if plan.steps.is_empty() {
+        "No further steps."
+    } else if plan.balancing.is_some() {
+        "Next steps:"
+    } else {
+        "`millrace cluster balance` would take these steps:"
     };
     // Future steps have no time, which is the first column.
-    let steps: Vec<_> = plan.steps.iter().map(|it| step_row(it, "")).collect();
+    let steps: Vec<_> = plan.steps.iter().map(|step| step_row(step, "")).collect();
     print_table(heading, &steps, &STEP_COLUMNS[1..])?;
+
     if let Some(copies) = plan.copies.or_else(|| plan.responding_replicas()) {
         let noun = if copies == 1 { "copy" } else { "copies" };
         let sentence = format!("Each data group has at least {copies} {noun} on running nodes.");
         out.done(&sentence, response)?;
     }
-    plan.sicknesses
-        .iter()
-        .chain(&plan.warnings)
-        .try_for_each(|it| out.done(&format!("warning: {it}"), response))
+    for warning in plan.sicknesses.iter().chain(&plan.warnings) {
+        out.done(&format!("warning: {warning}"), response)?;
+    }
+    Ok(())
 }
 
 fn describe_balancing(balancing: Option<Balancing>) -> String {
@@ -315,15 +351,22 @@ fn move_row(group: &PlannedGroup) -> Value {
 
 fn node_row(plan: &Plan, node: &PlannedNode) -> Value {
     let groups = || plan.groups_on(node.node);
-    let led_groups = groups().filter(|it| it.leader == Some(node.node));
+    let led_groups = groups().filter(|group| group.leader == Some(node.node));
+    let stored_bytes = groups().map(|group| group.bytes).sum();
+
     let mut state = node.health.clone();
     if node.draining {
         state += ", draining";
     }
+
     json!({
-        "node": node.node, "address": node.address, "zone": node.zone, "state": state,
-        "groups": list(groups().map(|it| it.group)), "leads": list(led_groups.map(|it| it.group)),
-        "stored": HumanBytes(groups().map(|it| it.bytes).sum()).to_string(),
+        "node": node.node,
+        "address": node.address,
+        "zone": node.zone,
+        "state": state,
+        "groups": list(groups().map(|group| group.group)),
+        "leads": list(led_groups.map(|group| group.group)),
+        "stored": HumanBytes(stored_bytes).to_string(),
         "free": (node.disk.size > 0).then(|| HumanBytes(node.disk.free).to_string()),
     })
 }
@@ -336,6 +379,9 @@ fn step_row(step: &PlacementStep, at: &str) -> Value {
 }
 
 fn list(numbers: impl IntoIterator<Item = impl ToString>) -> String {
-    let numbers: Vec<_> = numbers.into_iter().map(|it| it.to_string()).collect();
+    let numbers: Vec<_> = numbers
+        .into_iter()
+        .map(|number| number.to_string())
+        .collect();
     numbers.join(" ")
 }

@@ -107,7 +107,7 @@ async fn add(client: &mut Client, member: &Member, deadline: Instant) -> Result<
 
 async fn is_member(client: &mut Client, node: u64) -> Result<bool> {
     let cluster: Cluster = decode(&fetch(client).await?)?;
-    Ok(cluster.nodes.iter().any(|it| it.node == node))
+    Ok(cluster.nodes.iter().any(|member| member.node == node))
 }
 
 /// The first line of the file `identity`.

@@ -32,15 +32,21 @@ struct ResourceFinding {
 pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
     let response = client.get(Endpoint::of(["v1", "diagnosis"])).await;
     let is_unknown_route = |problem: &Problem| problem.status == 404;
-    let diagnosis = match response.and_then(|it| decode::<Diagnosis>(&it)) {
+    let diagnosis = match response.and_then(|json| decode::<Diagnosis>(&json)) {
         Ok(diagnosis) => diagnosis,
         Err(error) if error.downcast_ref().is_some_and(is_unknown_route) => {
             return older::check(client).await;
         }
         Err(error) => return vec![Finding::queues_unchecked(&error)],
     };
+
     let hints = &client.hints;
-    let mut findings = Vec::from_iter(diagnosis.findings.into_iter().map(|it| convert(it, hints)));
+    let mut findings = Vec::from_iter(
+        diagnosis
+            .findings
+            .into_iter()
+            .map(|finding| convert(finding, hints)),
+    );
     if diagnosis.unexamined > 0 {
         let text = format!(
             "not examined: {} that may need attention too",

@@ -42,6 +42,7 @@ impl BundleArgs {
         out: Output,
     ) -> Result<()> {
         let cluster = client.get(Endpoint::of(["v1", "cluster"])).await?;
+
         // Reading the configuration needs a quorum, and a bundle is needed most when there is none.
         // So an error is recorded, and is not fatal.
         let configuration = match config::all(&mut client).await {
@@ -52,9 +53,11 @@ impl BundleArgs {
             }
             Err(error) => json!({ "error": format!("{error:#}") }),
         };
+
         let queues = Endpoint::of(["v1", "queues"]).query("usage", Some(true));
         let queues = client.get_as(queues.query("limit", Some(1_000))).await;
         let console = snapshot::take(&mut client).await;
+
         let mut nodes = Map::new();
         for mut node in std::iter::once(client).chain(other_nodes) {
             let name = node.authority().to_owned();
@@ -64,6 +67,7 @@ impl BundleArgs {
             };
             nodes.insert(name, entry);
         }
+
         let logs: Result<Map<_, _>> = self.log.iter().map(|log| read_log(log)).collect();
         let bundle = json!({
             "taken_at": Timestamp::now().to_string(),
@@ -75,6 +79,7 @@ impl BundleArgs {
             "console": console,
             "logs": logs?,
         });
+
         let file = self.file.display();
         save(&self.file, &bundle).with_context(|| format!("cannot write {file}"))?;
         let sentence = format!("wrote {file}; review it before you share it");
@@ -103,7 +108,7 @@ struct Queue {
 
 fn counters_by_name(queues: Page<Queue>) -> Map<String, Value> {
     let queues = queues.items.into_iter();
-    queues.map(|it| (it.name, it.counters)).collect()
+    queues.map(|queue| (queue.name, queue.counters)).collect()
 }
 
 /// Reads the end of a log, and masks its tokens. Returns the file's name and the text.

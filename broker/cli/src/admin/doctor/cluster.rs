@@ -18,7 +18,7 @@ fn evaluate(cluster: &Cluster) -> Vec<Finding> {
 }
 
 fn even_voters(group: &Group) -> Option<Finding> {
-    let is_voter = |it: &&Member| !["learner", "observer"].contains(&it.state.as_str());
+    let is_voter = |member: &&Member| !["learner", "observer"].contains(&member.state.as_str());
     let voters = group.members.iter().filter(is_voter).count();
     if voters == 0 || voters % 2 == 1 {
         return None;
@@ -35,8 +35,15 @@ fn even_voters(group: &Group) -> Option<Finding> {
 
 /// Reports an unfinished upgrade.
 fn formats(cluster: &Cluster) -> Option<Finding> {
-    let newest_formats = || cluster.nodes.iter().filter_map(|it| it.format_version_max);
-    let (lowest, highest) = (newest_formats().min()?, newest_formats().max()?);
+    let newest_formats = || {
+        cluster
+            .nodes
+            .iter()
+            .filter_map(|node| node.format_version_max)
+    };
+    let lowest = newest_formats().min()?;
+    let highest = newest_formats().max()?;
+
     let text = format!("some nodes support formats up to {lowest}, others up to {highest}");
     let fix =
         "Upgrade the older nodes: the cluster uses a new format only when all nodes support it.";

@@ -81,7 +81,11 @@ fn reasons(problem: Problem) -> Vec<String> {
     if problem.errors.is_empty() {
         return vec![problem.detail];
     }
-    problem.errors.into_iter().map(|it| it.detail).collect()
+    problem
+        .errors
+        .into_iter()
+        .map(|cause| cause.detail)
+        .collect()
 }
 
 /// Creates the finding for a node that does not respond.
@@ -94,9 +98,12 @@ pub(super) fn silent(client: &Client, error: &anyhow::Error) -> Finding {
 
 /// Checks each node, and whether all run the same version.
 pub(super) fn evaluate(nodes: &[NodeReport], hints: &Hints) -> Vec<Finding> {
-    let mut findings: Vec<_> = nodes.iter().flat_map(|it| check_node(it, hints)).collect();
+    let mut findings: Vec<_> = nodes
+        .iter()
+        .flat_map(|node| check_node(node, hints))
+        .collect();
     if let Some(first) = nodes.first()
-        && let Some(other) = nodes.iter().find(|it| it.version != first.version)
+        && let Some(other) = nodes.iter().find(|node| node.version != first.version)
     {
         let NodeReport { name, version, .. } = other;
         let text = format!("{name} runs version {version}, others {}", first.version);
@@ -160,10 +167,12 @@ fn check_metrics(node: &NodeReport, hints: &Hints) -> Vec<Finding> {
     let first_expiry = samples(&node.metrics, expiry_series).fold(f64::MAX, f64::min);
     let seconds_left = first_expiry - Timestamp::now().as_second() as f64;
     let days = seconds_left / 86_400.0;
+
     let mut findings = Vec::new();
     let mut add = |severity, code, text: &str, fix: &str| {
         findings.push(Finding::new(severity, code, format!("{name} {text}"), fix));
     };
+
     if metric("millrace_log_full") > 0.0 {
         let text = "is rejecting events because its disk is full";
         let fix = "Consume or purge queues, reduce topic retention, or add disk space.";
@@ -177,6 +186,7 @@ fn check_metrics(node: &NodeReport, hints: &Hints) -> Vec<Finding> {
         let fix = "Check for other load on the disk. Network disks are often this slow.";
         add(Severity::Warn, "disk_slow", &text, fix);
     }
+
     if seconds_left <= 0.0 {
         let text = "has an expired certificate, which clients reject";
         add(Severity::Bad, "certificate_ends", text, CERTIFICATE_FIX);
@@ -184,6 +194,7 @@ fn check_metrics(node: &NodeReport, hints: &Hints) -> Vec<Finding> {
         let text = format!("has a certificate that expires in {days:.0} days");
         add(Severity::Warn, "certificate_ends", &text, CERTIFICATE_FIX);
     }
+
     if failing_queues > 0.0 {
         let text = if failing_queues < 2.0 {
             "cannot push the messages of a queue to its endpoint".to_owned()

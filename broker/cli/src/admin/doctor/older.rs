@@ -18,12 +18,14 @@ use crate::failure;
 pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut lacks_leader = false;
+
     // The caller reports a cluster that cannot be read.
     let cluster: Result<Cluster> = client.get_as(Endpoint::of(["v1", "cluster"])).await;
     if let Ok(cluster) = cluster {
         findings = nodes::check(client, &cluster).await;
-        lacks_leader = cluster.groups.iter().any(|it| it.leader.is_none());
+        lacks_leader = cluster.groups.iter().any(|group| group.leader.is_none());
     }
+
     // These checks would only time out without a leader.
     if !lacks_leader {
         match resources::queues(client).await {
@@ -37,6 +39,7 @@ pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
         findings.extend(resources::links(client).await);
         findings.extend(alarms::check(client, &findings).await);
     }
+
     let text = "this node is older than the command, so topics, subscriptions and plugins were \
                 checked only through their alarms";
     findings.push(Finding::without_fix(Severity::Info, "partial", text));

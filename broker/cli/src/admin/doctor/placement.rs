@@ -25,15 +25,16 @@ struct Plan {
 /// Returns a finding for each warning. Older brokers and formats have no plan, and so no findings.
 pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
     let response = client.get(Endpoint::of(["v1", "cluster", "plan"])).await;
-    let Some(plan) = response.ok().and_then(|it| decode::<Plan>(&it).ok()) else {
+    let Some(plan) = response.ok().and_then(|json| decode::<Plan>(&json).ok()) else {
         return Vec::new();
     };
+
     let findings = plan.warnings.into_iter().filter_map(|warning| {
         let (code, severity) = match warning.as_str() {
-            it if it.starts_with("too few replicas") => ("too_few_replicas", Severity::Warn),
+            text if text.starts_with("too few replicas") => ("too_few_replicas", Severity::Warn),
             // The other warnings matter only while balancing is on.
             _ if plan.balancing.is_none() => return None,
-            it if ADVICE.iter().any(|part| it.contains(part)) => ("placement", Severity::Info),
+            text if ADVICE.iter().any(|part| text.contains(part)) => ("placement", Severity::Info),
             _ => ("placement", Severity::Warn),
         };
         Some(Finding::without_fix(severity, code, warning))

@@ -44,6 +44,7 @@ pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
         if !faulty.is_stored(client).await.unwrap_or(false) {
             continue;
         }
+
         let mut findings = Vec::new();
         for kind in ["subscriptions", "links"] {
             let mut pages = Pages::new(Endpoint::of(["v1", kind]));
@@ -52,6 +53,7 @@ pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
                 findings.extend(page.iter().filter_map(to_finding));
             }
         }
+
         let FaultyVersion { name, version, .. } = faulty;
         let text = format!(
             "{} subscriptions and links in all run {name}@{version}",
@@ -77,9 +79,9 @@ impl FaultyVersion {
         let listed = shipped::listed(&plugins);
         let find = |version: &str| {
             let mut listed = listed.iter();
-            listed.find(|it| it.name == self.name && it.version == version)
+            listed.find(|plugin| plugin.name == self.name && plugin.version == version)
         };
-        let is_stored = find(self.version).is_some_and(|it| it.is_stored);
+        let is_stored = find(self.version).is_some_and(|plugin| plugin.is_stored);
         Ok(is_stored && find(self.corrected_in).is_some())
     }
 
@@ -92,11 +94,13 @@ impl FaultyVersion {
             versions.push(stages::listed_in(config));
         }
         versions.push(stages::listed_in(&config["canary"]));
+
         let mut pipelines = versions
             .into_iter()
-            .filter_map(|it| decode::<Vec<Binding>>(&it.into()).ok());
+            .filter_map(|stages| decode::<Vec<Binding>>(&stages.into()).ok());
         let is_faulty = |stage: &Binding| stage.name == self.name && stage.version == self.version;
         let stages = pipelines.find(|stages| stages.iter().any(is_faulty))?;
+
         let corrected_stages = Vec::from_iter(stages.iter().map(|stage| {
             let version = if is_faulty(stage) {
                 self.corrected_in
@@ -105,6 +109,7 @@ impl FaultyVersion {
             };
             format!("{}@{version}", stage.name)
         }));
+
         let Owner { name, topic } = decode(config).ok()?;
         let (subject, fix) = if kind == "links" {
             let flags = corrected_stages.join(" --plugin ");
@@ -122,6 +127,7 @@ impl FaultyVersion {
             };
             (format!("subscription {subscription}"), fix)
         };
+
         let text = format!(
             "{subject} runs {}@{}, which has known faults: {}",
             self.name, self.version, self.faults

@@ -38,13 +38,16 @@ pub(super) fn mask(config: &mut Value) {
             .filter_map(|stage| stage.get_mut("config"))
             .for_each(mask_values);
     }
+
     // The causes of a link can quote events.
     for path in ["/counters/error/detail", "/counters/incidents"] {
         config.pointer_mut(path).into_iter().for_each(mask_values);
     }
+
     if let Some(event) = config.get_mut("event").and_then(Value::as_object_mut) {
         event.retain(|name, _| !name.starts_with("data"));
     }
+
     for path in ["push", "notification", "labels", "webhook"] {
         let texts = config.get_mut(path).and_then(Value::as_object_mut);
         texts
@@ -62,7 +65,9 @@ pub(super) fn mask_diagnosis(diagnosis: &mut Value) {
         "subscription_blocked",
         "subscription_slowed",
     ];
-    for finding in findings.filter(|it| quoting_codes.iter().any(|code| it["code"] == *code)) {
+    for finding in
+        findings.filter(|finding| quoting_codes.iter().any(|code| finding["code"] == *code))
+    {
         mask_values(&mut finding["text"]);
         if let Some(cause) = finding["evidence"].get_mut("cause") {
             mask_values(cause);

@@ -64,6 +64,7 @@ pub(super) async fn take(client: &mut Client) -> Value {
             pages.insert(kind.to_owned(), list);
         }
     }
+
     if let Ok(me) = client.get(Endpoint::of(["v1", "me"])).await {
         pages.insert("me".to_owned(), me);
     }
@@ -71,6 +72,7 @@ pub(super) async fn take(client: &mut Client) -> Value {
         super::redact::mask_diagnosis(&mut diagnosis);
         pages.insert("diagnosis".to_owned(), diagnosis);
     }
+
     let queues = pages.get("queues").and_then(|page| decode(page).ok());
     let queues = queues.map(longest).unwrap_or_default();
     let mut diagnoses = Map::new();
@@ -82,6 +84,7 @@ pub(super) async fn take(client: &mut Client) -> Value {
         }
     }
     pages.insert("diagnoses".to_owned(), diagnoses.into());
+
     if let Ok(live) = live(client, &queues).await {
         pages.insert("live".to_owned(), live);
     }
@@ -93,7 +96,7 @@ pub(super) async fn take(client: &mut Client) -> Value {
 /// Returns the names of the longest queues.
 fn longest(mut page: Page<Queue>) -> Vec<String> {
     page.items
-        .sort_by_key(|queue| Reverse(queue.counters.map(|it| it.ready)));
+        .sort_by_key(|queue| Reverse(queue.counters.map(|counters| counters.ready)));
     let names = page.items.into_iter().map(|queue| queue.name);
     names.take(QUEUES_MAX).collect()
 }
@@ -103,8 +106,18 @@ async fn live(client: &mut Client, queues: &[String]) -> Result<Value> {
     let cluster: Cluster = client.get_as(Endpoint::of(["v1", "cluster"])).await?;
     let mut watched = vec!["queues".to_owned(), "topics".to_owned()];
     watched.extend(queues.iter().map(|queue| format!("queue:{queue}")));
-    watched.extend(cluster.nodes.iter().map(|it| format!("node:{}", it.node)));
-    watched.extend(cluster.groups.iter().map(|it| format!("group:{}", it.id)));
+    watched.extend(
+        cluster
+            .nodes
+            .iter()
+            .map(|node| format!("node:{}", node.node)),
+    );
+    watched.extend(
+        cluster
+            .groups
+            .iter()
+            .map(|group| format!("group:{}", group.id)),
+    );
     let live = Endpoint::of(["v1", "live"]).query("watch", Some(watched.join(",")));
     client.get(live).await
 }

@@ -174,8 +174,10 @@ impl DeadLetterArgs {
         };
         let letters = output::count(total, "dead letter");
         let summary = |count| format!("{count} of {letters} {done} from {}", self.name);
+
         let mut scan = self.scan(route, doing);
-        let (mut processed, mut skipped) = (0, 0);
+        let mut processed = 0;
+        let mut skipped = 0;
         let repairing = async {
             let body = || self.body(Some(last)).with("to", self.to.as_ref());
             while let Some(page) = scan.next(client, body()).await? {
@@ -190,6 +192,7 @@ impl DeadLetterArgs {
             _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
         };
         drop(scan);
+
         if result.as_ref().is_err_and(failure::is_transient) {
             failure::note(&format!(
                 "the last request may have {done} more; repeat the command with `--to-sequence \
@@ -197,6 +200,7 @@ impl DeadLetterArgs {
             ));
         }
         result.with_context(|| summary(processed))?;
+
         out.done(
             &summary(processed),
             &json!({"count": total, "processed": processed}),

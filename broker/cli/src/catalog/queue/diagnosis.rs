@@ -29,9 +29,13 @@ pub(super) async fn run(client: &mut Client, out: Output, name: &str) -> Result<
         let hints = &client.hints;
         finding["fix"] = hints.complete_advice(&fix, &commands).into();
         if !commands.is_empty() {
-            finding["commands"] = commands.iter().map(|it| hints.complete(it)).collect();
+            finding["commands"] = commands
+                .iter()
+                .map(|command| hints.complete(command))
+                .collect();
         }
     }
+
     let Diagnosis { findings } = decode(&response)?;
     let paragraphs: Vec<_> = findings.iter().map(format_finding).collect();
     out.done(&paragraphs.join("\n"), &response)

@@ -10,7 +10,7 @@ use crate::resource::{Collection, Fields};
 pub(super) fn heading_suffix(queue: &Queue) -> &'static str {
     if queue.paused {
         "; paused"
-    } else if queue.push.as_ref().is_some_and(|it| it.paused) {
+    } else if queue.push.as_ref().is_some_and(|push| push.paused) {
         "; push paused"
     } else {
         ""

@@ -105,6 +105,8 @@ impl PushConfig {
         if given.is_empty() {
             return Ok(None);
         }
+
+        // An empty `ca` and a null `oauth` remove those settings.
         let mut setting = current.as_object().cloned().unwrap_or_default();
         setting.extend(given);
         if setting.get("ca").is_some_and(|ca| ca == "") {
@@ -113,6 +115,7 @@ impl PushConfig {
         if setting.get("oauth").is_some_and(Value::is_null) {
             setting.remove("oauth");
         }
+
         if !setting.contains_key("url") {
             return Err(Usage::new(
                 "the queue has no endpoint: set one, such as --push-url https://example.com/hook",
@@ -141,9 +144,11 @@ fn read_headers(file: &Path) -> Result<Map<String, Value>, Usage> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
+
         // The error does not quote the line, because it contains a secret.
         let invalid = |why: &str| {
-            let (file, number) = (file.display(), index + 1);
+            let file = file.display();
+            let number = index + 1;
             Usage::new(format!("--push-header-file: {file}, line {number}: {why}"))
         };
         let header = line.split_once(':');
@@ -153,6 +158,7 @@ fn read_headers(file: &Path) -> Result<Map<String, Value>, Usage> {
             return Err(invalid("this header is given twice"));
         }
     }
+
     if headers.is_empty() {
         crate::failure::note(&format!(
             "{} has no headers, so pushes will have none of their own",

@@ -63,7 +63,7 @@ impl RedriveArgs {
         let limit = self.max.unwrap_or(u64::MAX);
         let counters = self.counters(client).await.ok().flatten();
         let ready_at_start = counters.map(|counters| counters.ready);
-        let steps = StepCounter::new("moving", ready_at_start.map(|it| it.min(limit)));
+        let steps = StepCounter::new("moving", ready_at_start.map(|ready| ready.min(limit)));
         let moving = async {
             while steps.count() < limit {
                 let step = STEP_MAX.min(limit - steps.count());
@@ -78,7 +78,7 @@ impl RedriveArgs {
             }
             Ok(())
         };
-        steps.run(moving, |it| self.resume_advice(it)).await?;
+        steps.run(moving, |moved| self.resume_advice(moved)).await?;
         let moved = steps.count();
         let text = format!("{} moved from {}", output::count(moved, "event"), self.name);
         out.done(&text, &json!({ "moved": moved }))?;
@@ -151,7 +151,8 @@ impl RedriveArgs {
 /// Prints the result of a redrive, and fails if the redrive has failed.
 fn report(out: Output, queue: &str, redrive: &Value) -> Result<()> {
     let task: Task = decode(redrive)?;
-    let (moved, total) = (task.processed, task.total);
+    let moved = task.processed;
+    let total = task.total;
     let is_cancelled = task.state == TaskState::Cancelled;
     let end = if is_cancelled { "; cancelled" } else { "" };
     let text = format!("{moved} of {total} events moved from {queue}{end}");

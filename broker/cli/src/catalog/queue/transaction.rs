@@ -65,13 +65,16 @@ impl PrepareArgs {
     }
 
     pub(super) async fn run(&self, client: &mut Client, out: Output) -> Result<()> {
-        let (to, event) = (json!(self.to), self.event()?);
+        let to = json!(self.to);
+        let event = self.event()?;
         let body = format!(r#"{{"messages":[{{"to":{to},"event":{event}}}]}}"#);
         let endpoint = super::endpoint(&self.name).then("transactions");
         let headers = [("content-type", "application/json")];
         let sent = client.send(Method::POST, endpoint, &headers, Payload::bytes(body));
         let response = sent.await?.json()?;
-        let (name, id) = (&self.name, decode::<Prepared>(&response)?.id);
+
+        let name = &self.name;
+        let id = decode::<Prepared>(&response)?.id;
         let commit = client
             .hints
             .command("queue commit", &[name, &id.to_string()]);

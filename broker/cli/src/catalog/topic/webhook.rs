@@ -140,16 +140,18 @@ const SECRET_BYTES_MIN: usize = 12;
 fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
     let invalid = |why: String| Usage::new(format!("--webhook-secret-file: {why}"));
     let text = millrace_trust::text::read(file).map_err(|error| invalid(error.to_string()))?;
-    let lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
-    let (comments, mut secrets): (Vec<_>, Vec<_>) = lines.partition(|it| it.starts_with('#'));
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let (comments, mut secrets): (Vec<_>, Vec<_>) = lines.partition(|line| line.starts_with('#'));
+
     let possible_secrets = comments
         .iter()
-        .filter(|it| it.len() > 1 && !it.contains(' '));
+        .filter(|line| line.len() > 1 && !line.contains(' '));
     if secrets.is_empty() {
-        secrets.extend(possible_secrets.filter(|it| it.len() >= SECRET_BYTES_MIN));
+        secrets.extend(possible_secrets.filter(|line| line.len() >= SECRET_BYTES_MIN));
     } else if possible_secrets.count() > 0 {
         failure::note("--webhook-secret-file: lines that start with `#` are comments");
     }
+
     if secrets.is_empty() {
         let advice = "`--unset webhook` closes the webhook";
         return Err(invalid(format!("{} is empty; {advice}", file.display())));
@@ -162,7 +164,10 @@ fn read_secrets(file: &Path) -> Result<Vec<String>, Usage> {
 
 /// Returns a warning if `line` is probably not the secret that the user meant.
 fn likely_mistake(line: &str) -> Option<&'static str> {
-    let is_name = |name: &str| name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
+    let is_name = |name: &str| {
+        name.bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte == b'_')
+    };
     let assignment = line.trim_start_matches("export ").split_once('=');
     if assignment.is_some_and(|(name, value)| is_name(name) && value.len() > 1) {
         Some("a line looks like NAME=value, and the whole line is used as the secret")

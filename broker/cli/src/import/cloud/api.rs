@@ -81,7 +81,9 @@ impl Api {
 
     async fn attempt(&self, action: &str, input: &Value) -> Result<Value> {
         let response = self.http.request(self.request(action, input)?).await;
-        let (head, body) = response.map_err(|it| Unreachable(cause(&it)))?.into_parts();
+        let (head, body) = response
+            .map_err(|error| Unreachable(cause(&error)))?
+            .into_parts();
         let body = match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
             Ok(body) => body.to_bytes(),
             Err(error) if error.is::<LengthLimitError>() => {
@@ -89,12 +91,14 @@ impl Api {
             }
             Err(error) => return Err(Unreachable(cause(&*error)).into()),
         };
+
         let mut document = response::parse(&body);
         if let Some(fault) = Fault::from_response(head.status, &document) {
             // A signature error of AWS quotes the signed headers.
             let token = self.credentials.session_token.as_deref();
             return Err(fault.printable(token).into());
         }
+
         let output = match self.service {
             // Actions without output may have no body, or no result element.
             Service::Sqs if body.is_empty() => Some(Value::Null),
@@ -103,7 +107,7 @@ impl Api {
             }
             Service::Sqs => None,
             Service::Sns => (document.get(format!("{action}Response")))
-                .map(|it| it[format!("{action}Result")].clone()),
+                .map(|response| response[format!("{action}Result")].clone()),
             Service::Tdmq => document.get_mut("Response").map(Value::take),
         };
         let service = self.service.name().to_uppercase();
@@ -133,8 +137,9 @@ impl Api {
         mut input: Value,
         list_field: &str,
     ) -> Result<Vec<Value>> {
-        let (mut listed_items, mut tokens, mut size) =
-            (Vec::new(), BTreeSet::new(), ListingSize::default());
+        let mut listed_items = Vec::new();
+        let mut tokens = BTreeSet::new();
+        let mut size = ListingSize::default();
         loop {
             let page = self.call(action, &input).await?;
             size.add(action, &page)?;
@@ -156,8 +161,9 @@ impl Api {
         list_field: &str,
         key_field: &str,
     ) -> Result<BTreeMap<String, Value>> {
-        let (mut items_by_key, mut first_total, mut size) =
-            (BTreeMap::new(), None, ListingSize::default());
+        let mut items_by_key = BTreeMap::new();
+        let mut first_total = None;
+        let mut size = ListingSize::default();
         input["Limit"] = json!(TDMQ_PAGE);
         loop {
             let offset = items_by_key.len();
@@ -166,10 +172,12 @@ impl Api {
             size.add(action, &page)?;
             let total = page["TotalCount"].as_u64();
             let total = total.with_context(|| format!("{action} returned no TotalCount"))?;
+
             let page_items = items(&page[list_field]);
             for item in page_items {
                 items_by_key.insert(text(&item[key_field]).to_owned(), item.clone());
             }
+
             let is_complete = items_by_key.len() as u64 >= total;
             // A deletion shifts the later items, so one of them would be skipped.
             let has_same_total = *first_total.get_or_insert(total) == total;

@@ -34,7 +34,7 @@ pub(super) fn settings<'a>(
     skipped: &'a [&str],
 ) -> impl Iterator<Item = (&'a str, &'a Value)> {
     fields(attributes).filter(|(name, value)| {
-        !text(value).is_empty() && !skipped.iter().any(|it| name.starts_with(it))
+        !text(value).is_empty() && !skipped.iter().any(|prefix| name.starts_with(prefix))
     })
 }
 
@@ -73,6 +73,7 @@ pub(super) fn note_ineffective(resource: &str, attributes: &Value, findings: &mu
         let attribute = format!("{resource}, {name}");
         findings.omit(&attribute, format!("no effect; {remedy}"));
     }
+
     let policy: Value = serde_json::from_str(text(&attributes["Policy"])).unwrap_or_default();
     for statement in one_or_many(&policy["Statement"]) {
         for (kind, principals) in fields(&statement["Principal"]) {

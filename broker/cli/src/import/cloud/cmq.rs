@@ -58,6 +58,7 @@ impl Resources {
         let queues = list("DescribeCmqQueues", "QueueList", "QueueName").await?;
         let mut topics = list("DescribeCmqTopics", "TopicList", "TopicName").await?;
         topics.retain(|name, _| name.starts_with(prefix));
+
         let mut resources = Self::default();
         for (name, topic) in topics {
             let listing = source.list_by_offset(
@@ -72,9 +73,12 @@ impl Resources {
                 resources.topics.insert(name, topic);
             }
         }
+
         // Take the selected and the subscribed queues, and follow their dead-letter queues.
         let subscriptions = resources.subscriptions.values().flat_map(BTreeMap::values);
-        let mut names: Vec<_> = subscriptions.map(|it| text(&it["Endpoint"])).collect();
+        let mut names: Vec<_> = subscriptions
+            .map(|subscription| text(&subscription["Endpoint"]))
+            .collect();
         let queue_names = queues.keys().map(String::as_str);
         names.extend(queue_names.filter(|name| name.starts_with(prefix)));
         while let Some(name) = names.pop() {
@@ -90,6 +94,7 @@ impl Resources {
                 }
             }
         }
+
         Ok(resources)
     }
 
@@ -103,8 +108,10 @@ impl Resources {
 
     pub(super) async fn create(&self, target: &Api, findings: &mut Findings) -> Result<()> {
         for (kind, descriptions) in [("Queue", &self.queues), ("Topic", &self.topics)] {
-            let (key, action) = (format!("{kind}Name"), format!("CreateCmq{kind}"));
+            let key = format!("{kind}Name");
+
             // All queues must exist before dead-letter policies refer to them.
+            let action = format!("CreateCmq{kind}");
             let mut created = Vec::new();
             for (name, description) in descriptions {
                 let resource = format!("{} {name}", kind.to_lowercase());
@@ -114,6 +121,7 @@ impl Resources {
                     created.push((resource, description));
                 }
             }
+
             let action = format!("ModifyCmq{kind}Attribute");
             for (resource, description) in created {
                 if kind == "Queue"
@@ -123,12 +131,14 @@ impl Resources {
                         format!("its retention is raised to {seconds} s, the least that fits");
                     findings.omit(&format!("{resource}, MsgRetentionSeconds"), why);
                 }
+
                 for (setting, mut input) in self.changes(description) {
                     input[&key] = description[&key].clone();
                     let result = target.call(&action, &input).await;
                     findings.check_write(&format!("{resource}, {setting}"), result)?;
                 }
-                for quota in QUOTAS.iter().filter(|it| is_set(&description[it])) {
+
+                for quota in QUOTAS.iter().filter(|quota| is_set(&description[quota])) {
                     findings.omit(quota, "this limit of CMQ is not enforced");
                 }
                 if is_set(&description["Transaction"]) {
@@ -137,19 +147,26 @@ impl Resources {
                 }
             }
         }
+
         self.subscribe(target, findings).await
     }
 
     /// Returns one request per setting, by the setting's name, so that a rejected setting does not
     /// fail the others.
     fn changes(&self, description: &Value) -> Vec<(String, Value)> {
-        let (mut changes, mut description) = (Vec::new(), description.clone());
+        let mut description = description.clone();
         if let Some(seconds) = needed_retention(&description) {
             description["MsgRetentionSeconds"] = seconds.into();
         }
-        for name in SETTINGS.into_iter().filter(|it| is_set(&description[it])) {
+
+        let mut changes = Vec::new();
+        for name in SETTINGS
+            .into_iter()
+            .filter(|name| is_set(&description[name]))
+        {
             changes.push((name.to_owned(), pick(&description, &[name])));
         }
+
         if let Some(queue) = dead_letter_queue(&description, &self.queues) {
             let policy = &description["DeadLetterPolicy"];
             // Policy 1 dead-letters by age, and policy 0 by the number of receives.
@@ -162,12 +179,14 @@ impl Resources {
             input["DeadLetterQueueName"] = json!(queue);
             changes.push(("DeadLetterPolicy".to_owned(), input));
         }
+
         if is_set(&description["Transaction"]) {
             let policy = &description["TransactionPolicy"];
             let mut input = pick(policy, &["FirstQueryInterval", "MaxQueryCount"]);
             input["Transaction"] = json!(1);
             changes.push(("TransactionPolicy".to_owned(), input));
         }
+
         for tag in items(&description["Tags"]) {
             let name = format!("tag {}", text(&tag["TagKey"]));
             changes.push((name, json!({ "Tags": [tag] })));
@@ -197,7 +216,7 @@ impl Resources {
 /// Millrace, TDMQ allows a retention below a minute, or below the rewind period.
 fn needed_retention(queue: &Value) -> Option<u64> {
     const DEFAULT_SECONDS: u64 = 4 * 86_400;
-    let number = |name: &str| queue[name].as_u64().filter(|it| *it > 0);
+    let number = |name: &str| queue[name].as_u64().filter(|value| *value > 0);
     let minimum = number("RewindSeconds").unwrap_or(0).max(60);
     let retention = number("MsgRetentionSeconds").unwrap_or(DEFAULT_SECONDS);
     (retention < minimum).then_some(minimum)
@@ -207,8 +226,12 @@ fn needed_retention(queue: &Value) -> Option<u64> {
 /// name or an id, so both are accepted.
 fn dead_letter_queue<'a>(queue: &'a Value, queues: &'a Descriptions) -> Option<&'a str> {
     let name_or_id = queue["DeadLetterPolicy"]["DeadLetterQueue"].as_str();
-    let name_or_id = name_or_id.filter(|it| !it.is_empty())?;
-    let by_id = || queues.iter().find(|(_, it)| it["QueueId"] == name_or_id);
+    let name_or_id = name_or_id.filter(|text| !text.is_empty())?;
+    let by_id = || {
+        queues
+            .iter()
+            .find(|(_, queue)| queue["QueueId"] == name_or_id)
+    };
     let entry = queues.get_key_value(name_or_id).or_else(by_id);
     Some(entry.map_or(name_or_id, |(name, _)| name))
 }

@@ -128,8 +128,10 @@ impl Options<'_> {
             let why = format!("no region: pass --region, or set {}", names[0]);
             return Err(Usage::new(why));
         };
+
         // The region becomes part of a host name.
-        let is_valid = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';
+        let is_valid =
+            |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if region.is_empty() || !region.bytes().all(is_valid) {
             let why = format!("invalid region {region:?}: expected a name such as {example}");
             return Err(Usage::new(why));
@@ -146,7 +148,7 @@ impl Options<'_> {
             Service::Sns => &["AWS_ENDPOINT_URL_SNS", "AWS_ENDPOINT_URL"],
             Service::Tdmq => &[],
         };
-        match names.iter().find_map(|it| Some((it, variable(it)?))) {
+        match names.iter().find_map(|name| Some((name, variable(name)?))) {
             Some((name, url)) => parse_url(name, &url),
             None => parse_url("the region's endpoint", &public_url(service, region)),
         }

@@ -26,15 +26,16 @@ impl Fault {
     /// Extracts the error from a response, if there is one. TDMQ sends errors with status 200.
     pub(super) fn from_response(status: StatusCode, document: &Value) -> Option<Self> {
         let mut pointers = ["/Response/Error", "/ErrorResponse/Error"].into_iter();
-        let error = match pointers.find_map(|it| document.pointer(it)) {
+        let error = match pointers.find_map(|pointer| document.pointer(pointer)) {
             // TDMQ and SNS nest the error. The error of SQS is the whole body.
             Some(nested_error) if nested_error.is_object() => nested_error,
             _ if status.is_success() => return None,
             _ => document,
         };
-        let field = |names: [&str; 2]| names.iter().find_map(|it| error[it].as_str());
+
+        let field = |names: [&str; 2]| names.iter().find_map(|name| error[name].as_str());
         // SQS prefixes its codes with a namespace, as in `com.amazonaws.sqs#QueueDoesNotExist`.
-        let code = field(["Code", "__type"]).and_then(|it| it.rsplit('#').next());
+        let code = field(["Code", "__type"]).and_then(|code| code.rsplit('#').next());
         let message = field(["Message", "message"]).or(status.canonical_reason());
         Some(Self {
             status,
@@ -98,11 +99,12 @@ fn from_xml(node: Node<'_, '_>, levels_left: usize) -> Value {
         _ => return json!(node.text().unwrap_or_default()),
     };
     let children = node.children().filter(Node::is_element);
-    let children = children.map(|it| (it.tag_name().name(), from_xml(it, levels_left - 1)));
+    let children =
+        children.map(|child| (child.tag_name().name(), from_xml(child, levels_left - 1)));
     match first_child.tag_name().name() {
         "member" => children.map(|(_, item)| item).collect(),
         "entry" => children
-            .map(|(_, it)| (text(&it["key"]).to_owned(), it["value"].clone()))
+            .map(|(_, entry)| (text(&entry["key"]).to_owned(), entry["value"].clone()))
             .collect(),
         _ => children.collect(),
     }

@@ -70,7 +70,8 @@ impl Topics {
     ) -> Result<()> {
         let listing = source.list_by_token("ListTopics", json!({}), "Topics");
         let mut topics = listing.await?;
-        topics.retain(|it| Arn::parse(&it["TopicArn"]).name.starts_with(prefix));
+        topics.retain(|topic| Arn::parse(&topic["TopicArn"]).name.starts_with(prefix));
+
         let progress = output::progress(topics.len() as u64, "topics", "reading topics");
         for item in progress.wrap_iter(topics.iter()) {
             let name = Arn::parse(&item["TopicArn"]).name;
@@ -89,7 +90,7 @@ impl Topics {
     /// Returns the queues that subscriptions refer to.
     pub(super) fn queue_names(&self) -> Vec<String> {
         let mut names = Vec::new();
-        for subscription in self.0.values().flat_map(|it| &it.subscriptions) {
+        for subscription in self.0.values().flat_map(|topic| &topic.subscriptions) {
             names.push(Arn::parse(&subscription.endpoint).name.to_owned());
             names.extend(aws::dead_letter_queue(&subscription.attributes));
         }
@@ -121,18 +122,22 @@ impl Topics {
 
 impl Topic {
     async fn read(source: &Api, arn: &Value, findings: &mut Findings) -> Result<Self> {
-        let (topic, input) = (Arn::parse(arn), json!({ "TopicArn": arn }));
+        let topic = Arn::parse(arn);
+        let input = json!({ "TopicArn": arn });
         let attributes = read_attributes(source, "GetTopicAttributes", &input).await?;
+
         let listing = source.list_by_token("ListSubscriptionsByTopic", input, "Subscriptions");
         let mut subscriptions = Vec::new();
         for item in listing.await? {
-            let (arn, endpoint) = (item["SubscriptionArn"].clone(), item["Endpoint"].clone());
+            let arn = item["SubscriptionArn"].clone();
+            let endpoint = item["Endpoint"].clone();
             let receiver = without_query(&endpoint);
             let resource = format!("subscription of {receiver} to {}", topic.name);
             if let Some(why) = skip_reason(&topic, &item) {
                 findings.omit(&resource, why);
                 continue;
             }
+
             let input = json!({ "SubscriptionArn": arn });
             let result = read_attributes(source, "GetSubscriptionAttributes", &input).await;
             if let Some(attributes) = findings.check_read(&resource, result)? {
@@ -144,6 +149,7 @@ impl Topic {
                 });
             }
         }
+
         let input = json!({ "ResourceArn": arn });
         let tags = source.call("ListTagsForResource", &input).await;
         let tags = findings.check_read(&format!("topic {}, tags", topic.name), tags)?;
@@ -159,7 +165,9 @@ impl Topic {
         aws::note_ineffective(resource, &self.attributes, findings);
         let mut input = json!({ "TopicArn": self.arn });
         let defaults = read_attributes(target, "GetTopicAttributes", &input).await?;
-        let parsed = |it: &Value| serde_json::from_str(text(it)).unwrap_or_else(|_| it.clone());
+        let parsed =
+            |value: &Value| serde_json::from_str(text(value)).unwrap_or_else(|_| value.clone());
+
         for (name, value) in aws::settings(&self.attributes, &TOPIC_SKIPPED) {
             // Keeps the default policy, which every topic shows, out of the file.
             if parsed(value) == parsed(&defaults[name]) {
@@ -170,6 +178,7 @@ impl Topic {
             let result = target.call("SetTopicAttributes", &input).await;
             findings.check_write(&format!("{resource}, {name}"), result)?;
         }
+
         for tag in items(&self.tags) {
             let input = json!({
                 "ResourceArn": self.arn,

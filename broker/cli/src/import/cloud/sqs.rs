@@ -122,13 +122,14 @@ impl Queues {
         };
         let queues = self.0.iter();
         queues
-            .map(|(name, it)| (name.clone(), remote(it)))
+            .map(|(name, queue)| (name.clone(), remote(queue)))
             .collect()
     }
 
     pub(super) async fn create(&self, target: &Api, findings: &mut Findings) -> Result<()> {
         // Each queue takes two steps: its creation, and its attributes.
         let progress = output::progress(2 * self.0.len() as u64, "steps", "converting queues");
+
         // All queues must exist before attributes refer to them.
         let mut created_queues = Vec::new();
         for (name, queue) in &self.0 {
@@ -143,6 +144,7 @@ impl Queues {
                 created_queues.push((resource, output["QueueUrl"].clone(), queue));
             }
         }
+
         let set = async |url: &Value, attributes: Value| {
             let input = json!({ "QueueUrl": url, "Attributes": attributes });
             target.call("SetQueueAttributes", &input).await
@@ -159,12 +161,14 @@ impl Queues {
                     findings.check_write(&format!("{resource}, {name}"), result)?;
                 }
             }
+
             for (key, value) in fields(&queue.tags) {
                 let input = json!({ "QueueUrl": url, "Tags": { key: value } });
                 let result = target.call("TagQueue", &input).await;
                 findings.check_write(&aws::tag_name(resource, key), result)?;
             }
         }
+
         for (resource, url, queue) in &created_queues {
             if let Some(policy) = queue.attributes[ALLOW].as_str() {
                 let result = set(url, json!({ ALLOW: policy })).await;

@@ -34,9 +34,10 @@ pub(crate) async fn note(client: &mut Client, resource: &str) {
     let Diagnosis { findings } = diagnosis.unwrap_or_default();
     for finding in findings {
         let topics = &finding.evidence.names;
-        let is_relevant = finding.name == resource || topics.iter().any(|it| it == resource);
+        let is_relevant = finding.name == resource || topics.iter().any(|topic| topic == resource);
         if finding.code == "admission_bypassed" && is_relevant {
-            let (name, text) = (finding.name, finding.text);
+            let name = finding.name;
+            let text = finding.text;
             let fix = finding.fix.unwrap_or_default();
             failure::note(&format!("subscription {name}: {text} {fix}"));
         }

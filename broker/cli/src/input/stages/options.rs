@@ -26,7 +26,9 @@ pub(crate) fn read_expression(file: &str) -> Result<String, String> {
 
 /// Parses an expression on the command line. Strips a byte order mark, which `"$(cat FILE)"` keeps.
 pub(crate) fn typed_expression(text: &str) -> Result<String, &'static str> {
-    let is_jq_file = Path::new(text).extension().is_some_and(|it| it == "jq");
+    let is_jq_file = Path::new(text)
+        .extension()
+        .is_some_and(|extension| extension == "jq");
     if is_jq_file && Path::new(text).is_file() {
         return Err("this is a file: add `-file` to the name of the option, as in --jq-file");
     }
@@ -113,12 +115,15 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
         if PLACE == IN_COMMAND {
             plugins.extend(values_with_positions(matches, POSITIONAL));
         }
+
         let mut configs = values_with_positions::<JsonArg>(matches, CONFIG);
         // With a single plugin, `--config` may come before or after it.
         let mut config = None;
         if plugins.len() <= 1 && configs.len() == 1 {
             config = configs.pop().map(|(_, JsonArg(config))| config);
         }
+
+        // Each plugin and each jq expression is a stage, in the order of the command line.
         let mut stages = Vec::new();
         for (position, plugin) in plugins {
             let config = config.take();
@@ -135,6 +140,8 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
             stages.push((position, Stage::new(plugin, config)));
         }
         stages.sort_by_key(|(position, _)| *position);
+
+        // Each remaining configuration belongs to the stage before it.
         let misplaced = || {
             let flag = FLAGS[PLACE].config;
             let sentence = format!("each --{flag} must follow the plugin that it configures\n");
@@ -146,11 +153,13 @@ impl<const PLACE: usize> FromArgMatches for Stages<PLACE> {
             let (_, stage) = unconfigured.ok_or_else(misplaced)?;
             stage.config = Some(config);
         }
+
         let is_named = !stages.is_empty() || (PLACE != IN_TOPIC && matches.get_flag(NO_PLUGIN));
         // A configuration without a plugin is allowed only in an update of the existing one.
         if config.is_some() && (is_named || PLACE == IN_COMMAND) {
             return Err(misplaced());
         }
+
         let pins = read_pins(matches, &mut stages)
             .map_err(|why| clap::Error::raw(ErrorKind::ArgumentConflict, format!("{why}\n")))?;
         let stages = is_named.then(|| stages.into_iter().map(|(_, stage)| stage).collect());
@@ -180,12 +189,14 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
                 .action(ArgAction::Append)
         };
         let versions = || value_parser!(PluginChoice);
+
         let flags = &FLAGS[PLACE];
         let plugin = repeated(PLUGIN, "NAME@VERSION").long(flags.plugin);
         let plugin = plugin.value_parser(versions()).help(format!(
             "Plugin to run; repeat it or combine it with --{} for a pipeline, in order",
             flags.jq
         ));
+
         let config = match PLACE {
             IN_COMMAND => repeated(CONFIG, "JSON").alias("plugin-config"),
             _ => repeated(CONFIG, "JSON|FILE"),
@@ -195,11 +206,13 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
             flags.owner
         ));
         let config = config.value_parser(value_parser!(JsonArg));
+
         let jq = repeated(JQ, "EXPRESSION").long(flags.jq);
         let jq = jq.value_parser(typed_expression);
         let jq_file = repeated(JQ_FILE, "FILE").long(flags.jq_file);
         let jq_file = jq_file.value_parser(read_expression);
         let jq_file = jq_file.help(format!("As --{}, with the expression in a file", flags.jq));
+
         if PLACE == IN_TOPIC {
             let help = format!(
                 "jq expression that changes or refuses each event before it is stored; {JQ_HELP}"
@@ -209,6 +222,7 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
                 .chain(pin_args(PLACE));
             return command.args(options.map(|option| option.help_heading("Admission")));
         }
+
         let jq = jq.help(format!(
             "jq expression that reshapes, filters or routes each event; {JQ_HELP}"
         ));
@@ -222,6 +236,7 @@ impl<const PLACE: usize> Args for Stages<PLACE> {
         if PLACE == IN_SUBSCRIPTION {
             return command.args(options.map(|option| option.help_heading("Plugin")));
         }
+
         let positional = repeated(POSITIONAL, "PLUGIN")
             .value_parser(versions())
             .conflicts_with(NO_PLUGIN)

@@ -99,6 +99,7 @@ pub(super) async fn version(
     if let (Some(existing), Purpose::Create) = (existing, purpose) {
         return existing.to_owned();
     }
+
     let newest = shipped::default_version(client, name).await;
     match existing {
         Some(existing) if shipped::is_opt_in(name, existing) => {}
@@ -134,9 +135,10 @@ fn matching_version<'p>(
         let same_position = with_later(pipeline).nth(index);
         same_position.into_iter().chain(with_later(pipeline))
     });
-    let mut same_plugin = candidates.filter(|it| it["name"] == stage["name"]);
+    let mut same_plugin = candidates.filter(|candidate| candidate["name"] == stage["name"]);
     let config = &stage["config"];
-    same_plugin.find(|it| config.is_null() || it["config"] == *config)?["version"].as_str()
+    same_plugin.find(|candidate| config.is_null() || candidate["config"] == *config)?["version"]
+        .as_str()
 }
 
 pub(super) fn has_placeholder(stage: &Value) -> bool {
@@ -146,7 +148,9 @@ pub(super) fn has_placeholder(stage: &Value) -> bool {
 /// Returns the JSON pointer of each stage.
 fn pointers(body: &Value) -> Vec<String> {
     let at_place = |place: &str| match body.pointer(place) {
-        Some(Value::Array(all)) => (0..all.len()).map(|it| format!("{place}/{it}")).collect(),
+        Some(Value::Array(stages)) => (0..stages.len())
+            .map(|index| format!("{place}/{index}"))
+            .collect(),
         Some(Value::Object(_)) => vec![place.to_owned()],
         _ => Vec::new(),
     };

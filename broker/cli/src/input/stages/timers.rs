@@ -38,7 +38,9 @@ async fn fetch(client: &mut Client, on: &Subscription) -> Option<Timers> {
 
 /// Returns a warning for a planned change if timers are pending. A backtest cannot show this risk.
 pub(crate) async fn before_change(client: &mut Client, on: &Subscription) -> Option<String> {
-    let timers = fetch(client, on).await.filter(|it| it.pending > 0)?;
+    let timers = fetch(client, on)
+        .await
+        .filter(|timers| timers.pending > 0)?;
     let mut warning = format!(
         "it has {}; if the change gives events other keys or filters them out, they miss those \
          open windows",
@@ -62,6 +64,7 @@ pub(crate) async fn warn(client: &mut Client, on: &Subscription) {
         let at_least = if timers.partial { "at least " } else { "" };
         format!("{at_least}{}", count(number, noun))
     };
+
     if timers.may_skip_stages > 0 {
         failure::warn(&format!(
             "{} from before the upgrade to format 5 could skip a redaction, since an earlier \
@@ -70,6 +73,7 @@ pub(crate) async fn warn(client: &mut Client, on: &Subscription) {
             amount(timers.may_skip_stages, "timer")
         ));
     }
+
     if timers.other_input > 0 {
         failure::warn(&format!(
             "the filter or a stage before the timers has changed, with {}. If new events get other \
@@ -78,6 +82,7 @@ pub(crate) async fn warn(client: &mut Client, on: &Subscription) {
             amount(timers.other_input, "pending timer")
         ));
     }
+
     if timers.behind > 0 {
         failure::note(&format!(
             "an earlier version keeps {}, and fires or redrives them with its own stages: see \

@@ -132,5 +132,5 @@ fn is_wide_object(bytes: &[u8]) -> bool {
 
 fn is_printable(text: &str) -> bool {
     text.chars()
-        .all(|it| !it.is_control() || it.is_ascii_whitespace())
+        .all(|character| !character.is_control() || character.is_ascii_whitespace())
 }

@@ -38,8 +38,11 @@ impl EventArgs {
         ];
         let given = options
             .into_iter()
-            .filter_map(|(name, it)| Some((name, it.as_ref()?)));
-        for (name, value) in given.chain(self.attribute.iter().map(|it| (&*it.name, &it.value))) {
+            .filter_map(|(name, value)| Some((name, value.as_ref()?)));
+
+        for (name, value) in
+            given.chain(self.attribute.iter().map(|pair| (&*pair.name, &pair.value)))
+        {
             let name = name.to_ascii_lowercase();
             if OWN.contains(&name.as_str()) {
                 return Err(Usage::new(format!(
@@ -50,6 +53,7 @@ impl EventArgs {
                 return Err(Usage::new(format!("the attribute `{name}` is given twice")));
             }
         }
+
         attributes.entry("source").or_insert(default_source.into());
         attributes
             .entry("type")
@@ -74,25 +78,31 @@ impl Template {
             None if is_json || Data::line(line).begins_like_json() => "application/json",
             None => "text/plain; charset=utf-8",
         };
+
         let essence = content_type
             .split(';')
             .next()
             .unwrap_or_default()
             .trim()
             .to_ascii_lowercase();
-        let data = match essence.ends_with("/json") || essence.ends_with("+json") {
-            true if is_json => line.to_owned(),
-            true => bail!(
-                "it is not valid JSON; to send all lines as text, add --content-type text/plain"
-            ),
-            false => json!(line).to_string(),
+        let needs_json = essence.ends_with("/json") || essence.ends_with("+json");
+        if needs_json && !is_json {
+            bail!("it is not valid JSON; to send all lines as text, add --content-type text/plain");
+        }
+        let data = if needs_json {
+            line.to_owned()
+        } else {
+            json!(line).to_string()
         };
+
         let mut attributes = self.attributes.clone();
         attributes.insert("id".to_owned(), Uuid::now_v7().to_string().into());
         attributes.insert("datacontenttype".to_owned(), content_type.into());
         attributes
             .entry("time")
             .or_insert_with(|| format!("{:.3}", Timestamp::now()).into());
+
+        // The data is appended as text, since a `Value` could change its numbers.
         let members = Value::Object(attributes).to_string();
         Ok(format!(
             "{},\"data\":{data}}}",

@@ -42,7 +42,7 @@ pub(super) struct Source<'a> {
 
 /// The results of the events that were sent so far.
 #[derive(Debug, Default)]
-struct Tally {
+struct Totals {
     accepted: u64,
     /// The accepted events that were not stored again.
     duplicates: u64,
@@ -82,40 +82,45 @@ pub(super) async fn post(
         let text = format!("--skip {skip}: {name} has only {count}");
         return Err(Usage::new(text).into());
     };
+
     let bar = output::progress(rest.len() as u64, "events", "sending");
-    let mut tally = Tally::default();
+    let mut totals = Totals::default();
     let mut start_index = skip;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     for chunk in chunks(rest) {
         let result = tokio::select! {
-            result = tally.send(client, endpoint, chunk, start_index, headers) => result,
+            result = totals.send(client, endpoint, chunk, start_index, headers) => result,
             _ = &mut interrupt => Err(anyhow!("the batch was interrupted")),
         };
         let end_index = start_index + chunk.len();
+
         // Stop if the request has no result. A file that fits into one request needs no advice.
         if result.is_err() && chunk.len() < events.len() {
             bar.finish_and_clear();
-            failure::note(&tally.unknown_outcome_advice(start_index..end_index, events.len()));
+            failure::note(&totals.unknown_outcome_advice(start_index..end_index, events.len()));
         }
         result?;
         bar.inc(chunk.len() as u64);
+
         // Stop an ordered batch at its first rejection.
-        if source.is_ordered && tally.failed > 0 {
+        if source.is_ordered && totals.failed > 0 {
             bar.finish_and_clear();
-            failure::note(&tally.ordered_rejection_advice(end_index));
+            failure::note(&totals.ordered_rejection_advice(end_index));
             break;
         }
+
         // Stop after a temporary rejection if later events could overtake those with the same key.
-        let was_backed_up = std::mem::take(&mut tally.is_backed_up);
+        let was_backed_up = std::mem::take(&mut totals.is_backed_up);
         if was_backed_up && end_index < events.len() && may_have_partition_keys(chunk) {
             bar.finish_and_clear();
-            failure::note(&tally.backpressure_advice(end_index));
+            failure::note(&totals.backpressure_advice(end_index));
             break;
         }
         start_index = end_index;
     }
+
     bar.finish_and_clear();
-    tally.report(out)
+    totals.report(out)
 }
 
 /// Searches the events' text for the attribute, without parsing them. A false match in the data
@@ -123,14 +128,14 @@ pub(super) async fn post(
 fn may_have_partition_keys(events: &[&RawValue]) -> bool {
     events
         .iter()
-        .any(|it| it.get().contains("\"partitionkey\""))
+        .any(|event| event.get().contains("\"partitionkey\""))
 }
 
 fn chunks<'a, 't>(events: &'a [&'t RawValue]) -> impl Iterator<Item = &'a [&'t RawValue]> {
-    json_file::batches(events, REQUEST_EVENTS_MAX, REQUEST_BYTES_MAX, |it| it)
+    json_file::batches(events, REQUEST_EVENTS_MAX, REQUEST_BYTES_MAX, |event| event)
 }
 
-impl Tally {
+impl Totals {
     /// Sends one request, and records its results.
     async fn send(
         &mut self,
@@ -149,13 +154,16 @@ impl Tally {
             let is_key = name == "idempotency-key";
             request_headers.push((name, if is_key { &key } else { value }));
         }
+
         let body = Payload::bytes(body);
         let response = client.exchange(Method::POST, endpoint.clone(), &request_headers, body);
         let response = response.await?;
+
         if [500, 502, 504].contains(&response.status.as_u16()) {
             // These events were not rejected: they may be stored.
             return Err(Problem::read(response.status.as_u16(), &response.body).into());
         }
+
         let json = response.json()?;
         match decode::<Published>(&json) {
             Ok(published) => {
@@ -182,6 +190,7 @@ impl Tally {
             self.record_rejection(index, 1, error);
             return;
         }
+
         self.accepted += 1;
         self.duplicates += u64::from(result.duplicate);
         self.deliveries += result.deliveries.unwrap_or(0);
@@ -192,10 +201,11 @@ impl Tally {
         self.is_backed_up |= matches!(error.status, 429 | 503 | 507)
             || error.code.ends_with("_full")
             || error.code == "rate_limited";
+
         let end = index + usize::try_from(count).expect("events of one request");
-        match self.rejected.last_mut().filter(|last| last.end == index) {
-            Some(last) => last.end = end,
-            None => self.rejected.push(index..end),
+        match self.rejected.last_mut() {
+            Some(last) if last.end == index => last.end = end,
+            _ => self.rejected.push(index..end),
         }
         if self.errors.len() < SHOWN_MAX {
             self.errors.push((index, error));
@@ -216,7 +226,10 @@ impl Tally {
 
     /// Explains how to resume an ordered batch whose last request ended before `next_index`.
     fn ordered_rejection_advice(&self, next_index: usize) -> String {
-        let rejected_index = self.rejected.first().map_or(next_index, |it| it.start);
+        let rejected_index = self
+            .rejected
+            .first()
+            .map_or(next_index, |range| range.start);
         let unsent_count = self.failed + self.unattempted.len() as u64;
         // If every event from the first rejection on is unsent, a single `--skip` resumes.
         let is_rest_unsent = unsent_count == (next_index - rejected_index) as u64;
@@ -245,7 +258,9 @@ impl Tally {
     /// than the advised one therefore changes the key, and the broker cannot detect the duplicates.
     fn unknown_outcome_advice(&self, pending: Range<usize>, total: usize) -> String {
         let Range { start, end } = pending;
-        let (accepted, failed) = (self.accepted, self.failed);
+        let Self {
+            accepted, failed, ..
+        } = self;
         let rejected = match failed {
             0 => String::new(),
             _ => format!(
@@ -270,6 +285,7 @@ impl Tally {
             "accepted": self.accepted, "deliveries": self.deliveries, "failed": self.failed,
             "errors": errors,
         });
+
         let events = output::count(self.accepted, "event");
         let deliveries = output::count(self.deliveries, "delivery");
         out.done(&format!("{events} accepted, {deliveries}"), &json)?;
@@ -295,9 +311,9 @@ impl Tally {
             ));
         }
         if self.failed > self.errors.len() as u64 {
-            let ranges = Vec::from_iter(self.rejected.iter().map(|it| match it.len() {
-                1 => it.end.to_string(),
-                _ => format!("{} to {}", it.start + 1, it.end),
+            let ranges = Vec::from_iter(self.rejected.iter().map(|range| match range.len() {
+                1 => range.end.to_string(),
+                _ => format!("{} to {}", range.start + 1, range.end),
             }));
             text.push_str(&format!("\n  all of them: {}", ranges.join(", ")));
         }
@@ -307,7 +323,8 @@ impl Tally {
 
 /// Converts an error for JSON output. The response of a proxy may have neither code nor detail.
 fn error_json(index: usize, error: &Problem) -> Value {
-    let [code, detail] = [&error.code, &error.detail].map(|it| (!it.is_empty()).then_some(it));
+    let [code, detail] =
+        [&error.code, &error.detail].map(|text| (!text.is_empty()).then_some(text));
     let mut json = json!({ "event": index, "code": code, "detail": detail });
     if let Some(pointer) = &error.pointer {
         json["pointer"] = json!(pointer);
@@ -325,11 +342,11 @@ mod tests {
 
     #[test]
     fn the_advice_to_resume_names_all_rejected_events() {
-        let mut tally = Tally::default();
+        let mut totals = Totals::default();
         for (index, count) in [(4, 1), (1_500, 500), (2_000, 1)] {
-            tally.record_rejection(index, count, Problem::default());
+            totals.record_rejection(index, count, Problem::default());
         }
-        let text = tally.unknown_outcome_advice(3_000..4_000, 5_000);
+        let text = totals.unknown_outcome_advice(3_000..4_000, 5_000);
         assert!(text.ends_with("all of them: 5, 1501 to 2001"), "{text}");
     }
 
@@ -394,13 +411,16 @@ mod tests {
 
     #[test]
     fn results_are_counted_one_by_one() {
-        let mut tally = Tally::default();
+        let mut totals = Totals::default();
         let accepted = json!({"id": "1", "sequence": 1, "deliveries": 2});
         let rejected = json!({"id": "2", "error": {"code": "schema_violation", "detail": "no"}});
-        tally.record(0, decode(&accepted).expect("a result"));
-        tally.record(1, decode(&rejected).expect("a result"));
-        assert_eq!((tally.accepted, tally.deliveries, tally.failed), (1, 2, 1));
-        assert_eq!(tally.errors[0].0, 1);
+        totals.record(0, decode(&accepted).expect("a result"));
+        totals.record(1, decode(&rejected).expect("a result"));
+        assert_eq!(
+            (totals.accepted, totals.deliveries, totals.failed),
+            (1, 2, 1)
+        );
+        assert_eq!(totals.errors[0].0, 1);
         let expected = json!({"event": 1, "code": null, "detail": null});
         assert_eq!(error_json(1, &Problem::default()), expected);
     }

@@ -41,11 +41,16 @@ pub(super) async fn run(client: &mut Client, out: Output, args: &ReceiveArgs) ->
          view events without deleting them: `{}`",
         client.hints.command("queue peek", &[&args.queue])
     ));
-    let (mut has_succeeded, mut is_retrying) = (false, false);
+
+    let mut has_succeeded = false;
+    let mut is_retrying = false;
     let mut printed_receipts = Vec::new();
     loop {
         match print_next(client, out, args, &mut printed_receipts).await {
-            Ok(()) => (has_succeeded, is_retrying) = (true, false),
+            Ok(()) => {
+                has_succeeded = true;
+                is_retrying = false;
+            }
             Err(error) if has_succeeded && failure::is_transient(&error) => {
                 if !is_retrying {
                     failure::note(&format!("{error:#}. Retrying"));
@@ -73,7 +78,7 @@ async fn print_next(
         .with("max_per_key", args.max_per_key)
         .with("wait_seconds", Some(20))
         .with("visibility_seconds", args.visibility)
-        .with("ack", Some(&receipts).filter(|it| !it.is_empty()));
+        .with("ack", (!receipts.is_empty()).then_some(&receipts));
     let response = match client.post_json(endpoint, &body).await {
         // An older broker cannot acknowledge as part of a receive.
         Err(error) if failure::has_code(&error, "unknown_field") && !receipts.is_empty() => {
@@ -84,10 +89,12 @@ async fn print_next(
         }
         response => response?.verbatim()?,
     };
+
     if let Some(failed) = response.member("failed") {
         let expired = receipts_of(decode(&failed.view())?);
         ack_late(client, &args.queue, &expired).await;
     }
+
     let messages = response.into_items("messages");
     let receipts = super::receipts(&messages)?;
     // A write blocks while the reader is busy, and this task must keep the leases meanwhile.
@@ -100,6 +107,7 @@ async fn print_next(
             *printed_receipts = receipts;
             return Ok(());
         }
+
         let fields = Fields::default().with("visibility_seconds", Some(seconds));
         let extended = settle::post(client, &args.queue, "extend", &receipts, fields).await;
         // If extending keeps failing, the leases expire, and `ack_late` reports that.
@@ -111,7 +119,7 @@ async fn print_next(
 }
 
 fn receipts_of(failed: Vec<FailedReceipt>) -> Vec<String> {
-    failed.into_iter().map(|it| it.receipt).collect()
+    failed.into_iter().map(|failure| failure.receipt).collect()
 }
 
 /// Deletes printed events whose leases have expired, so that they are not printed again.

@@ -1,4 +1,7 @@
 //! `millrace plugin state import`: checks a file of keys and timers, and then sets them.
+//!
+//! There are two ways to set them. A *staged* import replaces the whole state at once, after its
+//! last request. A *merge* adds each request's keys to the live state, and can stop halfway.
 
 use std::path::Path;
 
@@ -36,6 +39,7 @@ pub(super) struct ImportOptions {
     pub(super) adopts_timers: bool,
 }
 
+/// A subscription's state, as a response describes it.
 #[derive(Deserialize)]
 struct State {
     keys: u64,
@@ -53,44 +57,49 @@ struct Batch {
 impl Batch {
     /// Makes an error point into the file instead of the request.
     fn locate(&self, mut error: anyhow::Error) -> anyhow::Error {
-        let locate = |pointer: &str| {
-            let rest = pointer.strip_prefix("/items/")?;
-            let (at, field) = rest.split_once('/').unwrap_or((rest, "its item"));
-            let number = self.offset + at.parse::<usize>().ok()? + 1;
-            Some(format!("key {number} of the file, in {field}"))
-        };
         if let Some(problem) = error.downcast_mut::<Problem>() {
-            let causes = problem.errors.iter_mut().map(|it| &mut it.pointer);
-            for pointer in causes.chain([&mut problem.pointer]).flatten() {
-                *pointer = locate(pointer).unwrap_or_else(|| pointer.clone());
+            let cause_pointers = problem.errors.iter_mut().map(|cause| &mut cause.pointer);
+            for pointer in cause_pointers.chain([&mut problem.pointer]).flatten() {
+                if let Some(place) = self.place_in_file(pointer) {
+                    *pointer = place;
+                }
             }
         }
         error
     }
+
+    /// Describes the place in the file that a pointer such as `/items/3/value` refers to.
+    fn place_in_file(&self, pointer: &str) -> Option<String> {
+        let item_path = pointer.strip_prefix("/items/")?;
+        let (index, field) = item_path.split_once('/').unwrap_or((item_path, "its item"));
+        let number = self.offset + index.parse::<usize>().ok()? + 1;
+        Some(format!("key {number} of the file, in {field}"))
+    }
 }
 
 fn key_count(batches: &[Batch]) -> usize {
-    batches.iter().map(|it| it.items.len()).sum()
+    batches.iter().map(|batch| batch.items.len()).sum()
 }
 
 /// Splits the keys of a file into requests. An empty file needs one too, to reset the state.
 fn batches(name: &str, keys: &[&RawValue]) -> Result<Vec<Batch>> {
-    let parts = json_file::batches(keys, REQUEST_KEYS_MAX, REQUEST_BYTES_MAX, |it| it);
+    let parts = json_file::batches(keys, REQUEST_KEYS_MAX, REQUEST_BYTES_MAX, |key| key);
     let mut parts = Vec::from_iter(parts);
     if parts.is_empty() {
         parts.push(&[]);
     }
+
     let mut batches = Vec::new();
     let mut offset = 0;
     for part in parts {
-        let items = (offset + 1..).zip(part).map(|(number, key)| {
+        let mut items = Vec::new();
+        for (number, key) in (offset + 1..).zip(part) {
             if key.get().len() > KEY_BYTES_MAX {
                 bail!("{name}: key {number} is too large: a value has at most 64 KiB");
             }
             let item = serde_json::from_str(key.get());
-            item.with_context(|| format!("{name}: key {number} is not valid"))
-        });
-        let items = items.collect::<Result<_>>()?;
+            items.push(item.with_context(|| format!("{name}: key {number} is not valid"))?);
+        }
         batches.push(Batch { offset, items });
         offset += part.len();
     }
@@ -99,7 +108,7 @@ fn batches(name: &str, keys: &[&RawValue]) -> Result<Vec<Batch>> {
 
 /// Has the broker check all keys, so that an invalid one cannot leave half a state. Returns the
 /// current state, or `None` from an older broker, which has neither dry runs nor timers.
-async fn check(
+async fn dry_run(
     client: &mut Client,
     endpoint: &Endpoint,
     batches: &[Batch],
@@ -107,22 +116,18 @@ async fn check(
     let mut state = None;
     for batch in batches {
         let body = json!({"dry_run": true, "items": batch.items});
-        let error = match client.post(endpoint.clone(), &body).await {
-            Ok(response) => {
-                state = Some(decode(&response)?);
-                continue;
-            }
-            Err(error) => error,
-        };
-        let pointer = error
-            .downcast_ref()
-            .and_then(|it: &Problem| it.pointer.as_deref());
-        return match pointer {
-            Some("/dry_run") => Ok(None),
-            _ => Err(batch.locate(error)),
-        };
+        match client.post(endpoint.clone(), &body).await {
+            Ok(response) => state = Some(decode(&response)?),
+            Err(error) if is_about_dry_run(&error) => return Ok(None),
+            Err(error) => return Err(batch.locate(error)),
+        }
     }
     Ok(state)
+}
+
+fn is_about_dry_run(error: &anyhow::Error) -> bool {
+    let problem = error.downcast_ref::<Problem>();
+    problem.is_some_and(|problem| problem.pointer.as_deref() == Some("/dry_run"))
 }
 
 /// Stages the keys, so that the broker replaces the state atomically. Returns the last response, or
@@ -135,14 +140,15 @@ async fn stage(
 ) -> Result<Option<Value>> {
     let steps = StepCounter::new("importing", Some(key_count(batches) as u64));
     // 53 bits survive JSON parsers that use doubles.
-    let id = uuid::Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1);
+    let import_id = uuid::Uuid::new_v4().as_u64_pair().1 & ((1 << 53) - 1);
     let is_unsupported = |error: &anyhow::Error| {
         failure::is_unknown_field(error, "/import") || failure::has_code(error, "upgrade_first")
     };
+
     let mut last_response = None;
     let importing = async {
         for (part, batch) in batches.iter().enumerate() {
-            let import = json!({"id": id, "part": part, "last": part + 1 == batches.len()});
+            let import = json!({"id": import_id, "part": part, "last": part + 1 == batches.len()});
             let body = json!({"items": batch.items, "reset": resets, "import": import});
             match client.post(endpoint.clone(), &body).await {
                 Err(error) if is_unsupported(&error) => break,
@@ -192,6 +198,7 @@ async fn merge(
 ) -> Result<Value> {
     let count = key_count(batches);
     let steps = StepCounter::new("importing", Some(count as u64));
+
     let mut last_response = Value::Null;
     let importing = async {
         for batch in batches {
@@ -199,10 +206,12 @@ async fn merge(
             let response = client.post(endpoint.clone(), &body).await;
             last_response = response.map_err(|error| batch.locate(error))?;
             steps.advance(batch.items.len() as u64);
+            // A later request must not delete the keys of the earlier ones.
             resets = false;
         }
         Ok(())
     };
+
     let resume_advice = |done| {
         let option = if has_timers { " with --reset" } else { "" };
         format!(
@@ -214,6 +223,7 @@ async fn merge(
     Ok(last_response)
 }
 
+/// Imports the keys and timers of a file into the state of a subscription.
 pub(super) async fn import(
     client: &mut Client,
     out: Output,
@@ -221,53 +231,71 @@ pub(super) async fn import(
     file: &Path,
     options: ImportOptions,
 ) -> Result<()> {
-    let resets = options.resets;
     let name = file.display().to_string();
     let text = text::read(file)?;
     let keys = json_file::values(&name, &text)?;
     let mut batches = batches(&name, &keys)?;
+
     if options.adopts_timers {
         // The broker accepts a timer that names no version as its origin.
-        let items = batches.iter_mut().flat_map(|it| &mut it.items);
+        let items = batches.iter_mut().flat_map(|batch| &mut batch.items);
         for item in items.filter_map(Value::as_object_mut) {
             item.remove("set_by");
         }
     }
-    let items = batches.iter().flat_map(|it| &it.items);
-    let timers = items.filter(|it| it.get("due_at").is_some()).count();
-    let endpoint = &subscription.clone().then("state");
-    let state = check(client, endpoint, &batches).await?;
-    let is_empty = state.as_ref().is_some_and(|it| it.keys == 0);
-    let has_timers = state
-        .as_ref()
-        .is_some_and(|it| timers > 0 || it.uses_timers);
-    let mut staged_response = None;
-    if state.is_some() && (resets || is_empty || has_timers) {
-        staged_response = match stage(client, endpoint, &batches, resets).await {
-            // The plugin has written a key meanwhile, so the keys are merged instead.
-            Err(error) if failure::has_code(&error, "state_not_empty") && !has_timers => None,
-            result => {
-                result.map_err(|it| failure::with_advice(it, "state_not_empty", NOT_EMPTY))?
-            }
-        };
-    }
-    let response = match staged_response {
-        Some(response) => response,
-        None => {
-            if has_timers && let Some(state) = &state {
-                check_timers_are_safe(client, subscription, state, resets).await?;
-            }
-            merge(client, endpoint, &batches, resets, has_timers).await?
-        }
-    };
+    let items = batches.iter().flat_map(|batch| &batch.items);
+    let timer_count = items.filter(|item| item.get("due_at").is_some()).count();
 
-    let count = keys.len();
-    let State { keys, .. } = decode(&response)?;
-    let mut sentence = format!("keys imported: {}; keys in total: {keys}", count - timers);
-    if timers > 0 {
-        sentence += &format!("; timers imported: {timers}");
+    let response = send(
+        client,
+        subscription,
+        &batches,
+        options.resets,
+        timer_count > 0,
+    )
+    .await?;
+
+    let imported = keys.len() - timer_count;
+    let State { keys: total, .. } = decode(&response)?;
+    let mut sentence = format!("keys imported: {imported}; keys in total: {total}");
+    if timer_count > 0 {
+        sentence += &format!("; timers imported: {timer_count}");
     }
     out.done(&sentence, &response)
+}
+
+/// Checks the keys, and then stages them if that is possible, or else merges them. Returns the last
+/// response.
+async fn send(
+    client: &mut Client,
+    subscription: Endpoint,
+    batches: &[Batch],
+    resets: bool,
+    file_has_timers: bool,
+) -> Result<Value> {
+    let endpoint = &subscription.clone().then("state");
+    let Some(state) = dry_run(client, endpoint, batches).await? else {
+        return merge(client, endpoint, batches, resets, false).await;
+    };
+    let has_timers = file_has_timers || state.uses_timers;
+
+    // Staging replaces the state, so it needs an empty one or `--reset`. With timers it is tried in
+    // any case, and its refusal ends the import: a merge could overwrite them.
+    if resets || state.keys == 0 || has_timers {
+        match stage(client, endpoint, batches, resets).await {
+            Ok(Some(response)) => return Ok(response),
+            // The broker cannot stage imports.
+            Ok(None) => {}
+            // The plugin has written a key meanwhile, so the keys are merged instead.
+            Err(error) if failure::has_code(&error, "state_not_empty") && !has_timers => {}
+            Err(error) => return Err(failure::with_advice(error, "state_not_empty", NOT_EMPTY)),
+        }
+    }
+
+    if has_timers {
+        check_timers_are_safe(client, subscription, &state, resets).await?;
+    }
+    merge(client, endpoint, batches, resets, has_timers).await
 }
 
 #[cfg(test)]

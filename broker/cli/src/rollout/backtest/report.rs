@@ -72,9 +72,12 @@ impl Report {
     /// Returns the number of events that both versions only add to a window, or 0 unless every
     /// window was compared.
     pub(super) fn windowed_events(&self) -> u64 {
-        let timers = self.state.as_ref().and_then(|it| it.timers.as_ref());
-        let is_whole = |it: &&Timers| it.fired_pending || it.pending.from + it.pending.to == 0;
-        timers.filter(is_whole).map_or(0, |it| it.stored)
+        let Some(timers) = self.state.as_ref().and_then(|state| state.timers.as_ref()) else {
+            return 0;
+        };
+
+        let all_fired = timers.fired_pending || timers.pending.from + timers.pending.to == 0;
+        if all_fired { timers.stored } else { 0 }
     }
 }
 
@@ -144,14 +147,16 @@ struct Edit {
 
 /// Prints a summary of the report, and a row for each group of changes.
 pub(crate) fn show(out: Output, on: &Subscription, view: &Value) -> Result<()> {
-    let (report, json) = (decode(view)?, Verbatim::from_report(view));
-    let columns = ["change", "events", "examples"];
+    let report = decode(view)?;
+
     let mut summary = summary(&report);
     if on.is_admission() {
         summary +=
             "\nretained events have already passed admission; refused events were never stored";
     }
     summary.extend(report.unknown.lines().map(|line| format!("\n{line}")));
+    let columns = ["change", "events", "examples"];
+    let json = Verbatim::from_report(view);
     out.headed_rows(&summary, &changes(&report), &columns, &json)
 }
 
@@ -165,6 +170,7 @@ fn summary(report: &Report) -> String {
         (None, None) => "no plugin".to_owned(),
         (label, number) => numbered_name(label.unwrap_or("none"), number),
     };
+
     let mut text = format!(
         "{to} compared with {from} on {} (sequence {} to {}):\n\
          {} same, {} changed, {} filtered out",
@@ -175,15 +181,18 @@ fn summary(report: &Report) -> String {
         report.changed,
         report.filtered
     );
-    let (fuel, time) = (&report.fuel, &report.costs.time_ns_p99);
+
+    let fuel = &report.fuel;
     if fuel.from > 0 {
         text += &format!("; {:.2} times the fuel", fuel.to as f64 / fuel.from as f64);
-        let (from, to) = (time.from as f64 / 1_000.0, time.to as f64 / 1_000.0);
+        let from = report.costs.time_ns_p99.from as f64 / 1_000.0;
+        let to = report.costs.time_ns_p99.to as f64 / 1_000.0;
         text += &format!(", p99 {to:.1} µs per event (was {from:.1} µs)");
     }
     if report.gone > 0 {
         text += &format!("; {} no longer retained", report.gone);
     }
+
     if report.excluded + report.included > 0 {
         text += &format!(
             "\nthe new filter rejects {} that the current one takes, and takes {} more",
@@ -191,12 +200,14 @@ fn summary(report: &Report) -> String {
             report.included
         );
     }
+
     if let Some(redo) = &report.redo
         && redo.changed != report.changed
     {
         let events = output::count(redo.changed, "event");
         text += &format!("\na redo would change {events}, compared with what was delivered");
     }
+
     if let Some(States { keys, timers }) = &report.state {
         text += &format!(
             "\neach version started with an empty state at sequence {}, and the new one ended \
@@ -214,7 +225,7 @@ fn summary(report: &Report) -> String {
 
 impl Timers {
     fn summary(&self) -> String {
-        let (fired, pending) = (&self.fired, &self.pending);
+        let Self { fired, pending, .. } = self;
         let rest = if self.fired_pending {
             format!(
                 "{} of them early, as their windows were still open",
@@ -229,6 +240,7 @@ impl Timers {
                 format!("; {count} events count as the same, and are compared by their windows")
             }
         };
+
         format!(
             "\nthe events include {}: {} fired in the new version (was {}), {rest} (was {})\
              {stored}",
@@ -243,54 +255,66 @@ impl Timers {
 /// Returns a row for each group of changes.
 fn changes(report: &Report) -> Vec<Value> {
     let mut rows = Vec::new();
-    let mut add = |change: String, events: &Events| {
-        let examples = if events.timers.len() == events.examples.len() {
-            Vec::from_iter(events.timers.iter().map(|key| format!("timer {key}")))
-        } else {
-            Vec::from_iter(events.examples.iter().map(u64::to_string))
-        };
-        let examples = examples.join(", ");
-        rows.push(json!({"change": change, "events": events.count, "examples": examples}));
-    };
     let names = |names: &[String]| match names {
         [] => "nowhere".to_owned(),
         names => names.join(", "),
     };
-    for it in &report.rerouted.groups {
-        let change = format!("from {} to {}", names(&it.from), names(&it.to));
-        add(change, &it.events);
+    for reroute in &report.rerouted.groups {
+        let change = format!("from {} to {}", names(&reroute.from), names(&reroute.to));
+        rows.push(change_row(&change, &reroute.events));
     }
-    let (failing, passing) = (&report.newly_failing, &report.newly_passing);
-    for (label, failures) in [("failing", failing), ("passing", passing)] {
-        for it in &failures.groups {
-            let change = format!("newly {label}: {}: {}", it.code, it.detail);
-            add(change, &it.events);
+
+    for (label, failures) in [
+        ("failing", &report.newly_failing),
+        ("passing", &report.newly_passing),
+    ] {
+        for failure in &failures.groups {
+            let change = format!("newly {label}: {}: {}", failure.code, failure.detail);
+            rows.push(change_row(&change, &failure.events));
         }
     }
+
     let edited = &report.edited;
-    for it in &edited.paths {
-        add(format!("edited: {} {}", it.op, it.path), &it.events);
+    for edit in &edited.paths {
+        let change = format!("edited: {} {}", edit.op, edit.path);
+        rows.push(change_row(&change, &edit.events));
     }
-    let events = |count, examples| Events {
-        count,
-        examples,
-        timers: Vec::new(),
-    };
     if edited.other_paths > 0 {
-        let events = events(edited.other_paths, Vec::new());
-        add("edited: further paths".to_owned(), &events);
+        let events = Events {
+            count: edited.other_paths,
+            ..Events::default()
+        };
+        rows.push(change_row("edited: further paths", &events));
     }
+
     // The paths have no values, so one example is added. An older broker reports no paths, so all
     // its examples are shown.
     let (label, examples_max) = match edited.paths[..] {
         [] => ("edited", usize::MAX),
         _ => ("for example", 1),
     };
-    for it in edited.examples.iter().take(examples_max) {
-        let change = format!("{label}: {}", it.changes);
-        add(change, &events(1, vec![it.sequence]));
+    for example in edited.examples.iter().take(examples_max) {
+        let events = Events {
+            count: 1,
+            examples: vec![example.sequence],
+            timers: Vec::new(),
+        };
+        rows.push(change_row(
+            &format!("{label}: {}", example.changes),
+            &events,
+        ));
     }
     rows
+}
+
+/// The row of one group. Its examples are named by key if all are timers, and else by sequence.
+fn change_row(change: &str, events: &Events) -> Value {
+    let examples = if events.timers.len() == events.examples.len() {
+        Vec::from_iter(events.timers.iter().map(|key| format!("timer {key}")))
+    } else {
+        Vec::from_iter(events.examples.iter().map(u64::to_string))
+    };
+    json!({"change": change, "events": events.count, "examples": examples.join(", ")})
 }
 
 /// Merges the report of the next range into `report`. Counts are summed, equal groups of changes
@@ -300,10 +324,12 @@ pub(super) fn add(report: &mut Value, mut next_report: Value) {
         *report = next_report;
         return;
     }
+
     let first = report["from_sequence"].take();
     let last = next_report["to_sequence"].take();
     sum(report, next_report);
-    (report["from_sequence"], report["to_sequence"]) = (first, last);
+    report["from_sequence"] = first;
+    report["to_sequence"] = last;
 }
 
 /// Adds the numbers of `more` to those at the same places in `total`.
@@ -323,8 +349,7 @@ fn sum(total: &mut Value, more: Value) {
             more.into_iter().for_each(|group| sum_group(total, group));
         }
         (total @ Value::Number(_), Value::Number(more)) => {
-            let (existing, more) = (total.as_u64(), more.as_u64());
-            *total = json!(existing.unwrap_or_default() + more.unwrap_or_default());
+            *total = json!(total.as_u64().unwrap_or_default() + more.as_u64().unwrap_or_default());
         }
         (total @ Value::Null, more) => *total = more,
         _ => {}
@@ -348,7 +373,8 @@ fn keep_larger(total: &mut Value, more: Value) {
 fn sum_group(groups: &mut Vec<Value>, mut group: Value) {
     let without_events = |group: &Value| {
         let mut group = group.clone();
-        (group["count"], group["examples"]) = (Value::Null, Value::Null);
+        group["count"] = Value::Null;
+        group["examples"] = Value::Null;
         group
     };
     let is_counted = !group["count"].is_null();
@@ -360,6 +386,7 @@ fn sum_group(groups: &mut Vec<Value>, mut group: Value) {
         }
         return;
     };
+
     sum(&mut groups[at]["count"], group["count"].take());
     let examples = groups[at]["examples"].as_array_mut();
     if let (Some(existing), Value::Array(more)) = (examples, group["examples"].take()) {

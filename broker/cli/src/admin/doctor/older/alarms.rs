@@ -29,13 +29,15 @@ pub(super) async fn check(client: &mut Client, known: &[Finding]) -> Vec<Finding
     let states = Endpoint::of(["v1", "alarm-states"]).query("state", Some("firing"));
     let states = client.get(states.query("limit", Some(1_000))).await;
     // A user who may not see alarms still gets the other findings.
-    let Ok(states) = states.and_then(|it| decode::<Page<State>>(&it)) else {
+    let Ok(states) = states.and_then(|json| decode::<Page<State>>(&json)) else {
         return Vec::new();
     };
+
     let mut firing: BTreeMap<&str, Vec<&State>> = BTreeMap::new();
-    for state in states.items.iter().filter(|it| !is_known(it, known)) {
+    for state in states.items.iter().filter(|state| !is_known(state, known)) {
         firing.entry(&state.alarm).or_default().push(state);
     }
+
     let mut findings = Vec::new();
     for (name, states) in firing {
         let alarm = client.get_as(Endpoint::of(["v1", "alarms", name])).await;
@@ -55,11 +57,18 @@ fn is_known(state: &State, known: &[Finding]) -> bool {
         }
         _ => return false,
     };
-    known.iter().any(|it| it.text.starts_with(&prefix))
+    known
+        .iter()
+        .any(|finding| finding.text.starts_with(&prefix))
 }
 
 fn to_finding(alarm: &str, states: &[&State], note: &str) -> Finding {
-    let names = Vec::from_iter(states.iter().take(NAMED_MAX).map(|it| it.object.as_str()));
+    let names = Vec::from_iter(
+        states
+            .iter()
+            .take(NAMED_MAX)
+            .map(|state| state.object.as_str()),
+    );
     let more = match states.len() - names.len() {
         0 => String::new(),
         more => format!(" and {more} more"),

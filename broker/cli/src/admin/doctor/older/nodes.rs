@@ -23,42 +23,71 @@ struct Stats {
     certificate_seconds: Option<f64>,
 }
 
+/// Checks the groups by the cluster's status, and each running node by its live stats.
 pub(super) async fn check(client: &mut Client, cluster: &Cluster) -> Vec<Finding> {
     let mut findings = evaluate(cluster, &client.hints);
-    let nodes = Vec::from_iter(cluster.nodes.iter().map(|it| format!("node:{}", it.node)));
-    let live = Endpoint::of(["v1", "live"]).query("watch", Some(nodes.join(",")));
-    // This fails if a node has just been removed.
-    let live = client.get(live).await;
-    if let Ok(Live::<Stats> { objects, .. }) = live.and_then(|it| decode(&it)) {
-        for (name, stats) in objects {
-            if let Some(stats) = stats
-                && stats.up.is_some_and(|up| up > 0.0)
-            {
-                findings.extend(check_stats(&name.replace(':', " "), &stats, &client.hints));
-            }
+
+    let watched = Vec::from_iter(
+        cluster
+            .nodes
+            .iter()
+            .map(|node| format!("node:{}", node.node)),
+    );
+    let endpoint = Endpoint::of(["v1", "live"]).query("watch", Some(watched.join(",")));
+    let response = client.get(endpoint).await;
+    let Ok(Live::<Stats> { objects, .. }) = response.and_then(|json| decode(&json)) else {
+        // The request fails if a node has just been removed.
+        return findings;
+    };
+
+    for (name, stats) in objects {
+        if let Some(stats) = stats
+            && stats.up.is_some_and(|up| up > 0.0)
+        {
+            findings.extend(check_stats(&name.replace(':', " "), &stats, &client.hints));
         }
     }
     findings
 }
 
+/// Finds halted and leaderless groups, unreachable nodes, and replicas that lag.
 fn evaluate(cluster: &Cluster, hints: &Hints) -> Vec<Finding> {
-    let halted = cluster.groups.iter().filter_map(|it| it.halted.as_ref());
-    let halted = halted.map(|why| Finding::without_fix(Severity::Bad, "group_halted", why));
-    let members = cluster.groups.iter().flat_map(|it| &it.members);
-    let unreachable = members.filter(|it| it.reachable == Some(false));
-    let unreachable = BTreeSet::from_iter(unreachable.map(|it| it.node));
-    let to_finding = |node| unreachable_node(cluster, node, hints);
-    halted
-        .chain(leaderless(cluster))
-        .chain(unreachable.into_iter().map(to_finding))
-        .chain(cluster.groups.iter().flat_map(lagging_members))
-        .collect()
+    let mut findings = Vec::new();
+    for reason in cluster
+        .groups
+        .iter()
+        .filter_map(|group| group.halted.as_ref())
+    {
+        findings.push(Finding::without_fix(Severity::Bad, "group_halted", reason));
+    }
+    findings.extend(leaderless(cluster));
+
+    // A node is a member of several groups, but is reported once.
+    let unreachable: BTreeSet<_> = cluster
+        .groups
+        .iter()
+        .flat_map(|group| &group.members)
+        .filter(|member| member.reachable == Some(false))
+        .map(|member| member.node)
+        .collect();
+    for node in unreachable {
+        findings.push(unreachable_node(cluster, node, hints));
+    }
+
+    findings.extend(cluster.groups.iter().flat_map(lagging_members));
+    findings
 }
 
+/// One finding for all groups without a leader, apart from the halted ones.
 fn leaderless(cluster: &Cluster) -> Option<Finding> {
-    let groups = cluster.groups.iter();
-    let groups = groups.filter(|it| it.leader.is_none() && it.halted.is_none());
-    let text = match &Vec::from_iter(groups.map(|it| it.id.to_string()))[..] {
+    let group_ids: Vec<_> = cluster
+        .groups
+        .iter()
+        .filter(|group| group.leader.is_none() && group.halted.is_none())
+        .map(|group| group.id.to_string())
+        .collect();
+
+    let text = match &group_ids[..] {
         [] => return None,
         [id] => format!("group {id} has no leader: its topics and queues are unavailable"),
         ids => format!(
@@ -72,12 +101,16 @@ fn leaderless(cluster: &Cluster) -> Option<Finding> {
 }
 
 fn unreachable_node(cluster: &Cluster, node: u64, hints: &Hints) -> Finding {
-    let member = cluster.nodes.iter().find(|it| it.node == node);
-    let address = member.and_then(|it| it.address.as_deref());
-    let at = address.map(|it| format!(" at {it}")).unwrap_or_default();
+    let member = cluster.nodes.iter().find(|member| member.node == node);
+    let address = member.and_then(|member| member.address.as_deref());
+    let at = address
+        .map(|address| format!(" at {address}"))
+        .unwrap_or_default();
     let text = format!("node {node} is unreachable from the other nodes{at}");
+
     // Without a majority a replacement fails, and every data directory may be needed.
-    let fix = cluster.groups.iter().all(|it| it.leader.is_some()).then(|| {
+    let has_majority = cluster.groups.iter().all(|group| group.leader.is_some());
+    let fix = has_majority.then(|| {
         let address = address.unwrap_or("HOST:PORT");
         let replace = hints.command(&format!("cluster replace {node}={address}"), &[]);
         format!(
@@ -88,12 +121,17 @@ fn unreachable_node(cluster: &Cluster, node: u64, hints: &Hints) -> Finding {
     Finding::new(Severity::Bad, "node_away", text, fix.unwrap_or_default())
 }
 
+/// Finds the members that are far behind the most advanced one. Unreachable ones are left out.
 fn lagging_members(group: &Group) -> impl Iterator<Item = Finding> {
-    let highest_index = group.members.iter().filter_map(|it| it.match_index).max();
+    let highest_index = group
+        .members
+        .iter()
+        .filter_map(|member| member.match_index)
+        .max();
     let reachable = group
         .members
         .iter()
-        .filter(|it| it.reachable != Some(false));
+        .filter(|member| member.reachable != Some(false));
     reachable.filter_map(move |member| {
         let node = member.node;
         let lag = highest_index? - member.match_index.unwrap_or(0);
@@ -110,6 +148,7 @@ fn check_stats(name: &str, stats: &Stats, hints: &Hints) -> Vec<Finding> {
     let mut add = |severity, code, text: String, fix: &str| {
         findings.push(Finding::new(severity, code, text, fix));
     };
+
     let seconds_left = stats.certificate_seconds.unwrap_or(f64::MAX);
     if seconds_left <= 0.0 {
         let text = format!("a certificate of {name} has expired");
@@ -119,18 +158,23 @@ fn check_stats(name: &str, stats: &Stats, hints: &Hints) -> Vec<Finding> {
         let text = format!("a certificate of {name} expires in {days:.0} days");
         add(Severity::Warn, "certificate_ends", text, CERTIFICATE_FIX);
     }
-    if let Some(free) = stats.disk_free_ratio.filter(|it| *it < DISK_FREE_MIN) {
+
+    if let Some(free) = stats.disk_free_ratio
+        && free < DISK_FREE_MIN
+    {
         let text = format!("{:.1} % of the disk of {name} is free", free * 100.0);
         let top = hints.command("top", &[]);
         let fix = format!("Events are refused once the disk is full. `{top}` shows what grows.");
         add(Severity::Warn, "disk_low", text, &fix);
     }
+
     let offset = stats.clock_offset_seconds.unwrap_or(0.0);
     if offset.abs() > CLOCK_OFFSET_MAX {
         let text = format!("the clock of {name} differs from the queried node's by {offset:.0} s");
         let fix = "Synchronize both clocks with NTP: signed requests and delays depend on them.";
         add(Severity::Warn, "clock_offset", text, fix);
     }
+
     findings
 }
 

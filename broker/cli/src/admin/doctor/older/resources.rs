@@ -23,8 +23,10 @@ const EXAMINED_MAX: usize = 25;
 /// Lets the node diagnose the queues that are full, or whose messages have waited longest.
 pub(super) async fn queues(client: &mut Client) -> Result<Vec<Finding>> {
     let queues = response::queues(client, None).await?.into_iter();
-    let mut suspects = Vec::from_iter(queues.filter_map(|it| Some((urgency(&it)?, it.name))));
+    let mut suspects =
+        Vec::from_iter(queues.filter_map(|queue| Some((urgency(&queue)?, queue.name))));
     suspects.sort_unstable();
+
     let mut findings = Vec::new();
     for (_, name) in suspects.iter().take(EXAMINED_MAX) {
         let diagnosis = Endpoint::of(["v1", "queues", name, "diagnosis"]);
@@ -32,9 +34,15 @@ pub(super) async fn queues(client: &mut Client) -> Result<Vec<Finding>> {
             Err(error) if failure::has_code(&error, "queue_not_found") => continue,
             response => decode(&response?)?,
         };
-        let queue_findings = diagnosis.findings.into_iter().map(|it| {
-            let (text, fix) = (format!("{name}: {}", it.text), it.fix.unwrap_or_default());
-            Finding::new(Severity::from_name(&it.severity), &it.code, text, fix)
+        let queue_findings = diagnosis.findings.into_iter().map(|finding| {
+            let text = format!("{name}: {}", finding.text);
+            let fix = finding.fix.unwrap_or_default();
+            Finding::new(
+                Severity::from_name(&finding.severity),
+                &finding.code,
+                text,
+                fix,
+            )
         });
         findings.extend(queue_findings.filter(Finding::needs_action));
     }
@@ -58,7 +66,10 @@ pub(super) async fn links(client: &mut Client) -> Vec<Finding> {
     let mut pages = Pages::new(Endpoint::of(["v1", "links"]).query("usage", Some(true)));
     let mut findings = Vec::new();
     while let Ok(Some(page)) = pages.next(client).await {
-        findings.extend(page.iter().filter_map(|it| link_failure(it, &client.hints)));
+        findings.extend(
+            page.iter()
+                .filter_map(|link| link_failure(link, &client.hints)),
+        );
     }
     findings
 }

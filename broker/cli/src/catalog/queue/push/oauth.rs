@@ -55,7 +55,8 @@ impl OAuthOptions {
     /// Builds the push's new `oauth` if an option was given, or `null` to remove it. The rest is
     /// kept from `current`.
     pub(super) fn setting(&self, current: &Value) -> Result<Option<Value>, Usage> {
-        let (secret, ca) = (self.client_secret_file.as_deref(), self.token_ca.as_deref());
+        let secret = self.client_secret_file.as_deref();
+        let ca = self.token_ca.as_deref();
         let Fields(given) = Fields::default()
             .with("token_url", self.token_url.as_ref())
             .with("client_id", self.client_id.as_ref())
@@ -67,7 +68,8 @@ impl OAuthOptions {
             .with("client_auth", self.client_auth)
             .with(
                 "ca",
-                ca.map(|it| read_ca("--push-oauth-ca", it)).transpose()?,
+                ca.map(|file| read_ca("--push-oauth-ca", file))
+                    .transpose()?,
             );
         if given.is_empty() {
             return Ok(None);
@@ -75,9 +77,11 @@ impl OAuthOptions {
         if given.len() == 1 && self.token_url.as_deref() == Some("") {
             return Ok(Some(Value::Null));
         }
+
         let mut setting = current.as_object().cloned().unwrap_or_default();
         setting.extend(given);
         setting.retain(|_, value| *value != "");
+
         let has_client = setting.contains_key("token_url") && setting.contains_key("client_id");
         if !has_client || (current.is_null() && secret.is_none()) {
             return Err(Usage::new(

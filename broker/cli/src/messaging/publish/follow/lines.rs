@@ -34,13 +34,16 @@ pub(super) fn from_stdin() -> Lines {
 
 /// Passes the lines on before each read that may block, until `pass` returns false.
 fn read(input: impl Read, mut pass: impl FnMut(Vec<Line>) -> bool) -> Result<()> {
-    let (mut input, mut lines) = (BufReader::with_capacity(READ_BYTES, input), Vec::new());
+    let mut input = BufReader::with_capacity(READ_BYTES, input);
+    let mut lines = Vec::new();
     for number in 1.. {
         let mut line = Vec::new();
         let mut limited = input.by_ref().take(REQUEST_BYTES_MAX as u64 + 1);
         let length = limited
             .read_until(b'\n', &mut line)
             .context("cannot read standard input")?;
+
+        // A line that is too long is reported at once, since skipping its rest can block.
         if length > REQUEST_BYTES_MAX {
             lines.push((number, None));
             if !pass(std::mem::take(&mut lines)) {
@@ -54,10 +57,13 @@ fn read(input: impl Read, mut pass: impl FnMut(Vec<Line>) -> bool) -> Result<()>
         if length == 0 {
             break;
         }
-        line.pop_if(|it| *it == b'\n');
-        line.pop_if(|it| *it == b'\r');
+
+        line.pop_if(|byte| *byte == b'\n');
+        line.pop_if(|byte| *byte == b'\r');
         lines.push((number, Some(line)));
-        if !input.buffer().contains(&b'\n') && !pass(std::mem::take(&mut lines)) {
+
+        let next_read_may_block = !input.buffer().contains(&b'\n');
+        if next_read_may_block && !pass(std::mem::take(&mut lines)) {
             break;
         }
     }
