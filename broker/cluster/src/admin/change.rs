@@ -30,19 +30,21 @@ pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
     if let Leader::At(leader) = group.leader() {
         let request = Request::Status { group: group.id() };
         let deadline = Instant::now() + STATUS_MAX;
-        let answered = forward::ask_safely(node.peers(), leader, &request, deadline).await;
-        if let Ok((Reply::Status(status), _)) = answered {
+        let response = forward::ask_safely(node.peers(), leader, &request, deadline).await;
+        if let Ok((Reply::Status(status), _)) = response {
             let applied = group.status().applied;
             return GroupStatus { applied, ..status };
         }
-        has_refused = matches!(answered, Err(Unavailable::NotReady(_)));
+        has_refused = matches!(response, Err(Unavailable::NotReady(_)));
     }
+
     let mut status = group.status();
     // The node is up, but its replica has halted or is gone.
     status.leader.take_if(|_| has_refused);
+
     for member in &mut status.members {
-        let is_own = member.node == node.options().node;
-        let reaches = || is_own || node.peers().reaches(member.node);
+        let is_local = member.node == node.options().node;
+        let reaches = || is_local || node.peers().reaches(member.node);
         // Raft reports the last known leader even after the quorum is lost.
         if !*member.reachable.get_or_insert_with(reaches) && status.leader == Some(member.node) {
             status.leader = None;
@@ -79,7 +81,7 @@ pub(crate) async fn change_members(
             GroupChange::Remove(node)
         }
         MemberChange::Transfer { node, group } => {
-            groups.retain(|one| group.is_none_or(|group| one.id() == group));
+            groups.retain(|route| group.is_none_or(|group| route.id() == group));
             if groups.is_empty() {
                 return Err(ChangeError::Conflict(
                     "there is no such group: `millrace cluster status` lists the groups".to_owned(),
@@ -87,11 +89,12 @@ pub(crate) async fn change_members(
                 .into());
             }
             if group.is_none() && layout.replicas.values().any(|nodes| nodes.contains(&node)) {
-                groups.retain(|one| layout.assigns(one.id(), node) == Some(true));
+                groups.retain(|route| layout.assigns(route.id(), node) == Some(true));
             }
             GroupChange::Transfer(node)
         }
     };
+
     change_all(node, &groups, change).await
 }
 
@@ -101,7 +104,9 @@ async fn change_all(
     groups: &[Arc<Route>],
     change: GroupChange,
 ) -> Result<(), GroupChangeError> {
-    let (mut done, mut needless, mut refused) = (0, None, None);
+    let mut done = 0;
+    let mut needless = None;
+    let mut refused = None;
     for group in groups {
         // Keep the node in group 0 while another group still has it. The node may lead that group,
         // whose members would lose their connections to it but still get its heartbeats.
@@ -120,16 +125,19 @@ async fn change_all(
             Err(error) => return Err(error),
         }
     }
+
     if let Some(GroupChangeError::Refused(ChangeError::Conflict(reason))) = &mut refused
         && done > 0
     {
         reason.push_str("; other groups have made the change: repeat the request to finish it");
     }
+
     // Report an unfinished change first: an operator who is only told that a node is not a member
     // would stop it, and a group would lose its vote.
-    match refused.or(needless.filter(|_| done == 0)) {
-        Some(error) => Err(error),
-        None => Ok(()),
+    match (refused, needless) {
+        (Some(error), _) => Err(error),
+        (None, Some(error)) if done == 0 => Err(error),
+        _ => Ok(()),
     }
 }
 
@@ -146,11 +154,12 @@ async fn change_group(
         tokio::time::sleep(ASK_AGAIN).await;
         outcome = change_once(node, group, change.clone(), deadline).await;
     }
+
     if matches!((&change, &outcome), (GroupChange::Transfer(_), Ok(()))) {
         // Repeating the request at the new leader pins the leadership there, so that balancing
         // leaves it alone. The transfer counts as done even if this second request fails.
-        let told = change_once(node, group, change, deadline).await;
-        if let Err(error) = told {
+        let pinned = change_once(node, group, change, deadline).await;
+        if let Err(error) = pinned {
             tracing::info!(
                 group = %group.id(), %error,
                 "the new leader may not keep its leadership"
@@ -172,6 +181,7 @@ pub(crate) async fn change_once(
             let Some(leader) = leader else {
                 return Ok(version::change_members(node, &node.group(group.id())?, change).await);
             };
+
             let group = group.id();
             let request = Request::Change { group, change };
             match forward::ask_change(node.peers(), leader, &request, Vec::new(), deadline)
@@ -183,6 +193,7 @@ pub(crate) async fn change_once(
             }
         }
     };
+
     let changed = with_leader(node, group, deadline, attempt).await;
     changed.map_err(|error| ChangeError::Unavailable(error.to_string()))?
 }
@@ -195,10 +206,8 @@ async fn probe(node: &Node, new: u64, address: String) -> Result<Member, ChangeE
         |reason: String| ChangeError::Unreachable(format!("node {new} at {address}: {reason}"));
     let greeted = handshake::greet(&address, &hello, &membership.encryption).await;
     let (_, welcome) = greeted.map_err(|error| unreachable(error.to_string()))?;
-    let other = welcome
-        .cluster
-        .filter(|_| welcome.cluster != membership.own.cluster_now());
-    if other.is_some() {
+
+    if welcome.cluster.is_some() && welcome.cluster != membership.own.cluster_now() {
         return Err(unreachable("it belongs to another cluster".to_owned()));
     }
     membership.formats.check_newcomer(new, &welcome.versions)?;

@@ -29,7 +29,8 @@ const COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// Polls whether this node is still a member. Never ends.
 pub(crate) async fn run(node: Arc<Node>) {
-    let (mut removed_at, members) = (None, &node.membership().members);
+    let members = &node.membership().members;
+    let mut removed_at = None;
     loop {
         let due = Instant::now() + ASK_EVERY;
         while members.doubt().is_some() && Instant::now() < due {
@@ -41,14 +42,15 @@ pub(crate) async fn run(node: Arc<Node>) {
         if members.doubt().is_none() {
             tokio::time::sleep_until(due).await;
         }
-        let answer = is_member(&node).await;
-        removed_at = match answer {
+
+        let verdict = is_member(&node).await;
+        removed_at = match verdict {
             Some(true) => None,
             Some(false) => Some(Instant::now()),
             None => removed_at.filter(|at| at.elapsed() < COUNTS_FOR),
         };
         note(&node, removed_at.is_some());
-        if answer.is_some() {
+        if verdict.is_some() {
             members.set_doubt(None);
         }
     }

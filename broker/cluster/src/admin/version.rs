@@ -108,13 +108,14 @@ async fn common(node: &Node) -> Option<FormatVersion> {
     if !node.meta().is_leader() {
         return None;
     }
+
     let others = others(node).await.ok()?;
     let mut common = membership.formats.versions().max;
     for other in others {
-        let seen = membership
-            .formats
-            .seen(other)
-            .filter(|_| node.peers().reaches(other))?;
+        let seen = membership.formats.seen(other)?;
+        if !node.peers().reaches(other) {
+            return None;
+        }
         common = common.min(seen.max);
     }
     (common > node.catalog().version).then_some(common)
@@ -148,10 +149,11 @@ async fn raise(node: &Node, to: FormatVersion) -> Result<(), Unavailable> {
 }
 
 async fn prepare(node: &Node, other: u64, version: FormatVersion) -> Result<(), Unavailable> {
-    let (request, deadline) = (Request::Prepare { version }, Instant::now() + PREPARE_MAX);
+    let request = Request::Prepare { version };
+    let deadline = Instant::now() + PREPARE_MAX;
     match forward::ask(node.peers(), other, &request, Vec::new(), deadline).await {
         Ok((Reply::Prepared, _)) => Ok(()),
-        Ok((Reply::Unavailable(form), _)) => Err(form.into()),
+        Ok((Reply::Unavailable(unavailable), _)) => Err(unavailable.into()),
         Ok(_) | Err(_) => {
             let reason = format!("node {other} has not stored it");
             Err(Unavailable::NotReady(reason))

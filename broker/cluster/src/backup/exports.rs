@@ -41,6 +41,7 @@ impl Exports {
         if self.lock().len() >= OPEN_MAX {
             return Err(Unavailable::Overloaded);
         }
+
         let reader = Arc::clone(&node.route(group)?.readers);
         let group = node.sure(group).await?;
         let taken = platform::blocking(move || {
@@ -51,6 +52,7 @@ impl Exports {
                 .call(|applier| Ok((marks(applier), view(&group)?)))
         });
         let (marks, view) = taken.await.map_err(failed)??;
+
         let id = platform::uuid().as_u64_pair().1;
         self.lock().insert(
             id,
@@ -89,7 +91,8 @@ impl Exports {
     pub(crate) async fn run_expiry(self: Arc<Self>) {
         loop {
             tokio::time::sleep(EXPIRY_INTERVAL).await;
-            self.lock().retain(|_, it| it.began.elapsed() < AGE_MAX);
+            self.lock()
+                .retain(|_, export| export.began.elapsed() < AGE_MAX);
         }
     }
 

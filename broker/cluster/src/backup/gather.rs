@@ -46,14 +46,16 @@ pub(super) async fn attempt(
         )
     }))
     .await;
+
+    // Register every snapshot before reporting an error, so that all of them are closed on drop.
     let mut backup = OpenSnapshots {
         node: Arc::clone(node),
         exports: Arc::clone(exports),
         open: Vec::new(),
     };
-    let mut all = Vec::new();
+    let mut results = Vec::new();
     for reply in opened {
-        all.push(match reply {
+        results.push(match reply {
             Ok(PlacementReply::Export { node, id, marks }) => {
                 backup.open.push((node, id));
                 Ok(marks)
@@ -62,8 +64,9 @@ pub(super) async fn attempt(
         });
     }
     set_pauses(node, false).await;
-    let all: Vec<_> = all.into_iter().collect::<Result<_, _>>()?;
-    Ok(fit(&all).then_some(backup))
+
+    let marks: Vec<_> = results.into_iter().collect::<Result<_, _>>()?;
+    Ok(fit(&marks).then_some(backup))
 }
 
 async fn set_pauses(node: &Node, is_paused: bool) {

@@ -64,6 +64,7 @@ pub(crate) async fn take(
             request::fresh(node, route).await?;
         }
     }
+
     let deadline = Instant::now() + PATIENCE;
     loop {
         let groups: Vec<_> = node.groups().collect();
@@ -78,6 +79,7 @@ pub(crate) async fn take(
                 return Ok(Box::new(send(views)));
             }
         }
+
         if Instant::now() >= deadline {
             let reason = "the catalog changes too often for a backup: retry shortly";
             return Err(Unavailable::NotReady(reason.to_owned()));
@@ -92,12 +94,14 @@ fn views(groups: &[Arc<Group>]) -> Result<Option<Vec<SnapshotSource>>, Fault> {
     for group in groups {
         drop(group.applier().tables().snapshot(false)?);
     }
-    let held: Vec<_> = groups.iter().map(|group| group.applier().lock()).collect();
-    let appliers: Option<Vec<_>> = held.iter().map(|applier| applier.as_ref()).collect();
+
+    let guards: Vec<_> = groups.iter().map(|group| group.applier().lock()).collect();
+    let appliers: Option<Vec<_>> = guards.iter().map(|applier| applier.as_ref()).collect();
     let appliers = appliers.ok_or_else(|| Fault::new("take a backup", "the node is stopping"))?;
     if !fit(&appliers.into_iter().map(marks).collect::<Vec<_>>()) {
         return Ok(None);
     }
+
     groups
         .iter()
         .map(|group| view(group))
@@ -124,7 +128,8 @@ fn fit(marks: &[Marks]) -> bool {
             .unwrap_or(&(1..=1))
             .contains(&next)
     };
-    (meta.groups.is_empty() || marks.iter().map(|it| &it.group).eq(&meta.groups))
+
+    (meta.groups.is_empty() || marks.iter().map(|marks| &marks.group).eq(&meta.groups))
         && data.iter().all(|group| group.revision == meta.revision)
         && data
             .iter()
@@ -134,7 +139,9 @@ fn fit(marks: &[Marks]) -> bool {
 fn marks(applier: &Applier) -> Marks {
     let machine = &applier.machine;
     let layout = &machine.catalog().layout;
-    let outboxes = machine.outboxes().map(|(to, it)| (to, it.first..=it.next));
+    let outboxes = machine
+        .outboxes()
+        .map(|(to, outbox)| (to, outbox.first..=outbox.next));
     Marks {
         group: applier.group,
         revision: machine.revision(),
@@ -142,7 +149,7 @@ fn marks(applier: &Applier) -> Marks {
             .replicas
             .keys()
             .copied()
-            .filter(|it| it.0 <= layout.last_group())
+            .filter(|group| group.0 <= layout.last_group())
             .collect(),
         outboxes: outboxes.collect(),
         inboxes: machine.inboxes().collect(),
@@ -153,9 +160,9 @@ fn marks(applier: &Applier) -> Marks {
 fn send(views: Vec<SnapshotSource>) -> BackupStream {
     let views = views.into_iter().rev().map(Arc::new);
     let chunks = views.flat_map(|view| view.chunks());
-    let (give, take) = mpsc::channel(CHUNKS_WAITING);
-    platform::feed(chunks, give);
-    BackupStream(Some(take))
+    let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
+    platform::feed(chunks, sender);
+    BackupStream(Some(receiver))
 }
 
 /// The chunks of a running backup; `None` after a failure.

@@ -63,22 +63,31 @@ pub fn check(options: &ClusterOptions) -> Result<Vec<GroupReport>, Fault> {
     let (log, tables) = node::open(options, true)?;
     let missing = || Fault::damage("open the data", "the file `identity` is missing");
     let dropped = stored.ok_or_else(missing)?.dropped;
+
     let groups = log.groups().into_iter();
     groups
-        .filter(|group| dropped.get(group).is_none_or(|it| it.has_returned))
+        .filter(|group| {
+            dropped
+                .get(group)
+                .is_none_or(|replica| replica.has_returned)
+        })
         .map(|group| {
             let entries = log.group(group);
             let tables = tables.group(group)?;
             crate::group::check_whole(&tables, &log)?;
+
             let handle = tables.handle();
             let mut violations = audit_payloads(&log, &handle)?;
-            let (outside, leftovers) = (handle.spilled_totals(), tables.leftovers());
+            let outside = handle.spilled_totals();
+            let leftovers = tables.leftovers();
+
             let applied = position::applied(&tables)?.map(|position| position.index);
             let mut machine = Machine::open(group, tables)?;
             let last = replay(&mut machine, group, &entries, applied)?;
             let (digest, rows) = machine.digest()?;
             violations.extend(machine.audit()?);
             let replay = replay_all(group, &entries)?;
+
             Ok(GroupReport {
                 group,
                 last,

@@ -43,18 +43,25 @@ pub struct Restored {
 /// [`BackupError`]: the backup is damaged, the data directory is not empty, or I/O failed.
 pub fn restore(folder: &Path, options: &ClusterOptions) -> Result<Restored, BackupError> {
     let manifest = verify(folder)?;
-    let (dir, marker) = (&options.dir, options.dir.join(RESTORE_MARKER));
+    let dir = &options.dir;
+    let marker = dir.join(RESTORE_MARKER);
+
     if marker.exists() && !crate::is_in_use(dir) {
         clear(dir).map_err(BackupError::at(dir))?;
     }
     make_empty(dir)?;
     fs::write(&marker, "").map_err(BackupError::at(&marker))?;
+
     let restored = install(folder, manifest, options);
     let cleaned = match restored {
         Ok(_) => fs::remove_file(&marker).and_then(|()| fs::File::open(dir)?.sync_all()),
         Err(_) => clear(dir),
     };
-    restored.and_then(|it| cleaned.map(|()| it).map_err(BackupError::at(dir)))
+
+    // An error of the restore itself matters more than one of the cleanup.
+    let restored = restored?;
+    cleaned.map_err(BackupError::at(dir))?;
+    Ok(restored)
 }
 
 /// Removes what a restore writes, the marker last.
@@ -76,67 +83,76 @@ fn clear(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Writes the log, the tables and the identity of the new node into its empty directory.
 fn install(
     folder: &Path,
     manifest: Manifest,
     options: &ClusterOptions,
 ) -> Result<Restored, BackupError> {
-    let own = Member {
+    let member = Member {
         address: options.peer_listen.to_string(),
         incarnation: Incarnation::new(),
     };
     let (log, tables) = node::open(options, false)?;
     let now = Timestamp(platform::time_of_day_ms());
-    let (mut catalog, mut had_others) = (Arc::<Catalog>::default(), false);
-    let (mut messages, mut expired_events) = (BTreeMap::new(), BTreeMap::new());
+
+    let mut catalog = Arc::<Catalog>::default();
+    let mut had_others = false;
+    let mut overdue_by_queue = BTreeMap::new();
+    let mut expired_events = BTreeMap::new();
     for group in &manifest.groups {
         let mut tables = tables.group(GroupId(group.group))?;
         fill(folder, &mut tables)?;
+
+        // Make the group that of a new cluster with a single node.
         let (_, members) = position::read(|name| tables.system(name))?;
-        had_others |= group.group == 0 && members.membership().nodes().count() > 1;
+        if group.group == 0 && members.membership().nodes().count() > 1 {
+            had_others = true;
+        }
         let entry = NodeEntry {
-            incarnation: own.incarnation.to_string(),
+            incarnation: member.incarnation.to_string(),
             ..NodeEntry::default()
         };
         millrace_machine::restore_layout(&mut tables, options.node, entry)?;
         millrace_machine::mark_restored(&mut tables, manifest.began_at, now, had_others)?;
-        found(&mut tables, options.node, &own)?;
+        found(&mut tables, options.node, &member)?;
         check_whole(&tables, &log)?;
+
         let machine = Machine::open(tables.id(), tables)?;
         if group.group == 0 {
             catalog = machine.catalog();
         }
         // A moving queue has messages in two groups.
         for (id, count) in machine.overdue_messages(now)? {
-            messages
-                .entry(id)
-                .and_modify(|it| *it = count.max(*it))
-                .or_insert(count);
+            let most = overdue_by_queue.entry(id).or_insert(count);
+            *most = count.max(*most);
         }
         expired_events.extend(old_events(&machine, &catalog, now)?);
     }
-    let data_groups = manifest.groups.last().map_or(0, |it| it.group);
+
+    let data_groups = manifest.groups.last().map_or(0, |group| group.group);
     let exists = |id: &u32| !catalog.layout.dissolved.contains(&GroupId(*id));
-    let listed = manifest.groups.iter().map(|it| it.group);
+    let listed = manifest.groups.iter().map(|group| group.group);
     if !(0..=data_groups).filter(exists).eq(listed) {
         let reason = "its manifest does not list all groups";
         return Err(Fault::new("restore the backup", reason).into());
     }
+
     drop(tables);
     close(&log)?;
     IdentityFile::restored(
         &options.dir,
         options.node,
-        own,
+        member,
         catalog.version,
         data_groups,
     )?;
+
     let mut expired_messages = BTreeMap::new();
-    for (queue, count) in messages
-        .into_iter()
-        .filter_map(|(id, it)| Some((catalog.queue(id)?, it)))
-    {
-        *expired_messages.entry(queue.name.clone()).or_default() += count;
+    for (id, count) in overdue_by_queue {
+        if let Some(queue) = catalog.queue(id) {
+            *expired_messages.entry(queue.name.clone()).or_default() += count;
+        }
     }
     Ok(Restored {
         manifest,
@@ -152,18 +168,16 @@ fn old_events(
     catalog: &Catalog,
     now: Timestamp,
 ) -> Result<Vec<(Name, u64)>, Fault> {
-    let here: BTreeSet<_> = machine.topics().collect();
+    let topics_in_group: BTreeSet<_> = machine.topics().collect();
     let mut counts = Vec::new();
-    for topic in catalog.topics.values().map(|it| &it.topic) {
-        if let Some(ms) = topic
-            .settings
-            .config
-            .retention()
-            .ms
-            .filter(|_| here.contains(&topic.id))
+    for topic in catalog.topics.values().map(|route| &route.topic) {
+        if let Some(ms) = topic.settings.config.retention().ms
+            && topics_in_group.contains(&topic.id)
         {
             let count = machine.retained_before(topic.id, Timestamp(now.0.saturating_sub(ms)))?;
-            counts.extend((count > 0).then(|| (topic.name.clone(), count)));
+            if count > 0 {
+                counts.push((topic.name.clone(), count));
+            }
         }
     }
     Ok(counts)
@@ -179,13 +193,14 @@ fn fill(folder: &Path, tables: &mut GroupTables) -> Result<(), BackupError> {
 
 /// Makes a node the only member of a group. Terms and votes are reset, but indexes continue, since
 /// they identify stored events.
-fn found(tables: &mut GroupTables, node: u64, own: &Member) -> Result<(), Fault> {
+fn found(tables: &mut GroupTables, node: u64, member: &Member) -> Result<(), Fault> {
     let applied = tables.applied();
     let at = types::position(0, applied);
-    let members = BTreeMap::from([(node, own.clone())]);
+    let members = BTreeMap::from([(node, member.clone())]);
     let membership = Membership::new(vec![BTreeSet::from([node])], members);
     let membership = membership.map_err(|error| Fault::new("initialize a group", error))?;
     let membership = StoredMembership::new(Some(at), membership);
+
     tables.set_system(position::APPLIED, codec::encode_position(&at));
     tables.set_system(position::MEMBERSHIP, codec::encode_membership(&membership));
     tables.commit(applied);

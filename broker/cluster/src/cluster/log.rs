@@ -141,7 +141,7 @@ impl ReplicatedLog for Cluster {
         self.node
             .waiters()
             .get(group, queue)
-            .map_or(0, |it| it.demand())
+            .map_or(0, |waiters| waiters.demand())
     }
 
     fn status(&self) -> Status {

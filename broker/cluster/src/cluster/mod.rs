@@ -84,7 +84,11 @@ impl Cluster {
     /// The current queue and topic stats of each group.
     #[must_use]
     pub fn boards(&self) -> Vec<Arc<Board>> {
-        self.node.routes().iter().map(|it| it.board()).collect()
+        self.node
+            .routes()
+            .iter()
+            .map(|route| route.board())
+            .collect()
     }
 
     /// Opens the log and tables, and starts every group. A single node returns once all previously
@@ -103,15 +107,23 @@ impl Cluster {
             .log
             .opening_read_bytes
             .get_or_insert(node::verification::START_READ_BYTES);
-        let (max, groups) = (options.format_version_max, options.data_groups);
-        let mut identity = IdentityFile::open(&options.dir, options.node, max, groups)?;
+
+        let mut identity = IdentityFile::open(
+            &options.dir,
+            options.node,
+            options.format_version_max,
+            options.data_groups,
+        )?;
+
+        // Damage in the log can be repaired only from other nodes.
         let was_founded_alone = identity.get().founders.len() == 1;
         options.log.opens_damaged = !was_founded_alone || !options.members.is_empty();
         let (log, tables) = node::open(&options, identity.was_opened())?;
         identity.opened(log.is_new())?;
         if identity.get().cluster.is_none() {
-            identity.update(|it| it.is_joining = options.join.is_some())?;
+            identity.update(|stored| stored.is_joining = options.join.is_some())?;
         }
+
         let membership = Arc::new(MembershipView::new(identity, &options));
         let peers = Arc::new(Peers::new(Arc::clone(&membership)));
         // Raft keeps only the text of a fault, such as that of an entry that it cannot replay.
@@ -123,13 +135,10 @@ impl Cluster {
         let (node, lanes) = started.map_err(or_damage)?;
         let node = Arc::new(node);
         node.note_version()?;
+
+        let replicas = Replicas::open(&node, lanes).await.map_err(or_damage)?;
         let mut cluster = Self {
-            replicas: Arc::new(
-                Replicas::open(&node, lanes)
-                    .await
-                    .map_err(or_damage)?
-                    .into(),
-            ),
+            replicas: Arc::new(replicas.into()),
             controller: Arc::new(Controller::new(&node)),
             exports: Arc::default(),
             node,
@@ -137,6 +146,7 @@ impl Cluster {
             listens: false,
             tasks: std::sync::Mutex::new(JoinSet::new()),
         };
+
         cluster.listen().await?;
         cluster.replicas.lock().await.spawn_tasks();
         cluster.spawn_tasks();
@@ -168,6 +178,7 @@ impl Cluster {
         if !self.listens {
             return Ok(());
         }
+
         let options = self.node.options();
         let address = options.peer_listen;
         let checked = options.check_encryption();
@@ -175,6 +186,7 @@ impl Cluster {
         let listener = Listener::bind(address).await;
         let fault = |error| Fault::new(&format!("listen for peers on {address}"), error);
         let listener = listener.map_err(fault)?;
+
         let port = Arc::new(PeerPort {
             node: Arc::clone(&self.node),
             controller: Arc::clone(&self.controller),
@@ -195,10 +207,10 @@ impl Cluster {
         tasks.spawn(mirror::run(Arc::clone(node)));
         tasks.spawn(Arc::clone(&self.exports).run_expiry());
         tasks.spawn(leader_balance::run(Arc::clone(node)));
-        let own = Arc::clone(node);
+        let shared_node = Arc::clone(node);
         tasks.spawn(catalog_follower::forget(
             Arc::clone(node.meta()),
-            move || own.data_routes(),
+            move || shared_node.data_routes(),
         ));
         tasks.spawn(Arc::clone(&self.controller).run(node.is_new()));
         tasks.spawn(version::run(Arc::clone(node), node.is_new()));
@@ -222,24 +234,27 @@ impl Cluster {
         } else if has_cluster && !founders.is_empty() {
             formation::form(&self.node, &self.membership, founders).await?;
         } else if !has_cluster && self.is_first_alone() {
-            let own = self
+            let listed = self
                 .membership
                 .founding
                 .list
                 .get(&self.membership.own.node)
                 .cloned();
-            let address = own.unwrap_or_else(|| self.node.options().peer_listen.to_string());
+            let address = listed.unwrap_or_else(|| self.node.options().peer_listen.to_string());
             formation::alone(&self.node, &self.membership, &address).await?;
         } else if !has_cluster {
-            let (node, membership) = (Arc::clone(&self.node), Arc::clone(&self.membership));
+            let node = Arc::clone(&self.node);
+            let membership = Arc::clone(&self.membership);
             self.lock_tasks()
                 .spawn(formation::together(node, membership));
         }
+
         self.recover().await?;
         version::raise_alone(&self.node).await;
         if !self.node.meta().is_leader() || !hold::attempt(&self.node).await {
             self.lock_tasks().spawn(hold::run(Arc::clone(&self.node)));
         }
+
         self.lock_tasks().spawn(Arc::clone(&self.node).monitor());
         self.lock_tasks()
             .spawn(reservation::maintain(Arc::clone(&self.node)));
@@ -263,17 +278,22 @@ impl Cluster {
         if !voters.iter().eq([&self.membership.own.node]) || !group.is_past_fence() {
             return Ok(());
         }
+
         // The only voter need not wait for an election timeout.
         let elected = group.raft().trigger().elect(false).await;
         elected.map_err(|error| Fault::new("recover", error))?;
         let recovered = group.raft().wait_for_recovery(Some(PATIENCE)).await;
         recovered
             .map_err(|error| Fault::new("recover", format!("group {}: {error}", group.id())))?;
+
         let deadline = Instant::now() + PATIENCE;
         let leadership = self.node.possible_routes()[group.id().0 as usize].leadership();
         let mut leader = leadership.subscribe();
-        let _ =
-            tokio::time::timeout_at(deadline, leader.wait_for(|it| *it != Leader::Unknown)).await;
+        let _ = tokio::time::timeout_at(
+            deadline,
+            leader.wait_for(|leader| *leader != Leader::Unknown),
+        )
+        .await;
         Ok(())
     }
 
@@ -305,11 +325,12 @@ impl Cluster {
                     .node
                     .possible_routes()
                     .iter()
-                    .filter(|it| it.replica().is_some());
+                    .filter(|route| route.replica().is_some());
                 // A group that waits for its disk must not hide the failure of another.
-                let failures =
-                    join_all(routes.map(|it| tokio::time::timeout(FAILURE_INTERVAL, it.failure())))
-                        .await;
+                let failures = join_all(
+                    routes.map(|route| tokio::time::timeout(FAILURE_INTERVAL, route.failure())),
+                )
+                .await;
                 if let Some(fault) = failures.into_iter().flatten().flatten().next() {
                     return fault;
                 }
@@ -340,17 +361,20 @@ impl Cluster {
 
     /// Refuses to add this node to itself, and any node that could not reach this one.
     fn check_addition(&self, new: u64) -> Result<(), ChangeError> {
-        let own = self.membership.own.node;
-        let itself = (new == own).then(|| {
-            format!("node {own} is this node and already a member: add a node with another number")
-        });
-        let alone = (!self.listens).then(|| {
-            format!(
-                "other nodes cannot reach node {own} yet: restart node {own} with \
-                 --peer-listen :PORT --cluster {own}=HOST:PORT"
-            )
-        });
-        let reasons: Vec<_> = itself.into_iter().chain(alone).collect();
+        let node = self.membership.own.node;
+        let mut reasons = Vec::new();
+        if new == node {
+            reasons.push(format!(
+                "node {node} is this node and already a member: add a node with another number"
+            ));
+        }
+        if !self.listens {
+            reasons.push(format!(
+                "other nodes cannot reach node {node} yet: restart node {node} with \
+                 --peer-listen :PORT --cluster {node}=HOST:PORT"
+            ));
+        }
+
         if reasons.is_empty() {
             return Ok(());
         }
@@ -425,7 +449,7 @@ impl ClusterAdmin for Cluster {
                     .members
                     .get()
                     .iter()
-                    .map(|(node, it)| (*node, it.address.clone()))
+                    .map(|(node, member)| (*node, member.address.clone()))
                     .collect(),
                 ..self.status()
             }

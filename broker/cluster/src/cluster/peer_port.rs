@@ -178,10 +178,10 @@ fn follows(vote: Vote) -> impl FnOnce(&Group) -> bool {
 fn note_append(group: &Group, request: &AppendEntriesRequest<TypeConfig>) {
     // A new leader does not know what is committed before it has committed an entry of its own.
     let committed = request.leader_commit.as_ref().map(codec::to_log);
-    let committed = committed.filter(|it| it.term == request.vote.leader_id().term);
+    let committed = committed.filter(|entry| entry.term == request.vote.leader_id().term);
     let applied = group.view().applied.load(Ordering::Acquire);
     let progress = &group.progress;
-    progress.note_append(committed.map(|it| it.index), applied, Instant::now());
+    progress.note_append(committed.map(|entry| entry.index), applied, Instant::now());
 }
 
 fn invalid(reason: String) -> io::Error {
@@ -329,6 +329,7 @@ impl PeerHandler {
     ) -> io::Result<()> {
         let (group, stream, request) = message::open_append(body)?;
         self.check_sizes(group, &request)?;
+
         let is_known = self
             .streams
             .get(&group)
@@ -342,6 +343,7 @@ impl PeerHandler {
             requests.serve(|answers| append_in_order(raft, receiver, answers));
             self.streams.insert(group, Appends { stream, appends });
         }
+
         if let Ok(replica) = self.port.node.group(GroupId(group)) {
             note_append(&replica, &request);
         }
@@ -374,23 +376,24 @@ async fn append_in_order(
     requests: mpsc::Receiver<(u64, AppendEntriesRequest<TypeConfig>)>,
     answers: Responder,
 ) {
-    let (taken, mut ids) = mpsc::unbounded_channel();
+    let (id_sender, mut ids) = mpsc::unbounded_channel();
     let requests = futures::stream::unfold(requests, move |mut requests| {
-        let taken = taken.clone();
+        let id_sender = id_sender.clone();
         async move {
             let (id, request) = requests.recv().await?;
-            taken.send(id).ok()?;
+            id_sender.send(id).ok()?;
             Some((request, requests))
         }
     });
+
     let mut results = pin!(raft.stream_append(requests));
     while let Some(result) = results.next().await {
         let Some(id) = ids.recv().await else { return };
-        let answer = match &result {
+        let response = match &result {
             Ok(result) => replied(&AppendReply::from(result)),
             Err(fatal) => failed(fatal),
         };
-        if !answers.send(id, answer).await {
+        if !answers.send(id, response).await {
             return;
         }
     }

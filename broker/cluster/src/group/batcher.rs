@@ -22,14 +22,14 @@ use crate::waiting::backlog::{CommandResult, Load, Waiting};
 use crate::waiting::piggyback;
 use crate::waiting::returns::{PendingResult, Returns};
 use crate::waiting::waiters::WaitersByQueue;
-use gather::{gather, may_be_followed};
+use gather::{gather, may_be_followed, total_bytes};
 
 /// The interval between leadership checks while a batch is in flight.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// After this many checks in a row without the leadership, the batch's outcome is reported as
 /// unknown. After a planned handover, the new leader commits the batch long before that.
-const LOOKS_WITHOUT_LEAD: u32 = 7;
+const CHECKS_WITHOUT_LEADERSHIP: u32 = 7;
 
 /// Collects the commands of one group and proposes them in batches.
 ///
@@ -115,12 +115,13 @@ impl Batcher {
         proposal: Proposal,
         is_deferrable: bool,
     ) -> Result<PendingResult, Unavailable> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         let bytes = proposal.bytes();
         if bytes > self.command_bytes_max {
             return Err(too_large(bytes, self.command_bytes_max));
         }
         self.load.admit(bytes)?;
+
         let waiting = Waiting {
             proposal,
             bytes,
@@ -129,7 +130,8 @@ impl Batcher {
         };
         let sent = self.queue.send(waiting);
         sent.map_err(|_| Unavailable::NotReady("the group has stopped".to_owned()))?;
-        Ok(PendingResult::new(answer, self.returns.clone()))
+
+        Ok(PendingResult::new(result, self.returns.clone()))
     }
 
     /// The handle that returns the leases of disconnected receivers.
@@ -145,8 +147,9 @@ impl Batcher {
 
 /// The largest command that fits into a log entry with the maximum of piggybacked receives.
 fn command_bytes_max(body_bytes_max: usize) -> usize {
-    let beside = Batch::FRAME_BYTES_MAX + limit::BATCH_COMMANDS_MAX * piggyback::RECEIVE_BYTES_MAX;
-    limit::COMMAND_BYTES_MAX.min(body_bytes_max.saturating_sub(beside))
+    let overhead =
+        Batch::FRAME_BYTES_MAX + limit::BATCH_COMMANDS_MAX * piggyback::RECEIVE_BYTES_MAX;
+    limit::COMMAND_BYTES_MAX.min(body_bytes_max.saturating_sub(overhead))
 }
 
 fn too_large(bytes: usize, limit: usize) -> Unavailable {
@@ -168,15 +171,16 @@ impl Replies {
 }
 
 /// A batch in flight.
-struct UnderWay {
+struct InFlightBatch {
     replies: Replies,
     /// Resolves when the log returns a result.
     done: oneshot::Receiver<()>,
     /// The count of disk stalls before this batch.
-    hangs: u64,
+    disk_stalls: u64,
     deadline: Instant,
     /// Consecutive checks at which this node was not the leader.
-    looks: u32,
+    checks_as_non_leader: u32,
+    /// Whether a second batch may be proposed before this one has its result.
     may_be_followed: bool,
 }
 
@@ -194,10 +198,14 @@ struct Proposer {
 
 impl Proposer {
     async fn run(self, mut queue: mpsc::UnboundedReceiver<Waiting>) {
-        let (mut in_flight, mut left_over) = (VecDeque::<UnderWay>::new(), None);
+        let mut in_flight = VecDeque::<InFlightBatch>::new();
+        // A command that was taken from the queue, and begins the next batch.
+        let mut left_over = None;
         // Postponing a timer is much cheaper than registering one for each batch.
         let mut timer = pin!(tokio::time::sleep(POLL_INTERVAL));
+
         loop {
+            // Wait until another batch may be proposed, and there is a command to begin it.
             let may_overlap = in_flight.len() == 1 && in_flight[0].may_be_followed;
             let first = match in_flight.front_mut() {
                 None => next(&mut left_over, &mut queue).await,
@@ -215,11 +223,13 @@ impl Proposer {
                 },
             };
             let Some(first) = first else { return };
+
             let batch;
             (batch, left_over) = gather(first, &mut queue, self.load.waiting()).await;
             let has_replicas = self.leadership.leader() != Leader::Alone;
             let may_be_followed = left_over.is_some() || may_be_followed(&batch, has_replicas);
             in_flight.push_back(self.send(batch, may_be_followed).await);
+
             if left_over.is_none() {
                 // The callers get the result directly. Without a further command, this task has
                 // nothing to do then, so it does not wait for it yet.
@@ -239,12 +249,14 @@ impl Proposer {
         if waiters.waiting() == 0 {
             return;
         }
+
         let arrivals = piggyback::arrivals(batch.iter().map(|waiting| &waiting.proposal));
         if arrivals.is_empty() {
             return;
         }
-        let room = limit::BATCH_COMMANDS_MAX - batch.len();
-        let sleepers = waiters.piggyback(*group, &arrivals, room);
+
+        let capacity = limit::BATCH_COMMANDS_MAX - batch.len();
+        let sleepers = waiters.piggyback(*group, &arrivals, capacity);
         let count = sleepers.len() as u64;
         self.load.piggybacked.fetch_add(count, Ordering::Relaxed);
         batch.extend(sleepers.into_iter().map(|sleeper| Waiting {
@@ -255,71 +267,79 @@ impl Proposer {
         }));
     }
 
-    async fn send(&self, mut batch: Vec<Waiting>, may_be_followed: bool) -> UnderWay {
-        let count = |batch: &[Waiting]| batch.iter().map(|waiting| waiting.bytes).sum::<usize>();
-        self.load.leave(batch.len(), count(&batch));
+    /// Proposes the commands as one log entry. The log's callback replies to their callers.
+    async fn send(&self, mut batch: Vec<Waiting>, may_be_followed: bool) -> InFlightBatch {
+        self.load.leave(batch.len(), total_bytes(&batch));
         self.piggyback(&mut batch);
+
         self.load.batches.fetch_add(1, Ordering::Relaxed);
         let commands = batch.len() as u64;
         self.load.proposed.fetch_add(commands, Ordering::Relaxed);
+
         let proposals = batch.iter().map(|waiting| &waiting.proposal);
-        let body = Batch::encode_sized(self.clock.now(), proposals, count(&batch));
+        let body = Batch::encode_sized(self.clock.now(), proposals, total_bytes(&batch));
         let replies = batch.into_iter().map(|waiting| waiting.reply).collect();
         let replies = Replies(Arc::new(Mutex::new(replies)));
-        let (answered, done) = oneshot::channel();
+
+        let (report_done, done) = oneshot::channel();
         let began = Instant::now();
-        let under_way = UnderWay {
+        let in_flight = InFlightBatch {
             replies: replies.clone(),
             done,
-            hangs: self.leadership.hangs(),
+            disk_stalls: self.leadership.hangs(),
             deadline: began + self.patience,
-            looks: 0,
+            checks_as_non_leader: 0,
             may_be_followed,
         };
+
         if body.len() > self.body_bytes_max {
             // Raft would treat the log's refusal as a disk failure, and shut down.
             let refused = too_large(body.len(), self.body_bytes_max);
             tracing::error!(%refused, "could not propose a batch");
             answer_all(replies.take(), &refused);
-            let _ = answered.send(());
-            return under_way;
+            let _ = report_done.send(());
+            return in_flight;
         }
-        let (load, returns) = (Arc::clone(&self.load), self.returns.clone());
+
+        let load = Arc::clone(&self.load);
+        let returns = self.returns.clone();
         let callback = Callback::new(move |result: WriteResult| {
             if result.is_ok() {
                 load.commits.observe(began.elapsed());
             }
             answer(result, replies.take(), &returns);
             // The watching task may have stopped.
-            let _ = answered.send(());
+            let _ = report_done.send(());
         });
         let proposed = self.raft.client_write_ff(Body(body), Some(callback)).await;
         if let Err(fatal) = proposed {
             tracing::error!(%fatal, "the group no longer accepts commands");
         }
-        under_way
+        in_flight
     }
 
-    /// Waits for the batch's result. Returns false after a timeout or a loss of the leadership.
-    async fn watch(&self, under_way: &mut UnderWay, mut timer: Pin<&mut Sleep>) -> bool {
+    /// Waits for the batch's result. Returns false after a timeout, a stall of the disk, or a loss
+    /// of the leadership.
+    async fn watch(&self, in_flight: &mut InFlightBatch, mut timer: Pin<&mut Sleep>) -> bool {
         loop {
-            let look_at = under_way.deadline.min(Instant::now() + POLL_INTERVAL);
-            timer.as_mut().reset(look_at);
+            let check_at = in_flight.deadline.min(Instant::now() + POLL_INTERVAL);
+            timer.as_mut().reset(check_at);
             tokio::select! {
                 biased;
-                _ = &mut under_way.done => return true,
+                _ = &mut in_flight.done => return true,
                 () = &mut timer => {}
             }
-            under_way.looks = if self.leadership.is_here() {
-                0
+
+            if self.leadership.is_here() {
+                in_flight.checks_as_non_leader = 0;
             } else {
-                under_way.looks + 1
-            };
+                in_flight.checks_as_non_leader += 1;
+            }
+
             // The batch cannot be applied here while the disk is stalled, whichever node leads.
-            if self.leadership.hangs() != under_way.hangs
-                || under_way.looks == LOOKS_WITHOUT_LEAD
-                || look_at == under_way.deadline
-            {
+            let has_stalled = self.leadership.hangs() != in_flight.disk_stalls;
+            let has_lost_leadership = in_flight.checks_as_non_leader == CHECKS_WITHOUT_LEADERSHIP;
+            if has_stalled || has_lost_leadership || check_at == in_flight.deadline {
                 return false;
             }
         }
@@ -328,7 +348,7 @@ impl Proposer {
     /// Reports an unknown outcome for all batches in flight, and waits until the log responds.
     async fn give_up(
         &self,
-        in_flight: &mut VecDeque<UnderWay>,
+        in_flight: &mut VecDeque<InFlightBatch>,
         left_over: Option<Waiting>,
         queue: &mut mpsc::UnboundedReceiver<Waiting>,
     ) {
@@ -386,6 +406,7 @@ async fn next(
     }
 }
 
+/// Sends each caller the outcome of its command. Leases that reach no caller are returned.
 fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, returns: &Returns) {
     if replies.is_empty() {
         // The clients have already received `OutcomeUnknown`.
@@ -395,6 +416,7 @@ fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, ret
             .for_each(|outcome| returns.undelivered(outcome));
         return;
     }
+
     match result {
         Ok(response) => {
             let Outcomes(outcomes) = response.data;

@@ -13,10 +13,9 @@ use crate::raft::position;
 pub(crate) fn check_whole(tables: &GroupTables, node_log: &Log) -> Result<(), Fault> {
     let log = node_log.group(tables.id());
     finish_install(tables, &log)?;
-    let (first, last) = (
-        log.purged().map_or(0, |id| id.index),
-        log.last().map_or(0, |id| id.index),
-    );
+
+    let first = log.purged().map_or(0, |id| id.index);
+    let last = log.last().map_or(0, |id| id.index);
     let applied = tables.applied();
     if applied < first || applied > last {
         let reason = format!(
@@ -25,6 +24,7 @@ pub(crate) fn check_whole(tables: &GroupTables, node_log: &Log) -> Result<(), Fa
         );
         return Err(lost(tables.id(), &reason));
     }
+
     let segments: BTreeSet<_> = node_log
         .segments()
         .iter()
@@ -50,6 +50,7 @@ fn finish_install(tables: &GroupTables, log: &GroupLog) -> Result<(), Fault> {
     if floor == 0 || floor != tables.applied() || purged >= floor {
         return Ok(());
     }
+
     let Some(position) = position::applied(tables)? else {
         return Ok(());
     };

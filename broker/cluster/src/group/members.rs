@@ -221,21 +221,23 @@ pub(crate) async fn remove(
         let nodes = ChangeMembers::RemoveNodes(BTreeSet::from([node]));
         return Ok(propose(group, nodes, false).await?);
     }
-    let rest: BTreeSet<u64> = voters.into_iter().filter(|voter| *voter != node).collect();
-    if rest.is_empty() {
+
+    let remaining: BTreeSet<u64> = voters.into_iter().filter(|voter| *voter != node).collect();
+    if remaining.is_empty() {
         let reason = format!("node {node} is the only member of group {}", group.id());
         return Err(ChangeError::Conflict(reason).into());
     }
-    let alive = wait_for_majority(group, &rest).await;
-    if alive * 2 <= rest.len() {
+    let alive = wait_for_majority(group, &remaining).await;
+    if alive * 2 <= remaining.len() {
         let reason = format!(
             "without node {node} only {alive} of {} voters of group {} would be reachable and have \
              its data, which is no majority; restore another node first",
-            rest.len(),
+            remaining.len(),
             group.id()
         );
         return Err(ChangeError::Conflict(reason).into());
     }
+
     if node == group_node(group) {
         // The successor removes this node. A leader that removed itself would have to step down and
         // leave the group without a leader.
@@ -246,6 +248,7 @@ pub(crate) async fn remove(
         transfer(group, to, TRANSFER_MAX).await?;
         return Err(GroupChangeError::LeaderChanged);
     }
+
     let voter = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
     Ok(propose(group, voter, retain).await?)
 }
@@ -377,12 +380,14 @@ pub(crate) async fn propose(
     change: ChangeMembers<u64, Member>,
     retain: bool,
 ) -> Result<(), ChangeError> {
-    let (own, changing) = (Arc::clone(group), group.begin_change());
+    let shared = Arc::clone(group);
+    let changing = group.begin_change();
     let proposed = tokio::spawn(async move {
-        let changed = own.raft().change_membership(change, retain).await;
+        let changed = shared.raft().change_membership(change, retain).await;
         drop(changing);
-        changed.map(|_| ()).map_err(|error| refusal(&own, error))
+        changed.map(|_| ()).map_err(|error| refusal(&shared, error))
     });
+
     match tokio::time::timeout(STEP_MAX, proposed).await {
         Ok(Ok(changed)) => changed,
         Ok(Err(panic)) => Err(ChangeError::Unavailable(format!(

@@ -97,13 +97,16 @@ impl Group {
         peers: Arc<Peers>,
         options: &ClusterOptions,
     ) -> Result<Self, Fault> {
-        let (id, log) = (applier.tables().id(), applier.log().clone());
+        let id = applier.tables().id();
+        let log = applier.log().clone();
         let fault = |error: &dyn std::fmt::Display| Fault::new("start the group", error);
+
         let config = Config {
             enable_elect: reaches(&log, fence) && !peers.membership.own.is_rolled_back(),
             ..config(id)
         };
         let config = Arc::new(config.validate().map_err(|error| fault(&error))?);
+
         let (applied, _) = applier.call(|applier| Ok(applier.state()))?;
         let log_store = LogStore {
             log: log.clone(),
@@ -124,6 +127,7 @@ impl Group {
         )
         .await
         .map_err(|error| fault(&error))?;
+
         let clock = Arc::new(Clock::new(Arc::clone(&view), options.test_clock));
         let leadership = Arc::new(Leadership::of(&raft));
         let receivers = Receivers {
@@ -139,6 +143,7 @@ impl Group {
             options.commit_timeout,
             log.body_bytes_max(),
         );
+
         Ok(Self {
             id,
             raft,
@@ -205,7 +210,7 @@ impl Group {
     /// never change, so the replica need not lead or be current.
     pub(crate) fn cached_payloads(&self, places: &[PayloadRef]) -> Option<Vec<Bytes>> {
         let applied = self.view.applied.load(Ordering::Acquire);
-        if places.iter().any(|it| it.index > applied) {
+        if places.iter().any(|place| place.index > applied) {
             return None;
         }
         self.payloads.read_cached(places)
@@ -287,10 +292,10 @@ impl Group {
     /// [`Unavailable::NoQuorum`] if it does not lead, or gets no confirmation before `deadline` or
     /// within [`SURE_MAX`].
     pub(crate) async fn linear(&self, deadline: Instant) -> Result<u64, Unavailable> {
-        let sure = self.confirmations.sure(|| confirm(&self.raft));
+        let confirmation = self.confirmations.sure(|| confirm(&self.raft));
         let deadline = deadline.min(Instant::now() + SURE_MAX);
-        let sure = tokio::time::timeout_at(deadline, sure).await;
-        sure.unwrap_or(Err(Unavailable::NoQuorum))
+        let confirmation = tokio::time::timeout_at(deadline, confirmation).await;
+        confirmation.unwrap_or(Err(Unavailable::NoQuorum))
     }
 
     /// Waits until entry `index` is applied here.
@@ -324,11 +329,11 @@ impl Group {
 
     /// Runs a query on the local replica, without confirming the leadership.
     pub(crate) async fn query(&self, query: Query) -> Result<Answer, Unavailable> {
-        let applied = Arc::clone(&self.view);
+        let view = Arc::clone(&self.view);
         let answer = self.applier.ask(move |applier| {
             let mut answer = applier.machine.query(&query)?;
             match &mut answer {
-                Answer::Audit(audit) => audit.applied = applied.applied.load(Ordering::Acquire),
+                Answer::Audit(audit) => audit.applied = view.applied.load(Ordering::Acquire),
                 Answer::Time(at) => *at = self.now(),
                 // The machine's time stands still between batches, but messages keep waiting.
                 Answer::Counters(counters) => {
@@ -407,8 +412,9 @@ fn reaches(log: &GroupLog, fence: Fence) -> bool {
 /// elect a leader meanwhile, and this node would serve stale reads until its lease expired.
 async fn confirm(raft: &Raft) -> Result<u64, Unavailable> {
     let now = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(HEARTBEAT_MAX);
-    let sure = raft.ensure_linearizable(now).await;
-    sure.map(|position| position.index())
+    let confirmation = raft.ensure_linearizable(now).await;
+    confirmation
+        .map(|position| position.index())
         .map_err(|error| match error {
             RaftError::APIError(LinearizableReadError::ForwardToLeader(_))
             | RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {

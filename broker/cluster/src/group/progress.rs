@@ -35,15 +35,22 @@ struct State {
 impl State {
     fn update(&mut self, applied: u64, now: Instant) {
         if self.is_silent(now) {
-            (self.is_current, self.goal) = (false, None);
+            self.is_current = false;
+            self.goal = None;
         }
+
         let Some((goal, since)) = self.goal else {
             return;
         };
+
         let took = now - since;
-        self.is_current &= took <= BEHIND_AFTER;
+        if took > BEHIND_AFTER {
+            self.is_current = false;
+        }
         if applied >= goal {
-            self.is_current |= took <= CAUGHT_UP_WITHIN;
+            if took <= CAUGHT_UP_WITHIN {
+                self.is_current = true;
+            }
             self.goal = None;
         }
     }
@@ -70,6 +77,7 @@ impl Progress {
         state.update(applied, now);
         state.heard_at = now;
         state.announced = state.announced.max(committed);
+
         if state.goal.is_none() {
             state.goal = committed.and(state.announced).map(|goal| (goal, now));
             state.update(applied, now);
@@ -84,13 +92,16 @@ impl Progress {
     /// Notes that the group has no leader, so that neither silence nor a stall is this replica's.
     pub(crate) fn note_leaderless(&self, now: Instant) {
         let mut state = self.lock();
-        (state.heard_at, state.goal) = (now, None);
+        state.heard_at = now;
+        state.goal = None;
     }
 
     /// Notes that the replica leads, or is a learner, which votes only when it has caught up.
     pub(crate) fn note_exempt(&self, now: Instant) {
         let mut state = self.lock();
-        (state.heard_at, state.goal, state.is_current) = (now, None, true);
+        state.heard_at = now;
+        state.goal = None;
+        state.is_current = true;
     }
 
     /// What is wrong with a follower that has applied the entry `applied`.
@@ -100,8 +111,14 @@ impl Progress {
         if state.is_silent(now) {
             return Some(Lapse::NoAppends);
         }
-        let lacking = state.announced.and_then(|it| it.checked_sub(applied));
-        (!state.is_current).then_some(Lapse::Behind(lacking.filter(|it| *it > 0)))
+        if state.is_current {
+            return None;
+        }
+
+        let lag = state
+            .announced
+            .and_then(|announced| announced.checked_sub(applied));
+        Some(Lapse::Behind(lag.filter(|entries| *entries > 0)))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

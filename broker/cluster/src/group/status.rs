@@ -24,32 +24,13 @@ impl Group {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let purged = metrics.purged.as_ref().map_or(0, |it| it.index);
-        let member = |node: u64| MemberStatus {
+        let members = membership.nodes().map(|(&node, _)| MemberStatus {
             node,
-            state: if !voters.contains(&node) && self.is_observer(node) {
-                "observer"
-            } else if node == metrics.id {
-                state(metrics.state)
-            } else if metrics.current_leader == Some(node) {
-                "leader"
-            } else if voters.contains(&node) {
-                "follower"
-            } else {
-                "learner"
-            }
-            .to_owned(),
-            match_index: match &metrics.replication {
-                None => None,
-                Some(_) if node == metrics.id => metrics.last_log_index,
-                Some(replication) => replication
-                    .get(&node)
-                    .and_then(|matched| matched.as_ref())
-                    .map(|matched| matched.index)
-                    .filter(|index| *index >= purged || heard(&metrics, node) != Some(true)),
-            },
+            state: self.member_state(&metrics, &voters, node).to_owned(),
+            match_index: match_index(&metrics, node),
             reachable: heard(&metrics, node),
-        };
+        });
+
         // `self.leader()` lags a moment behind the metrics. Do not report the leader of the
         // previous term as the leader of this term.
         let leader = self.leader().node(metrics.id);
@@ -58,29 +39,55 @@ impl Group {
             leader: leader.filter(|leader| metrics.current_leader == Some(*leader)),
             term: metrics.current_term,
             applied: self.view.applied.load(Ordering::Acquire),
-            members: membership.nodes().map(|(node, _)| member(*node)).collect(),
+            members: members.collect(),
+        }
+    }
+
+    /// The state of member `node`. Only for itself does this node know Raft's actual state; for the
+    /// others, it is inferred from the membership.
+    fn member_state(
+        &self,
+        metrics: &RaftMetrics<TypeConfig>,
+        voters: &BTreeSet<u64>,
+        node: u64,
+    ) -> &'static str {
+        if !voters.contains(&node) && self.is_observer(node) {
+            "observer"
+        } else if node == metrics.id {
+            state(metrics.state)
+        } else if metrics.current_leader == Some(node) {
+            "leader"
+        } else if voters.contains(&node) {
+            "follower"
+        } else {
+            "learner"
         }
     }
 }
 
+/// The last entry that member `node` is known to have; `None` unless this node leads.
+fn match_index(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<u64> {
+    let replication = metrics.replication.as_ref()?;
+    if node == metrics.id {
+        return metrics.last_log_index;
+    }
+    let matched = replication.get(&node)?.as_ref()?.index;
+
+    // A reachable member that is behind the start of the log needs a snapshot, so its index says
+    // nothing about its progress.
+    let purged = metrics.purged.as_ref().map_or(0, |entry| entry.index);
+    if matched < purged && heard(metrics, node) == Some(true) {
+        return None;
+    }
+    Some(matched)
+}
+
 /// A group's status as an input of the health model.
 pub(crate) fn facts(status: &GroupStatus) -> GroupFacts {
-    let members = status.members.iter().map(|member| {
-        let role = match member.state.as_str() {
-            "learner" => Role::Learner,
-            "observer" => Role::Observer,
-            _ => Role::Voter,
-        };
-        let lag = status.lag(member.node);
-        (
-            member.node,
-            MemberFacts {
-                role,
-                is_heard: member.reachable,
-                lag,
-            },
-        )
-    });
+    let members = status
+        .members
+        .iter()
+        .map(|member| (member.node, member_facts(status, member)));
     GroupFacts {
         leader: status.leader,
         wanted_voters: 0,
@@ -88,13 +95,28 @@ pub(crate) fn facts(status: &GroupStatus) -> GroupFacts {
     }
 }
 
+/// The status of one `member` of a group as an input of the health model.
+fn member_facts(status: &GroupStatus, member: &MemberStatus) -> MemberFacts {
+    let role = match member.state.as_str() {
+        "learner" => Role::Learner,
+        "observer" => Role::Observer,
+        _ => Role::Voter,
+    };
+    MemberFacts {
+        role,
+        is_heard: member.reachable,
+        lag: status.lag(member.node),
+    }
+}
+
 /// Whether a member has acknowledged a recent heartbeat; `None` unless this node leads.
 fn heard(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<bool> {
     /// A few heartbeats.
     const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
-    let last = metrics.heartbeat.as_ref()?.get(&node);
-    let last = last.and_then(Option::as_ref);
-    Some(node == metrics.id || last.is_some_and(|at| at.elapsed() < ANSWERED_WITHIN))
+
+    let heartbeats = metrics.heartbeat.as_ref()?;
+    let acknowledged_at = heartbeats.get(&node).and_then(Option::as_ref);
+    Some(node == metrics.id || acknowledged_at.is_some_and(|at| at.elapsed() < ANSWERED_WITHIN))
 }
 
 fn state(state: ServerState) -> &'static str {

@@ -42,16 +42,19 @@ pub(crate) struct Replicas {
     slots: BTreeMap<GroupId, Slot>,
 }
 
-/// The tables stay open when a replica is deleted, so that keyspace names are never reused.
+/// This node's storage for one group, with or without a running replica. The tables stay open when
+/// a replica is deleted, so that keyspace names are never reused.
 struct Slot {
     route: Arc<Route>,
     lane: ApplyLane,
+    /// Set once a replica of the group was deleted here, and kept when a new one takes its place.
     dropped: Option<Dropped>,
     tasks: JoinSet<()>,
 }
 
 impl Replicas {
-    /// Starts the replicas that are on the disk, without their background tasks.
+    /// Starts the replicas that are on the disk, without their background tasks. `lanes` has the
+    /// groups whose tables are already open.
     pub(crate) async fn open(node: &Arc<Node>, mut lanes: Lanes) -> Result<Self, Fault> {
         let meta = Slot {
             route: Arc::clone(node.meta_route()),
@@ -60,14 +63,15 @@ impl Replicas {
             tasks: JoinSet::new(),
         };
         let mut slots = BTreeMap::from([(GroupId::CATALOG, meta)]);
+
+        // The groups that the cluster was founded with, and all that have ever had a replica here.
         let stored = node.membership().own.stored();
-        let mut known: BTreeSet<_> = (1..=stored.data_groups).map(GroupId).collect();
-        known.retain(|it| !node.is_dissolved(*it));
-        known.extend(node.log().groups().iter().chain(stored.dropped.keys()));
-        for route in node.possible_routes()[1..]
-            .iter()
-            .filter(|it| known.contains(&it.id()))
-        {
+        let mut hosted: BTreeSet<_> = (1..=stored.data_groups).map(GroupId).collect();
+        hosted.retain(|group| !node.is_dissolved(*group));
+        hosted.extend(node.log().groups().iter().chain(stored.dropped.keys()));
+
+        let data_routes = node.possible_routes()[1..].iter();
+        for route in data_routes.filter(|route| hosted.contains(&route.id())) {
             let dropped = stored.dropped.get(&route.id()).copied();
             let slot = match lanes.remove(&route.id()) {
                 Some(lane) => Slot::new(node, route, lane, dropped).await?,
@@ -78,10 +82,12 @@ impl Replicas {
             }
             slots.insert(route.id(), slot);
         }
+
         let node = Arc::clone(node);
         Ok(Self { node, slots })
     }
 
+    /// Starts the background tasks of all running replicas.
     pub(crate) fn spawn_tasks(&mut self) {
         self.slots
             .values_mut()
@@ -93,10 +99,12 @@ impl Replicas {
         for slot in self.slots.values_mut() {
             slot.tasks.shutdown().await;
         }
+
+        // The state of a halted replica is inconsistent, and must not be flushed.
         for slot in self
             .slots
             .values()
-            .filter(|it| it.route.bad_entry().is_none())
+            .filter(|slot| slot.route.bad_entry().is_none())
         {
             slot.lane.call_blocking(Applier::flush).await?;
             if let Some(group) = slot.route.replica() {
@@ -107,18 +115,21 @@ impl Replicas {
         Ok(())
     }
 
-    /// Moves one group towards the layout. Returns whether it matches.
+    /// Starts, stops or deletes the replica of one group, as the layout requires. Returns false if
+    /// the layout is not reached yet, so that the caller must retry.
     async fn adjust(&mut self, route: &Arc<Route>) -> Result<bool, Fault> {
-        let (node, id) = (&self.node, route.id());
-        if let Some(slot) = self
-            .slots
-            .get_mut(&id)
-            .filter(|_| route.bad_entry().is_some())
+        let node = &self.node;
+        let id = route.id();
+
+        // A halted replica keeps its data, regardless of the layout.
+        if let Some(slot) = self.slots.get_mut(&id)
+            && route.bad_entry().is_some()
         {
-            // A halted replica keeps its data, regardless of the layout.
             slot.stop().await?;
-            return spill::remove(node.spiller(), id).await.map(|()| true);
+            spill::remove(node.spiller(), id).await?;
+            return Ok(true);
         }
+
         let layout = Arc::clone(&node.catalog().layout);
         let is_dissolved = layout.dissolved.contains(&id);
         #[cfg(simulation)]
@@ -135,6 +146,8 @@ impl Replicas {
                 None => Ok(true),
             };
         }
+
+        // A layout that does not list the group, as with balancing off, requires nothing.
         let Some(is_assigned) = layout.assigns(id, node.options().node) else {
             return Ok(true);
         };
@@ -144,22 +157,26 @@ impl Replicas {
         let Some(slot) = self.slots.get_mut(&id) else {
             return Ok(true);
         };
+
         if !is_assigned && !slot.is_dropped() {
             slot.try_drop(node).await?;
         }
+
+        // Erasing is repeatable, so this also finishes a deletion that a crash has interrupted. A
+        // group that returns to this node begins without data.
         if slot.is_dropped() {
             slot.erase(node).await?;
             if !is_assigned {
                 return Ok(true);
             }
-            slot.record(
-                node,
-                Dropped {
-                    fence: slot.fence(),
-                    has_returned: true,
-                },
-            )?;
+            let returned = Dropped {
+                fence: slot.fence(),
+                has_returned: true,
+            };
+            slot.record(node, returned)?;
         }
+
+        // This also restarts an unassigned replica that was stopped, but could not be dropped.
         if route.replica().is_none() {
             slot.start(node).await?;
             slot.spawn_tasks(node);
@@ -175,28 +192,26 @@ pub(crate) async fn run(node: Arc<Node>, replicas: Arc<tokio::sync::Mutex<Replic
     let mut layouts = node.meta().view().layout.subscribe();
     loop {
         layouts.mark_unchanged();
-        let mut matches = true;
+        let mut has_reached_layout = true;
         for route in &node.possible_routes()[1..] {
-            matches &= replicas
-                .lock()
-                .await
-                .adjust(route)
-                .await
-                .unwrap_or_else(|fault| {
-                    if node.membership().is_news(&fault.to_string()) {
-                        tracing::warn!(group = %route.id(), %fault, "cannot adjust a replica");
-                    }
-                    false
-                });
+            let adjusted = replicas.lock().await.adjust(route).await;
+            if let Err(fault) = &adjusted
+                && node.membership().is_news(&fault.to_string())
+            {
+                tracing::warn!(group = %route.id(), %fault, "cannot adjust a replica");
+            }
+            has_reached_layout &= adjusted.unwrap_or(false);
         }
+
         tokio::select! {
             _ = layouts.changed() => {}
-            () = tokio::time::sleep(RETRY), if !matches => {}
+            () = tokio::time::sleep(RETRY), if !has_reached_layout => {}
         }
     }
 }
 
 impl Slot {
+    /// Opens the group's tables, and checks them against the log unless they are being deleted.
     async fn open(
         node: &Node,
         route: &Arc<Route>,
@@ -204,7 +219,7 @@ impl Slot {
     ) -> Result<Self, Fault> {
         let id = route.id();
         let tables = platform::waiting(|| node.tables().group(id))?;
-        if dropped.is_none_or(|it| it.has_returned) {
+        if dropped.is_none_or(|dropped| dropped.has_returned) {
             check_whole(&tables, node.log())?;
         }
         let lane = ApplyLane::open(id, tables, node.log().group(id), Arc::clone(&route.view))?;
@@ -226,25 +241,30 @@ impl Slot {
         })
     }
 
+    /// Whether the replica was deleted, or is being deleted, and no new one has taken its place.
     fn is_dropped(&self) -> bool {
-        self.dropped.is_some_and(|it| !it.has_returned)
+        self.dropped.is_some_and(|dropped| !dropped.has_returned)
     }
 
     fn fence(&self) -> Fence {
-        self.dropped.map(|it| it.fence).unwrap_or_default()
+        self.dropped
+            .map(|dropped| dropped.fence)
+            .unwrap_or_default()
     }
 
+    /// Starts the replica's Raft instance, and makes it available through the route.
     async fn start(&self, node: &Node) -> Result<(), Fault> {
-        let (view, peers) = (Arc::clone(&self.route.view), Arc::clone(node.peers()));
+        let view = Arc::clone(&self.route.view);
+        let peers = Arc::clone(node.peers());
         let group = Group::start(self.lane.clone(), self.fence(), view, peers, node.options());
         let group = group.await?;
         #[cfg(simulation)]
         if self.dropped.is_some()
             && millrace_store::simulation::IGNORES_FENCES.load(std::sync::atomic::Ordering::Relaxed)
         {
-            let mut own = std::collections::BTreeMap::clone(&node.membership().members.get());
-            own.retain(|it, _| *it == node.options().node);
-            group.found(&own).await?;
+            let mut founders = std::collections::BTreeMap::clone(&node.membership().members.get());
+            founders.retain(|member, _| *member == node.options().node);
+            group.found(&founders).await?;
         }
         self.route.set_replica(Some(Arc::new(group)));
         Ok(())
@@ -254,50 +274,49 @@ impl Slot {
         let Some(replica) = self.route.replica() else {
             return;
         };
-        let (group, route, own) = (
-            || Arc::clone(&replica),
-            || Arc::clone(&self.route),
-            || Arc::clone(node),
-        );
+
+        let group = || Arc::clone(&replica);
+        let route = || Arc::clone(&self.route);
+        let shared_node = || Arc::clone(node);
         let tasks = &mut self.tasks;
+
         tasks.spawn(succession::follow(
             group(),
             route(),
             Arc::clone(node.peers()),
         ));
-        tasks.spawn(leaders::announce(own(), group(), route()));
-        tasks.spawn(ticker::run(Arc::clone(node), group()));
+        tasks.spawn(leaders::announce(shared_node(), group(), route()));
+        tasks.spawn(ticker::run(shared_node(), group()));
         tasks.spawn(purge::run(group(), node.options().snapshot_bytes));
-        tasks.spawn(reconcile::run(own(), group()));
-        tasks.spawn(repair::run(own(), group()));
+        tasks.spawn(reconcile::run(shared_node(), group()));
+        tasks.spawn(repair::run(shared_node(), group()));
+
         if replica.id() != GroupId::CATALOG {
             tasks.spawn(catalog_follower::follow(Arc::clone(node.meta()), group()));
-            tasks.spawn(disk_relief::run(own(), group()));
-            tasks.spawn(outbox_relay::run(own(), group()));
-            tasks.spawn(queue_mover::run(own(), group()));
-            tasks.spawn(topic_mover::run(own(), group()));
-            tasks.spawn(enable_elections(own(), group()));
-            tasks.spawn(report_halt(own(), route()));
+            tasks.spawn(disk_relief::run(shared_node(), group()));
+            tasks.spawn(outbox_relay::run(shared_node(), group()));
+            tasks.spawn(queue_mover::run(shared_node(), group()));
+            tasks.spawn(topic_mover::run(shared_node(), group()));
+            tasks.spawn(enable_elections(shared_node(), group()));
+            tasks.spawn(report_halt(shared_node(), route()));
         }
     }
 
     /// Writes the first membership of a new group, if this replica is one of its founders.
     async fn found(&self, node: &Node, layout: &Layout) -> Result<(), Fault> {
-        let forming = layout
-            .forming
-            .as_ref()
-            .filter(|it| it.group == self.route.id());
-        let (Some(forming), Some(group), None) = (forming, self.route.replica(), self.dropped)
-        else {
+        let (Some(forming), Some(group)) = (&layout.forming, self.route.replica()) else {
             return Ok(());
         };
+        // A replica that has returned must not found its group a second time.
+        if forming.group != self.route.id() || self.dropped.is_some() {
+            return Ok(());
+        }
+
         let founders: BTreeMap<u64, Member> = serde_json::from_str(&forming.founders)
             .map_err(|error| Fault::new("read the founders of a group", error))?;
-        let own = &node.membership().own;
-        if founders
-            .get(&own.node)
-            .is_some_and(|it| it.incarnation == own.incarnation)
-        {
+        let identity = &node.membership().own;
+        let founder = founders.get(&identity.node);
+        if founder.is_some_and(|founder| founder.incarnation == identity.incarnation) {
             group.found(&founders).await?;
         }
         Ok(())
@@ -305,32 +324,36 @@ impl Slot {
 
     /// Stops the replica and records its deletion, if the group has removed it.
     async fn try_drop(&mut self, node: &Node) -> Result<(), Fault> {
-        if Arc::strong_count(&self.route.readers) > 1 {
+        if self.is_read_by_backup() {
             return Ok(());
         }
         // Without a mirror, the group's statistics would vanish for a moment.
         if self.route.mirror.load().is_none() || self.exclusion(node).await.is_none() {
             return Ok(());
         }
+
         self.stop().await?;
+
         // The group may have added the replica again, and counted its acknowledgements. Only a
         // confirmation from after the stop rules that out.
         if let Some(fence) = self.exclusion(node).await {
-            self.record(
-                node,
-                Dropped {
-                    fence,
-                    has_returned: false,
-                },
-            )?;
+            let dropped = Dropped {
+                fence,
+                has_returned: false,
+            };
+            self.record(node, dropped)?;
             tracing::info!(group = %self.route.id(), "deleting a replica that has moved away");
         }
         Ok(())
     }
 
-    /// Deletes the replica of a dissolved group, unless a backup still reads it.
+    fn is_read_by_backup(&self) -> bool {
+        Arc::strong_count(&self.route.readers) > 1
+    }
+
+    /// Deletes the replica of a dissolved group. Returns false while a backup still reads it.
     async fn dissolve(&mut self, node: &Node) -> Result<bool, Fault> {
-        if Arc::strong_count(&self.route.readers) > 1 {
+        if self.is_read_by_backup() {
             return Ok(false);
         }
         self.stop().await?;
@@ -338,9 +361,14 @@ impl Slot {
         Ok(true)
     }
 
+    /// Asks the group's leader to confirm that this node is not a member. Returns the log position
+    /// of the confirmation; `None` if this node is a member, or if no leader responds in time.
     async fn exclusion(&self, node: &Node) -> Option<Fence> {
-        let (group, own) = (self.route.id(), node.options().node);
-        let request = PlacementRequest::Excludes { group, node: own };
+        let request = PlacementRequest::Excludes {
+            group: self.route.id(),
+            node: node.options().node,
+        };
+        // If this node leads the group, it is a member.
         let reply = request::at_leader(node, &self.route, request, || async {
             Ok(PlacementReply::Excluded(None))
         });
@@ -350,6 +378,7 @@ impl Slot {
         }
     }
 
+    /// Stops the replica and its tasks, but keeps its data, so that it can be started again.
     async fn stop(&mut self) -> Result<(), Fault> {
         let Some(group) = self.route.replica() else {
             return Ok(());
@@ -357,10 +386,12 @@ impl Slot {
         self.route.set_replica(None);
         self.tasks.shutdown().await;
         group.shut_down().await?;
+
         // A new Raft instance would treat entries that are not synced yet as durable.
         durable(|done| self.lane.log().append(Vec::new(), done))
             .await
             .map_err(stop_failed)?;
+
         let lane = self.lane.clone();
         self.lane = platform::blocking(move || lane.detach())
             .await
@@ -375,23 +406,23 @@ impl Slot {
             has_returned: false,
             ..dropped
         });
+
         let id = self.route.id();
         node.membership()
             .own
-            .update(|it| _ = it.dropped.insert(id, dropped))?;
+            .update(|identity| _ = identity.dropped.insert(id, dropped))?;
         self.dropped = Some(dropped);
         Ok(())
     }
 
     /// Deletes the data, the tables first, because their rows refer to the log.
     async fn erase(&mut self, node: &Node) -> Result<(), Fault> {
-        self.record(
-            node,
-            Dropped {
-                fence: self.fence(),
-                has_returned: false,
-            },
-        )?;
+        let dropped = Dropped {
+            fence: self.fence(),
+            has_returned: false,
+        };
+        self.record(node, dropped)?;
+
         self.lane.call_blocking(Applier::erase).await?;
         let log = self.lane.log();
         if log.last().is_some() || log.read_vote().is_some() {
@@ -412,6 +443,8 @@ async fn report_halt(node: Arc<Node>, route: Arc<Route>) {
     node.meta().view().layout.send_modify(|_| {});
 }
 
+/// Lets the replica stand for election once its log has passed the fence, unless this node's data
+/// was rolled back.
 async fn enable_elections(node: Arc<Node>, group: Arc<Group>) {
     while !group.is_past_fence() {
         tokio::time::sleep(RETRY).await;
@@ -420,7 +453,8 @@ async fn enable_elections(node: Arc<Node>, group: Arc<Group>) {
     group.raft().runtime_config().elect(may_stand);
 }
 
-/// Confirms, as the leader, that `other` is in neither the latest nor the committed membership.
+/// Confirms, as the leader, that `other` is in neither the latest nor the committed membership. The
+/// response has the applied position as the fence, or none if `other` is a member.
 pub(crate) async fn excludes(
     node: &Node,
     group: GroupId,
@@ -428,10 +462,12 @@ pub(crate) async fn excludes(
 ) -> Result<PlacementReply, Unavailable> {
     let group = node.group(group)?;
     group.linear(node.commit_deadline()).await?;
+
     let (latest, _) = group.members().await?;
     let (applied, committed) = group.applier().ask(|applier| Ok(applier.state()))?;
     let is_member = latest.contains(&other) || committed.membership().get_node(&other).is_some();
-    Ok(PlacementReply::Excluded(
-        applied.as_ref().filter(|_| !is_member).map(Fence::at),
-    ))
+    if is_member {
+        return Ok(PlacementReply::Excluded(None));
+    }
+    Ok(PlacementReply::Excluded(applied.as_ref().map(Fence::at)))
 }

@@ -38,10 +38,8 @@ enum Step {
 /// Runs for as long as the replica does.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     let mut layouts = node.meta().view().layout.subscribe();
-    let (mut leaders, mut memberships) = (
-        group.leadership().subscribe(),
-        group.raft().server_metrics(),
-    );
+    let mut leaders = group.leadership().subscribe();
+    let mut memberships = group.raft().server_metrics();
     loop {
         if let Some(step) = next_step(&node, &group) {
             if let Err(error) = take_step(&node, &group, step).await {
@@ -50,6 +48,7 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
             tokio::time::sleep(STEP_INTERVAL).await;
             continue;
         }
+
         tokio::select! {
             _ = layouts.changed() => {}
             _ = leaders.changed() => {}
@@ -60,10 +59,13 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
     }
 }
 
+/// The next change of the group's membership, if this node leads it and one is needed.
 fn next_step(node: &Node, group: &Group) -> Option<Step> {
     if !group.is_leader() {
         return None;
     }
+
+    // First repair what an interrupted change or a restart has left behind.
     if members::is_half_done(group) {
         return Some(Step::Finish);
     }
@@ -74,65 +76,79 @@ fn next_step(node: &Node, group: &Group) -> Option<Step> {
     if !voters.contains(&node.options().node) {
         return Some(Step::HandOver(members::successor(group)?));
     }
-    let (catalog, cluster) = (node.catalog(), node.membership().members.get());
+
+    let catalog = node.catalog();
+    let cluster_members = node.membership().members.get();
     let Some(wanted) = catalog.layout.replicas.get(&group.id()) else {
-        return promotion(group, members.keys().filter(|it| !voters.contains(it)));
+        return promotion(
+            group,
+            members.keys().filter(|member| !voters.contains(member)),
+        );
     };
+
+    // Remove an unwanted learner, except from group 0, which every node observes.
     if group.id() != GroupId::CATALOG
         && let Some(learner) = members
             .keys()
-            .find(|it| !voters.contains(it) && !wanted.contains(it))
+            .find(|member| !voters.contains(member) && !wanted.contains(member))
     {
         return Some(Step::Remove(*learner));
     }
-    if let Some(new) = wanted.iter().find(|it| !members.contains_key(it)) {
-        return Some(Step::Add(*new, cluster.get(new)?.clone()));
+
+    if let Some(new) = wanted.iter().find(|voter| !members.contains_key(voter)) {
+        return Some(Step::Add(*new, cluster_members.get(new)?.clone()));
     }
     if let Some(step) = promotion(group, wanted.difference(&voters)) {
         return Some(step);
     }
+
     // Remove unresponsive voters first and the leader last, so that its successor stays.
     let surplus = voters.difference(wanted).copied();
     surplus
-        .min_by_key(|it| (*it == node.options().node, group.hears(*it)))
+        .min_by_key(|voter| (*voter == node.options().node, group.hears(*voter)))
         .map(Step::Remove)
 }
 
 /// Prefers a learner that has caught up, so that an absent one does not delay the others.
 fn promotion<'l>(group: &Group, learners: impl Iterator<Item = &'l u64>) -> Option<Step> {
-    let next = learners.min_by_key(|it| !has_caught_up(group, **it))?;
+    let next = learners.min_by_key(|learner| !has_caught_up(group, **learner))?;
     Some(Step::Promote(*next))
 }
 
 /// This node with its address from `--cluster`, if the membership has another one.
 fn corrected_address(node: &Node, members: &BTreeMap<u64, Member>) -> Option<Member> {
-    let own = node.options().node;
-    let address = node.membership().founding.list.get(&own)?;
-    let known = members.get(&own).filter(|it| it.address != *address)?;
+    let local = node.options().node;
+    let address = node.membership().founding.list.get(&local)?;
+    let stored = members
+        .get(&local)
+        .filter(|member| member.address != *address)?;
     Some(Member {
         address: address.clone(),
-        incarnation: known.incarnation,
+        incarnation: stored.incarnation,
     })
 }
 
+/// Carries out `step`, or the one that replaces it once the layout is known to be current.
 async fn take_step(node: &Node, group: &Arc<Group>, step: Step) -> Result<(), GroupChangeError> {
     let step = match step {
         Step::Promote(learner) if !has_caught_up(group, learner) => return Ok(()),
         Step::Finish => Some(step),
         // Until a new leader has committed an entry, openraft refuses the change and logs an error.
-        Step::CorrectAddress(_) => group
-            .linear(node.commit_deadline())
-            .await
-            .ok()
-            .map(|_| step),
+        Step::CorrectAddress(_) => match group.linear(node.commit_deadline()).await {
+            Ok(_) => Some(step),
+            Err(_) => None,
+        },
         // An outdated layout would undo a finished move.
-        _ => (request::fresh(node, node.meta_route()).await.ok())
-            .and_then(|_| next_step(node, group)),
+        _ => match request::fresh(node, node.meta_route()).await {
+            Ok(()) => next_step(node, group),
+            Err(_) => None,
+        },
     };
+
     let change = match step {
         Some(Step::Finish) => return Ok(members::finish(group).await?),
-        Some(Step::CorrectAddress(own)) => {
-            ChangeMembers::SetNodes(BTreeMap::from([(node.options().node, own)]))
+        Some(Step::CorrectAddress(member)) => {
+            ChangeMembers::SetNodes(BTreeMap::from([(node.options().node, member)]))
         }
         Some(Step::Add(new, member)) => ChangeMembers::AddNodes(BTreeMap::from([(new, member)])),
         Some(Step::Promote(learner)) if has_caught_up(group, learner) => {

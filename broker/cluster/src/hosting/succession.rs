@@ -36,17 +36,21 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
     loop {
         let seen = metrics.borrow_watched().clone();
         let elected = leader(&seen);
+
+        // A leader that cannot commit counts as none, so that requests do not wait for it.
         let has_lost_majority = elected == Leader::Here && has_lost_majority(group.raft());
         let hangs = elected == Leader::Here && disk.hangs(group.raft());
-        let now = if has_lost_majority || hangs {
+        let effective = if has_lost_majority || hangs {
             Leader::Unknown
         } else {
             elected
         };
+
         if hangs && disk.is_to_flee() {
             group.leadership().note_hang();
             start_transfer(&group).await;
         }
+
         if group.id() == millrace_model::GroupId::CATALOG {
             let membership = seen.membership_config.membership();
             let members = membership
@@ -54,11 +58,16 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
                 .map(|(node, member)| (*node, member.clone()));
             note_members(&peers, members.collect());
         }
-        if group.leadership().set(now) {
+
+        if group.leadership().set(effective) {
             route.refresh();
-            tracing::info!(group = %group.id(), leader = %now, term = seen.vote.leader_id().term, "leadership");
+            tracing::info!(
+                group = %group.id(), leader = %effective, term = seen.vote.leader_id().term,
+                "leadership"
+            );
             group.view().waiters.wake_all();
         }
+
         let is_open = if elected == Leader::Here {
             let changed = tokio::time::timeout_at(
                 millrace_transport::next_tick(POLL_INTERVAL),
@@ -68,7 +77,10 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
             !matches!(changed, Ok(Err(_)))
         } else {
             // A follower's metrics also change with each append, which is no news here.
-            let is_open = metrics.wait_until(|now| differs(now, &seen)).await.is_ok();
+            let is_open = metrics
+                .wait_until(|current| differs(current, &seen))
+                .await
+                .is_ok();
             disk = OwnDisk::new();
             is_open
         };

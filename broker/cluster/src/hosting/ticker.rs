@@ -25,6 +25,7 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
             group.view().ticker_at.store(at.0, Ordering::Relaxed);
             *at
         };
+
         let now = group.now();
         if at > now {
             let sleep = if at == Timestamp::MAX {
@@ -38,6 +39,7 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
             }
             continue;
         }
+
         if !group.is_leader() || awaits_hold(&node, &group) || !tick(&group).await {
             tokio::time::sleep(RETRY).await;
         }

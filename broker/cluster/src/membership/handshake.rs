@@ -118,11 +118,13 @@ fn encode_hello(hello: &Hello) -> Bytes {
 /// # Errors
 /// [`Refused`] for another protocol, incompatible versions, or a malformed hello.
 pub(crate) fn decode_hello(body: &[u8], own: &Versions) -> Result<Hello, Refused> {
-    let speaks = body.strip_prefix(&MAGIC).filter(|rest| rest.len() >= 4);
-    let Some(mut rest) = speaks else {
+    let after_magic = body.strip_prefix(&MAGIC).filter(|rest| rest.len() >= 4);
+    let Some(mut rest) = after_magic else {
         return Err(Refused::new(FOREIGN_HELLO));
     };
-    let (oldest, newest) = (rest.get_u16_le(), rest.get_u16_le());
+
+    let oldest = rest.get_u16_le();
+    let newest = rest.get_u16_le();
     check_versions(FormatVersion(oldest), FormatVersion(newest), own)?;
     postcard::from_bytes(rest).map_err(|error| Refused::new(format!("malformed hello: {error}")))
 }

@@ -92,11 +92,13 @@ impl IdentityFile {
             file.ask_groups(groups)?;
             return Ok(file);
         }
+
         if fs::exists(&dir.join("log")) || fs::exists(&dir.join("tables")) {
             let reason = "there is a log but no identity: the file was removed, or a restore was \
                  interrupted";
             return Err(damage(&path, reason));
         }
+
         let identity = Identity {
             format: FormatVersion::MIN,
             node,
@@ -305,12 +307,15 @@ fn read(path: &Path, max: FormatVersion) -> Result<Option<Identity>, Fault> {
     if size > FILE_BYTES_MAX {
         return Err(fault(path, "it is not an identity file: too long"));
     }
+
     let text = fs::read_to_string(path).map_err(|error| fault(path, error))?;
     let mut lines = text.lines();
-    let (json, sum) = (lines.next().unwrap_or(""), lines.next().unwrap_or(""));
+    let json = lines.next().unwrap_or("");
+    let sum = lines.next().unwrap_or("");
     if sum != format!("{:08x}", crc32c::crc32c(json.as_bytes())) {
         return Err(damage(path, "it is damaged"));
     }
+
     let format = serde_json::from_str::<Format>(json).map_err(|error| fault(path, error))?;
     if format.is_of_first_release() {
         return Err(fault(path, FIRST_RELEASE));

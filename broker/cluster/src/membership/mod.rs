@@ -52,7 +52,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl MembershipView {
     pub(crate) fn new(identity: IdentityFile, options: &ClusterOptions) -> Self {
-        let (own, members) = (Arc::new(OwnIdentity::new(identity)), Members::default());
+        let own = Arc::new(OwnIdentity::new(identity));
+        let members = Members::default();
         members.set_doubt(own.cluster_now().map(|_| LeaderDoubt::Unconfirmed));
         Self {
             founding: Founding::new(Arc::clone(&own), options.members.clone()),
@@ -139,18 +140,22 @@ impl MembershipView {
         if self.own.is_rolled_back() {
             let node = self.own.node;
             let members = self.members.get();
-            let address = members.get(&node).map_or("HOST:PORT", |own| &own.address);
+            let address = members
+                .get(&node)
+                .map_or("HOST:PORT", |member| &member.address);
             return Some(format!(
                 "the log of node {node} went backwards, so it has forgotten entries and votes: \
                  stop it, and run `millrace cluster replace {node}={address} --data DIR` on its \
                  machine, with --server set to another node"
             ));
         }
+
         if self.own.cluster_now().is_some() {
             // Without the members, it can neither forward a request nor learn of its removal.
             let lacks_members = self.members.get().is_empty();
             return lacks_members.then(|| "this node has not received the members yet".to_owned());
         }
+
         if let Some(objection) = self.objections.last() {
             return Some(objection);
         }

@@ -23,10 +23,11 @@ impl Node {
     ) -> impl Future<Output = Result<Outcome, Unavailable>> + '_ {
         // An audit record precedes operations on one group, which must not wait for the others.
         let changes_catalog = match &proposal.command {
-            Command::Catalog(it) => !matches!(**it, CatalogCommand::Note { .. }),
+            Command::Catalog(command) => !matches!(**command, CatalogCommand::Note { .. }),
             _ => false,
         };
-        let before = changes_catalog.then(|| self.catalog.load().revision);
+        let revision_before = changes_catalog.then(|| self.catalog.load().revision);
+
         let proposed = if self.lacks_space(group, &proposal) {
             Err(Unavailable::StorageFull)
         } else if changes_catalog && self.postponement.end().is_some() {
@@ -38,9 +39,12 @@ impl Node {
             self.group(group)
                 .map(|group| Either::Left(group.propose(proposal)))
         };
+
         async move {
             let outcome = proposed?.await?;
-            if let Some(before) = before.filter(|_| !matches!(outcome, Outcome::Refused(_))) {
+            if let Some(before) = revision_before
+                && !matches!(outcome, Outcome::Refused(_))
+            {
                 // Boxed, to keep the future small for commands that do not change the catalog.
                 Box::pin(self.await_adoption(before)).await?;
             }
@@ -52,29 +56,42 @@ impl Node {
     async fn await_adoption(&self, before: Revision) -> Result<(), Unavailable> {
         let revision = self.catalog.load().revision;
         let mut routes = self.data_routes();
-        routes.retain(|it| {
+        routes.retain(|route| {
             // A request that changed nothing may be the retry of one that the group has missed.
             let after = if revision == before {
-                *it.adopted.borrow()
+                *route.adopted.borrow()
             } else {
                 before
             };
-            it.halted_at().is_none()
-                && (self.objection(&it.status()).is_none() || self.concerns(it, after))
+            if route.halted_at().is_some() {
+                return false;
+            }
+
+            // An unavailable group is waited for only if the changes concern it.
+            let is_available = self.objection(&route.status()).is_none();
+            is_available || self.concerns(route, after)
         });
+
         catalog_follower::adopted(routes, revision, self.options.commit_timeout).await
     }
 
     /// Whether a change after revision `after` affects a topic or queue of a group.
     fn concerns(&self, group: &Arc<Route>, after: Revision) -> bool {
-        let is_general = |it: &Change| matches!(it, Change::Format { .. } | Change::Recovery(_));
-        let news = self
+        let updates = self
             .meta
             .applier()
-            .call(|it| it.machine.updates(after, group.id()));
+            .call(|applier| applier.machine.updates(after, group.id()));
         let catalog = self.catalog();
-        let mut routes = catalog.topics.values();
-        !news.is_ok_and(|it| it.changes.iter().all(is_general))
-            || routes.any(|it| it.topic.group == group.id() && it.since > after)
+
+        // Changes of the format and recoveries go to all groups. If the updates cannot be read, the
+        // group is assumed to be affected.
+        let is_general =
+            |change: &Change| matches!(change, Change::Format { .. } | Change::Recovery(_));
+        if !updates.is_ok_and(|updates| updates.changes.iter().all(is_general)) {
+            return true;
+        }
+
+        let mut topic_routes = catalog.topics.values();
+        topic_routes.any(|route| route.topic.group == group.id() && route.since > after)
     }
 }

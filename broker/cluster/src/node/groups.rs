@@ -32,7 +32,7 @@ impl Node {
         let last = layout.last_group().max(self.membership().own.data_groups);
         let routes = self.routes[first.0 as usize..=last as usize].iter();
         routes
-            .filter(|it| !layout.dissolved.contains(&it.id()))
+            .filter(|route| !layout.dissolved.contains(&route.id()))
             .cloned()
             .collect()
     }
@@ -52,13 +52,21 @@ impl Node {
 
     pub(crate) fn route(&self, id: GroupId) -> Result<&Arc<Route>, Unavailable> {
         let may_exist = id.0 <= self.membership().own.data_groups || self.is_balanced();
-        let found = self.routes.get(id.0 as usize).filter(|_| may_exist);
-        if let Some(index) = found.and_then(|it| it.halted_at()) {
+        let route = match self.routes.get(id.0 as usize) {
+            Some(route) if may_exist => route,
+            _ => {
+                return Err(Unavailable::NotReady(format!(
+                    "this node has no group {id}"
+                )));
+            }
+        };
+
+        if let Some(index) = route.halted_at() {
             return Err(Unavailable::NotReady(format!(
                 "group {id} has halted at log entry {index}: see `millrace doctor`"
             )));
         }
-        found.ok_or_else(|| Unavailable::NotReady(format!("this node has no group {id}")))
+        Ok(route)
     }
 
     /// Whether balancing is on, so that nodes hold only some of the groups.
@@ -80,6 +88,7 @@ impl Node {
         if self.catalog().has(Feature::Layout) {
             return Some("--balance: balancing is not on yet".to_owned());
         }
+
         let reason = "--balance: balancing needs format 2, which not all nodes support yet";
         let is_forming = self.is_new && self.catalog().revision == Revision(0);
         is_forming.then(|| reason.to_owned())

@@ -22,14 +22,16 @@ pub(super) async fn open(
 ) -> Result<Lanes, Fault> {
     let mut jobs = Vec::new();
     for route in routes {
-        let (id, rows) = (route.id(), tables.group(route.id())?);
+        let id = route.id();
+        let rows = tables.group(id)?;
         check_whole(&rows, log)?;
         let log = log.group(id);
         jobs.push(move || Ok((id, ApplyLane::open(id, rows, log, Arc::clone(&route.view))?)));
     }
+
     let opened = join_all(jobs.into_iter().map(platform::blocking)).await;
     opened
         .into_iter()
-        .map(|it| it.map_err(|panic| Fault::new("open a group", panic))?)
+        .map(|lane| lane.map_err(|panic| Fault::new("open a group", panic))?)
         .collect()
 }

@@ -29,10 +29,10 @@ const MEMBERS_INTERVAL: Duration = Duration::from_millis(500);
 /// Polls all other members. Never ends.
 pub(crate) async fn run(node: Arc<Node>) {
     node.balanced().await;
-    let (mut polled, mut polls) = (
-        BTreeSet::from([node.options().node]),
-        FuturesUnordered::new(),
-    );
+
+    // This node counts as polled, so that it never polls itself.
+    let mut polled = BTreeSet::from([node.options().node]);
+    let mut polls = FuturesUnordered::new();
     loop {
         for peer in node.membership().members.get().keys() {
             if polled.insert(*peer) {
@@ -40,7 +40,7 @@ pub(crate) async fn run(node: Arc<Node>) {
             }
         }
         tokio::select! {
-            Some(peer) = polls.next() => polled.retain(|it| *it != peer),
+            Some(departed) = polls.next() => polled.retain(|peer| *peer != departed),
             () = sleep_until(next_tick(MEMBERS_INTERVAL)) => {}
         }
     }
@@ -48,7 +48,8 @@ pub(crate) async fn run(node: Arc<Node>) {
 
 /// Follows the claims of `peer`, and returns its number when it has left the cluster.
 async fn poll(node: &Node, peer: u64) -> u64 {
-    let (mut seen, mut claimed) = (None, Vec::new());
+    let mut seen = None;
+    let mut claimed = Vec::new();
     while node.membership().members.get().contains_key(&peer) {
         let request = Request::Placement(PlacementRequest::Claims { seen: seen.take() });
         let reply =
@@ -61,65 +62,72 @@ async fn poll(node: &Node, peer: u64) -> u64 {
             sleep(RETRY).await;
         }
     }
+
     record(node, peer, &mut claimed, &[]);
     peer
 }
 
-/// `claimed` holds the groups of the peer's previous claims.
+/// Records the `claims` of `peer` in the routes, and withdraws those that it no longer makes.
+/// `claimed` holds the groups of its previous claims, and is replaced by the current ones.
 fn record(node: &Node, peer: u64, claimed: &mut Vec<GroupId>, claims: &[Claim]) {
-    let mut lost = std::mem::replace(claimed, claims.iter().map(|it| it.status.id).collect());
-    lost.retain(|it| !claimed.contains(it));
-    for route in claimed
-        .iter()
-        .chain(&lost)
-        .filter_map(|it| node.possible_routes().get(it.0 as usize))
-    {
-        route.set_claim(
-            peer,
-            claims.iter().find(|it| it.status.id == route.id()).cloned(),
-        );
+    let current = claims.iter().map(|claim| claim.status.id).collect();
+    let mut lost = std::mem::replace(claimed, current);
+    lost.retain(|group| !claimed.contains(group));
+
+    for group in claimed.iter().chain(&lost) {
+        if let Some(route) = node.possible_routes().get(group.0 as usize) {
+            let claim = claims.iter().find(|claim| claim.status.id == route.id());
+            route.set_claim(peer, claim.cloned());
+        }
     }
 }
 
-/// Responds to a peer's poll.
+/// Responds to a peer's poll with the groups that this node leads, as soon as the counter of
+/// changes differs from `seen`, or the poll's time is up.
 pub(crate) async fn claims(node: &Node, seen: Option<u64>) -> PlacementReply {
     let mut changes = node.claim_changes.subscribe();
     let _ = timeout_at(
         next_tick(POLL_MAX),
-        changes.wait_for(|now| Some(*now) != seen),
+        changes.wait_for(|counter| Some(*counter) != seen),
     )
     .await;
+
     let counter = *changes.borrow();
-    let claim = |group: Arc<Group>| {
-        let mut status = group.status();
-        // Raft's metrics can lag behind the leadership for a moment.
-        status.leader = Some(node.options().node);
-        Claim {
-            status,
-            revision: *group.view().revision.borrow(),
-            kept_bytes: group.view().kept_bytes.load(Ordering::Relaxed),
-        }
-    };
     let claims = node
         .groups()
-        .filter(|it| it.is_leader())
-        .map(claim)
+        .filter(|group| group.is_leader())
+        .map(|group| claim_of(node, &group))
         .collect();
     PlacementReply::Claims { counter, claims }
 }
 
+/// The claim of this node to lead `group`.
+fn claim_of(node: &Node, group: &Group) -> Claim {
+    let mut status = group.status();
+    // Raft's metrics can lag behind the leadership for a moment.
+    status.leader = Some(node.options().node);
+    Claim {
+        status,
+        revision: *group.view().revision.borrow(),
+        kept_bytes: group.view().kept_bytes.load(Ordering::Relaxed),
+    }
+}
+
 /// Passes the changes of a local replica on to its route, and to the peers' polls. Never ends.
 pub(crate) async fn announce(node: Arc<Node>, group: Arc<Group>, route: Arc<Route>) {
-    let (mut leader, mut revision) = (
-        group.leadership().subscribe(),
-        group.view().revision.subscribe(),
-    );
-    let mut led = false;
+    let mut leader = group.leadership().subscribe();
+    let mut revision = group.view().revision.subscribe();
+    let mut was_leader = false;
     loop {
         route.note_adopted(*revision.borrow_and_update());
-        if std::mem::replace(&mut led, group.is_leader()) || led {
+
+        // The peers need to know only of a group that this node leads, or has just lost.
+        let is_leader = group.is_leader();
+        if was_leader || is_leader {
             node.claim_changes.send_modify(|counter| *counter += 1);
         }
+        was_leader = is_leader;
+
         tokio::select! {
             _ = leader.changed() => {}
             _ = revision.changed() => {}

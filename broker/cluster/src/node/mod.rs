@@ -120,25 +120,30 @@ impl Node {
             Arc::new(Route::new(GroupId(id), view))
         };
         let routes: Vec<_> = (0..=limit::GROUP_ID_MAX).map(route).collect();
-        let (id, view) = (GroupId::CATALOG, Arc::clone(&routes[0].view));
+
+        // Open group 0 and the other groups in the log. `hosting` opens any that was once dropped.
         let dropped = peers.membership.own.stored().dropped;
-        let mut held: BTreeSet<_> = log.groups().into_iter().chain([id]).collect();
-        held.retain(|it| !dropped.contains_key(it));
-        let held = routes
+        let mut held: BTreeSet<_> = log.groups().into_iter().chain([GroupId::CATALOG]).collect();
+        held.retain(|group| !dropped.contains_key(group));
+        let held_routes = routes
             .iter()
-            .filter(|it| held.contains(&it.id()))
+            .filter(|route| held.contains(&route.id()))
             .cloned()
             .collect();
-        let mut lanes = lanes::open(held, &log, &tables).await?;
-        let lane = lanes.remove(&id).expect("group 0 is never dropped");
-        let (handles, references) = (
-            vec![lane.tables().clone()],
-            millrace_machine::references as _,
-        );
+        let mut lanes = lanes::open(held_routes, &log, &tables).await?;
+
+        let lane = lanes
+            .remove(&GroupId::CATALOG)
+            .expect("group 0 is never dropped");
+        let handles = vec![lane.tables().clone()];
+        let references = millrace_machine::references as _;
         let spiller = Spiller::new(Arc::clone(&log), handles, references, options.spill);
+
+        let view = Arc::clone(&routes[0].view);
         let meta = Group::start(lane, Fence::default(), view, Arc::clone(&peers), &options);
         let meta = Arc::new(meta.await?);
         routes[0].set_replica(Some(Arc::clone(&meta)));
+
         let node = Self {
             awaits_balancing: AtomicBool::new(options.balance),
             short_peers: ArcSwap::default(),
@@ -260,17 +265,24 @@ impl Node {
     ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
         let group = &self.group(group)?;
         let _waiting = self.waiters.enter().ok_or(Unavailable::Overloaded)?;
-        let mut is_sure = self.is_sole_voter(group.leader());
-        let (mut was_here, partitions) = (false, self.partitions_of(receive.queue));
+        let mut is_confirmed = self.is_sole_voter(group.leader());
+        let mut was_here = false;
+        let partitions = self.partitions_of(receive.queue);
+
         loop {
             if !group.is_leader() {
                 return Err(Unavailable::NoQuorum);
             }
+
+            // A queue has waiters for as long as it is in this group.
             let waiters = self.waiters.get(group.id(), receive.queue);
             was_here |= waiters.is_some();
-            if receive.max == 0 && waiters.as_ref().is_some_and(|it| it.free() > 0) {
+            let only_watches = receive.max == 0;
+            if only_watches && waiters.as_ref().is_some_and(|waiters| waiters.free() > 0) {
                 return Ok(Err(Self::HAS_ENTRIES));
             }
+
+            // Propose a receive only if there are ready entries that no other receiver has claimed.
             if let Some(waiters) = &waiters
                 && let Some(claim) = waiters.claim(receive.max)
             {
@@ -282,11 +294,14 @@ impl Node {
                     return Ok(received);
                 }
             }
+
             if self.waiters.is_closed() {
                 return Ok(Ok(Vec::new()));
             }
+
             let has_time = Instant::now() < deadline;
             match waiters {
+                // The caller must plan again, to watch the new partitions too.
                 Some(_) if has_time && self.partitions_of(receive.queue) > partitions => {
                     return Ok(Err(Refusal::StalePlan(self.catalog.load().revision)));
                 }
@@ -296,14 +311,14 @@ impl Node {
                         waiters.count(receive, &received);
                         return Ok(received);
                     }
-                    is_sure = self.is_sole_voter(group.leader());
+                    is_confirmed = self.is_sole_voter(group.leader());
                 }
                 // Before returning "empty" or "no such queue", confirm that this node still leads
                 // and has applied everything. A receiver that goes to sleep skips this: a change of
                 // leader wakes it.
-                _ if !is_sure => {
+                _ if !is_confirmed => {
                     Box::pin(group.linear(self.commit_deadline())).await?;
-                    is_sure = true;
+                    is_confirmed = true;
                 }
                 Some(waiters) => {
                     let nothing = Ok(Vec::new());
@@ -321,7 +336,9 @@ impl Node {
         if catalog.placement.partitions.is_empty() {
             return 1;
         }
-        catalog.whole_queue(id).map_or(1, |it| it.partition_count())
+        catalog
+            .whole_queue(id)
+            .map_or(1, |queue| queue.partition_count())
     }
 
     /// Sleeps until entries may be ready, or the queue has more than `partitions`. Returns the
@@ -343,11 +360,12 @@ impl Node {
             Box::pin(waiters.watch(deadline, stay)).await;
             return Ok(None);
         }
+
         let returns = group.returns();
-        let Some(answered) = waiters.sleep(receive, deadline, stay, returns).await else {
+        let Some(outcome) = waiters.sleep(receive, deadline, stay, returns).await else {
             return Ok(None);
         };
-        let received = self.received(group, answered?).await?;
+        let received = self.received(group, outcome?).await?;
         if received.is_none() {
             waiters.in_vain();
         }
@@ -365,31 +383,38 @@ impl Node {
                 Some(Ok(self.messages(group, leases).await?))
             }
             // The queue was in this group when the receive was proposed.
-            Outcome::Refused(Refusal::QueueNotFound(it)) => Some(Err(Refusal::QueueMoving(it))),
+            Outcome::Refused(Refusal::QueueNotFound(queue)) => {
+                Some(Err(Refusal::QueueMoving(queue)))
+            }
             Outcome::Refused(refusal) => Some(Err(refusal)),
             _ => None,
         })
     }
 
+    /// Reads the events of `leases`. If they are too large to accompany the leases, the messages
+    /// have empty events, and the caller reads them separately.
     async fn messages(
         &self,
         group: &Group,
         leases: Vec<Lease>,
     ) -> Result<Vec<Message>, Unavailable> {
         let places: Vec<_> = leases.iter().map(|lease| lease.payload).collect();
-        let suspects = group.damage.load().is_some().then(|| leases.clone());
+        let leases_to_check = group.damage.load().is_some().then(|| leases.clone());
+
         // The caller may be cancelled during the disk read.
-        let unread = UndeliveredLeases::new(group.returns(), leases);
-        if let Some(leases) = suspects {
+        let undelivered = UndeliveredLeases::new(group.returns(), leases);
+        if let Some(leases) = leases_to_check {
             Box::pin(self.check_readable(group, leases)).await?;
         }
+
         let bytes: u64 = places.iter().map(|place| u64::from(place.len)).sum();
         let events = if bytes <= limit::RECEIVE_ALONG_BYTES_MAX {
             self.read(group, &places).await?
         } else {
             vec![Bytes::new(); places.len()]
         };
-        Ok(unread
+
+        Ok(undelivered
             .taken()
             .into_iter()
             .zip(events)
@@ -423,7 +448,8 @@ impl Node {
     /// Waits up to `patience` for the local catalog to reach `revision`.
     pub(crate) async fn catalog_at(&self, revision: Revision, patience: Duration) {
         let mut applied = self.meta.view().revision.subscribe();
-        let _ = tokio::time::timeout(patience, applied.wait_for(|it| *it >= revision)).await;
+        let _ =
+            tokio::time::timeout(patience, applied.wait_for(|applied| *applied >= revision)).await;
     }
 }
 

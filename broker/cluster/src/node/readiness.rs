@@ -1,4 +1,4 @@
-//! Whether this node is ready: it can serve, and another one may stop.
+//! Decides whether this node is ready: it can serve requests, and another node may be stopped.
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -16,57 +16,90 @@ use crate::membership::LeaderDoubt;
 const START_MAX: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// The reasons why this node is not ready, given the status of its `groups`. An unavailable
-    /// data group counts only if all are, so that a load balancer keeps the node for the others.
+    /// The reasons why this node is not ready, given the status of its `groups`, which include
+    /// group 0. The node is ready if there are none.
     pub(crate) fn reasons(&self, groups: &[GroupStatus], health: &Health) -> Vec<String> {
+        // Nothing else matters until the node is a member of a cluster.
         if let Some(reason) = self.membership().waits_for() {
             return vec![reason];
         }
-        let objections = groups
-            .iter()
-            .filter_map(|it| Some((it.id, self.objection(it)?)));
-        let (unavailable, mut reasons): (Vec<_>, Vec<_>) = objections.unzip();
-        let can_serve =
-            !unavailable.contains(&GroupId::CATALOG) && unavailable.len() + 1 < groups.len();
-        if can_serve && self.has_started(&unavailable) {
-            reasons.clear();
-        }
+
+        let mut reasons = self.group_reasons(groups);
+
         let symptoms = health.unreadiness(self.options.node).into_iter();
         reasons.extend(symptoms.map(|symptom| symptom.text.clone()));
+
+        // Keep clients away until the node's settings and the first format have taken effect.
         reasons.extend(self.balancing_objection());
         if reasons.is_empty() && self.awaits_first_format() {
             reasons.push("the new cluster has not agreed on its data format yet".to_owned());
         }
-        let awaits_hold = self.awaits_hold.load(Ordering::Relaxed);
-        reasons.extend(awaits_hold.then(|| "--hold: the hold is not in force yet".to_owned()));
+        if self.awaits_hold.load(Ordering::Relaxed) {
+            reasons.push("--hold: the hold is not in force yet".to_owned());
+        }
         reasons
     }
 
-    /// Whether a cluster that has just formed is about to raise its format.
-    fn awaits_first_format(&self) -> bool {
-        let (catalog, membership) = (self.catalog(), self.membership());
-        if !self.is_new || catalog.revision != Revision(0) {
-            return false;
+    /// One reason for each unavailable group, or none if the node can serve despite them.
+    ///
+    /// While it starts, a node needs every group. Afterwards it needs group 0 and at least one data
+    /// group, so that a load balancer keeps sending it requests for the groups that work.
+    fn group_reasons(&self, groups: &[GroupStatus]) -> Vec<String> {
+        let mut unavailable = Vec::new();
+        let mut reasons = Vec::new();
+        for group in groups {
+            if let Some(reason) = self.objection(group) {
+                unavailable.push(group.id);
+                reasons.push(reason);
+            }
         }
-        let members = membership.members.get();
-        let seen = members.keys().filter_map(|it| membership.formats.seen(*it));
-        let own = membership.formats.versions().max;
-        catalog.version < seen.map(|it| it.max).fold(own, Ord::min)
+
+        let available_count = groups.len() - unavailable.len();
+        let has_catalog = !unavailable.contains(&GroupId::CATALOG);
+        let can_serve = has_catalog && available_count > 1;
+        if can_serve && self.finish_startup_if_due(&unavailable) {
+            return Vec::new();
+        }
+        reasons
     }
 
-    /// Whether the node has reached all leaders once, or has waited long enough for them.
-    fn has_started(&self, unavailable: &[GroupId]) -> bool {
+    /// Whether the cluster has just formed, and has yet to raise its format to the highest one that
+    /// its members support.
+    fn awaits_first_format(&self) -> bool {
+        let catalog = self.catalog();
+        let has_just_formed = self.is_new && catalog.revision == Revision(0);
+        if !has_just_formed {
+            return false;
+        }
+
+        // A member that has not reported its formats yet does not lower the result.
+        let membership = self.membership();
+        let members = membership.members.get();
+        let local_max = membership.formats.versions().max;
+        let common_max = members
+            .keys()
+            .filter_map(|member| membership.formats.seen(*member))
+            .map(|supported| supported.max)
+            .fold(local_max, Ord::min);
+        catalog.version < common_max
+    }
+
+    /// Returns whether the startup is over. It ends for good [`START_MAX`] after the first call, or
+    /// earlier at a call that has no group left to wait for.
+    fn finish_startup_if_due(&self, unavailable: &[GroupId]) -> bool {
         let now = Instant::now();
-        let mut end = self
+        let mut startup_end = self
             .start_ends
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let end = end.get_or_insert(now + START_MAX);
+        let startup_end = startup_end.get_or_insert(now + START_MAX);
+
+        // Waiting does not help a group that has halted.
         let has_halted = |id: &GroupId| self.routes[id.0 as usize].halted_at().is_some();
         if unavailable.iter().all(has_halted) {
-            *end = now;
+            *startup_end = now;
         }
-        *end <= now
+        *startup_end <= now
     }
 
     /// The reason why `group` is unavailable through this node, if any.
@@ -75,6 +108,7 @@ impl Node {
         if let Some(index) = self.routes[id.0 as usize].halted_at() {
             return Some(format!("group {id} has halted at log entry {index}"));
         }
+
         let Some(leader) = group.leader else {
             return Some(format!("group {id} has no leader with a majority"));
         };
@@ -86,14 +120,20 @@ impl Node {
                 "node {leader} leads group {id} and cannot be reached"
             ));
         }
-        let doubt = self.membership().members.doubt();
-        match doubt.filter(|_| id == GroupId::CATALOG)? {
+
+        // Group 0 has one more condition: its leader must have confirmed this node as a member, and
+        // must not have reported that it lacks a majority.
+        if id != GroupId::CATALOG {
+            return None;
+        }
+        match self.membership().members.doubt()? {
             LeaderDoubt::Unconfirmed => {
                 Some(format!("node {leader} has not confirmed this node yet"))
             }
-            LeaderDoubt::NoMajority(node) => {
-                (node == leader).then(|| format!("group {id} has no leader with a majority"))
+            LeaderDoubt::NoMajority(node) if node == leader => {
+                Some(format!("group {id} has no leader with a majority"))
             }
+            LeaderDoubt::NoMajority(_) => None,
         }
     }
 }

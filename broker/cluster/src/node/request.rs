@@ -53,10 +53,12 @@ pub(crate) async fn with_leader<T, F>(
 where
     F: Future<Output = Result<T, Unavailable>>,
 {
-    let mut patience = None;
-    let mut last_asked = None;
+    let mut retry_until = None;
+    let mut last_leader = None;
     loop {
-        let (leader, began) = (group.leader(), last_asked.map(|_| Instant::now()));
+        let leader = group.leader();
+        // The first attempt usually succeeds, so it does not read the clock.
+        let retry_began = last_leader.is_some().then(Instant::now);
         let result = match leader.place() {
             Ok(place) => attempt(place).await,
             Err(unavailable) => Err(unavailable),
@@ -64,21 +66,24 @@ where
         if !matches!(result, Err(Unavailable::NoQuorum)) {
             return result;
         }
-        let now = Instant::now();
+
         // A new leader held a long poll for a while and then lost it: restart the search.
-        let is_new = last_asked.replace(leader) != Some(leader);
-        if is_new && began.is_some_and(|began| now > began + LEADER_MAX) {
-            patience = None;
+        let now = Instant::now();
+        let is_new_leader = last_leader.replace(leader) != Some(leader);
+        if is_new_leader && retry_began.is_some_and(|began| now > began + LEADER_MAX) {
+            retry_until = None;
         }
-        let until = *patience.get_or_insert(now + LEADER_MAX);
+        let until = *retry_until.get_or_insert(now + LEADER_MAX);
         if now >= until.min(deadline) {
             return Err(no_leader(node));
         }
-        let pause = match leader {
+
+        // Retry when the leader changes. A known leader is also retried after a short delay.
+        let retry_at = match leader {
             Leader::Unknown => until,
             _ => now + ASK_AGAIN,
         };
-        group.leadership().change(leader, pause.min(until)).await;
+        group.leadership().change(leader, retry_at.min(until)).await;
     }
 }
 
@@ -93,7 +98,9 @@ where
     F: Future<Output = Result<PlacementReply, Unavailable>>,
 {
     let deadline = node.commit_deadline();
-    let (request, here) = (&Request::Placement(request), &here);
+    let request = &Request::Placement(request);
+    let here = &here;
+
     let attempt = |leader| async move {
         let Some(leader) = leader else {
             return here().await;
@@ -127,9 +134,12 @@ pub(crate) fn commit(
         Ok(group) => group,
         Err(unavailable) => return Box::pin(async move { Err(unavailable) }),
     };
+
+    // A sole voter never retries, so it needs no copy of the proposal.
     if node.is_sole_voter(group.leader()) {
         return Box::pin(node.commit_here(group.id(), proposal));
     }
+
     Box::pin(async move {
         let deadline = node.commit_deadline();
         let attempt = |leader| {
@@ -142,6 +152,7 @@ pub(crate) fn commit(
             }
         };
         let outcome = with_leader(node, group, deadline, attempt).await?;
+
         if let Outcome::Refused(Refusal::StalePlan(revision)) = &outcome {
             await_catalog(node, group, *revision).await;
         }
@@ -178,6 +189,7 @@ async fn commit_at(
         .commit((group.id(), leader), proposal, deadline)
         .await;
     let (outcome, revision) = relayed?;
+
     if changes_catalog {
         // A client that made the change through this node finds it on this node.
         node.catalog_at(revision, CATALOG_MAX).await;
@@ -188,11 +200,11 @@ async fn commit_at(
 /// After a stale plan: waits until this node's catalog or the group, whichever is behind, has
 /// caught up.
 async fn await_catalog(node: &Node, group: &Route, revision: Revision) {
-    let here = node.catalog().revision;
-    if here < revision {
+    let local = node.catalog().revision;
+    if local < revision {
         node.catalog_at(revision, CATALOG_MAX).await;
-    } else if here > revision {
-        group.stands_at(here, CATALOG_MAX).await;
+    } else if local > revision {
+        group.stands_at(local, CATALOG_MAX).await;
     }
 }
 
@@ -211,6 +223,7 @@ pub(crate) async fn receive(
     if node.is_sole_voter(group.leader()) {
         return node.receive(group.id(), receive, until).await;
     }
+
     let deadline = until + RECEIVE_EXTRA;
     let attempt = |leader| async move {
         match leader {
@@ -254,9 +267,11 @@ async fn receive_at(
     let wait = until.saturating_duration_since(Instant::now());
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     let request = Request::receive(group, receive, wait_ms);
+
     let deadline = until + RECEIVE_EXTRA;
-    let asked = ask_for_leases(node, leader, group, &request, deadline).await;
-    match forward::of_read(asked)? {
+    let response = ask_for_leases(node, leader, group, &request, deadline).await;
+
+    match forward::of_read(response)? {
         (Reply::Received(leases, lengths), events) => {
             let messages = forward::messages(leases, lengths, events);
             messages.map(Ok).map_err(|_| Unavailable::NoQuorum)
@@ -274,7 +289,8 @@ pub(super) async fn ask_for_leases(
     request: &Request,
     deadline: Instant,
 ) -> Result<(Reply, Bytes), RequestError> {
-    let (relay, version) = (Arc::downgrade(node.relay()), node.catalog.load().version);
+    let relay = Arc::downgrade(node.relay());
+    let version = node.catalog.load().version;
     let timeout = node.options().commit_timeout;
     let give_back = move |leases: Vec<Lease>| {
         if let (Some(proposal), Some(relay)) = (returns::unseen(&leases, version), relay.upgrade())
@@ -297,7 +313,7 @@ async fn read_at(
     deadline: Instant,
 ) -> Result<(Reply, Bytes), Unavailable> {
     tokio::select! {
-        answer = forward::ask_safely(node.peers(), leader, request, deadline) => answer,
+        response = forward::ask_safely(node.peers(), leader, request, deadline) => response,
         () = group.leadership().change(Leader::At(leader), deadline) => Err(Unavailable::NoQuorum),
     }
 }
@@ -321,10 +337,11 @@ pub(crate) async fn query(
         // A component is named by its digest, so the local copy cannot be stale.
         Query::Component(_) => match node.group(group.id())?.query(query.clone()).await? {
             Answer::Refused(_) => {}
-            found => return Ok(found),
+            response => return Ok(response),
         },
         _ => {}
     }
+
     let deadline = node.commit_deadline();
     let attempt = |leader| {
         let query = query.clone();
@@ -337,7 +354,7 @@ pub(crate) async fn query(
                 query,
             };
             match read_at(node, leader, group, &request, deadline).await? {
-                (Reply::Answer(form), _) => Ok(form.into()),
+                (Reply::Answer(response), _) => Ok(response.into()),
                 _ => Err(Unavailable::NoQuorum),
             }
         }
@@ -357,17 +374,23 @@ pub(crate) async fn payloads(
     let group = node.route(group)?;
     let deadline = node.commit_deadline();
     let mut events = Vec::with_capacity(places.len());
-    for some in portions(places) {
+    for portion in portions(places) {
         let attempt = |leader| async move {
             let Some(leader) = leader else {
-                return node.payloads(group.id(), some).await;
+                return node.payloads(group.id(), portion).await;
             };
-            if let Some(events) = group.replica().and_then(|it| it.cached_payloads(some)) {
+
+            // Stored events never change, so a local replica can serve those in its cache.
+            if let Some(events) = group
+                .replica()
+                .and_then(|replica| replica.cached_payloads(portion))
+            {
                 return Ok(events);
             }
+
             let request = Request::Payloads {
                 group: group.id(),
-                places: some.to_vec(),
+                places: portion.to_vec(),
             };
             match read_at(node, leader, group, &request, deadline).await? {
                 (Reply::Payloads(lengths), events) => {
@@ -389,6 +412,7 @@ pub(crate) async fn fresh(node: &Node, group: &Route) -> Result<(), Unavailable>
     if group.leader() == Leader::Alone {
         return Ok(());
     }
+
     let deadline = node.commit_deadline();
     let replica = &node.group(group.id())?;
     let attempt = |leader| async move {
@@ -401,6 +425,7 @@ pub(crate) async fn fresh(node: &Node, group: &Route) -> Result<(), Unavailable>
             _ => Err(Unavailable::NoQuorum),
         }
     };
+
     let index = with_leader(node, group, deadline, attempt).await?;
     replica.applied(index, deadline).await
 }
@@ -411,7 +436,8 @@ pub(crate) async fn adopted(
     group: GroupId,
     revision: Revision,
 ) -> Result<(), Unavailable> {
-    let (group, deadline) = (node.route(group)?, node.commit_deadline());
+    let group = node.route(group)?;
+    let deadline = node.commit_deadline();
     while *group.adopted.borrow() < revision {
         if Instant::now() >= deadline || group.leader() == Leader::Unknown {
             return Err(no_leader(node));

@@ -20,10 +20,11 @@ impl Node {
 
     /// The remaining capacity of the disk, if it is full.
     pub(crate) fn remainder(&self) -> Option<Remainder> {
-        let (space, options) = (self.log.space(), &self.options.log);
-        let kept = space.reserved_bytes + u64::from(options.segment_bytes / 2);
+        let space = self.log.space();
+        let options = &self.options.log;
+        let withheld = space.reserved_bytes + u64::from(options.segment_bytes / 2);
         self.is_full().then(|| Remainder {
-            deliveries: space.free_bytes.saturating_sub(kept),
+            deliveries: space.free_bytes.saturating_sub(withheld),
             moves: space.free_bytes.saturating_sub(options.settlement_bytes()),
         })
     }
@@ -41,9 +42,10 @@ impl Node {
     /// Whether a full disk refuses a command. No move begins then. One that has begun continues,
     /// and so do deliveries between groups, since consumers can free only what has arrived.
     pub(super) fn lacks_space(&self, group: GroupId, proposal: &Proposal) -> bool {
-        let limit: fn(&Remainder) -> u64 = match &proposal.command {
-            Command::TakeOver(it) if matches!(it.part, Part::Ask(_)) => |_| 0,
-            Command::TakeTopic(it) if matches!(it.stage, TopicStage::Ask(_)) => |_| 0,
+        // How many bytes of a full disk's remaining capacity this kind of command may use.
+        let allowance: fn(&Remainder) -> u64 = match &proposal.command {
+            Command::TakeOver(command) if matches!(command.part, Part::Ask(_)) => |_| 0,
+            Command::TakeTopic(command) if matches!(command.stage, TopicStage::Ask(_)) => |_| 0,
             _ if proposal.payloads.is_empty() => return false,
             #[cfg(simulation)]
             _ if millrace_store::simulation::STALLS_MOVES
@@ -51,29 +53,42 @@ impl Node {
             {
                 return true;
             }
-            Command::TakeOver(_) | Command::TakeTopic(_) => |it| it.moves,
-            Command::Deliver(_) => |it| it.deliveries,
+            Command::TakeOver(_) | Command::TakeTopic(_) => |remainder| remainder.moves,
+            Command::Deliver(_) => |remainder| remainder.deliveries,
             _ => |_| 0,
         };
-        let bytes = || proposal.payloads.iter().map(|it| it.len() as u64).sum();
-        let refuses = |remainder: &Remainder| limit(remainder) <= bytes();
+
+        let bytes = || {
+            proposal
+                .payloads
+                .iter()
+                .map(|payload| payload.len() as u64)
+                .sum()
+        };
+        let refuses = |remainder: &Remainder| allowance(remainder) <= bytes();
         self.remainder().as_ref().is_some_and(refuses) || self.followers_lack(group, refuses)
     }
 
     /// Whether a commit would need a follower whose disk `refuses` it.
     fn followers_lack(&self, group: GroupId, refuses: impl Fn(&Remainder) -> bool) -> bool {
-        let short = self.short_peers.load();
-        let Some(group) = (!short.is_empty())
-            .then(|| self.group(group).ok())
-            .flatten()
-        else {
+        let full_peers = self.short_peers.load();
+        if full_peers.is_empty() {
+            return false;
+        }
+        let Ok(group) = self.group(group) else {
             return false;
         };
+
         let metrics = group.raft().server_metrics().borrow_watched().clone();
         let voters = Vec::from_iter(metrics.membership_config.membership().voter_ids());
-        let lacks = |node: &u64| short.get(node).is_some_and(&refuses);
+        let lacks_space = |node: &u64| full_peers.get(node).is_some_and(&refuses);
         let is_up = |node: &u64| *node == self.options.node || self.peers.reaches(*node);
-        let able = voters.iter().filter(|it| is_up(it) && !lacks(it)).count();
-        voters.iter().any(lacks) && able * 2 <= voters.len()
+        let usable = voters
+            .iter()
+            .filter(|voter| is_up(voter) && !lacks_space(voter));
+        let has_majority = usable.count() * 2 > voters.len();
+
+        // Without any full disk, a missing majority is reported as a lack of quorum instead.
+        voters.iter().any(lacks_space) && !has_majority
     }
 }

@@ -16,14 +16,17 @@ pub(crate) fn open(
 ) -> Result<(Arc<Log>, TableStore), Fault> {
     let log = Log::open(options.dir.join("log"), options.log.clone()).map_err(unopened)?;
     let log = Arc::new(log);
+
     let is_used = was_opened || !log.groups().is_empty();
     let segments = Arc::clone(&log) as Arc<dyn millrace_store::refs::Segments>;
-    let (dir, table_options) = (options.dir.join("tables"), TableOptions::new(segments));
+    let dir = options.dir.join("tables");
+    let table_options = TableOptions::new(segments);
     let tables = if is_used {
         TableStore::open(dir, table_options)?
     } else {
         TableStore::create(dir, table_options)?
     };
+
     refuse_loss(&log, &tables)?;
     Ok((log, tables))
 }

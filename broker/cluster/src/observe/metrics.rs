@@ -25,7 +25,8 @@ impl fmt::Debug for Metrics {
 
 impl Collector for Metrics {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (page, node) = (&mut Page(encoder), &*self.0);
+        let page = &mut Page(encoder);
+        let node = &*self.0;
         log(page, node)?;
         tables(page, node)?;
         payloads(page, node)?;
@@ -173,11 +174,13 @@ fn outboxes(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         };
         node.data().into_iter().flat_map(of_group)
     };
+
     let family = gauge(
         "millrace_outbox_deliveries",
         "Deliveries waiting to be relayed from the group to another group.",
     );
     page.many(family, outboxes().map(|(labels, rows, _)| (labels, rows)))?;
+
     let family = gauge(
         "millrace_outbox_bytes",
         "Bytes of the events waiting to be relayed to another group, counted once per delivery.",
@@ -220,14 +223,15 @@ fn members(page: &mut Page<'_>, node: &Node) -> fmt::Result {
     let samples = statuses.iter();
     let samples = samples.map(|status| ([("group", status.id.0)], status.term));
     page.many(family, samples)?;
+
     let family = gauge(
         "millrace_group_lag_entries",
         "Replication lag of a member in log entries, as seen by the leader of the group.",
     );
-    let own = node.membership().own.node;
+    let local = node.membership().own.node;
     let lags = statuses.iter().flat_map(|status| {
-        let own = status.members.iter().find(|member| member.node == own);
-        let last = own.and_then(|member| member.match_index);
+        let local_member = status.members.iter().find(|member| member.node == local);
+        let last = local_member.and_then(|member| member.match_index);
         let lag = move |last: u64| {
             status.members.iter().map(move |member| {
                 let lag = last.saturating_sub(member.match_index.unwrap_or(0));
@@ -249,9 +253,10 @@ fn placement(page: &mut Page<'_>, node: &Node) -> fmt::Result {
         family,
         node.routes()
             .iter()
-            .filter(|it| it.bad_entry().is_some())
+            .filter(|route| route.bad_entry().is_some())
             .count() as u64,
     )?;
+
     let family = gauge("millrace_replicas", "Replicas of data groups on this node.");
     page.one(family, node.data().len() as u64)
 }

@@ -34,21 +34,21 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut mirrors = BTreeMap::new();
     loop {
         let routes = node.data_routes();
-        mirrors.retain(|id, _| routes.iter().any(|it| it.id() == *id));
+        mirrors.retain(|id, _| routes.iter().any(|route| route.id() == *id));
         for route in &routes {
             mirrors.entry(route.id()).or_insert(None);
         }
+
         let began = Instant::now();
         let updates = routes.iter().zip(mirrors.values_mut());
         let pages = join_all(updates.map(|(route, mirror)| update(&node, route, mirror))).await;
+
+        // Retry sooner while a group has neither a replica nor a mirror here.
         let is_missing = routes
             .iter()
-            .any(|it| it.replica().is_none() && it.mirror.load().is_none());
-        tokio::time::sleep_until(tick_after(
-            began,
-            if is_missing { INTERVAL / 10 } else { INTERVAL },
-        ))
-        .await;
+            .any(|route| route.replica().is_none() && route.mirror.load().is_none());
+        let interval = if is_missing { INTERVAL / 10 } else { INTERVAL };
+        tokio::time::sleep_until(tick_after(began, interval)).await;
         if let pages @ 1.. = pages.into_iter().sum::<u32>() {
             tokio::time::sleep(PAGE_REST * pages).await;
         }
@@ -65,12 +65,13 @@ async fn update(node: &Node, route: &Route, mirror: &mut Option<Mirror>) -> u32 
         == Some(true);
     // A replica that is catching up would make the totals jump back.
     let has_caught_up =
-        leader_applied.is_some_and(|it| it <= route.view.applied.load(Ordering::Acquire));
+        leader_applied.is_some_and(|applied| applied <= route.view.applied.load(Ordering::Acquire));
     if route.leadership().is_here() || (is_assigned && has_caught_up) {
         route.mirror.store(None);
         *mirror = None;
         return 0;
     }
+
     let mirror = mirror.get_or_insert_with(|| {
         let board = Arc::new(Board::default());
         Mirror {
@@ -79,6 +80,7 @@ async fn update(node: &Node, route: &Route, mirror: &mut Option<Mirror>) -> u32 
             applied: None,
         }
     });
+
     if leader_applied.is_none() || leader_applied == mirror.applied {
         return 0;
     }
@@ -90,8 +92,10 @@ async fn update(node: &Node, route: &Route, mirror: &mut Option<Mirror>) -> u32 
     pages
 }
 
+/// Copies the leader's stats page by page, and removes the resources that it no longer has.
 async fn copy(node: &Node, route: &Route, mirror: &mut Mirror) -> Result<u32, Unavailable> {
-    let (mut present, mut pages) = (BTreeSet::new(), 0);
+    let mut present = BTreeSet::new();
+    let mut pages = 0;
     loop {
         let after = present.last().copied();
         let request = PlacementRequest::Statistics {
@@ -105,6 +109,7 @@ async fn copy(node: &Node, route: &Route, mirror: &mut Mirror) -> Result<u32, Un
         if items.is_empty() {
             break;
         }
+
         pages += 1;
         for (resource, mut values) in items {
             values.resize(resource.count(), 0);
@@ -112,6 +117,7 @@ async fn copy(node: &Node, route: &Route, mirror: &mut Mirror) -> Result<u32, Un
             present.insert(resource);
         }
     }
+
     mirror.board.each(|resource, _| {
         if !present.contains(&resource) {
             mirror.writer.remove(resource);
@@ -124,7 +130,10 @@ async fn copy(node: &Node, route: &Route, mirror: &mut Mirror) -> Result<u32, Un
 pub(crate) fn page(route: &Route, after: Option<StatsKey>) -> PlacementReply {
     let mut items = Vec::new();
     route.view.board.page(after, |resource, values| {
-        let used = values.iter().rposition(|it| *it > 0).map_or(0, |at| at + 1);
+        let used = values
+            .iter()
+            .rposition(|value| *value > 0)
+            .map_or(0, |at| at + 1);
         items.push((resource, values[..used].to_vec()));
     });
     PlacementReply::Statistics(items)

@@ -44,7 +44,8 @@ pub(crate) fn own_score(node: &Node, deployment: DeploymentId) -> Score {
 
 pub(crate) fn own_full_score(node: &Node, deployment: DeploymentId) -> Reply {
     let score = own_score(node, deployment);
-    let (newly_failed, timers) = (score.newly_failed, score.timers);
+    let newly_failed = score.newly_failed;
+    let timers = score.timers;
     match timers.fired {
         0 => Reply::FullScore {
             score,
@@ -60,17 +61,17 @@ pub(crate) fn own_full_score(node: &Node, deployment: DeploymentId) -> Reply {
 
 /// The plugin logs of all members, by node; `None` for an unreachable one.
 pub(crate) async fn logs(node: &Node, query: LogQuery) -> BTreeMap<u64, Option<NodeLog>> {
-    let own = own_log(node, &query);
+    let local = own_log(node, &query);
     let read = |reply| match reply {
         Reply::PluginLog(log) => Some(log),
         _ => None,
     };
-    all(node, own, Request::PluginLog(query), read).await
+    collect_from_members(node, local, Request::PluginLog(query), read).await
 }
 
 /// The scores of a deployment on all members, by node; `None` for an unreachable one.
 pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u64, Option<Score>> {
-    let own = own_score(node, deployment);
+    let local = own_score(node, deployment);
     let read = |reply| match reply {
         Reply::FullScore {
             score,
@@ -95,16 +96,19 @@ pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u6
         }),
         _ => None,
     };
+
     let request = match node.catalog().has(Feature::MoveQueries) {
         true => Request::FullScore(deployment),
         false => Request::Score(deployment),
     };
-    all(node, own, request, read).await
+    collect_from_members(node, local, request, read).await
 }
 
 pub(crate) fn own_lack(node: &Node, digests: &[String]) -> Reply {
     let plugins = node.options().plugins.get().and_then(Weak::upgrade);
-    Reply::LacksPlugins(plugins.is_some_and(|it| digests.iter().any(|digest| it.lacks(digest))))
+    Reply::LacksPlugins(
+        plugins.is_some_and(|plugins| digests.iter().any(|digest| plugins.lacks(digest))),
+    )
 }
 
 /// Whether the members lack one of the components; `None` for an unreachable one.
@@ -116,8 +120,8 @@ pub(crate) async fn lacks_plugins(
         Reply::LacksPlugins(lacks) => Some(lacks),
         _ => None,
     };
-    let own = read(own_lack(node, &digests)) == Some(true);
-    all(node, own, Request::LacksPlugins(digests), read).await
+    let local = read(own_lack(node, &digests)) == Some(true);
+    collect_from_members(node, local, Request::LacksPlugins(digests), read).await
 }
 
 /// The backtests of this node.
@@ -131,12 +135,12 @@ pub(crate) async fn backtests(
     node: &Node,
     wanted: BacktestsWanted,
 ) -> BTreeMap<u64, Option<Vec<BacktestTask>>> {
-    let own = own_backtests(node, &wanted);
+    let local = own_backtests(node, &wanted);
     let read = |reply| match reply {
         Reply::Backtests(tasks) => serde_json::from_slice(&tasks).ok(),
         _ => None,
     };
-    all(node, own, Request::Backtests(wanted), read).await
+    collect_from_members(node, local, Request::Backtests(wanted), read).await
 }
 
 /// The push attempts of all members, by node; `None` for an unreachable one.
@@ -144,10 +148,11 @@ pub(crate) async fn push_attempts(
     node: &Node,
     queue: QueueId,
 ) -> BTreeMap<u64, Option<PushHistory>> {
-    let own = node.options().push_status.history(queue);
+    let local = node.options().push_status.history(queue);
     if !node.catalog().has(Feature::PushAttempts) {
-        return only_own(node, own);
+        return local_only(node, local);
     }
+
     let read = |reply| match reply {
         Reply::PushAttempts(history) => Some(history),
         Reply::PushedEvents(history, ids) => Some(history.with_event_ids(ids)),
@@ -158,7 +163,7 @@ pub(crate) async fn push_attempts(
     } else {
         Request::PushAttempts(queue)
     };
-    all(node, own, request, read).await
+    collect_from_members(node, local, request, read).await
 }
 
 pub(crate) fn own_pushed_events(node: &Node, queue: QueueId) -> Reply {
@@ -175,7 +180,7 @@ pub(crate) fn resume_own_pushes(node: &Node, queue: QueueId) -> Reply {
 /// Ends the pauses of a push queue on all members that can be reached.
 pub(crate) async fn resume_pushes(node: &Node, queue: QueueId) {
     resume_own_pushes(node, queue);
-    all(node, (), Request::ResumePushes(queue), |_| Some(())).await;
+    collect_from_members(node, (), Request::ResumePushes(queue), |_| Some(())).await;
 }
 
 /// The publishes that this node has recently refused whole.
@@ -186,15 +191,16 @@ pub(crate) fn own_request_refusals(node: &Node) -> RefusalsByTopic {
 
 /// The recently refused publishes of all members, by node; `None` for an unreachable one.
 pub(crate) async fn request_refusals(node: &Node) -> BTreeMap<u64, Option<RefusalsByTopic>> {
-    let own = own_request_refusals(node);
+    let local = own_request_refusals(node);
     if !node.catalog().has(Feature::Pressure) {
-        return only_own(node, own);
+        return local_only(node, local);
     }
+
     let read = |reply| match reply {
         Reply::Refusals(counts) => Some(counts),
         _ => None,
     };
-    all(node, own, Request::Refusals, read).await
+    collect_from_members(node, local, Request::Refusals, read).await
 }
 
 /// The recent webhook refusals of this node.
@@ -208,25 +214,26 @@ pub(crate) async fn webhook_refusals(
     node: &Node,
     topic: TopicId,
 ) -> BTreeMap<u64, Option<RefusalCounts>> {
-    let own = own_webhook_refusals(node, topic);
+    let local = own_webhook_refusals(node, topic);
     if !node.catalog().has(Feature::RefusalQueries) {
-        return only_own(node, own);
+        return local_only(node, local);
     }
+
     let read = |reply| match reply {
         Reply::WebhookRefusals(counts) => Some(counts),
         _ => None,
     };
-    all(node, own, Request::WebhookRefusals(topic), read).await
+    collect_from_members(node, local, Request::WebhookRefusals(topic), read).await
 }
 
 /// The uses of expiring keys on all members, by node; `None` for an unreachable one.
 pub(crate) async fn key_uses(node: &Node) -> BTreeMap<u64, Option<LastUses>> {
-    let own = node.options().key_uses.latest();
+    let local = node.options().key_uses.latest();
     let read = |reply| match reply {
         Reply::KeyUses(uses) => Some(uses),
         _ => None,
     };
-    all(node, own, Request::KeyUses, read).await
+    collect_from_members(node, local, Request::KeyUses, read).await
 }
 
 pub(crate) fn own_change_score(node: &Node, step: Revision) -> Reply {
@@ -238,12 +245,12 @@ pub(crate) async fn change_scores(
     node: &Node,
     step: Revision,
 ) -> BTreeMap<u64, Option<ChangeScore>> {
-    let own = node.options().change_scores.get(step);
+    let local = node.options().change_scores.get(step);
     let read = |reply| match reply {
         Reply::ChangeScore(score) => Some(*score),
         _ => None,
     };
-    all(node, own, Request::ChangeScore(step), read).await
+    collect_from_members(node, local, Request::ChangeScore(step), read).await
 }
 
 /// The link activity of this node, as a reply to a peer.
@@ -253,12 +260,12 @@ pub(crate) fn own_links(node: &Node) -> Reply {
 
 /// The link activity of all members, by node; `None` for an unreachable one.
 pub(crate) async fn links(node: &Node) -> BTreeMap<u64, Option<BTreeMap<u64, Activity>>> {
-    let own = node.options().push_status.links.lock().clone();
+    let local = node.options().push_status.links.lock().clone();
     let read = |reply| match reply {
         Reply::Links(json) => serde_json::from_slice(&json).ok(),
         _ => None,
     };
-    all(node, own, Request::Links, read).await
+    collect_from_members(node, local, Request::Links, read).await
 }
 
 /// The halted replicas of this node, each with the reason.
@@ -266,7 +273,7 @@ pub(crate) fn own_halted(node: &Node) -> BTreeMap<GroupId, String> {
     let routes = node.routes();
     let halted = routes
         .iter()
-        .filter_map(|it| Some((it.id(), it.bad_entry()?.to_string())));
+        .filter_map(|route| Some((route.id(), route.bad_entry()?.to_string())));
     halted.collect()
 }
 
@@ -274,20 +281,27 @@ pub(crate) fn own_halted(node: &Node) -> BTreeMap<GroupId, String> {
 /// follower does not halt if its leader halted before announcing the commit of the bad entry.
 pub(crate) async fn halted(node: &Node, groups: &[GroupStatus]) -> BTreeMap<GroupId, String> {
     let mut halted = own_halted(node);
-    let is_leaderless = |id: &GroupId| groups.iter().any(|it| it.id == *id && it.leader.is_none());
-    let is_unexplained = |it: &GroupStatus| it.leader.is_none() && !halted.contains_key(&it.id);
+    let is_unexplained =
+        |group: &GroupStatus| group.leader.is_none() && !halted.contains_key(&group.id);
     if !groups.iter().any(is_unexplained) || !node.catalog().has(Feature::MoveQueries) {
         return halted;
     }
-    let mut members = Vec::from_iter(node.membership().members.get().keys().copied());
-    members.retain(|it| *it != node.options().node && node.peers().reaches(*it));
+
+    let mut peers = Vec::from_iter(node.membership().members.get().keys().copied());
+    peers.retain(|peer| *peer != node.options().node && node.peers().reaches(*peer));
     let deadline = Instant::now() + RESPONSE_MAX;
-    let asked = members
+    let requests = peers
         .into_iter()
-        .map(|it| forward::ask(node.peers(), it, &Request::Halted, Vec::new(), deadline));
-    for answer in join_all(asked).await {
-        if let Ok((Reply::Halted(theirs), _)) = answer {
-            for (id, reason) in theirs.into_iter().filter(|(id, _)| is_leaderless(id)) {
+        .map(|peer| forward::ask(node.peers(), peer, &Request::Halted, Vec::new(), deadline));
+
+    let is_leaderless = |id: &GroupId| {
+        groups
+            .iter()
+            .any(|group| group.id == *id && group.leader.is_none())
+    };
+    for response in join_all(requests).await {
+        if let Ok((Reply::Halted(remote), _)) = response {
+            for (id, reason) in remote.into_iter().filter(|(id, _)| is_leaderless(id)) {
                 halted.entry(id).or_insert(reason);
             }
         }
@@ -305,6 +319,7 @@ pub(crate) async fn own_report(node: &Node) -> Report {
     let writing = node.log().metrics().writing_for();
     let commits = node.groups();
     let commits = commits.map(|group| (group.id(), group.load().commits.spent()));
+
     let mut report = Report {
         at: Timestamp(platform::time_of_day_ms()),
         started_at: node.started_at(),
@@ -331,19 +346,22 @@ pub(crate) async fn own_report(node: &Node) -> Report {
         counts: scores.map_or_else(Counts::default, |scores| scores.counts()),
         ..Report::default()
     };
+
+    // Only its leader reports on a group, so that nothing is counted twice.
     for group in node.groups().filter(|group| group.is_leader()) {
-        report.groups.push((group.id(), figures(&group)));
+        report.groups.push((group.id(), group_stats(&group)));
+
         let subscriptions = |applier: &mut Applier| {
             let machine = &applier.machine;
-            let followers = machine.cursors();
-            let followers = followers.map(|(id, it, last)| (id, it.lag(last), it.missed));
-            Ok((machine.parked_events().collect(), followers.collect()))
+            let cursors = machine.cursors();
+            let cursors = cursors.map(|(id, cursor, last)| (id, cursor.lag(last), cursor.missed));
+            Ok((machine.parked_events().collect(), cursors.collect()))
         };
-        // A group that has failed stops the node.
-        let found = group.applier().call_blocking(subscriptions).await;
-        let (parked, followers): (Vec<_>, Vec<_>) = found.unwrap_or_default();
+        // The error can be ignored, since a group that has failed stops the node.
+        let result = group.applier().call_blocking(subscriptions).await;
+        let (parked, cursors): (Vec<_>, Vec<_>) = result.unwrap_or_default();
         report.parked.extend(parked);
-        report.followers.extend(followers);
+        report.followers.extend(cursors);
     }
     report
 }
@@ -366,14 +384,18 @@ fn receivers(node: &Node) -> BTreeMap<QueueId, ReceiverFigures> {
 }
 
 /// The stats of a group that this node leads.
-fn figures(group: &Group) -> GroupFigures {
+fn group_stats(group: &Group) -> GroupFigures {
     let status = group.status();
-    let known = status.members.iter().map(|it| it.match_index.unwrap_or(0));
-    let (last, least) = (known.clone().max(), known.min());
+    let indexes = status
+        .members
+        .iter()
+        .map(|member| member.match_index.unwrap_or(0));
+    let highest = indexes.clone().max().unwrap_or(0);
+    let lowest = indexes.min().unwrap_or(0);
     let outboxes = group.view().outboxes.borrow();
     GroupFigures {
         has_leader: 1,
-        lag_entries: last.unwrap_or(0) - least.unwrap_or(0),
+        lag_entries: highest - lowest,
         waiting: group.load().waiting() as u64,
         outbox: outboxes.values().map(Outbox::rows).sum(),
         ..GroupFigures::default()
@@ -385,10 +407,10 @@ pub(crate) async fn reports(node: &Node) -> BTreeMap<u64, Option<Report>> {
     let here = node.options().node;
     let members = node.membership().members.get();
     let others = members.keys().copied().filter(|member| *member != here);
-    let asked = others.map(|member| async move { (member, report_of(node, member).await) });
-    let mut answers: BTreeMap<_, _> = join_all(asked).await.into_iter().collect();
-    answers.insert(here, Some(own_report(node).await));
-    answers
+    let requests = others.map(|member| async move { (member, report_of(node, member).await) });
+    let mut reports: BTreeMap<_, _> = join_all(requests).await.into_iter().collect();
+    reports.insert(here, Some(own_report(node).await));
+    reports
 }
 
 async fn report_of(node: &Node, member: u64) -> Option<Report> {
@@ -408,29 +430,31 @@ fn apart(at: u64, before: u64, after: u64) -> u64 {
 }
 
 /// The result of a query that other members may not understand yet: they count as unreachable.
-fn only_own<T>(node: &Node, own: T) -> BTreeMap<u64, Option<T>> {
+fn local_only<T>(node: &Node, local: T) -> BTreeMap<u64, Option<T>> {
     let members = node.membership().members.get();
-    let mut answers: BTreeMap<_, _> = members.keys().map(|it| (*it, None)).collect();
-    answers.insert(node.options().node, Some(own));
-    answers
+    let mut results: BTreeMap<_, _> = members.keys().map(|member| (*member, None)).collect();
+    results.insert(node.options().node, Some(local));
+    results
 }
 
-async fn all<T>(
+/// Sends `request` to all other members, and `read`s each response. The result for this node is
+/// `local`, and `None` for a member that is unreachable or responds with something else.
+async fn collect_from_members<T>(
     node: &Node,
-    own: T,
+    local: T,
     request: Request,
     read: fn(Reply) -> Option<T>,
 ) -> BTreeMap<u64, Option<T>> {
     let here = node.options().node;
-    let mut answers = BTreeMap::from([(here, Some(own))]);
+    let mut results = BTreeMap::from([(here, Some(local))]);
     let members = node.membership().members.get();
     let others = members.keys().copied().filter(|member| *member != here);
-    let asked = others.map(|member| {
+    let requests = others.map(|member| {
         let request = &request;
         async move { (member, ask(node, member, request).await.and_then(read)) }
     });
-    answers.extend(join_all(asked).await);
-    answers
+    results.extend(join_all(requests).await);
+    results
 }
 
 pub(crate) async fn ask(node: &Node, member: u64, request: &Request) -> Option<Reply> {
@@ -438,8 +462,8 @@ pub(crate) async fn ask(node: &Node, member: u64, request: &Request) -> Option<R
         return None;
     }
     let deadline = Instant::now() + RESPONSE_MAX;
-    let asked = forward::ask_safely(node.peers(), member, request, deadline);
-    asked.await.ok().map(|(reply, _)| reply)
+    let response = forward::ask_safely(node.peers(), member, request, deadline);
+    response.await.ok().map(|(reply, _)| reply)
 }
 
 #[cfg(test)]

@@ -187,6 +187,7 @@ impl Peer {
                 Err(self.unreachable())
             }));
         };
+
         let appends = Appends {
             peer: self,
             connection,
@@ -392,7 +393,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 .load()
                 .layout
                 .balancing
-                .map_or(0, |it| it.copy_mib_per_second)
+                .map_or(0, |balancing| balancing.copy_mib_per_second)
         };
         // Ignore the deadlines of `option`, which cover the whole snapshot. Each chunk has its own.
         tokio::select! {

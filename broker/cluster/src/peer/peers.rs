@@ -126,7 +126,8 @@ impl Peers {
 impl Links {
     fn open(membership: &Arc<MembershipView>, node: u64, member: &Member) -> Self {
         let link = |purpose| {
-            let (membership, member) = (Arc::clone(membership), member.clone());
+            let membership = Arc::clone(membership);
+            let member = member.clone();
             Link::open(format!("node {node}, {purpose:?}"), move || {
                 connect(Arc::clone(&membership), node, member.clone(), purpose)
             })

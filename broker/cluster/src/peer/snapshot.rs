@@ -77,6 +77,7 @@ pub(crate) async fn send(
         connection,
         node: links.node,
     };
+
     let head = || {
         vec![message::head(&SnapshotHead {
             group,
@@ -86,6 +87,7 @@ pub(crate) async fn send(
     sender
         .call(Verb::SnapshotBegin, head(), CHUNK_WAIT_MAX)
         .await?;
+
     let unreadable = |fault: Fault| {
         let source = BoxedErrorSource::from_string(fault);
         Error::from(StorageError::read_snapshot(None, source))
@@ -102,7 +104,10 @@ pub(crate) async fn send(
             }
             Err(fault) => return Err(unreadable(fault)),
         };
-        let (began, mib) = (Instant::now(), parts[0].len() as f64 / f64::from(1 << 20));
+
+        // Each chunk takes at least as long as the rate limit allows. A limit of 0 means none.
+        let began = Instant::now();
+        let mib = parts[0].len() as f64 / f64::from(1 << 20);
         sender
             .call(Verb::SnapshotChunk, parts, CHUNK_WAIT_MAX)
             .await?;
@@ -110,10 +115,11 @@ pub(crate) async fn send(
             tokio::time::sleep_until(began + least).await;
         }
     }
-    let answer = sender
+
+    let response = sender
         .call(Verb::SnapshotEnd, head(), INSTALL_WAIT_MAX)
         .await?;
-    let (Installed(vote), _) = message::open(&answer).map_err(|error| nonsense(&error))?;
+    let (Installed(vote), _) = message::open(&response).map_err(|error| nonsense(&error))?;
     Ok(SnapshotResponse::new(vote.into()))
 }
 

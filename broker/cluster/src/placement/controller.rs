@@ -82,7 +82,7 @@ impl Controller {
             if self
                 .plan(None)
                 .await
-                .is_ok_and(|plan| plan.nodes.iter().all(|it| it.node != node))
+                .is_ok_and(|plan| plan.nodes.iter().all(|planned| planned.node != node))
             {
                 return Ok(());
             }
@@ -110,7 +110,8 @@ impl Controller {
     }
 
     async fn call(&self, control: Control) -> Result<PlacementReply, ChangeError> {
-        let (node, request) = (&self.node, PlacementRequest::Control(control));
+        let node = &self.node;
+        let request = PlacementRequest::Control(control);
         let reply = request::at_leader(node, node.meta_route(), request, || self.serve(control));
         reply.await.map_err(unavailable)
     }
@@ -119,6 +120,7 @@ impl Controller {
     pub(crate) async fn serve(&self, control: Control) -> Result<PlacementReply, Unavailable> {
         let mut observer = self.observer.lock().await;
         let (mut layout, state) = self.observe(&mut observer).await?;
+
         let edited = match control {
             Control::Plan(None) => {
                 return Ok(PlacementReply::Plan(Ok(self.report(&layout, state).await)));
@@ -137,6 +139,7 @@ impl Controller {
         if let Err(error) = edited {
             return Ok(PlacementReply::Plan(Err(error)));
         }
+
         observer.size_groups(&mut layout);
         let plan = self
             .report(&layout, observer.state(&self.node, &layout))
@@ -181,9 +184,11 @@ impl Controller {
     async fn round(&self) -> Result<bool, ChangeError> {
         let mut observer = self.observer.lock().await;
         let (mut layout, state) = self.observe(&mut observer).await.map_err(unavailable)?;
+
         layout
             .forming
-            .take_if(|it| state.groups[&it.group].leader.is_some());
+            .take_if(|forming| state.groups[&forming.group].leader.is_some());
+
         let mut step = match policy::next_step(&state) {
             None => self.spread(&state).await.map_err(unavailable)?,
             step => step,
@@ -200,6 +205,7 @@ impl Controller {
             }
             edit::record(&mut layout, step.clone(), self.node.meta().now());
         }
+
         self.commit(layout).await.map_err(unavailable)?;
         if let Some(PlacementStep {
             action,
@@ -234,7 +240,7 @@ impl Controller {
                 let founders: BTreeMap<_, _> = step
                     .to
                     .iter()
-                    .map(|it| (it, observer.member(*it)))
+                    .map(|node| (node, observer.member(*node)))
                     .collect();
                 let founders = serde_json::to_string(&founders).expect("members have a JSON form");
                 layout.forming = Some(NewGroup { group, founders });
@@ -242,6 +248,7 @@ impl Controller {
             }
             _ => return Ok(()),
         };
+
         let route = self.node.route(group).map_err(unavailable)?;
         Ok(change::change_once(&self.node, route, change, Instant::now() + CHANGE_MAX).await?)
     }

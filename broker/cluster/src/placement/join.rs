@@ -92,12 +92,15 @@ pub fn enrol(
                 });
             }
         }
-        let (deadline, mut has_warned) = (Instant::now() + ENROL_MAX, false);
+
+        let deadline = Instant::now() + ENROL_MAX;
+        let mut has_warned = false;
         loop {
             match applicant.apply(None).await {
                 Err(ChangeError::Unavailable(reason)) if Instant::now() < deadline => {
-                    if !std::mem::replace(&mut has_warned, true) {
+                    if !has_warned {
                         on_wait(&reason);
+                        has_warned = true;
                     }
                     sleep(RETRY).await;
                 }
@@ -141,6 +144,7 @@ pub(crate) async fn run(node: Arc<Node>) {
     let (Some(member), Some(address)) = (&options.join, options.members.get(&options.node)) else {
         return;
     };
+
     let applicant = Applicant {
         member: member.clone(),
         node: Some(options.node),
@@ -150,11 +154,13 @@ pub(crate) async fn run(node: Arc<Node>) {
         address: address.clone(),
         format_version_max: options.format_version_max,
     };
+
     while let Err(error) = applicant.apply(Some(address.clone())).await {
         node.membership()
             .object(0, &format!("cannot join through {member}: {error}"));
         sleep(RETRY).await;
     }
+
     // Until the leader has made contact, a restart needs the flag to keep its number.
     let _ = node
         .membership()
@@ -162,7 +168,11 @@ pub(crate) async fn run(node: Arc<Node>) {
         .cluster()
         .wait_for(Option::is_some)
         .await;
-    while let Err(fault) = node.membership().own.update(|it| it.is_joining = false) {
+    while let Err(fault) = node
+        .membership()
+        .own
+        .update(|identity| identity.is_joining = false)
+    {
         node.membership().object(0, &fault.to_string());
         sleep(RETRY).await;
     }
@@ -181,10 +191,11 @@ impl Applicant {
             ),
             ConnectError::Refused(reason) => ChangeError::Conflict(reason),
         })?;
+
         let signatures = self
             .credentials
             .as_ref()
-            .map(|it| it.sign(&greeted.welcome));
+            .map(|credentials| credentials.sign(&greeted.welcome));
         let application = Application {
             signatures: signatures.unwrap_or_default(),
             format_version_max: self.format_version_max,
@@ -195,7 +206,9 @@ impl Applicant {
             address: self.address.clone(),
             settings: settings::sign(self.shared_settings.as_deref(), &greeted.welcome),
         };
-        let (connection, deadline) = (Connection::start(greeted), Instant::now() + RESPONSE_MAX);
+
+        let connection = Connection::start(greeted);
+        let deadline = Instant::now() + RESPONSE_MAX;
         let response = async {
             let parts = vec![message::head(&application), message::head(&details)];
             let mut sent = connection

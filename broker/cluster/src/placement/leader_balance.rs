@@ -28,15 +28,17 @@ pub(crate) async fn run(node: Arc<Node>) {
     if node.data().len() < 2 {
         return;
     }
-    let mut before = BTreeMap::new();
+
+    let mut previous = BTreeMap::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         if node.is_balanced() {
             return;
         }
-        let now = leaders(&node);
-        if now == before
-            && let Some((group, to)) = choose(&node, &now)
+
+        let current = leaders(&node);
+        if current == previous
+            && let Some((group, to)) = choose(&node, &current)
         {
             match members::transfer(&group, to, HAND_OVER_MAX).await {
                 Ok(()) => {
@@ -50,7 +52,7 @@ pub(crate) async fn run(node: Arc<Node>) {
                 }
             }
         }
-        before = now;
+        previous = current;
     }
 }
 

@@ -28,12 +28,12 @@ pub(crate) fn note_applied(group: GroupId, term: u64, index: u64, body: Option<&
         let Command::Settle(settle) = item.command else {
             continue;
         };
-        for it in settle
+        for settled in settle
             .items
             .iter()
-            .filter(|it| it.verb == SettleVerb::Return)
+            .filter(|settled| settled.verb == SettleVerb::Return)
         {
-            simulation::note_returned(settle.queue.0, it.receipt.sequence);
+            simulation::note_returned(settle.queue.0, settled.receipt.sequence);
         }
     }
 }

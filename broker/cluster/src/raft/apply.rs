@@ -84,7 +84,7 @@ impl ApplyLane {
                 .ok_or_else(stopped)?
                 .apply_unless_failed(entries);
             // No reader may see a half-applied entry.
-            applier.take_if(|it| it.view.bad_entry.get().is_some());
+            applier.take_if(|applier| applier.view.bad_entry.get().is_some());
             result
         };
         // On a full disk, applying waits for space for the log or the rows, with no time limit.
@@ -230,6 +230,7 @@ impl Applier {
             );
             return Err(Fault::new("install a snapshot", reason));
         }
+
         let installed = self.take_over(inside, staging);
         if let Err(fault) = &installed {
             self.fault.get_or_insert_with(|| fault.clone());
@@ -252,16 +253,19 @@ impl Applier {
 
     fn take_over(&mut self, meta: SnapshotMeta, staging: Staging) -> Result<(), Fault> {
         // Notify the receivers of queues that the snapshot does not have.
-        let before = self.machine.queues_receivable();
+        let earlier_queues = self.machine.queues_receivable();
         self.machine.tables_mut().install(staging)?;
         self.machine.reload()?;
+
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.snapshot = Some(meta);
-        for (queue, _) in before {
+
+        for (queue, _) in earlier_queues {
             let receivable = self.machine.receivable(queue);
             self.view.waiters.update(self.group, queue, receivable);
         }
+
         self.board.clear();
         self.publish_all();
         Ok(())
@@ -280,7 +284,7 @@ impl Applier {
     }
 
     fn apply(&mut self, entries: Vec<EntryResponder<TypeConfig>>) -> Result<(), Fault> {
-        let mut answers = Vec::with_capacity(entries.len());
+        let mut responses = Vec::with_capacity(entries.len());
         let mut bytes = 0;
         for (entry, responder) in entries {
             #[cfg(simulation)]
@@ -293,6 +297,7 @@ impl Applier {
                     self.apply_batch(entry.log_id.index, &body)?
                 }
             };
+
             if outcomes
                 .iter()
                 .any(|outcome| matches!(outcome, Outcome::Accepted(_) | Outcome::Received(_)))
@@ -300,11 +305,13 @@ impl Applier {
                 self.view.traffic.fetch_add(1, Ordering::Relaxed);
             }
             self.applied = Some(entry.log_id);
-            answers.extend(responder.map(|responder| (responder, outcomes)));
+            responses.extend(responder.map(|responder| (responder, outcomes)));
         }
+
+        // Commit and publish first, so that a client with a response can read its own write.
         self.write_position()?;
         self.publish(bytes);
-        answers
+        responses
             .into_iter()
             .for_each(|(responder, outcomes)| responder.send(Outcomes(outcomes)));
         Ok(())
@@ -333,12 +340,16 @@ impl Applier {
 
     fn apply_batch(&mut self, index: u64, body: &[u8]) -> Result<Vec<Outcome>, Fault> {
         let applied = bad_entry::apply(&mut self.machine, self.group, index, body)
-            .inspect_err(|it| self.view.halt(it))??;
+            .inspect_err(|bad_entry| self.view.halt(bad_entry))??;
+
         for (queue, receivable) in applied.receivable {
             self.view.waiters.update(self.group, queue, receivable);
             self.show_queue(queue);
         }
-        applied.topics.iter().for_each(|it| self.show_topic(*it));
+        applied
+            .topics
+            .iter()
+            .for_each(|topic| self.show_topic(*topic));
         for (revision, bytes) in applied.copied {
             self.log.use_reservation(revision.0, bytes);
         }
@@ -352,7 +363,8 @@ impl Applier {
         let Some(applied) = &self.applied else {
             return Ok(());
         };
-        let (row, index) = (codec::encode_position(applied), applied.index);
+        let row = codec::encode_position(applied);
+        let index = applied.index;
         let tables = self.machine.tables_mut();
         tables.set_system(position::APPLIED, row);
         tables.commit(index);
@@ -370,14 +382,15 @@ impl Applier {
 
     /// Updates the whole view: at the start, and after a snapshot was installed.
     fn publish_all(&mut self) {
-        for (queue, receivable, figures) in self.machine.queue_states() {
-            self.board.write(StatsKey::Queue(queue), Some(&figures));
+        for (queue, receivable, stats) in self.machine.queue_states() {
+            self.board.write(StatsKey::Queue(queue), Some(&stats));
             self.view
                 .waiters
                 .update(self.group, queue, Some(receivable));
         }
+
         let topics: Vec<_> = self.machine.topics().collect();
-        topics.into_iter().for_each(|it| self.show_topic(it));
+        topics.into_iter().for_each(|topic| self.show_topic(topic));
         if self.group == GroupId::CATALOG {
             self.publish_catalog();
         }
@@ -385,13 +398,13 @@ impl Applier {
     }
 
     fn show_queue(&mut self, queue: QueueId) {
-        let figures = self.machine.queue_stats(queue);
-        self.board.write(StatsKey::Queue(queue), figures.as_ref());
+        let stats = self.machine.queue_stats(queue);
+        self.board.write(StatsKey::Queue(queue), stats.as_ref());
     }
 
     fn show_topic(&mut self, topic: TopicId) {
-        let figures = self.machine.topic_stats(topic);
-        self.board.write(StatsKey::Topic(topic), figures.as_ref());
+        let stats = self.machine.topic_stats(topic);
+        self.board.write(StatsKey::Topic(topic), stats.as_ref());
     }
 
     fn publish_position(&self) {
@@ -401,9 +414,11 @@ impl Applier {
         let kept = self.machine.retained_bytes();
         self.view.kept_bytes.store(kept, Ordering::Relaxed);
         set(&self.view.revision, self.machine.revision());
+
         let due = self.machine.next_due().unwrap_or(Timestamp::MAX);
-        self.view.due.send_if_modified(|now| {
-            *now = due;
+        // Wake the ticker only if it would otherwise sleep past the due time.
+        self.view.due.send_if_modified(|published| {
+            *published = due;
             due.0 < self.view.ticker_at.load(Ordering::Relaxed)
         });
         self.publish_outboxes();
@@ -438,9 +453,9 @@ impl Applier {
 
 /// Sets a watched value, and wakes the watchers only if it changed.
 fn set<T: PartialEq>(watched: &watch::Sender<T>, value: T) {
-    watched.send_if_modified(|now| {
-        let changed = *now != value;
-        *now = value;
+    watched.send_if_modified(|current| {
+        let changed = *current != value;
+        *current = value;
         changed
     });
 }

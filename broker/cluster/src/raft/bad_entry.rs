@@ -41,7 +41,7 @@ pub(crate) fn apply(
             .map(String::as_str)
             .or(panic.downcast_ref::<&str>().copied());
         let message = text
-            .and_then(|it| it.lines().next())
+            .and_then(|text| text.lines().next())
             .unwrap_or("no message")
             .to_owned();
         BadEntry {

@@ -25,7 +25,8 @@ pub(crate) async fn run(spiller: Shared, pause: Duration) {
     let mut rest = pause;
     loop {
         tokio::time::sleep(rest).await;
-        let (began, spiller) = (Instant::now(), Arc::clone(&spiller));
+        let began = Instant::now();
+        let spiller = Arc::clone(&spiller);
         match platform::blocking(move || round(&spiller)).await {
             Ok(Ok(())) => {}
             Ok(Err(fault)) => {

@@ -71,7 +71,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        let (meta, lane) = (meta.clone(), self.0.clone());
+        let meta = meta.clone();
+        let lane = self.0.clone();
         blocking("install a snapshot", move || {
             let staging = snapshot.into_staging(&lane)?;
             lane.call(|applier| applier.install(&meta, staging))

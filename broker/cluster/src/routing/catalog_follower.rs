@@ -27,13 +27,15 @@ const NEWS_KEPT: u64 = 256;
 pub(crate) async fn follow(meta: Arc<Group>, data: Arc<Group>) {
     let mut catalog = meta.view().revision.subscribe();
     loop {
-        let (wanted, have) = (*catalog.borrow_and_update(), *data.view().revision.borrow());
+        let wanted = *catalog.borrow_and_update();
+        let have = *data.view().revision.borrow();
         if wanted <= have {
             if catalog.changed().await.is_err() {
                 return;
             }
             continue;
         }
+
         if !data.is_leader() {
             tokio::time::sleep(RETRY).await;
         } else if let Err(unavailable) = adopt(&meta, &data, have).await {

@@ -26,7 +26,7 @@ type Leader = (GroupId, u64);
 /// Forwards commands to leaders on other nodes, in batches.
 pub(crate) struct CommandForwarder {
     peers: Arc<Peers>,
-    ways: Mutex<BTreeMap<Leader, LeaderQueue>>,
+    queues: Mutex<BTreeMap<Leader, LeaderQueue>>,
 }
 
 /// The commands that are queued or in flight for the leader of one group.
@@ -76,7 +76,7 @@ impl CommandForwarder {
     pub(crate) fn new(peers: Arc<Peers>) -> Arc<Self> {
         Arc::new(Self {
             peers,
-            ways: Mutex::default(),
+            queues: Mutex::default(),
         })
     }
 
@@ -97,30 +97,33 @@ impl CommandForwarder {
         if is_alone {
             return self.send_one(leader, parcel).await;
         }
-        let _place = self.peers.place()?;
-        let (reply, answer) = oneshot::channel();
+
+        let _permit = self.peers.place()?;
+        let (reply, result) = oneshot::channel();
         let waiting = Waiting { parcel, reply };
-        self.way(leader, |way| way.waiting.push_back(waiting));
-        self.go_on(leader);
-        let answered = timeout_at(deadline, answer).await;
-        answered.map_or(Err(Unavailable::OutcomeUnknown), |answered| {
-            answered.unwrap_or(Err(Unavailable::OutcomeUnknown))
-        })
+        self.with_queue(leader, |queue| queue.waiting.push_back(waiting));
+        self.send_if_due(leader);
+
+        match timeout_at(deadline, result).await {
+            Ok(Ok(result)) => result,
+            // The command may have been sent.
+            Ok(Err(_)) | Err(_) => Err(Unavailable::OutcomeUnknown),
+        }
     }
 
     /// Runs `change` on the queue for a leader.
-    fn way<T>(&self, leader: Leader, change: impl FnOnce(&mut LeaderQueue) -> T) -> T {
+    fn with_queue<T>(&self, leader: Leader, change: impl FnOnce(&mut LeaderQueue) -> T) -> T {
         change(self.lock().entry(leader).or_default())
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Leader, LeaderQueue>> {
         // Poisoning is harmless: the queues are consistent after every statement.
-        self.ways.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends the waiting commands, if another message is due.
-    fn go_on(self: &Arc<Self>, leader: Leader) {
-        if self.way(leader, LeaderQueue::begin) {
+    fn send_if_due(self: &Arc<Self>, leader: Leader) {
+        if self.with_queue(leader, LeaderQueue::begin) {
             tokio::spawn(Arc::clone(self).send_waiting(leader));
         }
     }
@@ -128,12 +131,13 @@ impl CommandForwarder {
     async fn send_waiting(self: Arc<Self>, leader: Leader) {
         // Let runnable requests add their commands to this message first.
         yield_now().await;
-        let batch = self.way(leader, LeaderQueue::next);
-        self.go_on(leader);
+        let batch = self.with_queue(leader, LeaderQueue::next);
+        self.send_if_due(leader);
+
         let count = batch.len();
         self.send_all(leader, batch).await;
-        self.way(leader, |way| way.end(count));
-        self.go_on(leader);
+        self.with_queue(leader, |queue| queue.end(count));
+        self.send_if_due(leader);
     }
 
     async fn send_one(&self, leader: Leader, parcel: PendingCommand) -> ForwardResult {
@@ -149,6 +153,7 @@ impl CommandForwarder {
             .unzip();
         let deadline = parcels.iter().map(|parcel| parcel.deadline).max();
         let deadline = deadline.expect("a message has commands");
+
         let count = parcels.len();
         let outcomes = self.send(leader, parcels, deadline).await;
         let outcomes = outcomes.unwrap_or_else(|unavailable| vec![Err(unavailable); count]);
@@ -165,20 +170,23 @@ impl CommandForwarder {
         parcels: impl IntoIterator<Item = PendingCommand>,
         deadline: Instant,
     ) -> Result<Vec<ForwardResult>, Unavailable> {
-        let (mut commands, mut follows) = (Vec::new(), Vec::new());
+        let mut commands = Vec::new();
+        let mut follows = Vec::new();
         for parcel in parcels {
             commands.push(parcel.parts.iter().map(length).collect());
             follows.extend(parcel.parts);
         }
+
         let count = commands.len();
         let request = Request::Commit { group, commands };
         let (reply, _) =
             forward::ask_change(&self.peers, leader, &request, follows, deadline).await?;
+
         match reply {
             Reply::Outcomes(outcomes, revision) if outcomes.len() == count => {
                 let relayed = |outcome: Result<Outcome, _>| match outcome {
                     Ok(outcome) => Ok((outcome, revision)),
-                    Err(form) => Err(Unavailable::from(form)),
+                    Err(unavailable) => Err(Unavailable::from(unavailable)),
                 };
                 Ok(outcomes.into_iter().map(relayed).collect())
             }
@@ -199,7 +207,8 @@ impl LeaderQueue {
 
     /// Takes the commands of the next message, up to the limits of a log batch.
     fn next(&mut self) -> Vec<Waiting> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while let Some(next) = self.waiting.front()
             && batch.len() < limit::BATCH_COMMANDS_MAX
         {
@@ -209,6 +218,7 @@ impl LeaderQueue {
             }
             batch.extend(self.waiting.pop_front());
         }
+
         self.is_gathering = false;
         self.messages += 1;
         self.commands += batch.len();

@@ -103,22 +103,31 @@ impl Route {
     /// once it is removed.
     pub(crate) fn refresh(&self) {
         let claims = self.claims();
-        let local = self.replica().map_or(Leader::Unknown, |it| it.leader());
+        let local = self
+            .replica()
+            .map_or(Leader::Unknown, |replica| replica.leader());
         self.leadership.set(match (local, newest(&claims)) {
             (Leader::At(_) | Leader::Unknown, Some((node, _))) => Leader::At(*node),
             _ => local,
         });
     }
 
+    /// Raises the adopted revision to `revision`, and wakes its watchers if that is newer.
     pub(crate) fn note_adopted(&self, revision: Revision) {
-        self.adopted
-            .send_if_modified(|known| std::mem::replace(known, revision.max(*known)) < revision);
+        self.adopted.send_if_modified(|adopted| {
+            let is_newer = revision > *adopted;
+            if is_newer {
+                *adopted = revision;
+            }
+            is_newer
+        });
     }
 
     /// Waits up to `patience` for the group to adopt `revision`.
     pub(crate) async fn stands_at(&self, revision: Revision, patience: Duration) {
         let mut adopted = self.adopted.subscribe();
-        let _ = tokio::time::timeout(patience, adopted.wait_for(|it| *it >= revision)).await;
+        let _ =
+            tokio::time::timeout(patience, adopted.wait_for(|adopted| *adopted >= revision)).await;
     }
 
     /// The statistics of the group's queues and topics.
@@ -130,11 +139,11 @@ impl Route {
 
     /// The status from local knowledge. `applied` is 0 without a replica.
     pub(crate) fn status(&self) -> GroupStatus {
-        let local = self.replica().map(|it| it.status());
+        let local = self.replica().map(|replica| replica.status());
         if !self.leadership.is_here()
             && let Some(claimed) = self.claimed()
         {
-            let applied = local.map_or(0, |it| it.applied);
+            let applied = local.map_or(0, |status| status.applied);
             return GroupStatus { applied, ..claimed };
         }
         local.unwrap_or_else(|| self.leaderless())
@@ -147,9 +156,9 @@ impl Route {
 
     /// The index of the bad entry, unless another node is known to serve the group.
     pub(crate) fn halted_at(&self) -> Option<u64> {
-        self.bad_entry()
-            .filter(|_| !matches!(self.leader(), Leader::At(_)))
-            .map(|it| it.index)
+        let entry = self.bad_entry()?;
+        let is_led_elsewhere = matches!(self.leader(), Leader::At(_));
+        (!is_led_elsewhere).then_some(entry.index)
     }
 
     /// Ignores the errors of a halted data group, since the node continues without it.

@@ -22,6 +22,7 @@ pub(crate) async fn wait(node: &Node, home: GroupId, relay: Relay) -> Result<(),
     if node.data_routes().len() == 1 || node.is_dissolved(home) {
         return Ok(());
     }
+
     let arrived = async {
         if !node.is_balanced() {
             request::fresh(node, node.route(home)?).await?;
@@ -29,10 +30,15 @@ pub(crate) async fn wait(node: &Node, home: GroupId, relay: Relay) -> Result<(),
         match relay {
             Relay::To { direct, forwarded } => follow(node, home, &direct, forwarded).await,
             Relay::All => {
-                flush_all(node, &node.data_routes().iter().map(|it| it.id()).collect()).await
+                flush_all(
+                    node,
+                    &node.data_routes().iter().map(|route| route.id()).collect(),
+                )
+                .await
             }
         }
     };
+
     // The deliveries are committed, so no error may suggest that the request had no effect.
     match tokio::time::timeout_at(node.commit_deadline(), arrived).await {
         Ok(Ok(())) => Ok(()),
@@ -50,18 +56,22 @@ async fn follow(
     let groups: BTreeSet<_> = direct.iter().map(|queue| queue.group).collect();
     flush(node, home, &groups).await?;
     forwarded.extend(changed(node, &groups, direct).await?);
+
     while !forwarded.is_empty() {
         let mut groups = BTreeSet::from([home]);
         // A partition can pass a delivery on to another one.
         let catalog = node.catalog();
-        let wholes = forwarded.iter().filter_map(|it| catalog.whole_queue(it.id));
-        let queues: Vec<_> = wholes.chain(&forwarded).collect();
+        let whole_queues = forwarded
+            .iter()
+            .filter_map(|queue| catalog.whole_queue(queue.id));
+        let queues: Vec<_> = whole_queues.chain(&forwarded).collect();
         let mut has_moved = false;
-        for queue in queues.iter().flat_map(|it| it.partitions()) {
+        for queue in queues.iter().flat_map(|queue| queue.partitions()) {
             groups.extend([queue.delivered_to(), queue.target()]);
             groups.extend(&queue.left);
             has_moved |= queue.moving.is_some() || !queue.left.is_empty();
         }
+
         if has_moved {
             flush_all(node, &groups).await?;
         } else {
@@ -81,10 +91,14 @@ async fn flush_partitions(
     groups: &BTreeSet<GroupId>,
 ) -> Result<(), Unavailable> {
     flush(node, home, groups).await?;
-    let count = queues.iter().map(|it| it.partition_count()).max();
+    let count = queues.iter().map(|queue| queue.partition_count()).max();
     for index in 1..count.unwrap_or(0) {
-        let passing = queues.iter().filter(|it| index < it.partition_count());
-        let from: BTreeSet<_> = passing.map(|it| it.partition(index - 1).group).collect();
+        let passing = queues
+            .iter()
+            .filter(|queue| index < queue.partition_count());
+        let from: BTreeSet<_> = passing
+            .map(|queue| queue.partition(index - 1).group)
+            .collect();
         try_join_all(from.iter().map(|from| flush(node, *from, groups))).await?;
     }
     Ok(())
@@ -109,6 +123,7 @@ async fn flush(node: &Node, from: GroupId, to: &BTreeSet<GroupId>) -> Result<(),
         .copied()
         .filter(|to| *to != from && !node.is_dissolved(*to))
         .collect();
+
     if node.is_balanced() && !to.is_empty() {
         let request = PlacementRequest::Flush {
             group: from,
@@ -119,13 +134,16 @@ async fn flush(node: &Node, from: GroupId, to: &BTreeSet<GroupId>) -> Result<(),
             .await
             .map(drop);
     }
+
     for to in to {
         let last = last_sent(&*node.group(from)?, to)?;
         let mut inboxes = node.group(to)?.view().inboxes.subscribe();
-        let taken = inboxes
-            .wait_for(|all| all.get(&from).copied().unwrap_or(0) >= last)
+        let accepted = inboxes
+            .wait_for(|inboxes| inboxes.get(&from).copied().unwrap_or(0) >= last)
             .await;
-        taken.map(drop).map_err(|_| Unavailable::OutcomeUnknown)?;
+        accepted
+            .map(drop)
+            .map_err(|_| Unavailable::OutcomeUnknown)?;
     }
     Ok(())
 }
@@ -136,14 +154,17 @@ pub(crate) async fn flush_as_leader(
     from: GroupId,
     to: &[GroupId],
 ) -> Result<PlacementReply, Unavailable> {
-    let (group, deadline) = (node.sure(from).await?, node.commit_deadline());
+    let group = node.sure(from).await?;
+    let deadline = node.commit_deadline();
     let lasts: Vec<_> = to
         .iter()
         .map(|to| last_sent(&group, *to))
         .collect::<Result<_, _>>()?;
+
     let mut outboxes = group.view().outboxes.subscribe();
     for (to, last) in to.iter().zip(lasts) {
-        let left = outboxes.wait_for(|all| all.get(to).copied().unwrap_or_default().first > last);
+        let left = outboxes
+            .wait_for(|outboxes| outboxes.get(to).copied().unwrap_or_default().first > last);
         if !matches!(tokio::time::timeout_at(deadline, left).await, Ok(Ok(_))) {
             return Err(Unavailable::OutcomeUnknown);
         }
@@ -174,13 +195,14 @@ async fn changed(
             .view
             .revision
             .borrow();
-        let known = revisions.wait_for(|revision| *revision >= adopted).await;
-        known.map(drop).map_err(|_| Unavailable::OutcomeUnknown)?;
+        let applied = revisions.wait_for(|revision| *revision >= adopted).await;
+        applied.map(drop).map_err(|_| Unavailable::OutcomeUnknown)?;
     }
+
     let catalog = node.catalog();
     let rewritten = |before: &Arc<Queue>| {
-        let now = catalog.queue(before.id)?;
-        (!Arc::ptr_eq(now, before)).then(|| Arc::clone(now))
+        let current = catalog.queue(before.id)?;
+        (!Arc::ptr_eq(current, before)).then(|| Arc::clone(current))
     };
     Ok(queues.iter().filter_map(rewritten).collect())
 }

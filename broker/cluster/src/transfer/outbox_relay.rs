@@ -35,7 +35,8 @@ const ADOPT_MAX: Duration = Duration::from_secs(1);
 /// Runs a relay for each group to which `home` has ever delivered.
 pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
     let mut outboxes = home.view().outboxes.subscribe();
-    let (mut targets, mut relays) = (BTreeSet::new(), FuturesUnordered::new());
+    let mut targets = BTreeSet::new();
+    let mut relays = FuturesUnordered::new();
     loop {
         for to in outboxes.borrow_and_update().keys() {
             if let Some(route) = node.possible_routes().get(to.0 as usize)
@@ -117,22 +118,25 @@ async fn deliver(
     to: &Route,
     batch: OutboxBatch,
 ) -> Result<u64, Unavailable> {
-    let (first, last, revision) = (batch.deliver.first, batch.last(), batch.deliver.revision);
+    let first = batch.deliver.first;
+    let last = batch.last();
+    let revision = batch.deliver.revision;
     let proposal = Proposal {
         payloads: home.payloads().read(&batch.payloads)?,
         command: Command::Deliver(batch.deliver),
     };
+
     match commit_once(node, to, proposal).await? {
         // `to` accepts only a part if it is waiting for a queue that is moving to it.
-        Outcome::Carried(taken) if taken + 1 >= first => {
-            let rows = taken.min(last) + 1 - first;
+        Outcome::Carried(accepted) if accepted + 1 >= first => {
+            let rows = accepted.min(last) + 1 - first;
             home.view().carried.fetch_add(rows, Ordering::Relaxed);
-            if taken < first {
+            if accepted < first {
                 return Err(Unavailable::NotReady(
                     "the target group is waiting for a queue".into(),
                 ));
             }
-            Ok(taken)
+            Ok(accepted)
         }
         Outcome::Refused(Refusal::StalePlan(_)) => {
             to.stands_at(revision, ADOPT_MAX).await;

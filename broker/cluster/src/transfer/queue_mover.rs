@@ -50,11 +50,13 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
             }
             continue;
         }
+
         if !home.is_leader() {
             let until = Instant::now() + RECHECK_INTERVAL;
             home.leadership().change(home.leader(), until).await;
             continue;
         }
+
         let done = async {
             // Run one move at a time, so that no queue is frozen while others are copied.
             if leaving.is_empty() {
@@ -99,6 +101,7 @@ async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavai
     if let Some((revision, (to, queues))) = bound.into_iter().next() {
         let footprints = Vec::from_iter(queues.iter().copied().map(Query::QueueFootprint));
         reservation::make(node, home, revision, to, footprints).await?;
+
         let to = node.route(to)?;
         let ask = home
             .applier()
@@ -116,9 +119,11 @@ async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavai
 
 /// Hands over all departing queues, one move at a time.
 async fn hand_over(node: &Node, home: &Group, leaving: &[Departure]) -> Result<(), Unavailable> {
-    let moves: BTreeSet<_> = leaving.iter().map(|it| it.revision).collect();
+    let moves: BTreeSet<_> = leaving.iter().map(|departure| departure.revision).collect();
     for revision in moves {
-        let first = leaving.iter().find(|it| it.revision == revision);
+        let first = leaving
+            .iter()
+            .find(|departure| departure.revision == revision);
         let to = node.route(first.expect("it is one of theirs").to)?;
         let begin = home
             .applier()
@@ -178,8 +183,8 @@ async fn hand_queue_over(
         let Some(portion) = next else {
             return Ok(());
         };
-        let answered = take_over(node, home, to, portion).await?;
-        taken = answered.first().copied().unwrap_or(Taken::Done);
+        let progress = take_over(node, home, to, portion).await?;
+        taken = progress.first().copied().unwrap_or(Taken::Done);
     }
 }
 
@@ -190,11 +195,13 @@ async fn take_over(
     to: &Route,
     portion: MovePart,
 ) -> Result<Vec<Taken>, Unavailable> {
-    let (revision, entries) = (portion.take_over.revision, portion.payloads.len() as u64);
+    let revision = portion.take_over.revision;
+    let entries = portion.payloads.len() as u64;
     let proposal = Proposal {
         payloads: home.payloads().read(&portion.payloads)?,
         command: Command::TakeOver(portion.take_over),
     };
+
     match commit_once(node, to, proposal).await? {
         Outcome::TakenOver(taken) => {
             home.view()

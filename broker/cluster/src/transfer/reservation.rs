@@ -44,19 +44,23 @@ pub(crate) async fn make(
     if !catalog.has(Feature::MoveQueries) {
         return Ok(());
     }
+
     let mut bytes = 0;
     for query in footprints {
         if let Answer::Footprint(footprint) = home.query(query).await? {
             bytes += with_overhead(footprint.bytes);
         }
     }
-    let own = node.options().node;
+
+    // Only the reachable nodes with a replica of the target are asked.
+    let local = node.options().node;
     let mut members = Vec::from_iter(node.membership().members.get().keys().copied());
-    members.retain(|it| catalog.layout.assigns(to, *it) != Some(false));
-    members.retain(|it| *it == own || node.peers().reaches(*it));
+    members.retain(|member| catalog.layout.assigns(to, *member) != Some(false));
+    members.retain(|member| *member == local || node.peers().reaches(*member));
+
     let deadline = Instant::now() + REPLY_MAX;
-    let asked = members.into_iter().map(|member| async move {
-        if member == own {
+    let requests = members.into_iter().map(|member| async move {
+        if member == local {
             return grant(node, revision, bytes).await;
         }
         let request = Request::Reserve { revision, bytes };
@@ -65,7 +69,7 @@ pub(crate) async fn make(
             _ => Ok(()),
         }
     });
-    join_all(asked).await.into_iter().collect()
+    join_all(requests).await.into_iter().collect()
 }
 
 /// Reserves space on this node.
@@ -93,13 +97,19 @@ pub(crate) async fn maintain(node: Arc<Node>) {
     loop {
         revisions.borrow_and_update();
         let catalog = node.catalog();
-        let moves = Vec::from_iter(catalog.moving().map(|(_, it)| it));
-        let is_open = |id| id > catalog.revision.0 || moves.iter().any(|it| it.revision.0 == id);
+        let moves = Vec::from_iter(catalog.moving().map(|(_, moving)| moving));
+        let is_open =
+            |id| id > catalog.revision.0 || moves.iter().any(|moving| moving.revision.0 == id);
+
         node.log().retain_reservations(is_open);
         let is_here = |group| catalog.layout.assigns(group, node.options().node) != Some(false);
-        for moving in moves.iter().filter(|it| it.leaves && is_here(it.to)) {
+        for moving in moves
+            .iter()
+            .filter(|moving| moving.leaves && is_here(moving.to))
+        {
             node.log().reserve_surplus(moving.revision.0);
         }
+
         // A delayed request can reserve space for a move that has ended.
         let changed = tokio::time::timeout(Duration::from_secs(10), revisions.changed()).await;
         if matches!(changed, Ok(Err(_))) {

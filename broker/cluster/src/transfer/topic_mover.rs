@@ -39,7 +39,9 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
         home,
         copying: Mutex::default(),
     };
-    let (mut started, mut moves) = (BTreeSet::new(), FuturesUnordered::new());
+
+    let mut started = BTreeSet::new();
+    let mut moves = FuturesUnordered::new();
     loop {
         for revision in mover.node.catalog().placement.topic_moves().keys() {
             if started.insert(*revision) {
@@ -54,6 +56,7 @@ pub(crate) async fn run(node: Arc<Node>, home: Arc<Group>) {
 }
 
 impl Mover {
+    /// The topic whose move began at `revision`, unless that move has ended.
     fn find(&self, revision: Revision) -> Option<(Arc<TopicRoute>, Moving)> {
         let catalog = self.node.catalog();
         let route = catalog
@@ -82,9 +85,15 @@ impl Mover {
     /// Freezes the topic, once the target has shown that it is available and ready.
     async fn leave(&self, route: &TopicRoute, moving: Moving) -> Result<(), Unavailable> {
         let revision = moving.revision;
-        let subscriptions = Vec::from_iter(route.subscriptions.values().map(|it| it.id));
+        let subscriptions = Vec::from_iter(
+            route
+                .subscriptions
+                .values()
+                .map(|subscription| subscription.id),
+        );
         let footprint = Query::TopicFootprint(route.topic.id, subscriptions.clone());
         reservation::make(&self.node, &self.home, revision, moving.to, [footprint]).await?;
+
         let stage = TopicStage::Ask(subscriptions);
         let ask = TakeTopic {
             topic: route.topic.id,
@@ -99,18 +108,22 @@ impl Mover {
             .await
     }
 
+    /// Copies the frozen topic part by part, as the target asks for them, and ends the move.
     async fn copy(&self, route: &TopicRoute, moving: Moving) -> Result<(), Unavailable> {
-        let (revision, mut stage) = (moving.revision, TopicStage::Begin);
+        let revision = moving.revision;
         self.node
             .route(moving.from)?
             .stands_at(route.since, ADOPT_MAX)
             .await;
+
+        let mut stage = TopicStage::Begin;
         while stage != TopicStage::Done {
             if stage == TopicStage::Finish && route.followers().next().is_some() {
                 // Otherwise a cursor's next deliveries could overtake its last ones.
                 let targets = self.destinations(route, moving);
                 delivery_wait::flush_as_leader(&self.node, moving.from, &targets).await?;
             }
+
             let _turn = match stage {
                 TopicStage::Rows(_) | TopicStage::Events(_) => Some(self.copying.lock().await),
                 _ => None,
@@ -118,28 +131,34 @@ impl Mover {
             let part = self
                 .home
                 .applier()
-                .ask(|it| it.machine.topic_part(route.topic.id, revision, stage))?;
-            let (part, places) = part
-                .filter(|_| self.home.is_leader())
-                .ok_or(Unavailable::NoQuorum)?;
+                .ask(|applier| applier.machine.topic_part(route.topic.id, revision, stage))?;
+            let (part, places) = match part {
+                Some(part) if self.home.is_leader() => part,
+                _ => return Err(Unavailable::NoQuorum),
+            };
             stage = self.send(moving, part, places).await?;
         }
+
         self.advance(moving, CatalogCommand::EndMove { revision })
             .await
     }
 
     /// The other groups to which the topic may have sent deliveries.
     fn destinations(&self, route: &TopicRoute, moving: Moving) -> Vec<GroupId> {
-        let (catalog, mut groups) = (self.node.catalog(), BTreeSet::new());
+        let catalog = self.node.catalog();
+        let mut groups = BTreeSet::new();
         for queue in catalog
             .reachable(&route.topic.name)
             .into_iter()
-            .flat_map(|it| it.partitions())
+            .flat_map(|queue| queue.partitions())
         {
             groups.extend([queue.delivered_to(), queue.target()]);
             groups.extend(&queue.left);
         }
-        groups.into_iter().filter(|it| *it != moving.from).collect()
+        groups
+            .into_iter()
+            .filter(|group| *group != moving.from)
+            .collect()
     }
 
     /// Commits one part of the topic in the target group, and returns the next stage.
@@ -149,25 +168,20 @@ impl Mover {
         part: TakeTopic,
         places: Vec<PayloadRef>,
     ) -> Result<TopicStage, Unavailable> {
-        let (target, stage, stored) = (
-            self.node.route(moving.to)?,
-            part.stage.clone(),
-            self.home.payloads().clone(),
-        );
+        let target = self.node.route(moving.to)?;
+        let stage = part.stage.clone();
+        let stored = self.home.payloads().clone();
         target.stands_at(part.needs, ADOPT_MAX).await;
+
         let payloads = platform::blocking(move || stored.read(&places))
             .await
             .map_err(|panic| Fault::new("read payloads", panic))??;
-        match commit_once(
-            &self.node,
-            target,
-            Proposal {
-                command: Command::TakeTopic(part),
-                payloads,
-            },
-        )
-        .await?
-        {
+        let proposal = Proposal {
+            command: Command::TakeTopic(part),
+            payloads,
+        };
+
+        match commit_once(&self.node, target, proposal).await? {
             Outcome::TopicTaken(next) if next != stage => Ok(next),
             _ => Err(Unavailable::NotReady(
                 "the target group is not ready".into(),
@@ -180,7 +194,7 @@ impl Mover {
         let mut revisions = self.node.meta().view().revision.subscribe();
         let applied = revisions.wait_for(|_| {
             self.find(moving.revision)
-                .is_none_or(|(_, now)| now != moving)
+                .is_none_or(|(_, current)| current != moving)
         });
         let committed = commit_once(
             &self.node,

@@ -24,10 +24,11 @@ const _: () = assert!(COMMANDS_MAX < limit::BATCH_COMMANDS_MAX);
 pub(crate) fn arrivals<'p>(
     proposals: impl ExactSizeIterator<Item = &'p Proposal>,
 ) -> BTreeMap<QueueId, u64> {
-    let mut arrivals = BTreeMap::new();
+    let mut arrivals = BTreeMap::<QueueId, u64>::new();
     if proposals.len() > COMMANDS_MAX {
         return arrivals;
     }
+
     for proposal in proposals {
         let mut arrive = |queue, delay_ms: Option<u64>| {
             if delay_ms.is_none_or(|delay| delay == 0) {
@@ -43,9 +44,9 @@ pub(crate) fn arrivals<'p>(
             Command::Deliver(deliver) => delivered(&deliver.items, arrive),
             // Receives already in the batch are served before waiting consumers.
             Command::Receive(receive) => {
-                arrivals
-                    .entry(receive.queue)
-                    .and_modify(|it: &mut u64| *it = it.saturating_sub(receive.max.into()));
+                if let Some(entries) = arrivals.get_mut(&receive.queue) {
+                    *entries = entries.saturating_sub(receive.max.into());
+                }
             }
             _ => {}
         }

@@ -71,6 +71,7 @@ impl Waiters {
         } else {
             max
         };
+
         let mut claimed = self.claimed.load(Ordering::SeqCst);
         loop {
             let free = self
@@ -81,6 +82,7 @@ impl Waiters {
             if count == 0 {
                 return None;
             }
+
             let next = claimed + count;
             match self
                 .claimed
@@ -92,7 +94,7 @@ impl Waiters {
                         count,
                     });
                 }
-                Err(now) => claimed = now,
+                Err(current) => claimed = current,
             }
         }
     }
@@ -131,6 +133,7 @@ impl Waiters {
         tokio::pin!(wake);
         wake.as_mut().enable();
         let mut place = self.sleepers.enlist(receive, returns);
+
         // Check again after enlisting, or an entry that became ready in between would be missed.
         if self.free() == 0 && !self.is_gone() && stay() {
             let woken = async {
@@ -179,22 +182,18 @@ impl Waiters {
         if self.free() > 0 || self.is_at_limit.load(Ordering::SeqCst) {
             return 0;
         }
-        self.sleepers.demand()
-            + PER_WATCHER
-                * self
-                    .watchers
-                    .get()
-                    .map_or(0, |it| it.receiver_count() as u32)
+        self.sleepers.demand() + PER_WATCHER * self.watcher_count() as u32
     }
 
     fn waiting(&self) -> u64 {
-        self.sleepers.count()
-            + self
-                .watchers
-                .get()
-                .map_or(0, |it| it.receiver_count() as u64)
+        self.sleepers.count() + self.watcher_count() as u64
     }
 
+    fn watcher_count(&self) -> usize {
+        self.watchers.get().map_or(0, watch::Sender::receiver_count)
+    }
+
+    /// Leaves the list of sleepers. If the batcher has taken this one already, awaits its result.
     async fn get_up(&self, mut place: Place<'_>) -> Option<CommandResult> {
         if place.withdraw() {
             return None;
@@ -288,9 +287,9 @@ impl WaitersByQueue {
     pub(crate) fn figures(&self) -> BTreeMap<QueueId, ReceiverFigures> {
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.retain(|_, waiters| !waiters.is_gone());
-        let figures = |it: &Waiters| it.calls.figures(it.waiting(), it.free());
+        let stats = |waiters: &Waiters| waiters.calls.figures(waiters.waiting(), waiters.free());
         used.iter()
-            .map(|(queue, it)| (*queue, figures(it)))
+            .map(|(queue, waiters)| (*queue, stats(waiters)))
             .collect()
     }
 
@@ -306,8 +305,8 @@ impl WaitersByQueue {
         let queues = self.lock();
         for (queue, entries) in arrivals {
             if let Some(Some(waiters)) = queues.get(&(group, *queue)) {
-                let room = most - taken.len();
-                waiters.sleepers.take(*entries, room, &mut taken);
+                let capacity = most - taken.len();
+                waiters.sleepers.take(*entries, capacity, &mut taken);
             }
         }
         taken

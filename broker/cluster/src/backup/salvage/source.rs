@@ -49,41 +49,45 @@ pub(super) fn lost_event(len: u32) -> Bytes {
 /// Checks that the directories belong to stopped nodes of one cluster, and that `to` is elsewhere.
 pub(super) fn lock_all(dirs: &[PathBuf], to: &Path) -> Result<Vec<Original>, BackupError> {
     let to = std::path::absolute(to).map_err(BackupError::at(to))?;
+    // `to` may not exist yet, so links are resolved in its nearest ancestor that does.
     let parent = to
         .ancestors()
-        .find_map(|it| it.canonicalize().ok())
+        .find_map(|ancestor| ancestor.canonicalize().ok())
         .unwrap_or_default();
-    let mut all = Vec::<Original>::new();
+
+    let mut originals = Vec::<Original>::new();
     for dir in dirs {
         let refuse = |why: &str| BackupError::Source(format!("{} {why}", dir.display()));
         let identity = identity::stored(dir, FormatVersion::MAX)
-            .map_err(|it| BackupError::Source(it.to_string()))?;
+            .map_err(|error| BackupError::Source(error.to_string()))?;
         let identity = identity
-            .filter(|it| it.cluster.is_some())
+            .filter(|identity| identity.cluster.is_some())
             .ok_or_else(|| refuse("is not the data directory of a node that has served"))?;
-        if let Some(other) = all
+
+        if let Some(other) = originals
             .iter()
-            .find(|it| it.identity.cluster != identity.cluster)
+            .find(|original| original.identity.cluster != identity.cluster)
         {
             return Err(refuse(&format!(
                 "and {} belong to different clusters",
                 other.dir.display()
             )));
         }
-        if dir.canonicalize().is_ok_and(|it| parent.starts_with(it)) {
+        if dir.canonicalize().is_ok_and(|dir| parent.starts_with(dir)) {
             return Err(refuse("would contain the backup: choose another --to"));
         }
+
         let lock = File::open(dir.join("log").join(Log::LOCK_FILE)).ok();
         if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
             return Err(refuse("is in use: stop its broker first"));
         }
-        all.push(Original {
+        originals.push(Original {
             dir: dir.clone(),
             identity,
             _lock: lock,
         });
     }
-    Ok(all)
+    Ok(originals)
 }
 
 impl Original {
@@ -96,7 +100,7 @@ impl Original {
     ) -> Result<Result<Source, Fault>, BackupError> {
         for part in ["log", "tables"]
             .into_iter()
-            .filter(|it| self.dir.join(it).exists())
+            .filter(|part| self.dir.join(part).exists())
         {
             copy_tree(&self.dir.join(part), &work.join(part)).map_err(|error| {
                 Fault::new(
@@ -105,6 +109,7 @@ impl Original {
                 )
             })?;
         }
+
         if is_lenient {
             return Ok(Ok(self.open_leniently(work)?));
         }
@@ -134,12 +139,15 @@ impl Original {
             ..LogOptions::default()
         };
         let opened = Log::salvage(&work.join("log"), options);
-        let (log, mut damage) = opened.map_err(|it| Fault::new("open the copy of the log", it))?;
+        let (log, mut damage) =
+            opened.map_err(|error| Fault::new("open the copy of the log", error))?;
         let log = Arc::new(log);
+
         let options = || TableOptions {
             counts_references: false,
             ..TableOptions::new(Arc::clone(&log) as _)
         };
+        // Tables that cannot be opened are replaced by empty ones, and rebuilt from the log.
         let tables = TableStore::open(work.join("tables"), options()).or_else(|fault| {
             damage.places.push(fault.to_string());
             TableStore::create(work.join("empty"), options())
@@ -156,21 +164,17 @@ impl Original {
 
 impl Source {
     pub(super) fn damage(&self) -> &[String] {
-        self.lenient.as_ref().map_or(&[], |it| &it.damage.places)
+        self.lenient
+            .as_ref()
+            .map_or(&[], |lenient| &lenient.damage.places)
     }
 
     /// The term and index of the last entry of a group; `None` without a replica.
     pub(super) fn last(&self, group: GroupId) -> Option<(u64, u64)> {
-        let is_held = self
-            .identity
-            .dropped
-            .get(&group)
-            .is_none_or(|it| it.has_returned);
-        self.log
-            .group(group)
-            .last()
-            .filter(|_| is_held)
-            .map(|it| (it.term, it.index))
+        let dropped = self.identity.dropped.get(&group);
+        let is_held = dropped.is_none_or(|replica| replica.has_returned);
+        let last = self.log.group(group).last()?;
+        is_held.then_some((last.term, last.index))
     }
 }
 

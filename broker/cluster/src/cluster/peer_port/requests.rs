@@ -29,12 +29,12 @@ const WAIT_MAX: Duration = Duration::from_secs(millrace_model::limit::WAIT_SECON
 
 /// Serves a peer's request, and returns the parts of the response.
 pub(crate) async fn answer(port: &PeerPort, body: Bytes) -> Vec<Bytes> {
-    let answered = match message::open::<Request>(&body) {
+    let served = match message::open::<Request>(&body) {
         Ok((request, follows)) => serve(port, request, follows).await,
         Err(error) => Err(Unavailable::NotReady(error.to_string())),
     };
     let (reply, follows) =
-        answered.unwrap_or_else(|unavailable| (Reply::Unavailable(unavailable.into()), Vec::new()));
+        served.unwrap_or_else(|unavailable| (Reply::Unavailable(unavailable.into()), Vec::new()));
     let mut parts = vec![message::head(&reply)];
     parts.extend(follows);
     parts
@@ -116,8 +116,9 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
 
 async fn run_query(node: &Node, group: GroupId, query: Query) -> Result<Reply, Unavailable> {
     let answer = AnswerForm::of(leads(node, group)?.query(group, query).await?);
-    let own = || Unavailable::NotReady("each node handles this query itself".to_owned());
-    Ok(Reply::Answer(answer.ok_or_else(own)?))
+    let not_forwardable =
+        || Unavailable::NotReady("each node handles this query itself".to_owned());
+    Ok(Reply::Answer(answer.ok_or_else(not_forwardable)?))
 }
 
 async fn change_group(
@@ -138,7 +139,8 @@ async fn read_index(node: &Node, group: GroupId) -> Result<Reply, Unavailable> {
 
 async fn placement(port: &PeerPort, request: PlacementRequest) -> Served {
     use PlacementRequest as R;
-    let (node, mut follows) = (&*port.node, Vec::new());
+    let node = &*port.node;
+    let mut follows = Vec::new();
     let reply = match request {
         R::Claims { seen } => leaders::claims(node, seen).await,
         R::Survey => PlacementReply::Survey(controller::survey(node).await),
@@ -172,9 +174,13 @@ fn leads(node: &Node, group: GroupId) -> Result<&Node, Unavailable> {
 async fn commit(node: &Node, group: GroupId, commands: Vec<Vec<u32>>, follows: Bytes) -> Served {
     let proposals = proposals(commands, follows);
     let proposals = proposals.map_err(|error| Unavailable::NotReady(error.to_string()))?;
+
     let node = leads(node, group)?;
     let proposed = proposals.into_iter();
-    let proposed: Vec<_> = proposed.map(|it| node.commit_here(group, it)).collect();
+    let proposed: Vec<_> = proposed
+        .map(|proposal| node.commit_here(group, proposal))
+        .collect();
+
     let mut outcomes = Vec::with_capacity(proposed.len());
     for outcome in proposed {
         outcomes.push(outcome.await.map_err(Into::into));
@@ -189,8 +195,12 @@ fn proposals(commands: Vec<Vec<u32>>, follows: Bytes) -> io::Result<Vec<Proposal
     let mut parts = cut(follows, commands.into_iter().flatten())?.into_iter();
     let mut padded = Vec::new();
     let proposal = |count: usize| {
-        let command = parts.next().filter(|_| count > 0);
-        let command = command.ok_or(io::ErrorKind::InvalidData)?;
+        // Each command has `count` parts: its encoding, and then its payloads.
+        let command = match parts.next() {
+            Some(command) if count > 0 => command,
+            _ => return Err(io::ErrorKind::InvalidData.into()),
+        };
+
         // A command may omit an empty last field, which the log also reads as zero.
         padded.clear();
         padded.extend_from_slice(&command);
@@ -214,8 +224,10 @@ fn with_events(
     messages: Vec<Message>,
     reply: impl FnOnce(Vec<Lease>, Vec<u32>) -> Reply,
 ) -> (Reply, Vec<Bytes>) {
-    let (leases, events): (Vec<_>, Vec<_>) =
-        messages.into_iter().map(|it| (it.lease, it.event)).unzip();
+    let (leases, events): (Vec<_>, Vec<_>) = messages
+        .into_iter()
+        .map(|message| (message.lease, message.event))
+        .unzip();
     (reply(leases, events.iter().map(length).collect()), events)
 }
 

@@ -20,26 +20,34 @@ pub(super) async fn gather(
     queue: &mut UnboundedReceiver<Waiting>,
     expected: usize,
 ) -> (Vec<Waiting>, Option<Waiting>) {
+    // The batch waits for further commands only while all of its commands are deferrable.
     let mut deadline = first.is_deferrable.then(|| Instant::now() + DEFER_MAX);
     let mut batch = Vec::with_capacity(expected.clamp(1, limit::BATCH_COMMANDS_MAX));
-    let (mut bytes, mut left_over) = (first.bytes, None);
+    let mut bytes = first.bytes;
+    let mut left_over = None;
     batch.push(first);
+
     while batch.len() < limit::BATCH_COMMANDS_MAX {
         let next = match deadline {
             Some(deadline) => timeout_at(deadline, queue.recv()).await.ok().flatten(),
             None => queue.try_recv().ok(),
         };
         let Some(next) = next else { break };
+
         bytes += next.bytes;
         if bytes > limit::BATCH_BYTES_MAX {
             left_over = Some(next);
             break;
         }
-        deadline = deadline.filter(|_| next.is_deferrable);
+        if !next.is_deferrable {
+            deadline = None;
+        }
         batch.push(next);
     }
+
     // The commands are concurrent. Receives that come last also lease the events of their batch.
-    let is_receive = |it: &mut Waiting| matches!(it.proposal.command, Command::Receive(_));
+    let is_receive =
+        |waiting: &mut Waiting| matches!(waiting.proposal.command, Command::Receive(_));
     let receives: Vec<_> = batch.extract_if(.., is_receive).collect();
     batch.extend(receives);
     (batch, left_over)
@@ -49,10 +57,19 @@ pub(super) async fn gather(
 /// each round trip. A few acks would delay the next event by a commit; with replicas, the further
 /// batches cost more than that.
 pub(super) fn may_be_followed(batch: &[Waiting], has_replicas: bool) -> bool {
-    let is_settle = |it: &Waiting| matches!(it.proposal.command, Command::Settle(_));
-    batch.len() == limit::BATCH_COMMANDS_MAX
-        || batch.iter().map(|it| it.bytes).sum::<usize>() >= limit::BATCH_BYTES_MAX
-        || (!has_replicas && batch.len() <= FEW_SETTLES && batch.iter().all(is_settle))
+    let is_full =
+        batch.len() == limit::BATCH_COMMANDS_MAX || total_bytes(batch) >= limit::BATCH_BYTES_MAX;
+    if is_full {
+        return true;
+    }
+
+    let is_settle = |waiting: &Waiting| matches!(waiting.proposal.command, Command::Settle(_));
+    !has_replicas && batch.len() <= FEW_SETTLES && batch.iter().all(is_settle)
+}
+
+/// The size of the commands of a batch.
+pub(super) fn total_bytes(batch: &[Waiting]) -> usize {
+    batch.iter().map(|waiting| waiting.bytes).sum()
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 //! It measures what would be copied, picks the side that moves, and checks the target's disks and
 //! how long consumers would wait.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -33,15 +32,20 @@ pub(super) async fn measure(
     catalog: &Arc<Catalog>,
     request: &MoveRequest,
 ) -> Result<Footprints, Unavailable> {
-    let is_copied = |it: &&Movable| request.to.is_none_or(|to| !stays(catalog, it, to));
-    let asked = request.resources.iter().filter(is_copied).cloned();
-    let asked: Vec<_> = asked.map(|it| (it, true)).collect();
-    let moving: Vec<_> = catalog.moving().map(|(it, _)| (it, false)).collect();
-    let measured = stream::iter(moving.into_iter().chain(asked)).map(|(it, is_asked)| async move {
-        match footprint(node, catalog, &it).await {
+    let is_copied = |resource: &&Movable| request.to.is_none_or(|to| !stays(catalog, resource, to));
+    let requested = request.resources.iter().filter(is_copied).cloned();
+    let requested: Vec<_> = requested.map(|resource| (resource, true)).collect();
+    let moving: Vec<_> = catalog
+        .moving()
+        .map(|(resource, _)| (resource, false))
+        .collect();
+
+    let resources = stream::iter(moving.into_iter().chain(requested));
+    let measured = resources.map(|(resource, is_requested)| async move {
+        match footprint(node, catalog, &resource).await {
             // Another move that is stuck must not prevent this one.
-            Err(_) if !is_asked => Ok((it, Footprint::default())),
-            measured => measured.map(|footprint| (it, footprint)),
+            Err(_) if !is_requested => Ok((resource, Footprint::default())),
+            measured => measured.map(|footprint| (resource, footprint)),
         }
     });
     measured.buffered(QUERIES_AT_ONCE).try_collect().await
@@ -50,24 +54,30 @@ pub(super) async fn measure(
 /// Whether a resource is in `to`, moves there, or has yet to leave it.
 fn stays(catalog: &Catalog, resource: &Movable, to: GroupId) -> bool {
     let place = resource.place(catalog).ok();
-    place.is_none_or(|(group, moving)| group == to || moving.is_some_and(|it| it.to == to))
+    place.is_none_or(|(group, moving)| group == to || moving.is_some_and(|moving| moving.to == to))
 }
 
+/// Queries the size of a resource from its group. In an older format, estimates it instead.
 async fn footprint(
     node: &Node,
     catalog: &Arc<Catalog>,
-    of: &Movable,
+    resource: &Movable,
 ) -> Result<Footprint, Unavailable> {
     let is_exact = catalog.has(Feature::MoveQueries);
-    let (group, query) = match (catalog.topics.get(of.name()), of.queue(catalog)) {
+    let (group, query) = match (catalog.topics.get(resource.name()), resource.queue(catalog)) {
         (_, Some(queue)) if is_exact => (queue.group, Query::QueueFootprint(queue.id)),
         (Some(route), None) if is_exact => {
-            let subscriptions = route.subscriptions.values().map(|it| it.id).collect();
+            let subscriptions = route
+                .subscriptions
+                .values()
+                .map(|subscription| subscription.id)
+                .collect();
             let group = route.topic.arriving_from().unwrap_or(route.topic.group);
             (group, Query::TopicFootprint(route.topic.id, subscriptions))
         }
-        _ => return Ok(super::inventory::estimate(node, catalog, of)),
+        _ => return Ok(super::inventory::estimate(node, catalog, resource)),
     };
+
     Ok(match request::query(node, group, query).await? {
         Answer::Footprint(footprint) => footprint,
         _ => Footprint::default(),
@@ -84,61 +94,86 @@ pub(super) fn decide(
     footprints: &Footprints,
     mut disks: Disks,
 ) -> Result<(Vec<Movable>, GroupId), ChangeError> {
-    let footprint = |it: &Movable| footprints.get(it).copied().unwrap_or_default();
+    let footprint = |resource: &Movable| footprints.get(resource).copied().unwrap_or_default();
     for (resource, moving) in catalog.moving() {
         disks.promise(moving.to, footprint(&resource).bytes);
     }
-    let mut seen = BTreeSet::new();
-    let homes = request.resources.iter();
-    let homes = homes.filter_map(|it| Some(it.place(catalog).ok()?.0));
-    let homes = homes.filter(|it| !catalog.layout.is_closed(*it) && seen.insert(*it));
-    let mut targets = request.to.map_or_else(|| homes.collect(), |to| vec![to]);
-    targets.extend(targets.is_empty().then_some(GroupId::DATA));
-    let mut ways = Vec::from_iter(targets.into_iter().map(|to| {
-        let copied = request
+
+    // Each possible target, with the resources that would be copied to it, the cheapest first.
+    let mut options = Vec::new();
+    for to in possible_targets(catalog, request) {
+        let copied: Vec<_> = request
             .resources
             .iter()
-            .filter(|it| !stays(catalog, it, to));
-        let copied: Vec<_> = copied.map(|it| (it.clone(), footprint(it))).collect();
-        (to, copied)
-    }));
-    ways.sort_by_key(|(_, copied)| {
-        let effort = |it: &Footprint| RESOURCE_BYTES + it.bytes + 4 * it.stalling_bytes;
-        copied.iter().map(|(_, it)| effort(it)).sum::<u64>()
-    });
+            .filter(|resource| !stays(catalog, resource, to))
+            .map(|resource| (resource.clone(), footprint(resource)))
+            .collect();
+        options.push((to, copied));
+    }
+    options.sort_by_key(|(_, copied)| copied.iter().map(|(_, size)| effort(size)).sum::<u64>());
+
     let mut first_objection = None;
-    for (to, copied) in ways {
-        let objection = objection(request.cause, to, &copied, &disks);
+    for (to, copied) in options {
+        let mut objection = objection(request.cause, to, &copied, &disks);
         let resources = match request.to {
             Some(_) => request.resources.clone(),
-            None => copied.into_iter().map(|(it, _)| it).collect(),
+            None => copied.into_iter().map(|(resource, _)| resource).collect(),
         };
+
         // With an explicit target, the catalog refuses the command itself later.
-        let refused = || {
-            request
-                .to
-                .map_or_else(|| refusal(catalog, &resources, to), |_| None)
-        };
-        match objection.or_else(refused) {
-            None => return Ok((resources, to)),
-            objection => first_objection = first_objection.or(objection),
+        if objection.is_none() && request.to.is_none() {
+            objection = refusal(catalog, &resources, to);
         }
+        if objection.is_none() {
+            return Ok((resources, to));
+        }
+        first_objection = first_objection.or(objection);
     }
     Err(ChangeError::Conflict(first_objection.unwrap_or_default()))
 }
 
+/// The request's target. Without one, the open groups that hold any of its resources, or else the
+/// first data group.
+fn possible_targets(catalog: &Catalog, request: &MoveRequest) -> Vec<GroupId> {
+    if let Some(to) = request.to {
+        return vec![to];
+    }
+
+    let mut targets = Vec::new();
+    for resource in &request.resources {
+        if let Ok((group, _)) = resource.place(catalog)
+            && !catalog.layout.is_closed(group)
+            && !targets.contains(&group)
+        {
+            targets.push(group);
+        }
+    }
+    if targets.is_empty() {
+        targets.push(GroupId::DATA);
+    }
+    targets
+}
+
+/// The cost of moving a resource, in bytes. Those that consumers wait for weigh more.
+fn effort(footprint: &Footprint) -> u64 {
+    RESOURCE_BYTES + footprint.bytes + 4 * footprint.stalling_bytes
+}
+
+/// Why the resources must not be `copied` to group `to`: a disk lacks the space, or consumers would
+/// wait too long.
 fn objection(
     cause: MoveCause,
     to: GroupId,
     copied: &[(Movable, Footprint)],
     disks: &Disks,
 ) -> Option<String> {
-    let (largest, _) = copied.iter().max_by_key(|(_, it)| it.bytes)?;
-    let bytes = copied.iter().map(|(_, it)| it.bytes).sum();
+    let (largest, _) = copied.iter().max_by_key(|(_, size)| size.bytes)?;
+    let bytes = copied.iter().map(|(_, size)| size.bytes).sum();
     if let Some(shortage) = disks.shortage(to, bytes) {
         return Some(format!("{largest} cannot move: {shortage}"));
     }
-    let (slowest, footprint) = copied.iter().max_by_key(|(_, it)| it.stalling_bytes)?;
+
+    let (slowest, footprint) = copied.iter().max_by_key(|(_, size)| size.stalling_bytes)?;
     let may_stall = matches!(cause, MoveCause::Operator | MoveCause::Ties);
     (!may_stall && footprint.stalling_bytes > STALLING_BYTES_MAX).then(|| {
         format!(
@@ -153,7 +188,7 @@ fn objection(
 /// The command line that moves a resource.
 pub(super) fn move_command(resource: &Movable, to: GroupId) -> String {
     let name = resource.name();
-    let account = name.account().filter(|it| !it.is_default());
+    let account = name.account().filter(|account| !account.is_default());
     let (flag, name) = match account {
         Some(account) => (
             format!(" --account {account}"),
@@ -161,6 +196,7 @@ pub(super) fn move_command(resource: &Movable, to: GroupId) -> String {
         ),
         None => (String::new(), name.as_str().into()),
     };
+
     let what = match resource {
         Movable::Topic(_) => format!("--topic {name}"),
         Movable::Queue(_) => name.into_owned(),

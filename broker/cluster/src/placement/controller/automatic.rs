@@ -18,15 +18,16 @@ impl Controller {
     /// Asks the leader to turn balancing on unless it is on, and returns when it is.
     pub(super) async fn request_balancing(&self) {
         let node = &self.node;
-        let own = node.options().node;
+        let local = node.options().node;
         // This update has no effect if balancing is on, so it cannot undo an operator's change.
         let change = LayoutChange::Balance(BalancingUpdate::default());
         while !node.is_balanced() {
             let has_layout = node.catalog().has(Feature::Layout);
             let is_member = has_layout
                 && (self.plan(None).await)
-                    .is_ok_and(|plan| plan.nodes.iter().any(|it| it.node == own));
+                    .is_ok_and(|plan| plan.nodes.iter().any(|planned| planned.node == local));
             let failed = !is_member || self.plan(Some(change)).await.is_err();
+
             let is_refused = has_layout && failed;
             let pause = if node.is_new() && !is_refused {
                 STARTING_INTERVAL
@@ -55,13 +56,15 @@ impl Controller {
 
     /// Returns when balancing is on. `is_new` says that this node started without a cluster.
     pub(super) async fn await_balancing(&self, is_new: bool) {
-        let (node, options) = (&self.node, self.node.options());
+        let node = &self.node;
+        let options = node.options();
         let is_wanted = is_new && options.data_groups.is_none() && options.groups_led > 0;
         loop {
             let catalog = node.catalog();
             let is_founding = is_wanted
                 && !catalog.layout.is_automatic
                 && !node.membership().own.founders().is_empty();
+
             if (is_founding || catalog.layout.is_automatic)
                 && catalog.has(Feature::Layout)
                 && node.meta().is_leader()
@@ -69,34 +72,27 @@ impl Controller {
             {
                 // Failures are retried in the next round.
                 let members = node.meta().members().await;
-                if members.is_ok_and(|(all, _)| all.len() > 1) {
-                    let _ = self
-                        .serve(Control::Plan(Some(LayoutChange::Balance(
-                            BalancingUpdate::default(),
-                        ))))
-                        .await;
+                if members.is_ok_and(|(members, _)| members.len() > 1) {
+                    let change = LayoutChange::Balance(BalancingUpdate::default());
+                    let _ = self.serve(Control::Plan(Some(change))).await;
                 } else if is_founding {
-                    let _ = self
-                        .commit(Layout {
-                            is_automatic: true,
-                            ..Layout::clone(&catalog.layout)
-                        })
-                        .await;
+                    // A single node only records the intent, until a second one joins.
+                    let layout = Layout {
+                        is_automatic: true,
+                        ..Layout::clone(&catalog.layout)
+                    };
+                    let _ = self.commit(layout).await;
                 }
             }
+
             let is_forming = is_founding || (is_wanted && !catalog.has(Feature::Layout));
             drop(catalog);
-            if timeout(
-                if is_forming {
-                    BUSY_INTERVAL
-                } else {
-                    IDLE_INTERVAL
-                },
-                node.balanced(),
-            )
-            .await
-            .is_ok()
-            {
+            let pause = if is_forming {
+                BUSY_INTERVAL
+            } else {
+                IDLE_INTERVAL
+            };
+            if timeout(pause, node.balanced()).await.is_ok() {
                 return;
             }
         }

@@ -29,8 +29,14 @@ impl Disks {
         };
         let groups = state.groups.iter();
         Self {
-            nodes: state.nodes.iter().map(|(id, it)| (*id, disk(it))).collect(),
-            groups: groups.map(|(id, it)| (*id, it.nodes.clone())).collect(),
+            nodes: state
+                .nodes
+                .iter()
+                .map(|(id, node)| (*id, disk(node)))
+                .collect(),
+            groups: groups
+                .map(|(id, group)| (*id, group.nodes.clone()))
+                .collect(),
             retention_margin: 0,
         }
     }
@@ -38,9 +44,13 @@ impl Disks {
     pub(super) fn of_plan(plan: ClusterPlan) -> Self {
         let groups = plan.groups.into_iter();
         Self {
-            nodes: plan.nodes.iter().map(|it| (it.node, it.disk)).collect(),
+            nodes: plan
+                .nodes
+                .iter()
+                .map(|planned| (planned.node, planned.disk))
+                .collect(),
             groups: groups
-                .map(|it| (GroupId(it.group), BTreeSet::from_iter(it.nodes)))
+                .map(|planned| (GroupId(planned.group), BTreeSet::from_iter(planned.nodes)))
                 .collect(),
             retention_margin: 0,
         }
@@ -48,17 +58,25 @@ impl Disks {
 
     /// At format 1 a node knows only its own disk, which holds all groups.
     pub(super) fn of_node(node: &Node) -> Self {
-        let (own, routes) = (node.options().node, node.data_routes());
+        let local = node.options().node;
+        let routes = node.data_routes();
         Self {
-            nodes: [(own, node.disk())].into(),
-            groups: routes.iter().map(|it| (it.id(), [own].into())).collect(),
+            nodes: [(local, node.disk())].into(),
+            groups: routes
+                .iter()
+                .map(|route| (route.id(), [local].into()))
+                .collect(),
             retention_margin: 0,
         }
     }
 
     /// Also refuses a copy that would force topics to drop retained events.
     pub(super) fn sparing_retention(mut self, node: &Node) -> Self {
-        if node.data_routes().iter().any(|it| it.kept_bytes() > 0) {
+        if node
+            .data_routes()
+            .iter()
+            .any(|route| route.kept_bytes() > 0)
+        {
             self.retention_margin = node.log().copy_margin_bytes();
         }
         self
@@ -77,7 +95,7 @@ impl Disks {
     pub(super) fn is_full(&self, group: GroupId) -> bool {
         let nodes = self.groups.get(&group).into_iter().flatten();
         let mut disks = nodes.filter_map(|node| self.nodes.get(node));
-        disks.any(|it| is_full(*it))
+        disks.any(|disk| is_full(*disk))
     }
 
     /// Explains why `group` cannot take a copy of `bytes`. Ignores disks without a report.
@@ -87,6 +105,7 @@ impl Disks {
         disks.find_map(|(node, disk)| {
             let margin = reserve(*disk).max(UNUSABLE_BYTES.min(disk.size / 4));
             let margin = margin.max(self.retention_margin);
+            // A small copy needs only a margin in proportion to its size.
             let needed = with_overhead(bytes).saturating_add(margin.min(bytes.saturating_mul(16)));
             (disk.size > 0 && disk.free < needed).then(|| {
                 format!(

@@ -32,26 +32,17 @@ fn cancel_move(
     id: GroupId,
     now: Timestamp,
 ) -> Result<(), ChangeError> {
-    let group = state
-        .groups
-        .get(&id)
-        .filter(|it| layout.balancing.is_some() && !it.nodes.is_subset(&it.voters));
-    let Some(group) = group else {
-        return conflict(format!("no replica of group {id} is being copied"));
+    let group = match state.groups.get(&id) {
+        Some(group) if layout.balancing.is_some() && !group.nodes.is_subset(&group.voters) => group,
+        _ => return conflict(format!("no replica of group {id} is being copied")),
     };
-    let (joining, kept) = (
-        Vec::from_iter(&group.nodes - &group.voters),
-        Vec::from_iter(&group.voters - &group.nodes),
-    );
+
+    let joining = Vec::from_iter(&group.nodes - &group.voters);
+    let kept = Vec::from_iter(&group.voters - &group.nodes);
+    let reason = "an operator cancelled the move";
     record(
         layout,
-        step(
-            StepAction::CancelMove,
-            id,
-            &joining,
-            &kept,
-            "an operator cancelled the move",
-        ),
+        step(StepAction::CancelMove, id, &joining, &kept, reason),
         now,
     );
     Ok(())
@@ -66,8 +57,9 @@ fn set_draining(layout: &mut Layout, node: u64, is_draining: bool) -> Result<(),
     Ok(())
 }
 
+/// Turns balancing on, or changes its settings. A number of groups of 0 means automatic.
 fn balance(layout: &mut Layout, state: &State, update: BalancingUpdate) -> Result<(), ChangeError> {
-    let fixed = update.groups.filter(|it| *it > 0);
+    // The first layout records the replicas where they are.
     if layout.balancing.is_none() {
         for (id, group) in &state.groups {
             if group.leader.is_none() {
@@ -78,26 +70,25 @@ fn balance(layout: &mut Layout, state: &State, update: BalancingUpdate) -> Resul
             layout.replicas.insert(*id, group.voters.clone());
         }
     }
+
     if update.groups.is_some() || layout.balancing.is_none() {
-        layout.is_automatic = fixed.is_none();
+        layout.is_automatic = matches!(update.groups, None | Some(0));
     }
-    let old = state.settings;
-    let is_silent = |node: &&u64| !state.responds(**node);
-    // The number would fall too far, and rise again when the node returns.
-    if let Some(node) = state
-        .nodes
-        .keys()
-        .find(is_silent)
-        .filter(|_| update.groups == Some(0))
+
+    // With a silent node, an automatic number would fall too far, and rise again when it returns.
+    if update.groups == Some(0)
+        && let Some(node) = state.nodes.keys().find(|node| !state.responds(**node))
     {
         return conflict(format!(
             "node {node} does not respond, so its cores are unknown: start or remove it first"
         ));
     }
+
+    let old = state.settings;
     layout.balancing = Some(Balancing {
         replicas: update.replicas.unwrap_or(old.replicas),
         // The observer raises an automatic number to what the nodes can lead.
-        groups: update.groups.map_or(old.groups, |it| it.max(1)),
+        groups: update.groups.map_or(old.groups, |groups| groups.max(1)),
         dead_after_seconds: update.dead_after_seconds.unwrap_or(old.dead_after_seconds),
         paused: update.paused.unwrap_or(old.paused),
         copy_mib_per_second: update
@@ -115,10 +106,11 @@ fn drain(layout: &mut Layout, state: &State, node: u64) -> Result<(), ChangeErro
              run `millrace cluster balance` first",
         );
     };
+
     let staying = layout
         .nodes
         .iter()
-        .filter(|(number, it)| !it.draining && state.responds(**number))
+        .filter(|(number, entry)| !entry.draining && state.responds(**number))
         .count();
     if staying < replicas as usize && !state.is_draining(node) {
         return conflict(format!(
@@ -135,18 +127,20 @@ pub(super) fn evict(layout: &mut Layout, state: &State, node: u64) -> Result<(),
         if !nodes.remove(&node) {
             continue;
         }
+
         // The source of a move in progress stays, or the group would lose two replicas.
         let voters = state.groups[id].voters.iter().copied();
         let staying: Vec<_> = voters
-            .filter(|it| *it != node && state.responds(*it))
+            .filter(|voter| *voter != node && state.responds(*voter))
             .collect();
         nodes.extend(staying);
+
         if nodes.is_empty() {
             return conflict(format!(
                 "node {node} has the only replica of group {id}: use `millrace cluster drain`"
             ));
         }
-        if nodes.iter().filter(|it| state.responds(**it)).count() * 2 <= nodes.len() {
+        if nodes.iter().filter(|voter| state.responds(**voter)).count() * 2 <= nodes.len() {
             return conflict(format!(
                 "without node {node}, group {id} would have no majority: restore another node first"
             ));
@@ -180,17 +174,18 @@ pub(super) fn record(layout: &mut Layout, step: PlacementStep, at: Timestamp) {
         StepAction::RetireGroup => layout.retiring = Some(id),
         StepAction::KeepGroup => layout.retiring = None,
         StepAction::DissolveGroup => {
-            layout.retiring.take_if(|it| *it == id);
-            layout.forming.take_if(|it| it.group == id);
+            layout.retiring.take_if(|retiring| *retiring == id);
+            layout.forming.take_if(|forming| forming.group == id);
             layout.replicas.remove(&id);
             layout.dissolved.insert(id);
         }
         _ => {
             let nodes = layout.replicas.entry(id).or_default();
-            nodes.retain(|it| !step.from.contains(it));
+            nodes.retain(|node| !step.from.contains(node));
             nodes.extend(&step.to);
         }
     }
+
     if layout.history.len() >= limit::PLACEMENT_HISTORY_MAX {
         layout.history.remove(0);
     }

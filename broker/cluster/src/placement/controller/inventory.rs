@@ -36,100 +36,136 @@ const REFUSED: Duration = Duration::from_secs(30);
 /// How long a measured size replaces a smaller estimate.
 const MEASURED: Duration = Duration::from_secs(60);
 
+/// The sizes and loads of the topics and queues, and the controller's recent steps on them.
 #[derive(Default)]
 pub(super) struct Inventory {
+    /// The result of the last scan.
     resources: Resources,
     /// The revision and the time of the last scan.
     scanned: Option<(Revision, Instant)>,
     samples: BTreeMap<Movable, Sample>,
+    /// When each resource last had a step, within [`QUIET`].
     moved: BTreeMap<Movable, Instant>,
+    /// When and why a step was last refused for each resource, within [`REFUSED`].
     refused: BTreeMap<Movable, (Instant, String)>,
     /// Sizes that the statistics underestimate, as they lack parked events, state and keys.
     measured: BTreeMap<Movable, (Instant, Footprint)>,
+    /// The highest group number at the last call, which reveals a new group.
     last_group: u32,
 }
 
+/// The measurements of one topic or queue partition at a scan.
 #[derive(Clone, Copy, Default)]
 struct Sample {
     size: Footprint,
     /// The cost of all events so far.
     total: u64,
+    /// The moving average of the growth of `total`.
     bytes_per_second: u64,
+    /// The number of messages redriven so far. If it grows between scans, a redrive is running.
     redriven: u64,
     is_redriving: bool,
+    /// Whether the queue is gaining partitions.
     is_raising: bool,
     /// Whether its events come from topics, which more partitions would not relieve.
     is_fed: bool,
 }
 
+/// The inputs of a scan: the catalog, and the stats of each group by its number.
 struct Scan {
     catalog: Arc<Catalog>,
     boards: Vec<Arc<Board>>,
 }
 
 impl Inventory {
-    /// The resources at the current revision; none if a scan would come too early.
+    /// The resources at the current revision, from a new scan if one is due. They are empty if the
+    /// catalog has changed and a scan would come too early.
     pub(super) async fn resources(&mut self, node: &Node, state: &State) -> &Resources {
         let catalog = node.catalog();
+
         // A new group needs its share of the resources that have just moved, too.
-        if std::mem::replace(&mut self.last_group, state.last_group) != state.last_group {
+        if self.last_group != state.last_group {
+            self.last_group = state.last_group;
             self.moved.clear();
         }
-        let is_current = self.scanned.is_some_and(|(it, _)| it == catalog.revision);
-        let gap = self.scanned.map_or(Duration::MAX, |(_, at)| at.elapsed());
-        let is_loaded = state.data_groups().nth(1).is_some()
-            && state
-                .data_groups()
-                .map(|(_, it)| it.bytes_per_second * 16 + it.bytes / STORED_PER_LOAD)
-                .sum::<u64>()
-                >= BUSY;
-        let is_measured = is_loaded || state.retiring.is_some();
-        let may_change = is_measured
-            || !self.resources.leaving.is_empty()
-            || !self.samples.is_empty()
-            || !self.refused.is_empty()
-            || !self.resources.strays.is_empty();
+
+        let is_current = self
+            .scanned
+            .is_some_and(|(revision, _)| revision == catalog.revision);
         if !is_current {
             self.resources = Resources::default();
         }
-        let rest = SCAN_REST * (catalog.queues.len() + catalog.topics.len()) as u32;
-        if gap >= rest && (!is_current || (may_change && gap >= SAMPLE_INTERVAL)) {
+
+        // Scan after a change of the catalog, and periodically while the result can change without
+        // one. A large catalog is scanned less often.
+        let gap = self.scanned.map_or(Duration::MAX, |(_, at)| at.elapsed());
+        let needs_loads = may_be_busy(state) || state.retiring.is_some();
+        let is_sample_due = (needs_loads || self.has_transient_state()) && gap >= SAMPLE_INTERVAL;
+        let min_gap = SCAN_REST * (catalog.queues.len() + catalog.topics.len()) as u32;
+        if gap >= min_gap && (!is_current || is_sample_due) {
             self.scanned = Some((catalog.revision, Instant::now()));
-            self.moved.retain(|_, at| at.elapsed() < QUIET);
-            self.refused.retain(|_, (at, _)| at.elapsed() < REFUSED);
-            self.measured.retain(|_, (at, _)| at.elapsed() < MEASURED);
-            let (scan, own) = (Scan::new(node, catalog), std::mem::take(self));
-            *self = platform::blocking(move || own.scan(&scan, is_measured.then_some(gap)))
+            self.forget_expired();
+
+            // The inventory moves to a blocking thread and back. After a panic it starts afresh.
+            let scan = Scan::new(node, catalog);
+            let inventory = std::mem::take(self);
+            *self = platform::blocking(move || inventory.scan(&scan, needs_loads.then_some(gap)))
                 .await
                 .unwrap_or_default();
         }
-        let refusals: BTreeSet<_> = self.refused.values().map(|(_, it)| it.clone()).collect();
+
+        let refusals: BTreeSet<_> = self
+            .refused
+            .values()
+            .map(|(_, reason)| reason.clone())
+            .collect();
         self.resources.refusals = Vec::from_iter(refusals);
         &self.resources
     }
 
-    /// Records measured sizes. Returns whether they change the policy's input.
-    pub(super) fn note_sizes(&mut self, footprints: Footprints) -> bool {
-        let mut is_news = false;
-        for (resource, footprint) in footprints {
-            let known = self.samples.get(&resource).map_or(0, |it| it.size.bytes);
-            if footprint.bytes > known + BUSY && !self.measured.contains_key(&resource) {
-                self.measured.insert(resource, (Instant::now(), footprint));
-                is_news = true;
-            }
-        }
-        if is_news {
-            self.resources = Resources::default();
-        }
-        is_news
+    /// Whether it holds anything that a scan may change or clear, although the catalog is the same.
+    fn has_transient_state(&self) -> bool {
+        !self.resources.leaving.is_empty()
+            || !self.samples.is_empty()
+            || !self.refused.is_empty()
+            || !self.resources.strays.is_empty()
     }
 
+    fn forget_expired(&mut self) {
+        self.moved.retain(|_, at| at.elapsed() < QUIET);
+        self.refused.retain(|_, (at, _)| at.elapsed() < REFUSED);
+        self.measured.retain(|_, (at, _)| at.elapsed() < MEASURED);
+    }
+
+    /// Records the measured sizes that clearly exceed their estimates. Returns whether any is new,
+    /// in which case the result of the last scan is discarded.
+    pub(super) fn note_sizes(&mut self, footprints: Footprints) -> bool {
+        let mut has_changed = false;
+        for (resource, footprint) in footprints {
+            let estimate = self
+                .samples
+                .get(&resource)
+                .map_or(0, |sample| sample.size.bytes);
+            if footprint.bytes > estimate + BUSY && !self.measured.contains_key(&resource) {
+                self.measured.insert(resource, (Instant::now(), footprint));
+                has_changed = true;
+            }
+        }
+
+        if has_changed {
+            self.resources = Resources::default();
+        }
+        has_changed
+    }
+
+    /// A sample from the resource's stats, with its measured size if that is larger.
     fn sample(&self, scan: &Scan, resource: &Movable) -> Option<Sample> {
         let mut sample = scan.sample(resource)?;
-        let measured = self.measured.get(resource).map(|(_, it)| *it);
-        sample.size = measured
-            .filter(|it| it.bytes > sample.size.bytes)
-            .unwrap_or(sample.size);
+        if let Some((_, measured)) = self.measured.get(resource)
+            && measured.bytes > sample.size.bytes
+        {
+            sample.size = *measured;
+        }
         Some(sample)
     }
 
@@ -140,41 +176,71 @@ impl Inventory {
             CatalogCommand::RaisePartitions { name, .. } => vec![Movable::Queue(name)],
             _ => Vec::new(),
         };
+
         for resource in resources {
-            match refusal {
-                Some(it) => drop(
-                    self.refused
-                        .insert(resource, (Instant::now(), it.to_owned())),
-                ),
-                None => drop(self.moved.insert(resource, Instant::now())),
+            if let Some(reason) = refusal {
+                self.refused
+                    .insert(resource, (Instant::now(), reason.to_owned()));
+            } else {
+                self.moved.insert(resource, Instant::now());
             }
         }
         self.resources = Resources::default();
     }
 
-    /// `gap` is the time since the last scan, or `None` if no load needs to be measured.
+    /// Recomputes the resources. `gap` is the time since the last scan, or `None` if no load needs
+    /// to be measured: then the samples are dropped, and only strays are looked for.
     fn scan(mut self, scan: &Scan, gap: Option<Duration>) -> Self {
-        let (before, placement) = (std::mem::take(&mut self.samples), &scan.catalog.placement);
+        let catalog = &scan.catalog;
+        let placement = &catalog.placement;
+        let previous_samples = std::mem::take(&mut self.samples);
         self.resources = Resources::default();
-        if placement.groups().nth(1).is_some() {
+
+        let uses_several_groups = placement.groups().nth(1).is_some();
+        if uses_several_groups {
             self.resources.strays = self.strays(scan);
         }
-        let is_still =
-            placement.topic_moves().is_empty() && placement.queue_moves().next().is_none();
-        let Some(seconds) = gap.map(|it| it.as_secs_f64().max(0.001)) else {
+
+        let Some(gap) = gap else {
             return self;
         };
+        self.take_samples(scan, &previous_samples, gap);
+
+        // No further step is planned while a resource moves.
+        if !placement.topic_moves().is_empty() || placement.queue_moves().next().is_some() {
+            return self;
+        }
+
+        // Only a second sample shows a running redrive, which must keep its queue in place.
+        let is_first_sample = previous_samples.is_empty() && !self.samples.is_empty();
+        if !is_first_sample {
+            self.resources.leaving = self.leaving(scan);
+        }
+
+        let sampled = self.samples.keys().cloned();
+        self.resources.bundles =
+            self.bundles(catalog, sampled, |resource| self.is_resting(resource));
+        let queues = catalog.queues.values();
+        self.resources.growable = queues.filter_map(|queue| self.growable(queue)).collect();
+        self
+    }
+
+    /// Samples every resource that has had events, and updates its average load from its `previous`
+    /// sample, which was taken `gap` ago.
+    fn take_samples(&mut self, scan: &Scan, previous: &BTreeMap<Movable, Sample>, gap: Duration) {
+        let seconds = gap.as_secs_f64().max(0.001);
         let weight = 1.0 - (-seconds / LOAD_SECONDS).exp();
+
         for resource in scan.all() {
-            let earlier = before.get(&resource).copied();
-            // A moving resource briefly has no stats.
-            let Some(mut sample) = self
+            // A moving resource briefly has no stats, and keeps its earlier sample.
+            let earlier = previous.get(&resource).copied();
+            let current = self
                 .sample(scan, &resource)
-                .filter(|it| it.total > 0)
-                .or(earlier)
-            else {
+                .filter(|sample| sample.total > 0);
+            let Some(mut sample) = current.or(earlier) else {
                 continue;
             };
+
             let earlier = earlier.unwrap_or(sample);
             let rate = sample.total.saturating_sub(earlier.total) as f64 / seconds;
             sample.bytes_per_second =
@@ -182,99 +248,120 @@ impl Inventory {
             sample.is_redriving = sample.redriven != earlier.redriven;
             self.samples.insert(resource, sample);
         }
-        if is_still {
-            // Only a second sample shows a running redrive.
-            if !before.is_empty() || self.samples.is_empty() {
-                self.resources.leaving = self.leaving(scan);
-            }
-            self.resources.bundles =
-                self.bundles(&scan.catalog, self.samples.keys().cloned(), |it| {
-                    self.is_resting(it)
-                });
-            self.resources.growable = scan
-                .catalog
-                .queues
-                .values()
-                .filter_map(|it| self.growable(it))
-                .collect();
-        }
-        self
     }
 
-    /// For each tied set that spans groups, some members outside the group with most of its bytes.
+    /// For each set of tied resources that spans groups, the members that should move next.
     fn strays(&self, scan: &Scan) -> Vec<Bundle> {
-        let (catalog, mut seen, mut strays) = (&scan.catalog, BTreeSet::new(), Vec::new());
-        let bytes = |it: &Movable| self.sample(scan, it).map_or(0, |it| it.size.bytes);
+        let catalog = &scan.catalog;
+        let mut seen = BTreeSet::new();
+        let mut strays = Vec::new();
         for queue in catalog.queues.keys().cloned().map(Movable::Queue) {
             if seen.contains(&queue) || catalog.ties(&queue).is_empty() {
                 continue;
             }
+
             let tied = catalog.tied(queue);
-            let places: Vec<_> = tied
-                .iter()
-                .filter_map(|it| Some((it, it.place(catalog).ok()?)))
-                .collect();
-            let mut sizes = BTreeMap::<GroupId, u64>::new();
-            // Without much data, the number of moves decides.
-            for (member, (group, _)) in &places {
-                *sizes.entry(*group).or_default() += if is_stuck(catalog, member) {
-                    u64::MAX / places.len() as u64
-                } else {
-                    BUSY + bytes(member)
-                };
-            }
-            let group = sizes
-                .into_iter()
-                .min_by_key(|(group, size)| (catalog.layout.is_closed(*group), Reverse(*size)))
-                .unwrap_or_default()
-                .0;
-            let apart = places
-                .iter()
-                .filter(|(it, (own, _))| *own != group && !self.refused.contains_key(it));
-            let members: Vec<_> = apart
-                .take(limit::MOVE_QUEUES_MAX)
-                .map(|(it, _)| Movable::clone(it))
-                .collect();
-            if !members.is_empty() && places.iter().all(|(_, (_, moving))| moving.is_none()) {
-                strays.push(Bundle {
-                    bytes: members.iter().map(bytes).sum(),
-                    members,
-                    group,
-                    ..Bundle::default()
-                });
-            }
+            strays.extend(self.strays_among(scan, &tied));
             seen.extend(tied);
         }
         strays
     }
 
+    /// As many of the `tied` resources outside their home group as one step can move there. `None`
+    /// if there are none that may move, or if one of the set is moving already.
+    fn strays_among(&self, scan: &Scan, tied: &BTreeSet<Movable>) -> Option<Bundle> {
+        let mut places = Vec::new();
+        for member in tied {
+            match member.place(&scan.catalog) {
+                Ok((group, None)) => places.push((member, group)),
+                Ok((_, Some(_))) => return None,
+                Err(_) => {}
+            }
+        }
+
+        let home = self.home_group(scan, &places);
+        let members: Vec<_> = places
+            .iter()
+            .filter(|&&(member, group)| group != home && !self.refused.contains_key(member))
+            .take(limit::MOVE_QUEUES_MAX)
+            .map(|&(member, _)| member.clone())
+            .collect();
+        if members.is_empty() {
+            return None;
+        }
+
+        Some(Bundle {
+            bytes: members
+                .iter()
+                .map(|member| self.bytes_of(scan, member))
+                .sum(),
+            members,
+            group: home,
+            ..Bundle::default()
+        })
+    }
+
+    /// The group in which tied resources should gather: of their present groups the one that would
+    /// cost the most to leave, but an open one before a closed one.
+    fn home_group(&self, scan: &Scan, places: &[(&Movable, GroupId)]) -> GroupId {
+        let catalog = &scan.catalog;
+        let mut costs = BTreeMap::<GroupId, u64>::new();
+        for &(member, group) in places {
+            let cost = if is_stuck(catalog, member) {
+                // This outweighs any size, and the sum still cannot overflow.
+                u64::MAX / places.len() as u64
+            } else {
+                // Without much data, the number of moves decides.
+                BUSY + self.bytes_of(scan, member)
+            };
+            *costs.entry(group).or_default() += cost;
+        }
+
+        let best = costs
+            .into_iter()
+            .min_by_key(|(group, cost)| (catalog.layout.is_closed(*group), Reverse(*cost)));
+        best.map(|(group, _)| group).unwrap_or_default()
+    }
+
+    fn bytes_of(&self, scan: &Scan, resource: &Movable) -> u64 {
+        self.sample(scan, resource)
+            .map_or(0, |sample| sample.size.bytes)
+    }
+
+    /// The contents of the retiring group. Only a refusal delays their move, not a recent one.
     fn leaving(&self, scan: &Scan) -> Vec<Bundle> {
         let catalog = &scan.catalog;
         let Some(retiring) = catalog.layout.retiring else {
             return Vec::new();
         };
-        let held = scan
-            .all()
-            .filter(|it| it.place(catalog).is_ok_and(|(group, _)| group == retiring));
-        self.bundles(catalog, held, |it| self.refused.contains_key(it))
+
+        let contents = scan.all().filter(|resource| {
+            resource
+                .place(catalog)
+                .is_ok_and(|(group, _)| group == retiring)
+        });
+        self.bundles(catalog, contents, |resource| {
+            self.refused.contains_key(resource)
+        })
     }
 
+    /// The queue as a candidate for more partitions. It is none without a maximum in its settings,
+    /// during a raise or a cooldown, or if topics feed all of its partitions.
     fn growable(&self, queue: &Queue) -> Option<Growable> {
-        let (name, partitions, most) = (
-            &queue.name,
-            queue.partition_count(),
-            queue.settings.config.max_partitions?,
-        );
+        let name = &queue.name;
+        let most = queue.settings.config.max_partitions?;
         if queue.partitioning.raised_from.is_some()
             || self.is_resting(&Movable::Queue(name.clone()))
         {
             return None;
         }
+
+        let partitions = queue.partition_count();
         let samples = (0..partitions)
-            .filter_map(|it| self.samples.get(&Movable::partition(name.clone(), it)));
+            .filter_map(|index| self.samples.get(&Movable::partition(name.clone(), index)));
         let bytes_per_second = samples
-            .filter(|it| !it.is_fed)
-            .map(|it| it.bytes_per_second)
+            .filter(|sample| !sample.is_fed)
+            .map(|sample| sample.bytes_per_second)
             .max()?;
         Some(Growable {
             name: name.clone(),
@@ -285,19 +372,29 @@ impl Inventory {
         })
     }
 
+    /// Whether a resource is in its cooldown after a step or a refusal.
     fn is_resting(&self, resource: &Movable) -> bool {
         self.moved.contains_key(resource) || self.refused.contains_key(resource)
     }
 }
 
-/// A FIFO queue cannot move while it gains partitions, so tied resources move to its group.
+/// Whether there are several data groups, whose total load may reach [`BUSY`]. It is a cheap and
+/// generous estimate: a group's traffic lacks the fixed cost of each event.
+fn may_be_busy(state: &State) -> bool {
+    let loads = state
+        .data_groups()
+        .map(|(_, group)| group.bytes_per_second * 16 + group.bytes / STORED_PER_LOAD);
+    state.data_groups().nth(1).is_some() && loads.sum::<u64>() >= BUSY
+}
+
+/// Whether a resource is a FIFO queue that is gaining partitions. It cannot move then, so tied
+/// resources move to its group.
 pub(super) fn is_stuck(catalog: &Catalog, resource: &Movable) -> bool {
-    let queue = catalog
-        .queues
-        .get(resource.name())
-        .filter(|_| matches!(resource, Movable::Queue(_)));
-    queue.is_some_and(|it| {
-        it.partitioning.raised_from.is_some() && it.settings.config.kind == QueueKind::Fifo
+    let Movable::Queue(name) = resource else {
+        return false;
+    };
+    catalog.queues.get(name).is_some_and(|queue| {
+        queue.partitioning.raised_from.is_some() && queue.settings.config.kind == QueueKind::Fifo
     })
 }
 
@@ -309,19 +406,28 @@ pub(super) fn estimate(node: &Node, catalog: &Arc<Catalog>, resource: &Movable) 
 
 impl Scan {
     fn new(node: &Node, catalog: Arc<Catalog>) -> Self {
-        let boards = node.possible_routes().iter().map(|it| it.board()).collect();
+        let boards = node
+            .possible_routes()
+            .iter()
+            .map(|route| route.board())
+            .collect();
         Self { catalog, boards }
     }
 
+    /// All queue partitions and topics.
     fn all(&self) -> impl Iterator<Item = Movable> {
-        let queues = self.catalog.queues.values().flat_map(|it| it.partitions());
-        queues
-            .map(|it| Movable::partition(it.name.clone(), it.partitioning.index))
+        let partitions = self
+            .catalog
+            .queues
+            .values()
+            .flat_map(|queue| queue.partitions());
+        partitions
+            .map(|queue| Movable::partition(queue.name.clone(), queue.partitioning.index))
             .chain(self.catalog.topics.keys().cloned().map(Movable::Topic))
     }
 
-    fn figures<F: Figures>(&self, group: GroupId, thing: StatsKey) -> Option<F> {
-        F::read(&self.boards.get(group.0 as usize)?.get(thing)?)
+    fn stats<F: Figures>(&self, group: GroupId, resource: StatsKey) -> Option<F> {
+        F::read(&self.boards.get(group.0 as usize)?.get(resource)?)
     }
 
     fn sample(&self, resource: &Movable) -> Option<Sample> {
@@ -336,11 +442,14 @@ impl Scan {
 
     fn topic(&self, route: &TopicRoute) -> Option<Sample> {
         let TopicFigures { state, totals, .. } =
-            self.figures(route.topic.group, StatsKey::Topic(route.topic.id))?;
+            self.stats(route.topic.group, StatsKey::Topic(route.topic.id))?;
+
+        // Asynchronous subscriptions wait while the retained events are copied.
+        let would_stall = route.followers().next().is_some();
         Some(Sample {
             size: Footprint {
                 bytes: state.retained_bytes,
-                stalling_bytes: route.followers().next().map_or(0, |_| state.retained_bytes),
+                stalling_bytes: if would_stall { state.retained_bytes } else { 0 },
             },
             total: totals.bytes + state.published * EVENT_BYTES,
             ..Sample::default()
@@ -349,9 +458,12 @@ impl Scan {
 
     fn queue(&self, queue: &Queue) -> Option<Sample> {
         let QueueFigures { state, totals, .. } =
-            self.figures(queue.group, StatsKey::Queue(queue.id))?;
+            self.stats(queue.group, StatsKey::Queue(queue.id))?;
+
         let would_stall = queue.settings.config.kind.has_lanes()
             || (state.delayed > 0 && !self.catalog.has(Feature::TwoPassMoves));
+
+        // The stats only count the rewindable messages, so assume that they are of average size.
         let history = state.rewindable * (totals.in_bytes / totals.entered().max(1));
         Some(Sample {
             size: Footprint {

@@ -13,10 +13,12 @@ pub(super) fn next_step(state: &State) -> Option<PlacementStep> {
     if state.moves() > 0 || state.is_forming {
         return None;
     }
+
     let mut led = BTreeMap::new();
     for (_, group) in state.data_groups() {
         *led.entry(group.leader?).or_insert(0) += 1;
     }
+
     let levels: BTreeSet<usize> = led.values().copied().collect();
     levels
         .into_iter()
@@ -30,15 +32,16 @@ fn last_transfer(state: &State, led: &BTreeMap<u64, usize>, level: usize) -> Opt
     let mut seen: BTreeSet<_> = led
         .keys()
         .copied()
-        .filter(|it| count(*it) == level)
+        .filter(|node| count(*node) == level)
         .collect();
     let mut pending: VecDeque<_> = seen.iter().copied().collect();
+
     while let Some(from) = pending.pop_front() {
         let groups = state
             .data_groups()
-            .filter(|(_, it)| it.leader == Some(from) && !it.is_pinned);
+            .filter(|(_, group)| group.leader == Some(from) && !group.is_pinned);
         let mut options: Vec<_> = groups
-            .flat_map(|(id, it)| it.voters.iter().map(move |to| (count(*to), *to, id)))
+            .flat_map(|(id, group)| group.voters.iter().map(move |to| (count(*to), *to, id)))
             .collect();
         options.retain(|(_, to, id)| {
             !state.groups[id].unfit.contains_key(to)
@@ -46,6 +49,7 @@ fn last_transfer(state: &State, led: &BTreeMap<u64, usize>, level: usize) -> Opt
                 && !state.is_draining(*to)
         });
         options.sort_unstable();
+
         for (count, to, id) in options {
             if count + 2 <= level {
                 let reason = format!("node {to} leads {count} groups, and another node {level}");

@@ -24,13 +24,20 @@ impl Controller {
         let catalog = self.node.catalog();
         let footprints = admission::measure(&self.node, &catalog, &request).await;
         let footprints = footprints.map_err(unavailable)?;
-        let disks = if footprints.values().map(|it| it.bytes).sum::<u64>() < TRIVIAL_BYTES {
+
+        let disks = if footprints
+            .values()
+            .map(|footprint| footprint.bytes)
+            .sum::<u64>()
+            < TRIVIAL_BYTES
+        {
             Disks::default()
         } else if catalog.has(Feature::Layout) {
             Disks::of_plan(self.plan(None).await?)
         } else {
             Disks::of_node(&self.node)
         };
+
         admission::decide(
             &catalog,
             &request,
@@ -47,9 +54,11 @@ impl Controller {
         let is_stuck = obstacles::retirement(&state, resources).is_some();
         let catalog = self.node.catalog();
         warnings.extend(obstacles::full_target(&state, &catalog));
+
+        // Resources move before their group is dissolved. If they cannot, the plan ends there.
         let mut plan = report::plan(layout, state);
         let mut steps = plan.steps.iter();
-        let dissolution = steps.position(|it| it.action == StepAction::DissolveGroup);
+        let dissolution = steps.position(|step| step.action == StepAction::DissolveGroup);
         let dissolution = dissolution.unwrap_or(plan.steps.len());
         if is_stuck {
             plan.steps.truncate(dissolution);
@@ -58,7 +67,13 @@ impl Controller {
             .splice(dissolution..dissolution, next.map(|(step, _)| step));
         plan.warnings.extend(warnings);
         plan.moves = report::moves(&catalog);
-        join_all(plan.groups.iter_mut().map(|it| self.note_snapshots(it))).await;
+
+        join_all(
+            plan.groups
+                .iter_mut()
+                .map(|group| self.note_snapshots(group)),
+        )
+        .await;
         plan
     }
 
@@ -72,7 +87,7 @@ impl Controller {
         let waiting = status.awaiting_snapshot();
         group
             .joining
-            .extend(waiting.filter(|it| group.nodes.contains(it)));
+            .extend(waiting.filter(|node| group.nodes.contains(node)));
         group.joining.sort_unstable();
         group.joining.dedup();
     }
@@ -84,9 +99,11 @@ impl Controller {
         let Some((mut step, mut command)) = spread::next_step(state, resources) else {
             return Ok(None);
         };
+
         if let CatalogCommand::Move { resources, to } = &command {
             let catalog = self.node.catalog();
             let is_stray = step.reason.ends_with(spread::TIES);
+            // For strays, admission chooses the target anew, from the sizes of the whole tied set.
             let request = MoveRequest {
                 resources: match is_stray {
                     true => Vec::from_iter(catalog.tied(resources[0].clone())),
@@ -99,19 +116,26 @@ impl Controller {
                     MoveCause::Placement
                 },
             };
+
             let footprints = admission::measure(&self.node, &catalog, &request).await?;
             let disks = Disks::of_state(state).sparing_retention(&self.node);
             let mut decided = admission::decide(&catalog, &request, &footprints, disks.clone());
             if is_stray && decided.is_err() {
                 // A queue that cannot move now must not keep the others apart.
                 let mut request = request;
-                request.resources.retain(|it| {
-                    let is_there = it.place(&catalog).is_ok_and(|(group, _)| group == *to);
-                    is_there || !inventory::is_stuck(&catalog, it)
+                request.resources.retain(|resource| {
+                    let is_at_target = resource
+                        .place(&catalog)
+                        .is_ok_and(|(group, _)| group == *to);
+                    is_at_target || !inventory::is_stuck(&catalog, resource)
                 });
-                let rest = admission::decide(&catalog, &request, &footprints, disks).ok();
-                decided = rest.filter(|(it, _)| !it.is_empty()).map_or(decided, Ok);
+                if let Ok((others, to)) = admission::decide(&catalog, &request, &footprints, disks)
+                    && !others.is_empty()
+                {
+                    decided = Ok((others, to));
+                }
             }
+
             match decided {
                 Ok((resources, _)) if resources.is_empty() => return Ok(None),
                 Ok((mut resources, to)) if is_stray => {
@@ -129,11 +153,13 @@ impl Controller {
                 }
             }
         }
+
         let proposal = Proposal::bare(Command::from(command.clone()));
         let refusal = match self.node.meta().propose(proposal).await? {
             Outcome::Refused(refusal) => Some(format!("{}, but {refusal}", step.reason)),
             _ => None,
         };
+
         if let Some(reason) = &refusal {
             tracing::warn!(reason, "placement step refused");
         }

@@ -12,18 +12,21 @@ use super::state::State;
 
 pub(super) fn warnings(state: &State, resources: &Resources) -> Vec<String> {
     let disks = Disks::of_state(state);
-    let apart = resources.strays.iter().filter_map(|it| {
-        let (first, shortage) = (it.members.first()?, disks.shortage(it.group, it.bytes)?);
-        Some(format!(
-            "transactions or queue limits do not hold until {first} has moved: {shortage}"
-        ))
-    });
-    let others = retirement(state, resources).into_iter();
-    let others = others.chain(busy_group(state, resources));
-    apart
-        .chain(resources.refusals.clone())
-        .chain(others)
-        .collect()
+    let mut warnings = Vec::new();
+    for strays in &resources.strays {
+        if let Some(first) = strays.members.first()
+            && let Some(shortage) = disks.shortage(strays.group, strays.bytes)
+        {
+            warnings.push(format!(
+                "transactions or queue limits do not hold until {first} has moved: {shortage}"
+            ));
+        }
+    }
+
+    warnings.extend_from_slice(&resources.refusals);
+    warnings.extend(retirement(state, resources));
+    warnings.extend(busy_group(state, resources));
+    warnings
 }
 
 /// Reports a move that is blocked by a full disk at its target. Moves that have begun have already
@@ -31,7 +34,8 @@ pub(super) fn warnings(state: &State, resources: &Resources) -> Vec<String> {
 pub(super) fn full_target(state: &State, catalog: &Catalog) -> Option<String> {
     let disks = Disks::of_state(state);
     let mut moves = catalog.moving();
-    let (resource, moving) = moves.find(|(_, it)| !it.leaves && disks.is_full(it.to))?;
+    let (resource, moving) =
+        moves.find(|(_, moving)| !moving.leaves && disks.is_full(moving.to))?;
     Some(format!(
         "the move of {resource} to group {} is short of disk space: free some, or cancel it with \
          `{}`",
@@ -43,7 +47,8 @@ pub(super) fn full_target(state: &State, catalog: &Catalog) -> Option<String> {
 /// The reason why the retiring group cannot be emptied, if any.
 pub(super) fn retirement(state: &State, resources: &Resources) -> Option<String> {
     let stuck = resources.leaving.first()?;
-    let (group, first) = (stuck.group, stuck.members.first()?);
+    let group = stuck.group;
+    let first = stuck.members.first()?;
     if let Some(other) = spread::unsettled_group(state) {
         return Some(format!(
             "group {group} is not emptied until all replicas of group {other} are up and placed"
@@ -52,6 +57,7 @@ pub(super) fn retirement(state: &State, resources: &Resources) -> Option<String>
     if spread::evacuate(state, &resources.leaving).is_some() {
         return None;
     }
+
     let to = spread::open_groups(state).next()?;
     let remedy = match &stuck.pin {
         Some(Pin::Resting) => return None,
@@ -72,42 +78,60 @@ fn busy_group(state: &State, resources: &Resources) -> Option<String> {
     if spread::unsettled_group(state).is_some() || spread::even_out(state, bundles).is_some() {
         return None;
     }
-    let held = |group: GroupId| bundles.iter().filter(move |it| it.group == group);
-    let load = |group: &GroupId| held(*group).map(|it| it.bytes_per_second).sum::<u64>();
-    let to = spread::open_groups(state).min_by_key(load)?;
+
+    let bundles_in = |group: GroupId| bundles.iter().filter(move |bundle| bundle.group == group);
+    let load = |group: &GroupId| {
+        bundles_in(*group)
+            .map(|bundle| bundle.bytes_per_second)
+            .sum::<u64>()
+    };
+    let lightest = spread::open_groups(state).min_by_key(load)?;
     let group = spread::open_groups(state).max_by_key(load)?;
-    let (most, least) = (load(&group), load(&to));
-    // A single source of load gains nothing from another group.
-    let busiest = held(group).map(|it| it.busiest_source).max()?;
-    let sources: u64 = held(group).map(|it| it.sources).sum();
-    if most < BUSY || least * 4 > most || busiest * 4 > sources * 3 {
+    let highest_load = load(&group);
+    if highest_load < BUSY || load(&lightest) * 4 > highest_load {
         return None;
     }
-    let mut held: Vec<_> = held(group).collect();
-    held.sort_by_key(|it| Reverse(it.bytes_per_second));
-    let cause = cause(state, held.first()?, to)?;
+
+    // A single source of load gains nothing from another group.
+    let busiest_source = bundles_in(group)
+        .map(|bundle| bundle.busiest_source)
+        .max()?;
+    let all_sources: u64 = bundles_in(group).map(|bundle| bundle.sources).sum();
+    if busiest_source * 4 > all_sources * 3 {
+        return None;
+    }
+
+    let busiest_bundle = bundles_in(group).min_by_key(|bundle| Reverse(bundle.bytes_per_second))?;
+    let cause = cause(state, busiest_bundle, lightest)?;
     Some(format!("group {group} carries most of the load: {cause}"))
 }
 
 /// The obstacle to moving a bundle to `to`, with the remedy; `None` if it resolves itself.
 fn cause(state: &State, bundle: &Bundle, to: GroupId) -> Option<String> {
     let first = bundle.members.first()?;
-    let by_hand = |it: &Movable| format!("run `{}` at a suitable time", move_command(it, to));
+    let by_hand =
+        |resource: &Movable| format!("run `{}` at a suitable time", move_command(resource, to));
+
     Some(match &bundle.pin {
         Some(Pin::Resting) => return None,
-        Some(Pin::Redrive(it)) => format!("{it} stays until its redrive has ended"),
-        Some(Pin::Raise(it)) => format!("{it} stays until its keys are in its new partitions"),
-        Some(Pin::Tied(it)) => format!(
-            "transactions or queue limits tie {it} to other resources; give heavy traffic an \
+        Some(Pin::Redrive(resource)) => format!("{resource} stays until its redrive has ended"),
+        Some(Pin::Raise(resource)) => {
+            format!("{resource} stays until its keys are in its new partitions")
+        }
+        Some(Pin::Tied(resource)) => format!(
+            "transactions or queue limits tie {resource} to other resources; give heavy traffic an \
              account without transactions, or queues that do not refuse messages"
         ),
-        Some(Pin::Family(it)) => format!(
-            "dead-letter settings connect {it} with more than {} queues; give some of them \
+        Some(Pin::Family(resource)) => format!(
+            "dead-letter settings connect {resource} with more than {} queues; give some of them \
              another dead-letter queue",
             limit::MOVE_QUEUES_MAX
         ),
-        Some(Pin::Stalls(it)) => {
-            format!("consumers of {it} would wait for its copy; {}", by_hand(it))
+        Some(Pin::Stalls(resource)) => {
+            format!(
+                "consumers of {resource} would wait for its copy; {}",
+                by_hand(resource)
+            )
         }
         None => match Disks::of_state(state).shortage(to, bundle.bytes) {
             Some(shortage) => format!("{first} cannot move, since {shortage}"),

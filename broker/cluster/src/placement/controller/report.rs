@@ -1,7 +1,5 @@
 //! The dry run behind `cluster plan`.
 
-use std::collections::BTreeSet;
-
 use millrace_model::Catalog;
 use millrace_model::GroupId;
 use millrace_model::admin::layout::{
@@ -17,23 +15,21 @@ use super::state::{GroupState, State};
 const STEPS_MAX: usize = 200;
 const MOVES_LISTED_MAX: usize = 100;
 
+/// The present placement, with the steps that the policy would take if each of them succeeded.
 pub(super) fn plan(layout: &Layout, mut state: State) -> ClusterPlan {
-    let group = |(id, it): (&GroupId, &GroupState)| PlannedGroup {
-        group: id.0,
-        leader: it.leader,
-        nodes: it.nodes.iter().copied().collect(),
-        joining: it.nodes.difference(&it.voters).copied().collect(),
-        leaving: it.members.difference(&it.nodes).copied().collect(),
-        bytes: it.bytes,
-        bytes_per_second: it.bytes_per_second,
-    };
     let mut plan = ClusterPlan {
         balancing: layout.balancing,
         nodes: state.nodes.values().cloned().collect(),
-        groups: state.groups.iter().map(group).collect(),
+        groups: state
+            .groups
+            .iter()
+            .map(|(id, group)| planned_group(*id, group))
+            .collect(),
         history: layout.history.clone(),
         ..ClusterPlan::default()
     };
+
+    // The plan also shows the steps that a pause holds back.
     let is_paused = std::mem::take(&mut state.settings.paused);
     while plan.steps.len() < STEPS_MAX {
         state.finish_moves();
@@ -44,17 +40,30 @@ pub(super) fn plan(layout: &Layout, mut state: State) -> ClusterPlan {
         state.start(&step);
         plan.steps.push(step);
     }
+
     if is_paused
         && plan
             .steps
             .iter()
-            .any(|it| it.action == StepAction::AddReplica)
+            .any(|step| step.action == StepAction::AddReplica)
     {
         let warning = "too few replicas while balancing is paused: run `millrace cluster balance \
                        --resume`";
         plan.warnings.push(warning.to_owned());
     }
     plan
+}
+
+fn planned_group(id: GroupId, group: &GroupState) -> PlannedGroup {
+    PlannedGroup {
+        group: id.0,
+        leader: group.leader,
+        nodes: group.nodes.iter().copied().collect(),
+        joining: group.nodes.difference(&group.voters).copied().collect(),
+        leaving: group.members.difference(&group.nodes).copied().collect(),
+        bytes: group.bytes,
+        bytes_per_second: group.bytes_per_second,
+    }
 }
 
 pub(super) fn moves(catalog: &Catalog) -> Vec<ResourceMove> {
@@ -73,52 +82,34 @@ fn warnings(state: &State) -> Vec<String> {
             "half of the nodes or more do not respond, so the controller moves nothing".to_owned(),
         ];
     }
+
     let mut warnings: Vec<_> = state
         .nodes
         .keys()
-        .filter_map(|it| Some(format!("node {it} {}", node_problem(state, *it)?)))
+        .filter_map(|node| Some(format!("node {node} {}", node_problem(state, *node)?)))
         .collect();
-    let mut add = |problem: &str, has: &dyn Fn(GroupId, &GroupState) -> bool| {
-        let groups = state.groups.iter().filter(|(id, it)| has(**id, it));
-        let groups: Vec<_> = groups.map(|(id, _)| id.to_string()).collect();
-        if !groups.is_empty() {
-            warnings.push(format!("{problem} (groups: {})", groups.join(", ")));
-        }
-    };
-    add(
+
+    warnings.extend(group_warning(
+        state,
         "no leader responds: start a majority of the replicas",
-        &|_, it| it.leader.is_none(),
-    );
-    add(
-        "too few replicas: add nodes with `serve --join`, or accept one copy with `millrace cluster balance --replicas 1`",
-        &|id, it| {
-            let live = it
-                .nodes
-                .iter()
-                .filter(|it| state.health(**it) != NodeHealth::Dead);
-            // A single node is meant to have one copy, unless it replaces a cluster.
-            (state.nodes.len() > 1 || state.was_replicated)
-                && id != GroupId::CATALOG
-                && live.count() < state.settings.replicas as usize
-        },
-    );
-    let zones: BTreeSet<_> = state
-        .nodes
-        .values()
-        .filter_map(|it| it.zone.as_ref())
-        .collect();
-    add(
-        "one zone has half of the replicas or more: add a node in another zone",
-        &|_, it| {
-            let most = it
-                .nodes
-                .iter()
-                .map(|node| state.in_zone(&it.nodes, *node, None))
-                .max();
-            !zones.is_empty() && most.is_some_and(|most| most > 1 && most * 2 >= it.nodes.len())
-        },
-    );
-    let (count, wanted) = (state.data_groups().count(), state.settings.groups as usize);
+        |_, group| group.leader.is_none(),
+    ));
+    warnings.extend(group_warning(
+        state,
+        "too few replicas: add nodes with `serve --join`, or accept one copy with \
+         `millrace cluster balance --replicas 1`",
+        |id, group| id != GroupId::CATALOG && lacks_replicas(state, group),
+    ));
+    if state.nodes.values().any(|node| node.zone.is_some()) {
+        warnings.extend(group_warning(
+            state,
+            "one zone has half of the replicas or more: add a node in another zone",
+            |_, group| depends_on_one_zone(state, group),
+        ));
+    }
+
+    let count = state.data_groups().count();
+    let wanted = state.settings.groups as usize;
     if count < wanted {
         warnings.push(format!(
             "{count} of {wanted} data groups exist: too few nodes are up and have disk space"
@@ -133,6 +124,39 @@ fn warnings(state: &State) -> Vec<String> {
         );
     }
     warnings
+}
+
+/// A warning that lists the groups with a `problem`, if there are any.
+fn group_warning(
+    state: &State,
+    problem: &str,
+    is_affected: impl Fn(GroupId, &GroupState) -> bool,
+) -> Option<String> {
+    let affected = state
+        .groups
+        .iter()
+        .filter(|(id, group)| is_affected(**id, group));
+    let ids: Vec<_> = affected.map(|(id, _)| id.to_string()).collect();
+    (!ids.is_empty()).then(|| format!("{problem} (groups: {})", ids.join(", ")))
+}
+
+/// Whether a data group has fewer replicas on living nodes than the settings ask for.
+fn lacks_replicas(state: &State, group: &GroupState) -> bool {
+    // A single node is meant to have one copy, unless it replaces a cluster.
+    let needs_copies = state.nodes.len() > 1 || state.was_replicated;
+    let living = group
+        .nodes
+        .iter()
+        .filter(|node| state.health(**node) != NodeHealth::Dead);
+    needs_copies && living.count() < state.settings.replicas as usize
+}
+
+/// Whether one zone has several replicas of a group, and at least half of them.
+fn depends_on_one_zone(state: &State, group: &GroupState) -> bool {
+    group.nodes.iter().any(|node| {
+        let in_zone = state.in_zone(&group.nodes, *node, None);
+        in_zone > 1 && in_zone * 2 >= group.nodes.len()
+    })
 }
 
 fn node_problem(state: &State, node: u64) -> Option<String> {
@@ -150,7 +174,12 @@ fn node_problem(state: &State, node: u64) -> Option<String> {
             format!("does not respond: its replicas are rebuilt elsewhere after {seconds} s")
         }
         NodeHealth::Recovering => "was silent recently, and gets no replicas yet".to_owned(),
-        NodeHealth::Up if state.nodes.get(&node).is_some_and(|it| is_full(it.disk)) => {
+        NodeHealth::Up
+            if state
+                .nodes
+                .get(&node)
+                .is_some_and(|planned| is_full(planned.disk)) =>
+        {
             "is low on disk space, so groups that need it may refuse events: free space".to_owned()
         }
         NodeHealth::Up if state.is_low(node) => {

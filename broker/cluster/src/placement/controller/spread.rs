@@ -46,6 +46,7 @@ pub(super) enum Pin {
     Resting,
     /// A redrive fails if a move separates it from its target.
     Redrive(Movable),
+    /// A queue is gaining partitions.
     Raise(Movable),
     /// Consumers would wait for the copy.
     Stalls(Movable),
@@ -61,11 +62,13 @@ pub(super) struct Growable {
     pub(super) name: Name,
     pub(super) group: GroupId,
     pub(super) partitions: u32,
+    /// The most partitions that its settings allow.
     pub(super) most: u32,
     /// The traffic sent to its busiest partition.
     pub(super) bytes_per_second: u64,
 }
 
+/// The topics and queues that may need a step.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resources {
     /// Resources that are separated from those they are tied to, with the group to move them to.
@@ -83,18 +86,18 @@ pub(super) const TIES: &str = "transactions or queue limits require one group";
 
 type Step = (PlacementStep, CatalogCommand);
 
+/// The most important step that is possible, with the command that carries it out.
 pub(super) fn next_step(state: &State, resources: &Resources) -> Option<Step> {
     if state.is_isolated() {
         return None;
     }
-    // Requests depend on this, so a pause does not stop it.
-    if let Some(strays) = resources
-        .strays
-        .iter()
-        .find(|it| has_space(state, it.group, it.bytes))
-    {
-        return Some(move_to(strays.group, strays.members.clone(), TIES));
+
+    // Requests depend on reuniting tied resources, so a pause does not stop it.
+    let mut strays = resources.strays.iter();
+    if let Some(bundle) = strays.find(|bundle| has_space(state, bundle.group, bundle.bytes)) {
+        return Some(move_to(bundle.group, bundle.members.clone(), TIES));
     }
+
     if state.settings.paused || state.is_forming || unsettled_group(state).is_some() {
         return None;
     }
@@ -110,8 +113,9 @@ pub(super) fn unsettled_group(state: &State) -> Option<GroupId> {
         let is_up = group
             .nodes
             .iter()
-            .all(|it| state.health(*it) == NodeHealth::Up);
-        (!group.is_settled() || (!is_up && *id != GroupId::CATALOG)).then_some(*id)
+            .all(|node| state.health(*node) == NodeHealth::Up);
+        let lacks_replica = !is_up && *id != GroupId::CATALOG;
+        (!group.is_settled() || lacks_replica).then_some(*id)
     })
 }
 
@@ -120,25 +124,30 @@ pub(super) fn open_groups(state: &State) -> impl Iterator<Item = GroupId> {
     state
         .data_groups()
         .map(|(id, _)| id)
-        .filter(|it| state.retiring != Some(*it))
+        .filter(|id| state.retiring != Some(*id))
 }
 
 /// Moves resources out of the retiring group, into the lightest group that will stay.
 pub(super) fn evacuate(state: &State, bundles: &[Bundle]) -> Option<Step> {
-    let (from, weights) = (state.retiring?, state.weights());
+    let from = state.retiring?;
     let mut movable = bundles
         .iter()
-        .filter(|it| it.pin.is_none() && it.group == from);
-    let Bundle {
-        mut members,
-        mut bytes,
-        ..
-    } = movable.next()?.clone();
+        .filter(|bundle| bundle.pin.is_none() && bundle.group == from);
+
+    // The first bundle moves whatever its size, in several steps if it has too many members.
+    let first = movable.next()?;
+    let mut members = first.members.clone();
     members.truncate(limit::MOVE_QUEUES_MAX);
+    let mut bytes = first.bytes;
+
+    // Groups beyond the wanted number will retire too.
+    let weights = state.weights();
     let staying = open_groups(state).take(state.settings.groups as usize);
     let to = staying
-        .filter(|it| has_space(state, *it, bytes))
-        .min_by_key(|it| weights[it])?;
+        .filter(|group| has_space(state, *group, bytes))
+        .min_by_key(|group| weights[group])?;
+
+    // Further bundles join the step for as long as they fit.
     for bundle in movable {
         bytes += bundle.bytes;
         if members.len() + bundle.members.len() > limit::MOVE_QUEUES_MAX
@@ -152,14 +161,16 @@ pub(super) fn evacuate(state: &State, bundles: &[Bundle]) -> Option<Step> {
     Some(move_to(to, members, &format!("group {from} is retiring")))
 }
 
+/// Whether `group` has a leader, and all its disks can take a copy of `bytes`.
 fn has_space(state: &State, group: GroupId, bytes: u64) -> bool {
     let is_led = state
         .groups
         .get(&group)
-        .is_some_and(|it| it.leader.is_some());
+        .is_some_and(|group| group.leader.is_some());
     is_led && Disks::of_state(state).shortage(group, bytes).is_none()
 }
 
+/// The step that moves `resources`, which must not be empty, to group `to`.
 pub(super) fn move_to(to: GroupId, resources: Vec<Movable>, why: &str) -> Step {
     let reason = match resources.len() - 1 {
         0 => format!("{}: {why}", resources[0]),
@@ -171,13 +182,20 @@ pub(super) fn move_to(to: GroupId, resources: Vec<Movable>, why: &str) -> Step {
     )
 }
 
+/// Doubles the partitions of a busy queue, up to its maximum and the number of open groups.
 fn add_partitions(state: &State, queues: &[Growable]) -> Option<Step> {
     let among: Vec<_> = open_groups(state).collect();
-    let count = |it: &Growable| (it.partitions * 2).min(it.most).min(among.len() as u32);
-    let queue = queues
-        .iter()
-        .find(|it| it.bytes_per_second >= PARTITION_BUSY && count(it) > it.partitions)?;
-    let (name, count) = (queue.name.clone(), count(queue));
+    let raised_count = |queue: &Growable| {
+        (queue.partitions * 2)
+            .min(queue.most)
+            .min(among.len() as u32)
+    };
+    let queue = queues.iter().find(|queue| {
+        queue.bytes_per_second >= PARTITION_BUSY && raised_count(queue) > queue.partitions
+    })?;
+
+    let name = queue.name.clone();
+    let count = raised_count(queue);
     let reason = format!("queue {name} is busy, and gets {count} partitions");
     Some((
         step(StepAction::AddPartitions, queue.group, &[], &[], reason),
@@ -188,58 +206,102 @@ fn add_partitions(state: &State, queues: &[Growable]) -> Option<Step> {
 /// Moves bundles from a busy group to the lightest one. Each move leaves the target below four
 /// fifths of the source's previous load, which lowers the sum of the squared loads.
 pub(super) fn even_out(state: &State, bundles: &[Bundle]) -> Option<Step> {
-    // If every node has every group, moving stored bytes relieves no disk.
-    let bytes_count = state.nodes.len() > state.settings.replicas as usize;
-    let load =
-        |it: &Bundle| it.bytes_per_second + u64::from(bytes_count) * it.bytes / STORED_PER_LOAD;
     let mut loads: BTreeMap<_, _> = state.data_groups().map(|(id, _)| (id, 0)).collect();
     for bundle in bundles {
-        *loads.entry(bundle.group).or_default() += load(bundle);
+        *loads.entry(bundle.group).or_default() += bundle_load(state, bundle);
     }
     let total: u64 = loads.values().sum();
+    if total < BUSY {
+        return None;
+    }
     let mean = total / open_groups(state).count().max(1) as u64;
-    let mut groups: Vec<_> = loads.into_iter().collect();
-    groups.sort_by_key(|(_, load)| *load);
-    let &(to, lightest) = groups
+
+    let mut lightest_first: Vec<_> = loads
+        .into_iter()
+        .map(|(group, load)| GroupLoad { group, load })
+        .collect();
+    lightest_first.sort_by_key(|entry| entry.load);
+    let target = lightest_first
         .iter()
-        .find(|(id, _)| state.retiring != Some(*id) && has_space(state, *id, BUSY))?;
-    groups
+        .find(|entry| state.retiring != Some(entry.group) && has_space(state, entry.group, BUSY))?;
+
+    // Try the groups above the mean, the heaviest first.
+    let mut sources = lightest_first
         .iter()
         .rev()
-        .filter(|(_, load)| total >= BUSY && *load > mean)
-        .find_map(|&(from, heaviest)| {
-            let helps = |it: &Bundle, moved: u64| {
-                (lightest + moved + load(it)) * 5 < (heaviest - moved) * 4
-            };
-            let mut movable: Vec<_> = bundles
-                .iter()
-                .filter(|it| it.group == from && it.pin.is_none() && load(it) > 0 && helps(it, 0))
-                .collect();
-            movable.sort_by_key(|it| Reverse(load(it)));
-            if movable.iter().map(|it| load(it)).sum::<u64>() * 10 < heaviest {
-                return None;
-            }
-            let (mut members, mut moved, mut bytes) = (Vec::new(), 0, 0);
-            for bundle in movable {
-                let fits = members.len() + bundle.members.len() <= limit::MOVE_QUEUES_MAX
-                    && bytes + bundle.bytes <= STEP_BYTES_MAX;
-                // Moved resources stay for a while, so the target gets only its share.
-                let is_wanted = moved == 0 || lightest + moved + load(bundle) / 2 <= mean;
-                if fits
-                    && is_wanted
-                    && helps(bundle, moved)
-                    && has_space(state, to, bytes + bundle.bytes)
-                {
-                    members.extend_from_slice(&bundle.members);
-                    (moved, bytes) = (moved + load(bundle), bytes + bundle.bytes);
-                }
-            }
-            (moved > 0).then(|| {
-                move_to(
-                    to,
-                    members,
-                    &format!("group {from} carries more than group {to}"),
-                )
-            })
-        })
+        .filter(|entry| entry.load > mean);
+    sources.find_map(|source| shift_load(state, bundles, source, target, mean))
+}
+
+/// A group with the sum of the loads of its bundles.
+struct GroupLoad {
+    group: GroupId,
+    load: u64,
+}
+
+/// The load of a bundle: its traffic, and a share of its stored bytes.
+fn bundle_load(state: &State, bundle: &Bundle) -> u64 {
+    // If every node has every group, moving stored bytes relieves no disk.
+    if state.nodes.len() <= state.settings.replicas as usize {
+        return bundle.bytes_per_second;
+    }
+    bundle.bytes_per_second + bundle.bytes / STORED_PER_LOAD
+}
+
+/// Chooses bundles of `source`, the heaviest first, that bring `target` up to about the `mean`
+/// load. Returns `None` if no move is worth its cost.
+fn shift_load(
+    state: &State,
+    bundles: &[Bundle],
+    source: &GroupLoad,
+    target: &GroupLoad,
+    mean: u64,
+) -> Option<Step> {
+    let load = |bundle: &Bundle| bundle_load(state, bundle);
+    // With the bundle, the target must stay below four fifths of the source's load before it left.
+    let helps = |bundle: &Bundle, moved_load: u64| {
+        (target.load + moved_load + load(bundle)) * 5 < (source.load - moved_load) * 4
+    };
+
+    let mut movable: Vec<_> = bundles
+        .iter()
+        .filter(|bundle| bundle.group == source.group && bundle.pin.is_none())
+        .filter(|bundle| load(bundle) > 0 && helps(bundle, 0))
+        .collect();
+    movable.sort_by_key(|bundle| Reverse(load(bundle)));
+
+    // Less than a tenth of the source's load is not worth a move.
+    let movable_load: u64 = movable.iter().map(|bundle| load(bundle)).sum();
+    if movable_load * 10 < source.load {
+        return None;
+    }
+
+    let mut members = Vec::new();
+    let mut moved_load = 0;
+    let mut moved_bytes = 0;
+    for bundle in movable {
+        let fits_into_step = members.len() + bundle.members.len() <= limit::MOVE_QUEUES_MAX
+            && moved_bytes + bundle.bytes <= STEP_BYTES_MAX;
+        // Moved resources stay for a while, so the target gets only its share.
+        let is_within_share =
+            moved_load == 0 || target.load + moved_load + load(bundle) / 2 <= mean;
+        if fits_into_step
+            && is_within_share
+            && helps(bundle, moved_load)
+            && has_space(state, target.group, moved_bytes + bundle.bytes)
+        {
+            members.extend_from_slice(&bundle.members);
+            moved_load += load(bundle);
+            moved_bytes += bundle.bytes;
+        }
+    }
+    if moved_load == 0 {
+        return None;
+    }
+
+    let reason = format!(
+        "group {} carries more than group {}",
+        source.group, target.group
+    );
+    Some(move_to(target.group, members, &reason))
 }

@@ -14,6 +14,7 @@ const RESERVE_BYTES_MAX: u64 = 16 << 30;
 const BYTES_MIN: u64 = 256 << 20;
 const BYTES_PER_SECOND_MIN: u64 = 4 << 20;
 
+/// The cluster as the last survey found it.
 #[derive(Clone, Debug)]
 pub(super) struct State {
     pub(super) settings: Balancing,
@@ -25,7 +26,9 @@ pub(super) struct State {
     pub(super) vacated: BTreeSet<(GroupId, u64)>,
     /// Nodes whose disks may not yet show the space that a move has freed.
     pub(super) relieved: BTreeSet<u64>,
+    /// Whether the newest group was created, but has not had a leader yet.
     pub(super) is_forming: bool,
+    /// The group that is being emptied, to be dissolved.
     pub(super) retiring: Option<GroupId>,
     /// Whether the retiring group has no topics or queues left.
     pub(super) is_emptied: bool,
@@ -35,14 +38,18 @@ pub(super) struct State {
     pub(super) was_replicated: bool,
 }
 
+/// A group's intended replicas (`nodes`) and its actual ones (`voters` and `members`).
 #[derive(Clone, Debug, Default)]
 pub(super) struct GroupState {
     /// The voters in the layout.
     pub(super) nodes: BTreeSet<u64>,
+    /// The committed voters.
     pub(super) voters: BTreeSet<u64>,
     /// Voters and learners, without the observers of group 0.
     pub(super) members: BTreeSet<u64>,
+    /// `None` if no leader responded to the survey.
     pub(super) leader: Option<u64>,
+    /// Whether an operator has recently chosen its leader.
     pub(super) is_pinned: bool,
     /// The voters that should not lead it.
     pub(super) unfit: BTreeMap<u64, Condition>,
@@ -51,10 +58,12 @@ pub(super) struct GroupState {
 }
 
 impl GroupState {
+    /// Whether its leader reports other replicas than the layout has.
     pub(super) fn is_moving(&self) -> bool {
         self.leader.is_some() && (self.nodes != self.voters || self.nodes != self.members)
     }
 
+    /// Whether it has a leader, and exactly the replicas that the layout has.
     pub(super) fn is_settled(&self) -> bool {
         self.leader.is_some() && !self.is_moving()
     }
@@ -67,6 +76,11 @@ pub(super) fn reserve(disk: Disk) -> u64 {
 
 pub(super) fn is_low(disk: Disk) -> bool {
     disk.free < reserve(disk)
+}
+
+/// The share of `part` in `total`.
+fn millionths(part: u64, total: u64) -> u64 {
+    (u128::from(part) * 1_000_000 / u128::from(total)) as u64
 }
 
 pub(super) fn step(
@@ -87,49 +101,68 @@ pub(super) fn step(
 
 impl State {
     pub(super) fn data_groups(&self) -> impl Iterator<Item = (GroupId, &GroupState)> {
-        self.groups.range(GroupId::DATA..).map(|(id, it)| (*id, it))
+        self.groups
+            .range(GroupId::DATA..)
+            .map(|(id, group)| (*id, group))
     }
 
+    /// The number of groups that are changing their replicas.
     pub(super) fn moves(&self) -> usize {
-        self.groups.values().filter(|it| it.is_moving()).count()
+        self.groups
+            .values()
+            .filter(|group| group.is_moving())
+            .count()
     }
 
+    /// The health of a node. One that is no member counts as dead.
     pub(super) fn health(&self, node: u64) -> NodeHealth {
         self.nodes
             .get(&node)
-            .map_or(NodeHealth::Dead, |it| it.health)
+            .map_or(NodeHealth::Dead, |planned| planned.health)
     }
 
     pub(super) fn responds(&self, node: u64) -> bool {
         matches!(self.health(node), NodeHealth::Up | NodeHealth::Recovering)
     }
 
+    /// Whether a node is up, and healthy enough to get a replica.
     pub(super) fn is_usable(&self, node: u64) -> bool {
         self.health(node) == NodeHealth::Up && !self.sick.contains(&node)
     }
 
     pub(super) fn is_draining(&self, node: u64) -> bool {
-        self.nodes.get(&node).is_some_and(|it| it.draining)
+        self.nodes
+            .get(&node)
+            .is_some_and(|planned| planned.draining)
     }
 
+    /// Whether a node is low on disk space.
     pub(super) fn is_low(&self, node: u64) -> bool {
-        self.nodes.get(&node).is_some_and(|it| is_low(it.disk))
+        self.nodes
+            .get(&node)
+            .is_some_and(|planned| is_low(planned.disk))
     }
 
     /// Whether so many nodes are silent that the controller itself may be cut off.
     pub(super) fn is_isolated(&self) -> bool {
-        self.nodes.keys().filter(|it| self.responds(**it)).count() * 2 <= self.nodes.len()
+        let responding = self
+            .nodes
+            .keys()
+            .filter(|node| self.responds(**node))
+            .count();
+        responding * 2 <= self.nodes.len()
     }
 
-    /// Dead nodes count, so that failures never lower the target.
+    /// The number of replicas that `group` should have. Dead nodes count, so that failures never
+    /// lower it.
     pub(super) fn wanted_replicas(&self, group: GroupId) -> usize {
-        let staying = self.nodes.values().filter(|it| !it.draining).count();
-        let most = match group {
+        let staying = self.nodes.values().filter(|node| !node.draining).count();
+        let configured = match group {
             GroupId::CATALOG if staying >= 5 => 5,
             GroupId::CATALOG => 3,
             _ => self.settings.replicas as usize,
         };
-        staying.clamp(1, most)
+        staying.clamp(1, configured)
     }
 
     pub(super) fn zone(&self, node: u64) -> Option<&str> {
@@ -146,7 +179,7 @@ impl State {
         let zone = self.zone(node);
         replicas
             .iter()
-            .filter(|it| Some(**it) != except && self.zone(**it) == zone)
+            .filter(|replica| Some(**replica) != except && self.zone(**replica) == zone)
             .count()
     }
 
@@ -155,32 +188,38 @@ impl State {
         let arriving = self
             .groups
             .values()
-            .filter(|it| it.nodes.contains(&node.node) && !it.voters.contains(&node.node));
+            .filter(|group| group.nodes.contains(&node.node) && !group.voters.contains(&node.node));
         node.disk
             .free
-            .saturating_sub(arriving.map(|it| it.bytes).sum())
+            .saturating_sub(arriving.map(|group| group.bytes).sum())
     }
 
     /// The cost of one replica of each data group: the sum of its shares of the group count, the
     /// bytes and the traffic, in millionths. A single measure ensures that no move undoes another.
     pub(super) fn weights(&self) -> BTreeMap<GroupId, u64> {
-        let total =
-            |of: fn(&GroupState) -> u64| self.data_groups().map(|(_, it)| of(it)).sum::<u64>();
-        let (count, bytes) = (total(|_| 1), total(|it| it.bytes).max(BYTES_MIN));
-        let traffic = total(|it| it.bytes_per_second).max(BYTES_PER_SECOND_MIN);
-        let share = |part: u64, all: u64| (u128::from(part) * 1_000_000 / u128::from(all)) as u64;
-        let weight = |it: &GroupState| {
-            share(1, count) + share(it.bytes, bytes) + share(it.bytes_per_second, traffic)
-        };
-        self.data_groups()
-            .map(|(id, it)| (id, weight(it)))
-            .collect()
+        let groups = || self.data_groups().map(|(_, group)| group);
+        let count = groups().count() as u64;
+        let total_bytes: u64 = groups().map(|group| group.bytes).sum();
+        let total_traffic: u64 = groups().map(|group| group.bytes_per_second).sum();
+
+        let mut weights = BTreeMap::new();
+        for (id, group) in self.data_groups() {
+            let weight = millionths(1, count)
+                + millionths(group.bytes, total_bytes.max(BYTES_MIN))
+                + millionths(
+                    group.bytes_per_second,
+                    total_traffic.max(BYTES_PER_SECOND_MIN),
+                );
+            weights.insert(id, weight);
+        }
+        weights
     }
 
     /// Predicts the state right after `step` has started.
     pub(super) fn start(&mut self, step: &PlacementStep) {
         let id = GroupId(step.group);
         self.last_group = self.last_group.max(id.0);
+
         let group = self.groups.entry(id).or_default();
         match step.action {
             StepAction::TransferLeader => group.leader = step.to.first().copied(),
@@ -188,14 +227,15 @@ impl State {
             StepAction::KeepGroup => self.retiring = None,
             StepAction::DissolveGroup => {
                 self.groups.remove(&id);
-                self.retiring.take_if(|it| *it == id);
+                self.retiring.take_if(|retiring| *retiring == id);
             }
-            StepAction::RemoveNode => self.nodes.retain(|it, _| !step.from.contains(it)),
+            StepAction::RemoveNode => self.nodes.retain(|node, _| !step.from.contains(node)),
             _ => {
-                group.nodes.retain(|it| !step.from.contains(it));
+                group.nodes.retain(|node| !step.from.contains(node));
                 group.nodes.extend(&step.to);
                 group.leader = group.leader.or(step.to.first().copied());
-                self.vacated.extend(step.from.iter().map(|it| (id, *it)));
+                self.vacated
+                    .extend(step.from.iter().map(|node| (id, *node)));
             }
         }
     }
@@ -205,13 +245,16 @@ impl State {
         self.is_forming = false;
         self.is_emptied = true;
         self.relieved.clear();
+
         for group in self.groups.values_mut() {
             // The other reasons pass by themselves, or show in the node's health.
             group
                 .unfit
                 .retain(|_, unfit| unfit.is_sickness() || *unfit == Condition::MissesPeer);
         }
-        for group in self.groups.values_mut().filter(|it| it.is_moving()) {
+
+        for group in self.groups.values_mut().filter(|group| group.is_moving()) {
+            // The old replicas free their space, and the new ones take it.
             for (number, node) in &mut self.nodes {
                 let free = &mut node.disk.free;
                 match (group.voters.contains(number), group.nodes.contains(number)) {
@@ -220,8 +263,10 @@ impl State {
                     _ => {}
                 }
             }
-            (group.voters, group.members) = (group.nodes.clone(), group.nodes.clone());
-            let leader = group.leader.filter(|it| group.nodes.contains(it));
+
+            group.voters = group.nodes.clone();
+            group.members = group.nodes.clone();
+            let leader = group.leader.filter(|leader| group.nodes.contains(leader));
             group.leader = leader.or(group.nodes.first().copied());
         }
     }

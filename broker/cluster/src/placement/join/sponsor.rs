@@ -52,6 +52,7 @@ impl Sponsor {
         }
         let (application, rest) = message::open(&request.body)?;
         let details = message::open(&rest).ok().map(|(details, _)| details);
+
         let sponsor = self.clone();
         requests.spawn(request.id, async move {
             let result = sponsor.serve(application, details).await;
@@ -75,13 +76,14 @@ impl Sponsor {
         details: Option<Details>,
     ) -> Result<Enrolment, ChangeError> {
         self.authenticate(&application)
-            .map_err(|it| ChangeError::Conflict(it.to_owned()))?;
+            .map_err(|reason| ChangeError::Conflict(reason.to_owned()))?;
         let fresh = request::fresh(&self.node, self.node.meta_route()).await;
         fresh.map_err(|error| ChangeError::Unavailable(error.to_string()))?;
         self.check_formats(&application)?;
         if let Some(details) = details {
             self.check_details(application.node, &details)?;
         }
+
         let node = match (application.node, application.address) {
             (Some(node), Some(address)) => {
                 match change::change_members(&self.node, MemberChange::Add { node, address }).await
@@ -102,19 +104,23 @@ impl Sponsor {
     /// variant signals to [`super::must_join`] that the node is not a founder of this cluster.
     fn check_details(&self, node: Option<u64>, details: &Details) -> Result<(), ChangeError> {
         let members = self.node.membership().members.get();
-        if node.is_some_and(|it| members.contains_key(&it)) {
+        if node.is_some_and(|node| members.contains_key(&node)) {
             return Ok(());
         }
-        if let Some((twin, _)) = members.iter().find(|(_, it)| it.address == details.address) {
+        if let Some((twin, _)) = members
+            .iter()
+            .find(|(_, member)| member.address == details.address)
+        {
             return Err(ChangeError::Unreachable(format!(
                 "node {twin} is a member at {}: if it has lost its data, run `millrace cluster \
                  remove {twin}` first",
                 details.address
             )));
         }
-        let own = self.node.options().shared_settings.as_deref();
-        let mismatch = details.mismatch(&settings::sign(own, self.challenge.as_bytes()));
-        mismatch.map_or(Ok(()), |it| Err(ChangeError::Unreachable(it)))
+
+        let local = self.node.options().shared_settings.as_deref();
+        let mismatch = details.mismatch(&settings::sign(local, self.challenge.as_bytes()));
+        mismatch.map_or(Ok(()), |reason| Err(ChangeError::Unreachable(reason)))
     }
 
     async fn audit(&self, node: u64) -> Result<(), ChangeError> {
@@ -147,22 +153,30 @@ impl Sponsor {
             }
             (None, _) => {}
         }
+
         let Some(credentials) = &options.credentials else {
             return Ok(());
         };
+
         // `Hash` compares in constant time.
-        let mut own = credentials
+        let mut expected = credentials
             .sign(self.challenge.as_bytes())
             .into_iter()
             .map(blake3::Hash::from);
-        if own.any(|own| application.signatures.iter().any(|it| own == *it)) {
+        if expected.any(|expected| {
+            application
+                .signatures
+                .iter()
+                .any(|signature| expected == *signature)
+        }) {
             return Ok(());
         }
         Err("the node needs one of the cluster's tokens in --operator-tokens")
     }
 
     fn check_formats(&self, application: &Application) -> Result<(), ChangeError> {
-        let (version, supported) = (self.node.catalog().version, application.format_version_max);
+        let version = self.node.catalog().version;
+        let supported = application.format_version_max;
         if !version.has(Feature::Layout) {
             // A cluster that has just formed raises its format within moments.
             return Err(ChangeError::Unavailable(format!(

@@ -16,9 +16,11 @@ use crate::peer::peers::{Peers, count};
 /// How long a cancelled receive waits for its response. Release 0.2.0 sends none if it stops one.
 const CANCEL_MAX: Duration = Duration::from_secs(5);
 
-type Asked<E> = Result<(Reply, Bytes), E>;
+/// A decoded response with the bytes that follow it, such as stored events.
+type Response<E> = Result<(Reply, Bytes), E>;
 
-/// Sends a request to node `leader`.
+/// Sends `request` to node `leader`, and waits for the response until `deadline`. The `payloads`
+/// are appended to the request without being copied.
 ///
 /// # Errors
 /// [`RequestError`], which shows whether the request was sent.
@@ -26,57 +28,70 @@ pub(crate) async fn ask(
     peers: &Peers,
     leader: u64,
     request: &Request,
-    follows: Vec<Bytes>,
+    payloads: Vec<Bytes>,
     deadline: Instant,
-) -> Asked<RequestError> {
-    let answer = async {
-        let _place = peers.place().map_err(|_| RequestError::Overloaded)?;
-        let mut sent = send(peers, leader, request, follows, deadline).await?;
+) -> Response<RequestError> {
+    let exchange = async {
+        let _permit = peers.place().map_err(|_| RequestError::Overloaded)?;
+        let mut sent = send(peers, leader, request, payloads, deadline).await?;
         sent.response(deadline).await
     };
-    decode(peers, leader, answer.await)
+    decode(peers, leader, exchange.await)
 }
 
 /// Like [`ask`], for a receive. If the caller stops waiting, the receive is cancelled at the
-/// leader, and `unread` gets the leases that were already on their way.
+/// leader, and `return_leases` gets the leases that were already on their way.
 pub(crate) async fn ask_for_leases(
     peers: &Peers,
     leader: u64,
     request: &Request,
     deadline: Instant,
-    unread: impl FnOnce(Vec<Lease>) + Send + 'static,
-) -> Asked<RequestError> {
-    let answer = async {
-        let _place = peers.place().map_err(|_| RequestError::Overloaded)?;
+    return_leases: impl FnOnce(Vec<Lease>) + Send + 'static,
+) -> Response<RequestError> {
+    let exchange = async {
+        let _permit = peers.place().map_err(|_| RequestError::Overloaded)?;
         let sent = send(peers, leader, request, Vec::new(), deadline).await?;
-        let mut pending = PendingReceive(None);
-        let answer = pending.0.insert((sent, unread)).0.response(deadline).await;
-        // After the deadline, the response may still come.
-        if answer != Err(RequestError::Lost) || Instant::now() < deadline {
-            pending.0 = None;
+
+        // If this future is dropped while it waits, the guard cancels the receive.
+        let mut guard = CancelOnDrop { pending: None };
+        let (sent, _) = guard.pending.insert((sent, return_leases));
+        let response = sent.response(deadline).await;
+
+        // After a timeout the response may still come, so the guard must cancel then too.
+        let has_timed_out = response == Err(RequestError::Lost) && Instant::now() >= deadline;
+        if !has_timed_out {
+            guard.pending = None;
         }
-        answer
+        response
     };
-    decode(peers, leader, answer.await)
+    decode(peers, leader, exchange.await)
 }
 
-/// A receive without a response so far, and the recipient of its leases if this is dropped.
-struct PendingReceive<F: FnOnce(Vec<Lease>) + Send + 'static>(Option<(PendingRequest, F)>);
+/// When dropped, cancels a pending receive in a task of its own. If the leader responds with leases
+/// nevertheless, it passes them on to be returned.
+struct CancelOnDrop<F: FnOnce(Vec<Lease>) + Send + 'static> {
+    /// The receive, and the function that returns its leases. `None` if there is nothing to cancel.
+    pending: Option<(PendingRequest, F)>,
+}
 
-impl<F: FnOnce(Vec<Lease>) + Send + 'static> Drop for PendingReceive<F> {
+impl<F: FnOnce(Vec<Lease>) + Send + 'static> Drop for CancelOnDrop<F> {
     fn drop(&mut self) {
-        // Without a runtime the node has stopped, and the leases expire.
-        let (Some((mut sent, unread)), Ok(runtime)) = (self.0.take(), Handle::try_current()) else {
+        let Some((mut sent, return_leases)) = self.pending.take() else {
             return;
         };
+        // Without a runtime the node has stopped, and the leases expire.
+        let Ok(runtime) = Handle::try_current() else {
+            return;
+        };
+
         runtime.spawn(async move {
             let deadline = Instant::now() + CANCEL_MAX;
             let _ = timeout_at(deadline, sent.cancel()).await;
-            if let Ok(answer) = sent.response(deadline).await
-                && let Ok((reply, _)) = message::open(&answer)
+            if let Ok(response) = sent.response(deadline).await
+                && let Ok((reply, _)) = message::open(&response)
                 && let Reply::Received(leases, _) | Reply::SettledAndReceived(_, leases, _) = reply
             {
-                unread(leases);
+                return_leases(leases);
             }
         });
     }
@@ -90,10 +105,10 @@ pub(crate) async fn ask_change(
     peers: &Peers,
     leader: u64,
     request: &Request,
-    follows: Vec<Bytes>,
+    payloads: Vec<Bytes>,
     deadline: Instant,
-) -> Asked<Unavailable> {
-    of_change(ask(peers, leader, request, follows, deadline).await)
+) -> Response<Unavailable> {
+    of_change(ask(peers, leader, request, payloads, deadline).await)
 }
 
 /// Sends node `leader` a request that changes nothing.
@@ -105,29 +120,31 @@ pub(crate) async fn ask_safely(
     leader: u64,
     request: &Request,
     deadline: Instant,
-) -> Asked<Unavailable> {
+) -> Response<Unavailable> {
     of_read(ask(peers, leader, request, Vec::new(), deadline).await)
 }
 
-/// The result of a request that changes state.
+/// Converts the errors of a request that changes state. If it may have reached the leader, its
+/// outcome is unknown, and a retry is not safe.
 ///
 /// # Errors
 /// [`Unavailable`]; [`Unavailable::NoQuorum`] means that nothing was done.
-pub(crate) fn of_change(asked: Asked<RequestError>) -> Asked<Unavailable> {
-    match asked {
+pub(crate) fn of_change(response: Response<RequestError>) -> Response<Unavailable> {
+    match response {
         Err(RequestError::Lost | RequestError::Failed(_)) => Err(Unavailable::OutcomeUnknown),
-        asked => of_read(asked),
+        response => of_read(response),
     }
 }
 
-/// The result of a request that changes nothing, so that a retry is safe after any error.
+/// Converts the errors of a request that changes nothing. A retry is always safe, so any failure to
+/// get a response becomes [`Unavailable::NoQuorum`], unless this node is overloaded.
 ///
 /// # Errors
 /// [`Unavailable`].
-pub(crate) fn of_read(asked: Asked<RequestError>) -> Asked<Unavailable> {
-    match asked {
-        Ok((Reply::Unavailable(form), _)) => Err(form.into()),
-        Ok(answered) => Ok(answered),
+pub(crate) fn of_read(response: Response<RequestError>) -> Response<Unavailable> {
+    match response {
+        Ok((Reply::Unavailable(unavailable), _)) => Err(unavailable.into()),
+        Ok(reply) => Ok(reply),
         Err(RequestError::Overloaded) => Err(Unavailable::Overloaded),
         Err(RequestError::Unsent | RequestError::Lost | RequestError::Failed(_)) => {
             Err(Unavailable::NoQuorum)
@@ -135,28 +152,35 @@ pub(crate) fn of_read(asked: Asked<RequestError>) -> Asked<Unavailable> {
     }
 }
 
+/// Sends a request to node `leader` without waiting for the response.
 async fn send(
     peers: &Peers,
     leader: u64,
     request: &Request,
-    follows: Vec<Bytes>,
+    payloads: Vec<Bytes>,
     deadline: Instant,
 ) -> Result<PendingRequest, RequestError> {
     let links = peers.member(leader).ok_or(RequestError::Unsent)?;
     let mut parts = vec![message::head(request)];
-    parts.extend(follows);
+    parts.extend(payloads);
     let verb = Verb::Request as u8;
     links.requests.send(verb, parts, deadline).await
 }
 
-fn decode(peers: &Peers, leader: u64, answer: Result<Bytes, RequestError>) -> Asked<RequestError> {
-    let asked = answer.and_then(|answer| {
-        message::open(&answer).map_err(|error| {
+/// Decodes the response of node `leader`, and counts the request. A response that cannot be decoded
+/// is reported as a problem of that node, and treated as lost.
+fn decode(
+    peers: &Peers,
+    leader: u64,
+    response: Result<Bytes, RequestError>,
+) -> Response<RequestError> {
+    let decoded = response.and_then(|bytes| {
+        message::open(&bytes).map_err(|error| {
             let reason = format!("cannot decode a response: {error}");
             peers.membership.object(leader, &reason);
             RequestError::Lost
         })
     });
-    count(&peers.counters.requests, asked.is_ok());
-    asked
+    count(&peers.counters.requests, decoded.is_ok());
+    decoded
 }

@@ -28,22 +28,24 @@ pub(super) struct Calls {
 impl Calls {
     /// Counts a receive that wanted up to `max` messages.
     pub(super) fn count(&self, max: u32, is_empty: bool) {
-        let add = |count: &AtomicU64, is_so: bool| {
-            if is_so {
-                count.fetch_add(1, Ordering::Relaxed);
-            }
-        };
         let is_batch = max > 1;
-        add(&self.receives, true);
-        add(&self.batch_receives, is_batch);
-        add(&self.empty_receives, is_empty);
-        add(&self.batch_empty_receives, is_empty && is_batch);
+        self.receives.fetch_add(1, Ordering::Relaxed);
+        if is_batch {
+            self.batch_receives.fetch_add(1, Ordering::Relaxed);
+        }
+        if is_empty {
+            self.empty_receives.fetch_add(1, Ordering::Relaxed);
+        }
+        if is_empty && is_batch {
+            self.batch_empty_receives.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     /// The receiver stats, given `waiting` receivers and `free` receivable messages.
     pub(super) fn figures(&self, waiting: u64, free: u64) -> ReceiverFigures {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        let (receives, empty_receives) = (read(&self.receives), read(&self.empty_receives));
+        let receives = read(&self.receives);
+        let empty_receives = read(&self.empty_receives);
         let served = receives.saturating_sub(empty_receives);
         ReceiverFigures {
             receives,
@@ -57,10 +59,10 @@ impl Calls {
     }
 
     /// Whether receivers have waited for [`STUCK_MIN`] while messages were ready, and none got any.
-    fn is_stuck(&self, is_so: bool, served: u64) -> bool {
+    fn is_stuck(&self, waits_despite_messages: bool, served: u64) -> bool {
         let mut in_vain = self.in_vain.lock().unwrap_or_else(PoisonError::into_inner);
-        *in_vain = in_vain.filter(|(_, before)| is_so && *before == served);
-        if is_so {
+        *in_vain = in_vain.filter(|(_, before)| waits_despite_messages && *before == served);
+        if waits_despite_messages {
             let (since, _) = in_vain.get_or_insert_with(|| (Instant::now(), served));
             return since.elapsed() >= STUCK_MIN;
         }

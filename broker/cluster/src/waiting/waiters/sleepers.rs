@@ -75,7 +75,9 @@ impl Sleepers {
         if list.rests_until.is_some_and(|until| Instant::now() < until) {
             return;
         }
-        let (mut left, most) = (entries, taken.len() + room);
+
+        let mut left = entries;
+        let most = taken.len() + room;
         while left > 0
             && taken.len() < most
             && let Some((_, sleeper)) = list.sleepers.pop_first()
@@ -97,7 +99,7 @@ impl Sleepers {
             .sleepers
             .values()
             .take(1_000)
-            .map(|it| it.receive.max)
+            .map(|sleeper| sleeper.receive.max)
             .sum()
     }
 

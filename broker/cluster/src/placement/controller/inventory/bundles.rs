@@ -9,6 +9,8 @@ use super::Inventory;
 use crate::placement::controller::spread::{Bundle, Pin, STALLING_BYTES_MAX};
 
 impl Inventory {
+    /// The bundles that contain `resources`, each once. A bundle is pinned as resting if one of its
+    /// members `rests`, and nothing else pins it.
     pub(super) fn bundles(
         &self,
         catalog: &Catalog,
@@ -16,71 +18,109 @@ impl Inventory {
         rests: impl Fn(&Movable) -> bool,
     ) -> Vec<Bundle> {
         let owners = self.owners_of_quiet_queues(catalog);
-        let is_idle = |topic: &Name, queue: &Name| owners.get(queue).is_some_and(|it| it != topic);
-        let (mut seen, mut bundles) = (BTreeSet::new(), Vec::new());
+        let is_idle =
+            |topic: &Name, queue: &Name| owners.get(queue).is_some_and(|owner| owner != topic);
+
+        let mut seen = BTreeSet::new();
+        let mut bundles = Vec::new();
         for resource in resources {
-            let place = resource.place(catalog).ok();
-            let Some((group, _)) = place.filter(|_| !seen.contains(&resource)) else {
+            if seen.contains(&resource) {
+                continue;
+            }
+            let Ok((group, _)) = resource.place(catalog) else {
                 continue;
             };
+
+            let members = Vec::from_iter(catalog.connected(resource, is_idle));
             let mut bundle = Bundle {
                 group,
-                members: Vec::from_iter(catalog.connected(resource, is_idle)),
+                hub: hub(catalog, &members),
+                members,
                 ..Bundle::default()
             };
-            for sample in bundle.members.iter().filter_map(|it| self.samples.get(it)) {
-                let source = if sample.is_fed {
-                    0
-                } else {
-                    sample.bytes_per_second
-                };
-                bundle.bytes += sample.size.bytes;
-                bundle.bytes_per_second += sample.bytes_per_second;
-                bundle.sources += source;
-                bundle.busiest_source = bundle.busiest_source.max(source);
+            self.add_up_samples(&mut bundle);
+            bundle.pin = self.lasting_pin(catalog, &bundle);
+            if bundle.pin.is_none() && bundle.members.iter().any(&rests) {
+                bundle.pin = Some(Pin::Resting);
             }
-            let members = || bundle.members.iter();
-            let hub = members().map(|it| (inflows(catalog, it), it)).max();
-            let hub = hub
-                .filter(|(count, _)| *count > 1)
-                .map(|(_, it)| it.clone());
-            let is_large =
-                |it: &&Movable| catalog.family((*it).clone()).len() > limit::MOVE_QUEUES_MAX;
-            let pin = hub.as_ref().filter(is_large).cloned().map(Pin::Family);
-            let pin = pin.or_else(|| members().find_map(|it| self.pin(catalog, it)));
-            bundle.pin = pin.or_else(|| members().any(&rests).then_some(Pin::Resting));
-            bundle.hub = hub;
+
             seen.extend(bundle.members.iter().cloned());
             bundles.push(bundle);
         }
         bundles
     }
 
-    fn pin(&self, catalog: &Catalog, member: &Movable) -> Option<Pin> {
+    /// Adds the sizes and loads of a bundle's members to its totals.
+    fn add_up_samples(&self, bundle: &mut Bundle) {
+        for sample in bundle
+            .members
+            .iter()
+            .filter_map(|member| self.samples.get(member))
+        {
+            bundle.bytes += sample.size.bytes;
+            bundle.bytes_per_second += sample.bytes_per_second;
+            if !sample.is_fed {
+                bundle.sources += sample.bytes_per_second;
+                bundle.busiest_source = bundle.busiest_source.max(sample.bytes_per_second);
+            }
+        }
+    }
+
+    /// What keeps a bundle in its group, apart from a cooldown.
+    fn lasting_pin(&self, catalog: &Catalog, bundle: &Bundle) -> Option<Pin> {
+        if let Some(hub) = &bundle.hub
+            && catalog.family(hub.clone()).len() > limit::MOVE_QUEUES_MAX
+        {
+            return Some(Pin::Family(hub.clone()));
+        }
+        bundle
+            .members
+            .iter()
+            .find_map(|member| self.member_pin(catalog, member))
+    }
+
+    /// What keeps one resource in its group, apart from a cooldown.
+    fn member_pin(&self, catalog: &Catalog, member: &Movable) -> Option<Pin> {
         let sample = self.samples.get(member).copied().unwrap_or_default();
-        let pin = match () {
-            () if !catalog.ties(member).is_empty() => Pin::Tied,
-            () if sample.is_raising => Pin::Raise,
-            () if sample.is_redriving => Pin::Redrive,
-            () if sample.size.stalling_bytes > STALLING_BYTES_MAX => Pin::Stalls,
-            () => return None,
-        };
-        Some(pin(member.clone()))
+        if !catalog.ties(member).is_empty() {
+            Some(Pin::Tied(member.clone()))
+        } else if sample.is_raising {
+            Some(Pin::Raise(member.clone()))
+        } else if sample.is_redriving {
+            Some(Pin::Redrive(member.clone()))
+        } else if sample.size.stalling_bytes > STALLING_BYTES_MAX {
+            Some(Pin::Stalls(member.clone()))
+        } else {
+            None
+        }
     }
 
     /// Maps each queue with several topics and less than half of their load to the busiest topic.
     /// The queue stays with that topic, and does not bind the others into one bundle.
     fn owners_of_quiet_queues(&self, catalog: &Catalog) -> BTreeMap<Name, Name> {
-        let load = |it: &Movable| self.samples.get(it).map_or(0, |it| it.bytes_per_second);
+        let load = |resource: &Movable| {
+            self.samples
+                .get(resource)
+                .map_or(0, |sample| sample.bytes_per_second)
+        };
         let owners = catalog.queues.keys().filter_map(|name| {
             let queue = Movable::Queue(name.clone());
             let topics = BTreeSet::from_iter(catalog.feeders(&queue));
-            let owner = topics.iter().max_by_key(|it| load(it))?;
+            let owner = topics.iter().max_by_key(|topic| load(topic))?;
             let is_quiet = topics.len() > 1 && load(&queue) * 2 < topics.iter().map(load).sum();
             is_quiet.then(|| (name.clone(), owner.name().clone()))
         });
         owners.collect()
     }
+}
+
+/// The member that the most topics and queues lead to, if more than one does.
+fn hub(catalog: &Catalog, members: &[Movable]) -> Option<Movable> {
+    let (count, member) = members
+        .iter()
+        .map(|member| (inflows(catalog, member), member))
+        .max()?;
+    (count > 1).then(|| member.clone())
 }
 
 /// The number of topics and queues that lead to a resource.
