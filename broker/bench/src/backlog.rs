@@ -49,7 +49,10 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     report.add("drain_events_per_second_with_1000", small_rate);
     report.add("drain_ratio", report.events_per_second / small_rate);
     report.add_if_some("rss_with_backlog_mib", rss_bytes.map(mib));
-    report.add_if_some("restart_seconds", restart.map(|it| it.as_secs_f64()));
+    report.add_if_some(
+        "restart_seconds",
+        restart.map(|duration| duration.as_secs_f64()),
+    );
     Ok(report)
 }
 
@@ -58,7 +61,8 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
 async fn drain_small(args: &BenchArgs, target: &mut Target, sum: &mut Tally) -> Result<f64> {
     let fixture = target.create_fixture(args, SMALL_QUEUES, false).await?;
     let rounds = args.entries() / (SMALL_ENTRIES * SMALL_QUEUES as u64);
-    let (mut events, mut elapsed) = (0, Duration::ZERO);
+    let mut events = 0;
+    let mut elapsed = Duration::ZERO;
     for _ in 0..rounds.max(1) {
         let round = drain_small_once(args, target, &fixture, sum).await?;
         events += round.tally.events;

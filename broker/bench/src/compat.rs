@@ -123,7 +123,8 @@ pub(crate) fn add_comparison(report: &mut Report, before: &Report, after: &Repor
     report.add_errors_of(after);
     let rate = f64::midpoint(before.events_per_second, after.events_per_second);
     report.add("own_events_per_second", rate);
-    let [before, after] = [before, after].map(|it| it.server_cpu_us_per_event);
+
+    let [before, after] = [before, after].map(|run| run.server_cpu_us_per_event);
     let Some((native_cpu, cpu)) = mean(before, after).zip(report.server_cpu_us_per_event) else {
         return;
     };

@@ -72,6 +72,7 @@ impl Connection {
                 stream.flush().await?;
             }
         }
+
         let head = loop {
             self.read().await?;
             if let Some(head) = Head::parse(&self.buffer)? {
@@ -83,6 +84,7 @@ impl Connection {
         while self.buffer.len() < end {
             self.read().await?;
         }
+
         let mut body = &self.buffer[head.bytes..end];
         if head.is_compressed {
             self.decoded.clear();
@@ -133,15 +135,16 @@ impl Head {
             Ok(httparse::Status::Partial) => return Ok(None),
             Err(error) => return Err(malformed(&error.to_string())),
         };
+
         let status = response.code.ok_or_else(|| malformed("no status"))?;
         let body_bytes = if status == 204 {
             0
         } else {
             content_length(response.headers)?
         };
-        let mut names = response.headers.iter().map(|it| it.name);
+        let mut names = response.headers.iter().map(|header| header.name);
         Ok(Some(Self {
-            is_compressed: names.any(|it| it.eq_ignore_ascii_case("content-encoding")),
+            is_compressed: names.any(|name| name.eq_ignore_ascii_case("content-encoding")),
             status,
             bytes,
             body_bytes,
@@ -151,9 +154,9 @@ impl Head {
 
 fn content_length(headers: &[httparse::Header<'_>]) -> io::Result<usize> {
     let mut headers = headers.iter();
-    let header = headers.find(|it| it.name.eq_ignore_ascii_case("content-length"));
+    let header = headers.find(|header| header.name.eq_ignore_ascii_case("content-length"));
     let value = header.ok_or_else(|| malformed("no content-length"))?.value;
-    match std::str::from_utf8(value).map(|it| it.trim().parse()) {
+    match std::str::from_utf8(value).map(|text| text.trim().parse()) {
         Ok(Ok(length)) if length <= RESPONSE_BYTES_MAX => Ok(length),
         _ => Err(malformed("invalid content-length")),
     }

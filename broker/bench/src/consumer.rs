@@ -90,9 +90,11 @@ fn receive_request(
     queue_path: &str,
     options: ReceiveOptions,
 ) -> Vec<u8> {
-    let (max, wait_seconds) = (options.max, options.wait_seconds);
+    let max = options.max;
+    let wait_seconds = options.wait_seconds;
     let queue = queue_name(queue_path);
     let Route { path, content_type } = Route::new(api, queue_path, "receive", "ReceiveMessage");
+
     let body = match api {
         Api::Native => {
             let per_key = match options.max_per_key {
@@ -113,8 +115,15 @@ fn receive_request(
             format!("{form}&numOfMsg={max}&pollingWaitSeconds={wait_seconds}")
         }
     };
-    let (mut request, body) = (Vec::new(), body.as_bytes());
-    write_post(&mut request, authority, &path, &content_type, body);
+
+    let mut request = Vec::new();
+    write_post(
+        &mut request,
+        authority,
+        &path,
+        &content_type,
+        body.as_bytes(),
+    );
     if options.accepts_gzip {
         add_header(&mut request, "\r\naccept-encoding: gzip");
     }
@@ -215,6 +224,7 @@ impl Consumer {
         if !tally.check_status(response) {
             return Ok(0);
         }
+
         let acked = match self.acks.api {
             Api::Native => response::acked(response.body),
             Api::Sqs => response::deleted(response.body),
@@ -227,6 +237,7 @@ impl Consumer {
                 format!("{received} receipts, {acked} acknowledged: {excerpt}")
             });
         }
+
         tally.requests += 1;
         tally.events += acked;
         Ok(acked)

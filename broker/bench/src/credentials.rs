@@ -50,13 +50,14 @@ pub(crate) fn client(url: &str) -> Result<Client, Usage> {
         };
         SERVER.get_or_init(|| server);
     }
-    let token = SERVER.get().and_then(|it| it.token.as_deref());
+
+    let token = SERVER.get().and_then(|server| server.token.as_deref());
     Ok(client.with_token(token))
 }
 
 /// Returns the TLS settings if the broker at `authority` uses https.
 pub(crate) fn tls(authority: &str) -> Option<&'static ClientTls> {
-    let server = SERVER.get().filter(|it| it.authority == authority);
+    let server = SERVER.get().filter(|server| server.authority == authority);
     server?.tls.as_ref()
 }
 
@@ -84,8 +85,9 @@ pub(crate) fn header_lines(
     body: &[u8],
 ) -> Cow<'static, str> {
     let Some(key) = KEY.get() else {
-        return SERVER.get().map_or("", |it| &it.line).into();
+        return SERVER.get().map_or("", |server| &server.line).into();
     };
+
     let signer = Signer {
         service: Service::Sqs,
         region: "us-east-1",

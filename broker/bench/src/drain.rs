@@ -52,6 +52,7 @@ impl Drain {
         for _ in 0..self.connections {
             connections.push(Connection::connect(&self.authority).await?);
         }
+
         let began = Instant::now();
         let mut tasks = JoinSet::new();
         for conn in connections {
@@ -59,7 +60,11 @@ impl Drain {
         }
         let mut tally = Tally::sum(tasks).await?;
         let elapsed = began.elapsed();
-        let missing: i64 = remaining.iter().map(|it| it.load(Ordering::Relaxed)).sum();
+
+        let missing: i64 = remaining
+            .iter()
+            .map(|count| count.load(Ordering::Relaxed))
+            .sum();
         if missing > 0 && self.until.is_none() {
             tally.record_error(|| format!("{missing} entries were not delivered"));
         }

@@ -50,6 +50,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
             "--plugin, --keys and --retention-bytes do not apply to expiry"
         ));
     }
+
     let fixture = target.create_fixture(args, 1, false).await?;
     let mut load = UniqueEvents {
         args,
@@ -58,17 +59,21 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         published: 0,
     };
     let measured_events = args.entries().div_ceil(10);
+
     // The first event waits for the plugin to be loaded.
     let mut unmeasured = load.publish(target, 1).await?;
     let fresh_report = load.measure(target, measured_events).await?;
+
     let remaining_events = args.entries().saturating_sub(load.published);
     unmeasured.add(&load.publish(target, remaining_events).await?)?;
     ensure!(unmeasured.errors == 0, "{:?}", unmeasured.first_error);
     sleep(KEY_LIFETIME).await;
+
     let expired_keys = load.published;
     let mut report = load.measure(target, measured_events).await?;
     report.add_errors_of(&fresh_report);
     report.add("expired_keys", to_f64(expired_keys));
+
     let before = fresh_report.server_cpu_us_per_event;
     let after = report.server_cpu_us_per_event;
     report.add_if_some("server_cpu_us_per_event_fresh", before);
@@ -125,7 +130,9 @@ impl UniqueEvents<'_> {
     async fn publish(&mut self, target: &mut Target, events: u64) -> Result<Tally> {
         let batch = self.args.batch() as u64;
         let events_per_round = (ROUND_BYTES / (self.args.bytes() + ENVELOPE_BYTES)) as u64;
-        let (end, mut tally) = (self.published + events, Tally::new()?);
+        let end = self.published + events;
+        let mut tally = Tally::new()?;
+
         let bar = progress(events, "events", "publishing");
         while self.published < end {
             let count = events_per_round
@@ -141,13 +148,18 @@ impl UniqueEvents<'_> {
     }
 
     async fn send(&self, authority: &str, count: u64) -> Result<Tally> {
-        let (batch, end) = (self.args.batch() as u64, self.published + count);
+        let batch = self.args.batch() as u64;
+        let end = self.published + count;
         let next = Arc::new(AtomicU64::new(self.published));
+
         let mut tasks = JoinSet::new();
         for _ in 0..self.args.connections() {
             let mut conn = Connection::connect(authority).await?;
-            let (authority, path) = (authority.to_owned(), self.path.clone());
-            let (next, data) = (Arc::clone(&next), self.args.events(1).data());
+            let authority = authority.to_owned();
+            let path = self.path.clone();
+            let next = Arc::clone(&next);
+            let data = self.args.events(1).data();
+
             tasks.spawn(async move {
                 let mut tally = Tally::new()?;
                 loop {

@@ -55,12 +55,14 @@ impl Fixture {
         } else {
             Vec::new()
         };
+
         let mut config = json!({});
         if let Some(bytes) = args.retention_bytes {
             config["retention_bytes"] = json!(bytes);
         }
         let endpoint = Endpoint::of(["v1", "topics", &topic]);
         client.put(endpoint, &config, None).await?;
+
         let mut fixture = Self {
             topic,
             queues: Vec::new(),
@@ -198,6 +200,7 @@ async fn store_plugins(client: &mut Client, args: &BenchArgs, topic: &str) -> Re
         [0, args.plugin.len()].contains(&args.plugin_config.len()),
         "give one --plugin-config for each --plugin"
     );
+
     let mut plugins = Vec::new();
     for (index, file) in args.plugin.iter().enumerate() {
         let bytes = std::fs::read(file);
@@ -209,7 +212,8 @@ async fn store_plugins(client: &mut Client, args: &BenchArgs, topic: &str) -> Re
             config: config.map_or_else(default_config, |config| config.0.clone()),
         };
         let headers = [("content-type", "application/wasm")];
-        let (endpoint, payload) = (plugin.endpoint(), Payload::bytes(bytes));
+        let endpoint = plugin.endpoint();
+        let payload = Payload::bytes(bytes);
         let upload = client.send(Method::PUT, endpoint, &headers, payload);
         upload.await?;
         plugins.push(plugin);

@@ -60,9 +60,10 @@ pub(crate) fn add_comparison(
         report.add_if_some("floor_p99_ms", mean(before.p99_ms, after.p99_ms));
         return;
     }
+
     let floor = f64::midpoint(before.requests_per_second, after.requests_per_second);
     report.add("floor_requests_per_second", floor);
-    let [before, after] = [before, after].map(|it| it.server_cpu_us_per_event);
+    let [before, after] = [before, after].map(|run| run.server_cpu_us_per_event);
     #[expect(clippy::cast_precision_loss, reason = "a batch is at most 1000")]
     let batch = args.batch() as f64;
     let cpu = mean(before, after).map(|cpu| cpu * batch);

@@ -89,15 +89,18 @@ fn add_publish_stats(args: &BenchArgs, report: &mut Report, published: &Tally, e
 
 /// Waits until all deliveries are acknowledged or the run stalls, and returns how many are missing.
 async fn wait_for_acks(progress: &Progress) -> u64 {
-    let (mut last_acked, mut last_change) = (0, Instant::now());
+    let mut last_acked = 0;
+    let mut last_change = Instant::now();
     loop {
         sleep(POLL_INTERVAL).await;
         let acked = progress.acked();
         if progress.is_complete() {
             return 0;
         }
+
         if acked != last_acked {
-            (last_acked, last_change) = (acked, Instant::now());
+            last_acked = acked;
+            last_change = Instant::now();
         }
         if progress.are_publishers_done() && last_change.elapsed() > STALL_MAX {
             return progress.in_flight();
@@ -182,6 +185,7 @@ async fn start_receivers(
     let authority = target.authority();
     let queues = fixture.queue_paths();
     let receivers = (args.connections() / 2).max(1);
+
     let mut tasks = JoinSet::new();
     for index in 0..receivers {
         let assigned = assign_queues(&queues, receivers, index);
@@ -237,7 +241,9 @@ impl Receiver {
                 if received == 0 {
                     continue;
                 }
-                let (progress, from) = (&*self.progress, self.measured_from);
+
+                let progress = &*self.progress;
+                let from = self.measured_from;
                 ages(progress, from, consumer).for_each(|age| tally.record_received(age));
                 let acked = consumer
                     .acknowledge(&mut self.conn, tally, received)

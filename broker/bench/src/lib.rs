@@ -100,6 +100,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         }
         credentials::enable_signing()?;
     }
+
     if args.scenario == Scenario::Floor {
         return floor::run(args).await;
     }
@@ -108,6 +109,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
     } else {
         None
     };
+
     let mut target = Target::open(args).await?;
     let mut report = match args.scenario {
         Scenario::Publish => publish::run(args, &mut target).await,
@@ -126,6 +128,7 @@ async fn measure_scenario(args: &BenchArgs) -> Result<Report> {
         report.nodes = target.nodes().await;
     }
     target.close().await?;
+
     let mut report = report?;
     if let Some(floor_before) = floor_before {
         let floor_after = floor::half(args).await?;

@@ -71,9 +71,11 @@ async fn compare_with_native(
     fixture: &Fixture,
     api: CompatApi,
 ) -> Result<Report> {
-    let (authority, events) = (target.authority(), args.events(args.batch()));
+    let authority = target.authority();
+    let events = args.events(args.batch());
     let native = Request::publish(&authority, &api.native_path(fixture), events);
     let compatible = api.publish(&authority, fixture, events);
+
     let half = args.half();
     let before = send(&half, target, native.clone()).await?;
     let mut report = send(args, target, compatible).await?;

@@ -40,7 +40,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     let fixture = target.create_fixture(args, 1, false).await?;
     let queue = &fixture.queue_names()[0];
     let messages = fill_in_order(args, target, &fixture).await?;
-    let fifo_keys = args.keys.filter(|_| !args.fair);
+    let fifo_keys = if args.fair { None } else { args.keys };
     let webhook = Webhook::start(Arrivals::new(messages, fifo_keys))?;
 
     let endpoint = Endpoint::of(["v1", "queues", queue]);

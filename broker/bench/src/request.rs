@@ -73,7 +73,8 @@ impl Request {
             let matches = memmem::find_iter(&bytes, mark);
             matches.map(|at| at + mark.len()).collect()
         };
-        let (stamp_offsets, key_offsets) = (offsets_after(STAMP_MARK), offsets_after(KEY_MARK));
+        let stamp_offsets = offsets_after(STAMP_MARK);
+        let key_offsets = offsets_after(KEY_MARK);
         Self {
             bytes,
             stamp_offsets,
@@ -92,8 +93,11 @@ impl Request {
         if events.has_idempotency_key {
             let header = format!("\r\nidempotency-key: {:0STAMP_DIGITS$}", 0);
             let at = add_header(&mut request.bytes, &header);
-            let (stamps, keys) = (&mut request.stamp_offsets, &mut request.key_offsets);
-            for offset in stamps.iter_mut().chain(keys) {
+            for offset in request
+                .stamp_offsets
+                .iter_mut()
+                .chain(&mut request.key_offsets)
+            {
                 *offset += header.len();
             }
             request.idempotency_key_offset = Some(at + header.len() - STAMP_DIGITS);
@@ -102,11 +106,17 @@ impl Request {
     }
 
     fn with_events(authority: &str, path: &str, events: Events) -> Self {
-        let (batch, keys, attributes) = (events.batch, events.keys, events.attributes);
+        let Events {
+            batch,
+            keys,
+            attributes,
+            ..
+        } = events;
         let data = events.data();
         if batch == 1 && keys.is_none() && attributes == 0 {
             return Self::post(authority, path, "application/json", data.as_bytes());
         }
+
         let mut extensions = String::new();
         if keys.is_some() {
             let _ = write!(extensions, "\"partitionkey\":\"{:0KEY_DIGITS$}\",", 0);
@@ -114,6 +124,7 @@ impl Request {
         for number in 1..=attributes {
             let _ = write!(extensions, "\"a{number}\":\"value-{number}\",");
         }
+
         let mut body = String::from("[");
         for ordinal in 0..batch {
             let comma = if ordinal == 0 { "" } else { "," };
@@ -125,6 +136,7 @@ impl Request {
             );
         }
         body.push(']');
+
         let media_type = "application/cloudevents-batch+json";
         Self {
             keys: keys.unwrap_or(1),

@@ -26,8 +26,10 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
     let publish_fixture = target.create_fixture(args, 1, false).await?;
     let fill_tally = fill(args, target, &fixture, args.entries()).await?;
     sleep(SETTLE_TIME).await;
+
     let mut tally = Tally::new()?;
-    (tally.errors, tally.first_error) = (fill_tally.errors, fill_tally.first_error);
+    tally.errors = fill_tally.errors;
+    tally.first_error = fill_tally.first_error;
     let meter = Meter::start(&target.probe).await?;
     scan(args, &mut target.client, &fixture, &mut tally).await?;
     let measurement = meter.stop(&target.probe).await?;
@@ -36,7 +38,8 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         report.add("events_per_second_of_a_core", per_second(tally.events, cpu));
     }
 
-    let (authority, probe) = (target.authority(), &target.probe);
+    let authority = target.authority();
+    let probe = &target.probe;
     let request = publish_fixture.publish_request(&authority, args);
     let publish = || measure_request(args, authority.clone(), request.clone(), probe);
     let before = publish().await?;
@@ -46,6 +49,7 @@ pub(crate) async fn run(args: &BenchArgs, target: &mut Target) -> Result<Report>
         }
     };
     let during = tokio::select! { report = publish() => report, failed = searching => failed }?;
+
     for (name, run) in [
         ("publish_p99_ms_before", before),
         ("publish_p99_ms_during", during),

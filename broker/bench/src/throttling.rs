@@ -96,15 +96,24 @@ fn thread_seconds() -> f64 {
 }
 
 fn throttled_fraction(samples: &[Sample]) -> Option<f64> {
-    let mut cpu_times: Vec<f64> = samples.iter().map(|it| it.cpu_seconds).collect();
+    let mut cpu_times: Vec<f64> = samples.iter().map(|sample| sample.cpu_seconds).collect();
     cpu_times.sort_by(f64::total_cmp);
     // The lower quartile is the usual time even if more than half of the samples are throttled.
     let usual = *cpu_times.get(cpu_times.len() / 4)?;
     let threshold = usual * THROTTLED_FACTOR;
-    let throttled = samples.iter().filter(|it| it.cpu_seconds > threshold);
+
+    let throttled = samples
+        .iter()
+        .filter(|sample| sample.cpu_seconds > threshold);
     // An empty `sum` is -0.0, which would be printed with its sign.
-    let throttled = throttled.fold(0.0, |sum, it| sum + it.wall_seconds);
-    Some(throttled / samples.iter().map(|it| it.wall_seconds).sum::<f64>())
+    let throttled = throttled.fold(0.0, |sum, sample| sum + sample.wall_seconds);
+    Some(
+        throttled
+            / samples
+                .iter()
+                .map(|sample| sample.wall_seconds)
+                .sum::<f64>(),
+    )
 }
 
 #[cfg(test)]

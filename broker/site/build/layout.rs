@@ -47,10 +47,12 @@ fn navigation(contents: &Contents, page: &Page) -> String {
             } else {
                 ""
             };
-            let (file, title) = (&other.file, escaped(&other.title));
+            let file = &other.file;
+            let title = escaped(&other.title);
             format!("<li><a href=\"{file}\"{current}>{title}</a></li>\n")
         });
         let links: String = links.collect();
+
         let title = escaped(&chapter.title);
         let is_open = chapter.pages.iter().any(is_here) || (is_index && at == 0);
         let open = if is_open { " open" } else { "" };
@@ -65,7 +67,8 @@ fn headings(rendered: &Rendered) -> String {
     let shown = parts.filter(|part| part.level == HeadingLevel::H2);
     let links: Vec<String> = shown
         .map(|part| {
-            let (id, title) = (&part.id, escaped(&part.title));
+            let id = &part.id;
+            let title = escaped(&part.title);
             format!("<li><a href=\"#{id}\">{title}</a></li>\n")
         })
         .collect();
@@ -80,9 +83,11 @@ fn neighbours(contents: &Contents, page: &Page) -> String {
     let pages: Vec<&Page> = contents.pages().collect();
     let at = pages.iter().position(|other| other.file == page.file);
     let at = at.expect("the page is one of the contents");
+
     let link = |other: Option<&&Page>, class: &str, word: &str| {
         other.map_or_else(String::new, |other| {
-            let (file, title) = (&other.file, escaped(&other.title));
+            let file = &other.file;
+            let title = escaped(&other.title);
             format!("<a class=\"{class}\" href=\"{file}\"><span>{word}</span>{title}</a>\n")
         })
     };

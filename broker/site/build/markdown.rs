@@ -130,12 +130,12 @@ impl<'a> Writer<'a> {
     /// Adds to the text that the search knows.
     fn note(&mut self, text: &str) {
         let label = self.table.labels.last_mut();
-        let part = match (label.filter(|_| self.table.is_head), self.parts.last_mut()) {
+        let part = match (label, self.parts.last_mut()) {
             // The first row of a table says nothing to whoever searches.
-            (Some(label), _) => label,
-            (None, None) => return,
-            (None, Some(part)) if self.heading.is_some() => &mut part.title,
-            (None, Some(part)) => &mut part.text,
+            (Some(label), _) if self.table.is_head => label,
+            (_, None) => return,
+            (_, Some(part)) if self.heading.is_some() => &mut part.title,
+            (_, Some(part)) => &mut part.text,
         };
         part.push_str(text);
     }
@@ -263,6 +263,7 @@ impl<'a> Writer<'a> {
             }
             _ => return false,
         };
+
         if matches!(event, Event::End(TagEnd::TableCell)) && !self.table.is_head {
             self.note(" ");
         }

@@ -17,7 +17,8 @@ impl Index {
             format!("[{}]", texts.map(|text| quoted(text)).join(","))
         });
         let parts = parts.collect::<Vec<_>>().join(",");
-        let (file, title) = (quoted(&page.file), quoted(&page.title));
+        let file = quoted(&page.file);
+        let title = quoted(&page.title);
         self.pages.push(format!("[{file},{title},[{parts}]]"));
     }
 

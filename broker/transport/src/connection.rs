@@ -307,10 +307,12 @@ impl Connection {
         if frame.bytes() > BODY_BYTES_MAX {
             return Err(RequestError::Unsent);
         }
+
         let permit = tokio::time::timeout_at(deadline, self.frames.reserve()).await;
         let Ok(Ok(permit)) = permit else {
             return Err(RequestError::Unsent);
         };
+
         let (waiter, response) = oneshot::channel();
         match self.in_flight.lock().as_mut() {
             Some(waiters) => waiters.insert(id, waiter),
@@ -389,6 +391,7 @@ async fn write_all<W: AsyncWrite + Unpin>(
     let mut buffer = WriteBuffer::default();
     let mut pings = tokio::time::interval_at(next_tick(PING_INTERVAL), PING_INTERVAL);
     pings.set_missed_tick_behavior(MissedTickBehavior::Skip);
+
     loop {
         tokio::select! {
             biased;
@@ -405,6 +408,7 @@ async fn write_all<W: AsyncWrite + Unpin>(
                 frames.drain(..).for_each(|frame| buffer.push(frame));
             }
         }
+
         liveness.record_sent();
         loop {
             match buffer.write_some(&mut writer).await? {

@@ -139,7 +139,9 @@ impl Listener {
                 admission.on_accept_error("too many connections from peers: closed the newest");
                 continue;
             };
-            let (admission, encryption) = (Arc::clone(&admission), encryption.clone());
+
+            let admission = Arc::clone(&admission);
+            let encryption = encryption.clone();
             connections.spawn(async move {
                 if let Err(error) = accept_connection(stream, from, &*admission, &encryption).await
                 {
@@ -163,6 +165,7 @@ async fn accept_connection(
     let Some(guard) = &encryption.guard else {
         return serve(stream, plaintext_caller, admission).await;
     };
+
     let mut first_byte = [0];
     let peek = stream.peek(&mut first_byte);
     let peeked_len = tokio::time::timeout(HANDSHAKE_TIMEOUT, peek).await??;
@@ -176,6 +179,7 @@ async fn accept_connection(
         tokio::time::timeout(HANDSHAKE_TIMEOUT, frame::write(&mut stream, refusal)).await??;
         return close_gracefully(stream).await;
     }
+
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, guard.accept(stream)).await? {
         Ok((stream, nodes)) => {
             let nodes = Some(nodes);

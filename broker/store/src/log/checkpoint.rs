@@ -109,6 +109,7 @@ impl Checkpoint {
         for segment in &self.live {
             bytes.extend_from_slice(&segment.0.to_le_bytes());
         }
+
         put_len(&mut bytes, self.groups.len());
         for (group, saved) in &self.groups {
             bytes.extend_from_slice(&group.0.to_le_bytes());
@@ -119,6 +120,7 @@ impl Checkpoint {
             for id in [saved.committed, saved.purged, saved.last] {
                 put_id(&mut bytes, id);
             }
+
             put_len(&mut bytes, saved.cuts.len());
             for cut in &saved.cuts {
                 bytes.extend_from_slice(&cut.before.0.to_le_bytes());
@@ -126,6 +128,7 @@ impl Checkpoint {
                 bytes.extend_from_slice(&cut.last.unwrap_or(0).to_le_bytes());
             }
         }
+
         debug_assert_eq!(
             bytes.len(),
             self.encoded_bytes(),

@@ -69,6 +69,7 @@ impl GroupLog {
                 max: body_max,
             }));
         }
+
         // Checksums are expensive, so compute them on the caller's thread and outside the lock.
         let records = entries
             .iter()
@@ -79,6 +80,7 @@ impl GroupLog {
             })
             .collect();
         let bytes = entries.iter().map(|entry| entry.body.len()).sum();
+
         let mut state = self.wait_for_queue_capacity()?;
         let last = state.groups.get(&self.group).and_then(|group| group.last);
         check_order(self.group, last, &entries).map_err(Arc::new)?;
@@ -356,7 +358,9 @@ impl GroupLog {
         let Some(indexes) = group.and_then(|group| clamp_to_log(group, &range)) else {
             return Vec::new();
         };
-        let (mut sources, mut bytes) = (Vec::new(), 0);
+
+        let mut sources = Vec::new();
+        let mut bytes = 0;
         for index in indexes {
             // A log that was never purged may start at an index above 0.
             let Ok(source) = self.source(&state, index) else {
@@ -443,7 +447,9 @@ fn clamp_to_log(group: &GroupState, range: &impl RangeBounds<u64>) -> Option<Ran
         Bound::Excluded(end) => end.checked_sub(1)?,
         Bound::Unbounded => u64::MAX,
     };
+
     let first = group.purged.map_or(0, |purged| purged.index + 1);
-    let (from, to) = (from.max(first), to.min(group.last?.index));
+    let from = from.max(first);
+    let to = to.min(group.last?.index);
     (from <= to).then_some(from..=to)
 }

@@ -116,7 +116,11 @@ impl GroupState {
 
     /// Records that the operations up to `op` are synced.
     pub(crate) fn mark_synced(&mut self, op: u64) {
-        while self.pending.pop_front_if(|it| it.op <= op).is_some() {}
+        while self
+            .pending
+            .pop_front_if(|pending| pending.op <= op)
+            .is_some()
+        {}
     }
 
     /// Returns the highest index up to which all entries are on disk.

@@ -60,7 +60,7 @@ impl LogMetrics {
     pub fn writing_for(&self) -> Duration {
         let since = self.writing_since.lock();
         let since = *since.unwrap_or_else(PoisonError::into_inner);
-        since.map(|it| it.elapsed()).unwrap_or_default()
+        since.map(|since| since.elapsed()).unwrap_or_default()
     }
 
     pub(crate) fn set_writing(&self, is_writing: bool) {

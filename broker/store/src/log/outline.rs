@@ -60,6 +60,7 @@ impl Outline {
         if kind == Kind::Seal || (kind == Kind::Committed && self.groups.contains_key(&group)) {
             return;
         }
+
         let mut follows = false;
         if !matches!(kind, Kind::Checkpoint | Kind::End) {
             let last_entry = self.groups.entry(group).or_default();
@@ -68,6 +69,7 @@ impl Outline {
                 *last_entry = Some(id);
             }
         }
+
         let code = if follows { FOLLOWS } else { kind as u64 };
         let fields = [group.0, offset - self.end, header.body_len].map(u64::from);
         self.put([code].into_iter().chain(fields));
@@ -122,7 +124,8 @@ impl OutlineFile {
             return;
         }
         let path = self.segment.with_extension(EXTENSION);
-        if let Err(error) = File::create(&path).and_then(|mut it| it.write_all(&self.contents)) {
+        if let Err(error) = File::create(&path).and_then(|mut file| file.write_all(&self.contents))
+        {
             tracing::debug!(path = %path.display(), %error, "cannot write a segment's outline");
             remove(&self.segment);
         }
@@ -198,14 +201,17 @@ impl Decoder<'_> {
                 LogId::new(self.number()?, self.number()?),
             ),
         };
+
         if kind == Kind::Entry {
             last_entries.insert(group, id);
         }
         let mut body = None;
         if kind.has_control_body() {
             let (bytes, rest) = self.0.split_at_checked(body_len as usize)?;
-            (body, self.0) = (Some(Bytes::copy_from_slice(bytes)), rest);
+            body = Some(Bytes::copy_from_slice(bytes));
+            self.0 = rest;
         }
+
         let header = Header {
             tag,
             body_len,

@@ -160,6 +160,7 @@ impl GroupLog {
             Source::Disk { file, location } if is_small => (file, location),
             _ => return read(from, to),
         };
+
         // Returns the part of `from..to` that lies in the block at `block_start`.
         let read_in_block = |block_start: usize| {
             let block_end = (block_start + BLOCK_BYTES).min(source.body_len());
@@ -173,6 +174,7 @@ impl GroupLog {
             let overlap = from.max(block_start) - block_start..to.min(block_end) - block_start;
             Ok::<_, LogError>(block.slice(overlap))
         };
+
         // A small slice spans at most two blocks.
         let first_block = from - from % BLOCK_BYTES;
         let second_block = first_block + BLOCK_BYTES;

@@ -60,6 +60,7 @@ pub(crate) fn slice(
         let entry = entry(file, group, location, read_file)?;
         return Ok(entry.body.slice(from..to));
     }
+
     let mut head = vec![0; HEADER_BYTES + table_bytes(body_len)];
     read_file(file, &mut head, offset)?;
     let header = check_header(file, group, location, &head)?;
@@ -68,6 +69,7 @@ pub(crate) fn slice(
         let reason = "the checksum of the block checksums is wrong";
         return Err(damaged(file, location, reason));
     }
+
     let first_block = from / BLOCK_BYTES;
     let start = first_block * BLOCK_BYTES;
     let end = to.next_multiple_of(BLOCK_BYTES).min(body_len);

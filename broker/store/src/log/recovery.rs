@@ -89,6 +89,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
     {
         tracing::warn!(dir = %dir.display(), %error, "cannot disable copy-on-write for the log");
     }
+
     let files = Files::find(dir, options)?;
     let (watermark, mark, is_new) = match Watermark::open(dir)? {
         Some((watermark, mark)) => {
@@ -101,6 +102,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
             (watermark, mark, true)
         }
     };
+
     let Some((last, scan)) = files.last_segment(&mark, options)? else {
         if !is_new {
             let missing = format!("{} and all segments before it", live_name(mark.segment));
@@ -108,6 +110,7 @@ pub(crate) fn open(dir: &Path, options: &LogOptions) -> Result<RecoveredLog, Log
         }
         return create(dir, options, files, watermark, &mark);
     };
+
     // A crash may have come between the rename of the segment and the update of the watermark.
     sync_dir(dir)?;
     let mut recovered_log = replay(files, last, &scan, watermark, &mark, options)?;
@@ -160,6 +163,7 @@ fn create(
         // `|| false` never asks to stop zeroing the file early.
         None => create_spare(dir, files.spare_number, options.first_bytes(), || false)?,
     };
+
     let id = SegmentId(mark.segment.0.max(files.highest_segment_id()) + 1);
     let checkpoint = Checkpoint {
         live: BTreeSet::from([id]),
@@ -168,6 +172,7 @@ fn create(
     let tail = Tail::begin(&spare, id, mark.log, &checkpoint)?;
     sync_dir(dir)?;
     watermark.set(&Mark::at_tail(&tail, &checkpoint))?;
+
     let segments = BTreeMap::from([(id, LiveSegment::from_tail(&tail))]);
     let state = State::new(BTreeMap::new(), segments, files.spares, options);
     let cursor = WriteCursor {
@@ -203,6 +208,7 @@ fn replay(
         .next_back()
         .expect("the last segment has a checkpoint");
     let newest_checkpoint = decode_checkpoint(&last, checkpoint_record)?;
+
     let mut replay = Replay::default();
     let ids = newest_checkpoint.live.iter().filter(|id| **id != last.id);
     let opened_files = ids.map(|id| files.open_sealed(*id, &last, mark));
@@ -218,15 +224,18 @@ fn replay(
         options.opens_damaged,
         &mut replay,
     )?;
+
     if let Some(damage) = &last_scan.damage {
         damaged.insert(last.id, damage.clone());
     }
     replay.segment(&last, last_scan)?;
     let ReplayedState { groups, checkpoint } = replay.finish(&last)?;
+
     files.recycle_unlisted(&segments, &last, options)?;
     let mut tail = Tail::resume(Arc::new(last), last_scan.end, last_scan.has_end_record);
     tail.outline = Outline::from_scan(last_scan);
     segments.insert(tail.file.id, LiveSegment::from_tail(&tail));
+
     let watermarked_groups = mark.groups.iter().map(|(id, _)| *id).collect();
     let mut state = State::new(groups, segments, files.spares, options);
     state.unverified = unverified;
@@ -264,7 +273,10 @@ impl Files {
             } else if name.ends_with(".free") {
                 files.spare_number = files.spare_number.max(parse_spare_number(&name) + 1);
                 files.keep_or_delete_spare(path, options)?;
-            } else if path.extension().is_some_and(|it| it == outline::EXTENSION) {
+            } else if path
+                .extension()
+                .is_some_and(|extension| extension == outline::EXTENSION)
+            {
                 // Older releases leave the outline (a segment's index file) behind when they
                 // recycle its segment.
                 if !disk::exists(&path.with_extension("seg")) {
@@ -327,6 +339,7 @@ impl Files {
                     return Ok(Some((file, scan)));
                 }
             }
+
             // Nothing is acknowledged in a segment before the watermark names it.
             if mark.segment >= *id {
                 return Err(Damage::new(path, 0, "the head of the segment cannot be read").into());
@@ -444,6 +457,7 @@ fn erase_torn_records(
         let missing = format!("{name} from offset {torn_at} ({})", scan.reason);
         return Err(lost_error(mark, &missing));
     }
+
     // Erase all trailing records. Otherwise one would become valid again if new records happened to
     // end exactly at its offset.
     let torn_end = trailing

@@ -75,6 +75,7 @@ impl Replay {
             Kind::Seal | Kind::End => return Ok(()),
             _ => {}
         }
+
         let group_checkpoint = self.checkpoint.groups.entry(header.group).or_default();
         let group = self.groups.entry(header.group).or_default();
         match header.kind {
@@ -91,6 +92,7 @@ impl Replay {
                     );
                     return Err(Damage::new(&file.path, record.offset.into(), reason).into());
                 }
+
                 group_checkpoint.last = Some(header.id);
                 let slot = Slot {
                     offset: record.offset,

@@ -29,14 +29,17 @@ impl Log {
     /// # Errors
     /// The disk cannot be queried.
     pub fn reserve(&self, id: u64, bytes: u64) -> Result<Reservation, Fault> {
-        let (shared, disk) = (self.shared(), self.disk()?);
+        let shared = self.shared();
+        let disk = self.disk()?;
         let options = &shared.options;
+
         let mut state = shared.lock();
         state.reservations.insert(id, bytes);
         let missing_bytes = shared.missing_bytes(&state);
         let unallocated_bytes = disk.free.saturating_sub(shared.space().free_bytes);
         let needed_bytes =
             missing_bytes + u64::from(options.segment_bytes) + options.disk_reserve_bytes;
+
         let reservation = if missing_bytes == 0 {
             Reservation::Ready
         } else if state.allocation_failed || unallocated_bytes < needed_bytes {
@@ -100,8 +103,8 @@ impl Shared {
 
     /// Returns whether the reservations would still be covered without the smallest spare segment.
     pub(crate) fn has_surplus(&self, state: &State) -> bool {
-        let smallest = state.free.iter().map(|it| u64::from(it.size)).min();
-        smallest.is_some_and(|it| state.ready_bytes() - it >= self.bytes_to_keep(state))
+        let smallest = state.free.iter().map(|spare| u64::from(spare.size)).min();
+        smallest.is_some_and(|smallest| state.ready_bytes() - smallest >= self.bytes_to_keep(state))
     }
 
     fn publish_reserved(&self, state: &State) {
@@ -118,6 +121,6 @@ impl State {
 
     /// Returns the total size of the spare segments.
     pub(crate) fn ready_bytes(&self) -> u64 {
-        self.free.iter().map(|it| u64::from(it.size)).sum()
+        self.free.iter().map(|spare| u64::from(spare.size)).sum()
     }
 }

@@ -4,7 +4,7 @@
 //! data.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::disk;
@@ -36,16 +36,12 @@ pub(crate) fn open(
     dir: &Path,
     options: &LogOptions,
 ) -> Result<(RecoveredLog, LogDamage), LogError> {
-    let mut paths = BTreeMap::new();
-    for entry in disk::read_dir(dir).map_err(IoFault::at("list", dir))? {
-        let entry = entry.map_err(IoFault::at("list", dir))?;
-        if let Some(id) = parse_live_name(&entry.file_name().to_string_lossy()) {
-            paths.insert(id, entry.path());
-        }
-    }
+    let paths = segment_paths(dir)?;
     let mark = Watermark::open(dir).ok().flatten().map(|(_, mark)| mark);
+
     let mut damage = LogDamage::default();
-    let (mut replay, mut segments) = (Replay::lenient(), BTreeMap::new());
+    let mut replay = Replay::lenient();
+    let mut segments = BTreeMap::new();
     let last_id = paths.keys().next_back().copied().unwrap_or_default();
     for (id, path) in paths {
         let Some(file) = SegmentFile::open(&path, id)? else {
@@ -53,17 +49,23 @@ pub(crate) fn open(
             continue;
         };
         let (records, end) = read_surviving_records(&file, &mut damage)?;
-        let has_end_record = records.last().is_some_and(|it| it.header.kind == Kind::End);
+
+        let has_end_record = records
+            .last()
+            .is_some_and(|record| record.header.kind == Kind::End);
         let ends_before_mark = mark
             .as_ref()
-            .is_some_and(|it| it.segment == id && it.offset > end);
+            .is_some_and(|mark| mark.segment == id && mark.offset > end);
         if ends_before_mark || (id < last_id && !has_end_record) {
             damage.record(id, &format!("ends early, at offset {end}"));
         }
+
         replay.replay_surviving(&file, &records);
         let file = Arc::new(file);
         segments.insert(id, LiveSegment { file, end });
     }
+
+    // The checkpoint and the watermark show which segments should exist.
     let ReplayedState {
         groups,
         mut checkpoint,
@@ -82,6 +84,7 @@ pub(crate) fn open(
             .push("the watermark cannot be read".to_owned());
         damage.may_lack_end = true;
     }
+
     // New records go to a new segment, whatever state the last one is in.
     let id = SegmentId(last_id.0 + 1);
     let log_id = random();
@@ -90,6 +93,7 @@ pub(crate) fn open(
     let spare = create_spare(dir, u64::MAX, options.first_bytes(), || false)?;
     let tail = Tail::begin(&spare, id, log_id, &checkpoint)?;
     segments.insert(id, LiveSegment::from_tail(&tail));
+
     let cursor = WriteCursor {
         watermark: Watermark::create(dir, &Mark::at_tail(&tail, &checkpoint))?,
         log_id,
@@ -106,6 +110,18 @@ pub(crate) fn open(
         spare_number: u64::MAX / 2,
     };
     Ok((opened, damage))
+}
+
+/// Lists the live segments in `dir`.
+fn segment_paths(dir: &Path) -> Result<BTreeMap<SegmentId, PathBuf>, IoFault> {
+    let mut paths = BTreeMap::new();
+    for entry in disk::read_dir(dir).map_err(IoFault::at("list", dir))? {
+        let entry = entry.map_err(IoFault::at("list", dir))?;
+        if let Some(id) = parse_live_name(&entry.file_name().to_string_lossy()) {
+            paths.insert(id, entry.path());
+        }
+    }
+    Ok(paths)
 }
 
 impl LogDamage {
@@ -125,16 +141,21 @@ fn read_surviving_records(
 ) -> Result<(Vec<ScannedRecord>, u32), IoFault> {
     let mut buffer = vec![0; file.size as usize];
     file.read_at(&mut buffer, 0)?;
-    let (mut records, mut end, mut offset) = (Vec::new(), FIRST_RECORD, FIRST_RECORD);
+
+    let mut records = Vec::new();
+    let mut end = FIRST_RECORD;
+    let mut offset = FIRST_RECORD;
     while offset < file.size {
         let Some((header, record_end)) = intact_header(file, &buffer, offset) else {
             offset += ALIGN as u32;
             continue;
         };
+
         if offset > end {
             let problem = format!("is damaged from offset {end} to {offset}");
             damage.record(file.id, &problem);
         }
+
         if let Ok(record) = record_at(file, &buffer[offset as usize..], offset) {
             records.push(record);
         } else {
@@ -150,7 +171,8 @@ fn read_surviving_records(
                 });
             }
         }
-        (end, offset) = (record_end, record_end);
+        end = record_end;
+        offset = record_end;
     }
     Ok((records, end))
 }

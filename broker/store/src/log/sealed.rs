@@ -31,10 +31,12 @@ impl SealedSegments {
         opens_damaged: bool,
         replay: &mut Replay,
     ) -> Result<Self, LogError> {
-        let (mut sealed, mut buffer) = (Self::default(), Vec::new());
-        let mut remaining_bytes: u64 = files.iter().map(|it| u64::from(it.size)).sum();
+        let mut sealed = Self::default();
+        let mut buffer = Vec::new();
+        let mut remaining_bytes: u64 = files.iter().map(|file| u64::from(file.size)).sum();
+
         for file in files {
-            let is_old = read_bytes.is_some_and(|it| remaining_bytes > it);
+            let is_old = read_bytes.is_some_and(|limit| remaining_bytes > limit);
             let outline_scan = if is_old { outline::read(&file) } else { None };
             let is_outlined = outline_scan.is_some();
             let scan = match outline_scan {
@@ -42,6 +44,7 @@ impl SealedSegments {
                 None => scan_sealed(&file, &mut buffer, opens_damaged)?,
             };
             replay.segment(&file, &scan)?;
+
             if is_outlined {
                 sealed.unverified.insert(file.id, FIRST_RECORD);
             } else if let Some(bytes) = read_bytes {
@@ -53,8 +56,10 @@ impl SealedSegments {
             if let Some(damage) = scan.damage {
                 sealed.damaged.insert(file.id, damage);
             }
+
             remaining_bytes -= u64::from(file.size);
-            let (file, end) = (Arc::new(file), scan.end);
+            let file = Arc::new(file);
+            let end = scan.end;
             sealed.segments.insert(file.id, LiveSegment { file, end });
         }
         Ok(sealed)

@@ -38,9 +38,11 @@ pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
             let size = shared.spare_bytes(&state);
             let needs_larger_segment = state.needs_larger_segment;
             drop(state);
+
             let should_stop = pace(shared);
             let allocation = check_disk_space(shared, size, needs_larger_segment)
                 .and_then(|()| create_spare(&shared.dir, number, size, should_stop));
+
             state = shared.lock();
             match allocation {
                 Ok(spare) => {
@@ -66,7 +68,8 @@ pub(crate) fn run(shared: &Arc<Shared>, mut number: u64) {
 /// skip the remaining chunks.
 fn pace(shared: &Shared) -> impl FnMut() -> bool {
     let bytes_written = || shared.metrics.bytes_written.load(Relaxed);
-    let (bytes_at_start, started_at) = (bytes_written(), Instant::now());
+    let bytes_at_start = bytes_written();
+    let started_at = Instant::now();
     let mut resumed_at = started_at;
     move || {
         let is_urgent = |state: &State| state.closing || shared.missing_bytes(state) > 0;
@@ -120,6 +123,7 @@ impl Shared {
             self.delete_spare(&path);
             return Ok(());
         }
+
         drop(state);
         tracing::warn!(%fault, "the disk is full; log writes are blocked");
         let mut state = self.lock();

@@ -113,6 +113,7 @@ impl State {
         let is_large = |live: &LiveSegment| live.file.size > first;
         let uses_full_size = first == options.segment_bytes || segments.values().any(is_large);
         let last_segment = segments.last_key_value();
+
         Self {
             synced: last_segment.map_or((0, 0), |(id, live)| (id.0, live.end)),
             damaged: BTreeMap::new(),

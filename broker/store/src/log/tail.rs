@@ -117,8 +117,9 @@ impl Tail {
             self.fits(header.record_bytes()),
             "records end before their segment does"
         );
+
         self.outline
-            .add(&header, offset, body.as_ref().map(|it| &it.bytes[..]));
+            .add(&header, offset, body.as_ref().map(|body| &body.bytes[..]));
         self.framed.push(FramedRecord {
             header: header.encode(self.file.salt, offset),
             body,

@@ -72,15 +72,16 @@ impl Watermark {
         let path = dir.join("watermark");
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
             Ok(file) => file,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(e) => return Err(IoFault::at("open", &path)(e).into()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(IoFault::at("open", &path)(error).into()),
         };
+
         let mut newest_slot: Option<(u64, Mark)> = None;
         let mut version_check = Ok(());
         for slot in 0..2 {
             let mut bytes = vec![0; SLOT_BYTES];
             match file.read_exact_at(&mut bytes, slot * SLOT_BYTES as u64) {
-                Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => continue,
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => continue,
                 other => other.map_err(IoFault::at("read", &path))?,
             }
             if let Some((write_count, mark)) = decode(&bytes)
@@ -92,6 +93,7 @@ impl Watermark {
             }
             version_check = version_check.and(format::refuse_newer(&path, &bytes, MAGIC));
         }
+
         // Only if neither slot is readable: report a newer format instead of damage.
         if newest_slot.is_none() {
             version_check?;
@@ -109,10 +111,12 @@ impl Watermark {
     /// Creates the watermark of a new log. The caller must sync the directory.
     pub(crate) fn create(dir: &Path, mark: &Mark) -> Result<Self, LogError> {
         // Write under a temporary name, because a partial watermark would look damaged.
-        let (temporary, path) = (dir.join("watermark.new"), dir.join("watermark"));
+        let temporary = dir.join("watermark.new");
+        let path = dir.join("watermark");
         let file = File::create(&temporary).map_err(IoFault::at("create", &temporary))?;
         file.write_all_at(&[0; 2 * SLOT_BYTES], 0)
             .map_err(IoFault::at("write", &temporary))?;
+
         let mut watermark = Self {
             file,
             path: temporary.clone(),

@@ -365,6 +365,7 @@ impl Writer {
         // The new segment begins with a checkpoint, which the headroom covers.
         let needed_bytes =
             (bytes + self.headroom()).min(self.shared.options.segment_bytes as usize);
+
         loop {
             let mut state = self.shared.lock();
             let retired = loop {
@@ -373,12 +374,14 @@ impl Writer {
                     self.shared.spares.notify_all();
                     return Ok(spare);
                 }
+
                 if self.fits_checkpoint() {
                     let retired = state.take_recyclable();
                     if !retired.is_empty() {
                         break retired;
                     }
                 }
+
                 if state.closing {
                     return Err(LogError::Closed);
                 }
@@ -388,6 +391,7 @@ impl Writer {
                 self.shared.spares.notify_all();
                 state = self.shared.wait(&self.shared.work, state);
             };
+
             drop(state);
             self.recycle(&retired)?;
         }
@@ -433,6 +437,7 @@ impl Writer {
         let path = &live.file.path;
         outline::remove(path);
         let is_copy_on_write = disk::is_copy_on_write(path);
+
         let mut state = self.shared.lock();
         let size = live.file.size;
         let needs_spare = state.free.len() < self.shared.options.free_segments_max
@@ -440,6 +445,7 @@ impl Writer {
         // A new spare is overwritten in place, so it replaces this file while there is space.
         let is_replaced = is_copy_on_write && !state.allocation_failed;
         let is_damaged = state.damaged.remove(&live.file.id).is_some();
+
         if needs_spare && !is_replaced && !is_damaged && size == self.shared.spare_bytes(&state) {
             let name = format!("{}.free", live_name(live.file.id));
             let free = self.shared.dir.join(name);
@@ -448,6 +454,7 @@ impl Writer {
         } else {
             disk::remove_file(path).map_err(IoFault::at("remove", path))?;
         }
+
         state.in_transition -= 1;
         self.shared.metrics.segments_recycled.fetch_add(1, Relaxed);
         self.shared.publish_space(&state, self.cursor.tail.left());

@@ -84,6 +84,7 @@ impl Header {
             let reason = format!("a chunk of {} bytes is truncated", chunk.len());
             return Err(invalid(reason));
         };
+
         let Some(mut fields) = header.strip_prefix(MAGIC) else {
             return Err(invalid("not a snapshot chunk"));
         };
@@ -94,12 +95,14 @@ impl Header {
             );
             return Err(invalid(reason));
         }
+
         let kind = fields.get_u8();
         let _reserved = fields.get_u8();
         let stream = fields.get_u64_le();
         let sequence = fields.get_u32_le();
         let len = fields.get_u32_le() as usize;
         let expected_sum = fields.get_u32_le();
+
         let payload = chunk.slice(CHUNK_HEADER_BYTES..);
         if payload.len() != len {
             let reason = format!("chunk {sequence} has {} bytes of {len}", payload.len());
@@ -111,6 +114,7 @@ impl Header {
                 "the checksum of chunk {sequence} is wrong: it was damaged in transit"
             )));
         }
+
         let kind = match kind {
             1 => Kind::First,
             2 => Kind::Middle,

@@ -158,6 +158,7 @@ impl Chunks {
             let reason = "the transfer took too long and pinned too much data";
             return Err(failed(reason));
         }
+
         loop {
             if self.buffer.len() >= CHUNK_BYTES_MAX {
                 let payload = self.buffer.split_to(CHUNK_BYTES_MAX);
@@ -211,19 +212,23 @@ impl Chunks {
             if self.window_is_last {
                 return Ok(Stage::Rows(Box::new(self.source.tables.rows())));
             }
-            let (tables, references) = (&self.source.tables, self.source.references);
+            let tables = &self.source.tables;
+            let references = self.source.references;
             let reference_counts = window(tables, references, after, WINDOW_PAYLOADS, |_| true)?;
             self.window_is_last = reference_counts.len() < WINDOW_PAYLOADS;
             after = reference_counts.keys().next_back().copied().or(after);
             self.window = reference_counts.into_iter().collect::<Vec<_>>().into_iter();
         }
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while bytes < READ_BYTES
             && let Some((location, count)) = self.window.next()
         {
             bytes += location.len as usize;
             batch.push((location, count));
         }
+
         let locations: Vec<_> = batch.iter().map(|(location, _)| *location).collect();
         let payloads = self.source.payloads(&locations)?;
         for ((location, count), bytes) in batch.iter().zip(payloads) {

@@ -184,8 +184,10 @@ impl Reader {
                 "the last chunk has a wrong length, or a record before it is truncated",
             ));
         }
+
         let mut rest = payload.clone();
-        let (chunks, records) = (rest.get_u32_le(), rest.get_u64_le());
+        let chunks = rest.get_u32_le();
+        let records = rest.get_u64_le();
         let digest = self.digester.finish();
         if (chunks, records) != (self.sequence, self.records) || rest != digest.0[..] {
             let reason = format!(

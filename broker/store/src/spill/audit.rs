@@ -125,10 +125,12 @@ impl<'a> Audit<'a> {
     /// Returns the stored count of `location`. Counts that sort before it belong to no row, and are
     /// reported as orphans.
     fn take_count(&mut self, location: PayloadRef) -> Result<Option<u64>, Fault> {
-        while let Some((orphan, _)) = next_count_if(&mut self.stored_counts, |it| it < location)? {
+        while let Some((orphan, _)) =
+            next_count_if(&mut self.stored_counts, |counted| counted < location)?
+        {
             self.report_orphan(orphan);
         }
-        let row = next_count_if(&mut self.stored_counts, |it| it == location)?;
+        let row = next_count_if(&mut self.stored_counts, |counted| counted == location)?;
         Ok(row.map(|(_, count)| count))
     }
 
@@ -149,6 +151,7 @@ impl<'a> Audit<'a> {
             self.report_orphan(orphan);
         }
         self.check_stored()?;
+
         for (segment, live) in self.snapshot.live()? {
             let row_references = self.segment_references.remove(&segment).unwrap_or(0);
             if row_references != live.references {
@@ -164,7 +167,9 @@ impl<'a> Audit<'a> {
                 segment.0
             ));
         }
-        let (SpilledTotals { payloads, bytes }, spilled) = (self.spilled_totals, &self.spilled);
+
+        let SpilledTotals { payloads, bytes } = self.spilled_totals;
+        let spilled = &self.spilled;
         if payloads != spilled.payloads || bytes != spilled.bytes {
             let finding = format!(
                 "{payloads} payloads of {bytes} bytes are outside the log; expected {} of {}",
@@ -172,6 +177,7 @@ impl<'a> Audit<'a> {
             );
             self.report(finding);
         }
+
         if self.omitted > 0 {
             self.findings.push(format!("and {} more", self.omitted));
         }
@@ -183,8 +189,8 @@ impl<'a> Audit<'a> {
         let mut counts = self.snapshot.counted().peekable();
         for payload in self.snapshot.stored() {
             let payload = payload?;
-            while next_count_if(&mut counts, |it| it < payload)?.is_some() {}
-            if next_count_if(&mut counts, |it| it == payload)?.is_none() {
+            while next_count_if(&mut counts, |counted| counted < payload)?.is_some() {}
+            if next_count_if(&mut counts, |counted| counted == payload)?.is_none() {
                 self.report_orphan(payload);
             }
         }

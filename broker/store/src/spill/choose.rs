@@ -218,11 +218,18 @@ pub(crate) fn choose(
         let live_per_mille = live_bytes * 1_000 / candidate.size.max(1);
         (live_per_mille, candidate.id)
     });
-    let mut disk_bytes = spilled_bytes + candidates.iter().map(|it| it.size).sum::<u64>();
+
+    let mut disk_bytes = spilled_bytes
+        + candidates
+            .iter()
+            .map(|candidate| candidate.size)
+            .sum::<u64>();
     let live_bytes_in_log: u64 = sparsest_first.iter().map(|(bytes, _)| bytes).sum();
     let total_live_bytes = spilled_bytes + live_bytes_in_log;
     let disk_bytes_max = options.disk_bytes_max(total_live_bytes);
-    let (mut chosen, mut round_bytes) = (Vec::new(), 0);
+
+    let mut chosen = Vec::new();
+    let mut round_bytes = 0;
     for (live_bytes, candidate) in sparsest_first {
         let is_sparse = live_bytes * 100 <= candidate.size * options.sparse_percent;
         let is_over_bound = disk_bytes > disk_bytes_max;
@@ -231,6 +238,7 @@ pub(crate) fn choose(
             && candidate.spilled_size(live_bytes) * 100 <= candidate.size * WORTHWHILE_PERCENT;
         let is_round_full = chosen.len() >= options.segments_max
             || (round_bytes + live_bytes > options.round_bytes_max && !chosen.is_empty());
+
         // The remaining candidates are fuller than this one.
         if is_round_full || !(is_sparse || relieves_disk) {
             break;
@@ -239,6 +247,7 @@ pub(crate) fn choose(
         if !(is_due || relieves_disk) {
             continue;
         }
+
         round_bytes += live_bytes;
         disk_bytes = disk_bytes.saturating_sub(candidate.size - live_bytes);
         chosen.push(candidate);

@@ -62,23 +62,28 @@ impl Round {
     ) -> Result<Self, Fault> {
         let (store, shared) = tables.upgrade()?;
         let floor = tables.floor();
+
         // A segment may lose its last reference during the round. The pin delays its recycling.
         let mut pin = log.pin();
         pin.narrow(&segments);
+
         // A run may start with entries that an installed snapshot has replaced.
         let mut runs = log.runs_in(&segments);
         runs.retain_mut(|run| {
             run.first = run.first.max(floor + 1);
             run.first <= run.last
         });
+
         let mut state = shared.lock();
         state.check()?;
         if state.move_tracker.is_some() {
             return Err(failed("a move is already in progress"));
         }
         state.move_tracker = Some(MoveTracker::new(segments, state.spilled.copying));
-        (state.spilled.copying, state.spilled_changed) = (true, true);
+        state.spilled.copying = true;
+        state.spilled_changed = true;
         drop(state);
+
         let mut round = Self {
             store,
             shared,
@@ -90,6 +95,7 @@ impl Round {
             good_copies: GoodCopies::new(),
             has_written: std::cell::Cell::new(false),
         };
+
         let view = TableSnapshot::take(&round.store, &round.shared, false)?;
         let last_index = round.runs.last().map_or(0, |run| run.last);
         if last_index > view.applied() {
@@ -170,16 +176,19 @@ impl Round {
         if !disk_reserve::has_space(&self.store.dir, self.bytes() as usize)? {
             return Err(failed("the disk is full"));
         }
+
         let keyspaces = self.view()?.keyspaces();
         // The flag `copying` of step 1 must be durable before any payload is written.
         self.persist()?;
         self.has_written.set(true);
+
         let reader = PayloadReader {
             round: self,
             unread: self.payloads.keys(),
             buffered: Vec::new().into_iter(),
         };
         ingest_payloads(&keyspaces.payloads, reader)?;
+
         let mut counts = self.payloads.iter().peekable();
         while counts.peek().is_some() {
             let mut batch = self.store.db.batch();
@@ -209,9 +218,11 @@ impl Round {
             _ => return Err(failed("too many rows changed concurrently")),
         };
         let was_copying = tracker.copying;
+
         let changed_counts = self.current_counts(tracker.since(view.seq()), chosen)?;
         self.check_sums(&state, &changed_counts, chosen)?;
         self.write_counts(&mut state, &changed_counts);
+
         let seq = state.commit_without_entry(Instant::now());
         for segment in chosen {
             state.counts.move_out(*segment, seq);
@@ -221,7 +232,9 @@ impl Round {
             .spilled
             .segments
             .retain(|segment| log_segments.contains(segment));
-        (state.spilled.copying, state.spilled_changed) = (was_copying, true);
+        state.spilled.copying = was_copying;
+        state.spilled_changed = true;
+
         state.sync_wanted = seq;
         self.store.control.wake();
         Ok(SpilledTotals {
@@ -232,7 +245,10 @@ impl Round {
 
     /// Returns the total size of the payloads to move.
     fn bytes(&self) -> u64 {
-        self.payloads.keys().map(|it| u64::from(it.len)).sum()
+        self.payloads
+            .keys()
+            .map(|payload| u64::from(payload.len))
+            .sum()
     }
 
     /// Returns the current counts of the payloads whose references have changed since the view.
@@ -357,13 +373,15 @@ struct PayloadReader<'a> {
 
 impl PayloadReader<'_> {
     fn read_batch(&mut self) -> Result<(), Fault> {
-        let (mut locations, mut bytes) = (Vec::new(), 0);
+        let mut locations = Vec::new();
+        let mut bytes = 0;
         while bytes < READ_BYTES
             && let Some(location) = self.unread.next()
         {
             bytes += location.len as usize;
             locations.push(*location);
         }
+
         self.round.check_open()?;
         let read_each = || {
             locations

@@ -86,7 +86,7 @@ impl Spiller {
 
     /// Stops moving the payloads of a group.
     pub fn remove(&mut self, group: millrace_model::GroupId) {
-        self.groups.retain(|it| it.id() != group);
+        self.groups.retain(|tables| tables.id() != group);
     }
 
     /// Runs one round: empties the segments that [`SpillOptions`] selects, and returns their
@@ -104,11 +104,13 @@ impl Spiller {
         self.estimates.update(&candidates);
         let spilled_totals = self.groups.iter().map(TableHandle::spilled_totals);
         let spilled_bytes = spilled_totals.map(|totals| totals.bytes).sum();
+
         let mut options = self.options;
         // On a full disk, tolerate less unused space, so that more segments are emptied now.
         if self.log.space().full {
             options.slack_bytes = 0;
         }
+
         self.measure(
             self.estimates
                 .doubtful(&candidates, spilled_bytes, &options),
@@ -117,6 +119,7 @@ impl Spiller {
         if chosen_segments.is_empty() {
             return Ok(0);
         }
+
         let mut emptied_ids = BTreeSet::new();
         for group in self.groups.clone() {
             let segment_refs = group.live();
@@ -126,6 +129,7 @@ impl Spiller {
                 emptied_ids.extend(self.empty_segments(&group, &segments)?);
             }
         }
+
         self.counters
             .segments
             .fetch_add(emptied_ids.len() as u64, Relaxed);
@@ -219,6 +223,7 @@ impl Spiller {
                 [] => Ok(Vec::new()),
             };
         };
+
         // The first choice used estimates, and has considered the waiting time and the node's total
         // disk use. Now judge each segment alone, by its measured live bytes.
         let options = SpillOptions {
@@ -238,7 +243,13 @@ impl Spiller {
         if confirmed_ids.is_empty() {
             return Ok(confirmed_ids);
         }
-        let log_segments = self.log.segments().iter().map(|it| it.id).collect();
+
+        let log_segments = self
+            .log
+            .segments()
+            .iter()
+            .map(|segment| segment.id)
+            .collect();
         let SpilledTotals { payloads, bytes } = round.move_out(&confirmed_ids, &log_segments)?;
         self.counters.payloads.fetch_add(payloads, Relaxed);
         self.counters.bytes.fetch_add(bytes, Relaxed);

@@ -91,6 +91,7 @@ impl Counts {
             );
             return Err(Fault::new("count references", reason));
         };
+
         if new_count.references == 0 && old_count.references > 0 {
             self.counts.remove(&segment);
             self.zeroed.insert(segment, seq);

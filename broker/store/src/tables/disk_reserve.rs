@@ -86,11 +86,13 @@ impl DiskReserve {
             self.target_bytes = self.bytes_max;
         }
         self.refill()?;
+
         let needed_bytes = flush_bytes(bytes);
         let missing_bytes = needed_bytes.saturating_sub(free_bytes(&self.dir)?);
         if missing_bytes == 0 || self.bytes == 0 {
             return Ok(missing_bytes == 0);
         }
+
         // File systems free only whole blocks.
         let released_bytes = missing_bytes.next_multiple_of(STEP_BYTES);
         self.bytes = self.bytes.saturating_sub(released_bytes);
@@ -100,6 +102,7 @@ impl DiskReserve {
         );
         let failed = |error| Fault::new("use the reserve of tables", error);
         self.file.set_len(self.bytes).map_err(failed)?;
+
         // The program that filled the disk may take the freed space too, so wait before checking.
         // If it does, the rows stay in memory.
         #[cfg(not(simulation))]

@@ -166,18 +166,22 @@ impl Flusher {
         };
         state.awaits_space = false;
         drop(state);
+
         if !self.make_space(&frozen)? {
             shared.lock().await_space();
             shared.notify_all();
             return Ok(());
         }
         let removals = self.write(&frozen)?;
+
         let mut state = shared.lock();
         if state.views_wanted > 0 {
             // Only this thread writes the rows that a view shows, so the snapshot is exactly this
             // commit.
-            let (snapshot, at) = (self.db.snapshot(), frozen.at);
-            state.view = Some(View { snapshot, at });
+            state.view = Some(View {
+                snapshot: self.db.snapshot(),
+                at: frozen.at,
+            });
         }
         state.mark_written(Instant::now(), removals);
         self.metrics.report(&mut state);

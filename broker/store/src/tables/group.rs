@@ -56,6 +56,7 @@ impl GroupTables {
             leftovers,
         } = store.load(group)?;
         orphans::sweep(&store, group, &keyspaces, &mut spilled)?;
+
         let state = State::new(
             keyspaces.clone(),
             applied,
@@ -66,6 +67,7 @@ impl GroupTables {
         let shared = Arc::new(SharedState::new(group, state));
         store.control.add(&shared)?;
         shared.synced(synced, &*store.options.segments);
+
         Ok(Self {
             store,
             shared,
@@ -123,6 +125,7 @@ impl GroupTables {
             "entry {index} was applied after {}",
             self.applied
         );
+
         let now = Instant::now();
         let mut state = self.shared.lock();
         let seq = state.committed.seq + 1;
@@ -135,11 +138,13 @@ impl GroupTables {
         ) {
             state.fail(fault);
         }
+
         state.in_batch = false;
         state.committed = Position {
             seq,
             applied: index,
         };
+
         let was_clean = state.dirty_since.is_none();
         state.dirty_since.get_or_insert(now);
         let has_frozen = state.freeze_if_due(now, &self.store.options);
@@ -250,6 +255,7 @@ impl GroupTables {
         let state = self.shared.lock();
         let mut state = self.shared.wait(state, State::is_being_written);
         state.check()?;
+
         let at = Position {
             seq: state.committed.seq + 1,
             applied,
@@ -262,6 +268,7 @@ impl GroupTables {
         state.inherit_from(&old, at);
         self.store.metrics.report(&mut state);
         drop(state);
+
         self.shared.synced(at, &*self.store.options.segments);
         self.shared.notify_all();
         self.applied = at.applied;
@@ -280,9 +287,11 @@ impl GroupTables {
         mut state: MutexGuard<'_, State>,
         reached: fn(&State) -> u64,
     ) -> Result<(), Fault> {
-        let (target, space_waits) = (state.committed.seq, state.space_waits);
+        let target = state.committed.seq;
+        let space_waits = state.space_waits;
         state.freeze_wanted = target;
         self.store.control.wake();
+
         let is_behind = |state: &State| reached(state) < target;
         let state = self.shared.wait(state, |state| {
             is_behind(state) && state.space_waits == space_waits
@@ -384,12 +393,17 @@ impl Tables for GroupTables {
         if from >= until || limit == 0 {
             return self.health().map(|()| Vec::new());
         }
-        let (first, end) = (Key::new(from), Key::new(until));
+
+        let first = Key::new(from);
+        let end = Key::new(until);
         let empty = Overlay::default();
         // Hold the lock throughout, so that the rows in flight stay in memory until fjall is read.
         let state = self.shared.lock();
         state.check()?;
-        let older = state.in_flight.as_ref().map_or(&empty, |it| &it.rows);
+        let older = state
+            .in_flight
+            .as_ref()
+            .map_or(&empty, |frozen| &frozen.rows);
         let overlay = merge::overlays(state.active.range(&first, &end), older.range(&first, &end));
         let stored = self.keyspaces.range(from, until);
         let result = merge::rows(overlay, stored, limit);

@@ -183,13 +183,16 @@ impl TableHandle {
         let (_store, shared) = self.upgrade()?;
         let state = shared.lock();
         let keyspaces = state.keyspaces.clone();
-        let (live_bytes, removed_rows) = (state.spilled.bytes, state.removed);
+        let live_bytes = state.spilled.bytes;
+        let removed_rows = state.removed;
         drop(state);
+
         let payload_bytes_max = live_bytes + live_bytes / 2 + slack_bytes;
         let compacts_payloads = keyspaces.payloads.disk_space() > payload_bytes_max;
         if compacts_payloads {
             compact_keyspace(&keyspaces.payloads)?;
         }
+
         let compacts_rows = removed_rows >= COMPACTION_ROWS_MIN
             && removed_rows >= keyspaces.rows.approximate_len() as u64 / 4;
         if compacts_rows {

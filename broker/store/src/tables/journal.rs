@@ -104,8 +104,11 @@ fn read_batch(reader: &mut impl Read) -> io::Result<Option<u64>> {
 fn read_item(reader: &mut impl Read, checksum: &mut Xxh3) -> io::Result<Option<u64>> {
     let mut head = [0; ITEM_BYTES];
     reader.read_exact(&mut head)?;
+
     let mut fields = &head[..];
-    let (tag, _kind, compression) = (fields.get_u8(), fields.get_u8(), fields.get_u8());
+    let tag = fields.get_u8();
+    let _kind = fields.get_u8();
+    let compression = fields.get_u8();
     if tag != ITEM || compression != 0 {
         return Ok(None);
     }
@@ -114,6 +117,7 @@ fn read_item(reader: &mut impl Read, checksum: &mut Xxh3) -> io::Result<Option<u
     let _uncompressed_len = fields.get_u32_le();
     let value_len = fields.get_u32_le();
     let body_len = u64::from(key_len) + u64::from(value_len);
+
     checksum.update(&head);
     let mut remaining_bytes = body_len;
     let mut block = [0; 4096];

@@ -26,7 +26,7 @@ impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         // Neighbours share their first word, so one wide comparison saves a branch.
-        let wide = |it: &Self| u128::from(it.head[0]) << 64 | u128::from(it.head[1]);
+        let wide = |key: &Self| u128::from(key.head[0]) << 64 | u128::from(key.head[1]);
         wide(self).cmp(&wide(other)).then_with(|| {
             (self.head[2], &self.tail, self.len).cmp(&(other.head[2], &other.tail, other.len))
         })

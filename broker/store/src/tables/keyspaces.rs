@@ -85,7 +85,8 @@ fn merge_rows(
         let (key, value) = guard.into_inner().map_err(fault("scan rows"))?;
         Ok((key.to_vec(), value.to_vec()))
     });
-    let (mut unpaged, mut paged) = (unpaged.peekable(), paged.peekable());
+    let mut unpaged = unpaged.peekable();
+    let mut paged = paged.peekable();
     std::iter::from_fn(move || match (unpaged.peek(), paged.peek()) {
         (Some(Ok((unpaged_key, _))), Some(Ok((paged_key, _)))) if unpaged_key > paged_key => {
             paged.next()

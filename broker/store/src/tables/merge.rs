@@ -14,7 +14,8 @@ pub(crate) fn overlays<'a>(
     newer: impl Iterator<Item = (&'a Key, &'a Slot)>,
     older: impl Iterator<Item = (&'a Key, &'a Slot)>,
 ) -> impl Iterator<Item = (&'a Key, &'a Slot)> {
-    let (mut newer, mut older) = (newer.peekable(), older.peekable());
+    let mut newer = newer.peekable();
+    let mut older = older.peekable();
     std::iter::from_fn(move || {
         let order = match (newer.peek(), older.peek()) {
             (Some((new, _)), Some((old, _))) => new.cmp(old),
@@ -55,6 +56,7 @@ pub(crate) fn rows<'a>(
             }
         }
     }
+
     let rest = overlay.filter_map(|(key, slot)| to_row(key, slot));
     merged_rows.extend(rest.take(limit - merged_rows.len()));
     Ok(merged_rows)

@@ -24,6 +24,7 @@ pub(crate) fn sweep(
     if !spilled.copying {
         return Ok(());
     }
+
     let segment_of = |index| store.options.segments.segment_of(group, index);
     // Both filters keep read errors, so that `remove` returns them.
     let counted_payloads = keyspaces.rows.prefix(rows::PAYLOADS).map(count_key);
@@ -33,6 +34,7 @@ pub(crate) fn sweep(
     });
     let removed_counts = remove(store, keyspaces, still_in_log, true)?;
     let removed_payloads = remove_uncounted(store, keyspaces)?;
+
     spilled.copying = false;
     let mut batch = store.db.batch().durability(Some(PersistMode::SyncAll));
     batch.insert(&keyspaces.rows, rows::SPILLED, spilled.encode());
@@ -84,7 +86,8 @@ pub(crate) fn remove(
     payloads: impl Iterator<Item = Result<PayloadRef, Fault>>,
     with_counts: bool,
 ) -> Result<u64, Fault> {
-    let (mut removed_count, mut batch) = (0, store.db.batch());
+    let mut removed_count = 0;
+    let mut batch = store.db.batch();
     for payload in payloads {
         let payload = payload?;
         if with_counts {

@@ -117,7 +117,7 @@ impl Overlay {
     /// Returns the rows in `from..until`. `until` must not be less than `from`.
     pub(crate) fn range(&self, from: &Key, until: &Key) -> impl Iterator<Item = (&Key, &Slot)> {
         let maps = self.rows.iter().take(until.tag() + 1).skip(from.tag());
-        maps.flat_map(move |it| it.range(from..until))
+        maps.flat_map(move |map| map.range(from..until))
     }
 
     /// Returns all rows in key order.

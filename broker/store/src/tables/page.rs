@@ -166,7 +166,8 @@ pub(crate) struct IndexedPage<P> {
 
 impl<P: AsRef<[u8]>> IndexedPage<P> {
     pub(crate) fn new(page: P) -> Result<Self, Fault> {
-        let (mut rest, mut offsets) = (strip_format(page.as_ref())?, [0; ROWS]);
+        let mut rest = strip_format(page.as_ref())?;
+        let mut offsets = [0; ROWS];
         while !rest.is_empty() {
             let offset = (page.as_ref().len() - rest.len()) as u32;
             let row = take_row(&mut rest).ok_or_else(damaged)?;

@@ -30,9 +30,12 @@ pub(crate) fn update_counts(
     if !store.options.counts_references {
         references.clear();
     }
-    let (mut segment_changes, mut spilled_changes) = (BTreeMap::new(), BTreeMap::new());
+
+    let mut segment_changes = BTreeMap::new();
+    let mut spilled_changes = BTreeMap::new();
     // Consecutive references usually share an entry, so the last lookup is cached.
-    let (mut last_index, mut segment) = (None, None);
+    let mut last_index = None;
+    let mut segment = None;
     for (payload, change) in references.drain(..) {
         if last_index != Some(payload.index) {
             last_index = Some(payload.index);
@@ -41,6 +44,7 @@ pub(crate) fn update_counts(
                 segment = None;
             }
         }
+
         let Some(segment) = segment else {
             *spilled_changes.entry(payload).or_default() += change;
             continue;
@@ -55,6 +59,7 @@ pub(crate) fn update_counts(
             tracker.record(seq, payload, change);
         }
     }
+
     for (segment, change) in segment_changes {
         state.counts.change(segment, change, seq)?;
     }
@@ -69,6 +74,7 @@ fn change_spilled_count(state: &mut State, payload: PayloadRef, change: i64) -> 
     if change == 0 {
         return Ok(());
     }
+
     let key_bytes = rows::payload_count_key(payload);
     let key = Key::new(&key_bytes);
     let stored_value = match state.in_memory(&key) {
@@ -79,6 +85,7 @@ fn change_spilled_count(state: &mut State, payload: PayloadRef, change: i64) -> 
             value.map(|value| value.to_vec())
         }
     };
+
     let count_fault = |reason: &str| {
         let PayloadRef { index, offset, .. } = payload;
         let reason =
@@ -94,6 +101,7 @@ fn change_spilled_count(state: &mut State, payload: PayloadRef, change: i64) -> 
     let Some(new_count) = old_count.checked_add_signed(change) else {
         return Err(count_fault("more references were released than existed"));
     };
+
     match new_count {
         0 => {
             state.active.remove(key);

@@ -111,6 +111,7 @@ impl SharedState {
         let generation = state.keyspaces.generation;
         state.views_wanted += 1;
         wake_flusher();
+
         let is_ready = |state: &State| {
             let view = state.view.as_ref();
             view.is_some_and(|view| view.at.seq >= wanted_seq)
@@ -124,12 +125,14 @@ impl SharedState {
         (state, _) = self
             .changed
             .wait_while(&self.state, state, STALL_TIMEOUT, must_wait);
+
         let has_succeeded = is_ready(&state) && !is_gone(&state);
         let view = state.view.clone();
         state.views_wanted -= 1;
         if state.views_wanted == 0 {
             state.view = None;
         }
+
         state.check()?;
         match view {
             Some(view) if has_succeeded => Ok((view, state.keyspaces.clone())),

@@ -126,7 +126,9 @@ impl Staging {
             }
             self.last_row.clone_from(key);
         }
-        let (mut unpaged, mut pages) = (Vec::new(), Vec::new());
+
+        let mut unpaged = Vec::new();
+        let mut pages = Vec::new();
         for (key, value) in items {
             match PageKey::of(&key) {
                 Some((page, position)) => pages.extend(self.packer.add(page, position, &value)),

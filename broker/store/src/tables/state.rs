@@ -323,7 +323,10 @@ impl State {
 
     /// Returns the memory use of both overlays.
     pub(crate) fn bytes(&self) -> usize {
-        let frozen_bytes = self.in_flight.as_ref().map_or(0, |it| it.rows.bytes());
+        let frozen_bytes = self
+            .in_flight
+            .as_ref()
+            .map_or(0, |frozen| frozen.rows.bytes());
         self.active.bytes() + frozen_bytes
     }
 }

@@ -198,6 +198,7 @@ impl StoreInner {
             let applied = read_applied(&keyspace)?;
             generations.push((generation, keyspace, applied));
         }
+
         // Only a complete generation has an applied index.
         generations.sort_by_key(|(generation, _, applied)| (applied.is_some(), *generation));
         let Some((generation, rows, applied)) = generations.pop() else {
@@ -212,6 +213,7 @@ impl StoreInner {
             let reason = format!("the tables are damaged: group {group} has no complete copy");
             return Err(Fault::new("open tables", reason));
         };
+
         let leftovers = generations.len();
         for (_, keyspace, _) in generations {
             self.delete(keyspace)?;
@@ -223,8 +225,10 @@ impl StoreInner {
                 "removed data left by an incomplete or earlier snapshot"
             );
         }
+
         let payloads = self.keyspace(Part::Payloads, group, generation)?;
-        let (counts, spilled) = (read_counts(&rows)?, read_spilled(&rows)?);
+        let counts = read_counts(&rows)?;
+        let spilled = read_spilled(&rows)?;
         Ok(LoadedTables {
             keyspaces: Keyspaces {
                 generation,
