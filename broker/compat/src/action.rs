@@ -16,7 +16,9 @@ pub(crate) struct Action<C, R> {
 impl<C, R> Action<C, R> {
     /// Returns the name without the service prefix.
     pub(crate) fn short_name(&self) -> &'static str {
-        self.name.split_once(':').map_or(self.name, |it| it.1)
+        self.name
+            .split_once(':')
+            .map_or(self.name, |(_, short)| short)
     }
 }
 

@@ -85,7 +85,10 @@ enum Encoding {
 impl Encoding {
     /// Returns the encoding that a query protocol client accepts.
     fn negotiate(head: &Parts, api: Api) -> Self {
-        let accepted = head.headers.get(ACCEPT).map_or(&[][..], |it| it.as_bytes());
+        let accepted = head
+            .headers
+            .get(ACCEPT)
+            .map_or(&[][..], HeaderValue::as_bytes);
         if accepted.starts_with(b"application/json") {
             Self::QueryJson
         } else {
@@ -127,6 +130,7 @@ fn unknown_operation() -> AdapterResponse {
     response(None, problem, StatusCode::NOT_FOUND, "text/xml", body)
 }
 
+/// Handles a request of any of the supported protocols.
 async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> AdapterResponse {
     if event_grid::matches(&request.head) {
         return event_grid::handle(request).await;
@@ -137,12 +141,15 @@ async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> Adapte
     if recognise::is_bare_queue_url(&request.head) {
         return unknown_operation();
     }
+
+    // Only the body tells some CMQ requests from those of AWS.
     let request_id = request.id.clone();
     let needs_body = cmq::may_sign_body(&request.head);
     let read_result = request.read_body(needs_body).await;
     if cmq::matches(&request.head, read_result.as_deref().unwrap_or_default()) {
         return cmq::handle(settings, request, read_result).await;
     }
+
     let body = match read_result {
         Ok(body) => body,
         Err(error) => {
@@ -159,6 +166,7 @@ async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> Adapte
         Ok(action) => action,
         Err(fault) => return encode_response(&encoding, None, Err(fault), &request_id),
     };
+
     let principal = request.principal(&body).await;
     // SNS links carry their own token, so they need no credentials.
     let is_link = sns::LINKS.contains(&action.name);
@@ -171,6 +179,7 @@ async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> Adapte
     } else {
         principal
     };
+
     let result = match principal {
         Ok(principal) => {
             drop(body);
@@ -211,12 +220,15 @@ fn parse_request(head: &Parts, body: &Bytes) -> ParsedRequest {
         Ok(parameters) => parameters,
         Err(why) => return invalid_request(encoding, Fault::new(&Kind::MALFORMED, why)),
     };
+
     let text = |name: &str| parameters.get(name).and_then(Value::as_str);
-    let (name, version) = (text("Action").unwrap_or(""), text("Version"));
+    let name = text("Action").unwrap_or("");
+    let version = text("Version");
     let mut protocol = recognise::protocol(head, version);
     if protocol.is_none() && version.is_none() {
         protocol = infer_api(head, name).map(Protocol::Query);
     }
+
     match protocol {
         Some(Protocol::SqsJson(name)) => ParsedRequest {
             encoding,
@@ -256,7 +268,11 @@ fn infer_api(head: &Parts, action: &str) -> Option<Api> {
     if parse_queue_url(head.uri.path()).is_some() {
         return Some(Api::Sqs);
     }
-    let has_action = |api: &Api| actions_of(*api).iter().any(|it| it.short_name() == action);
+    let has_action = |api: &Api| {
+        actions_of(*api)
+            .iter()
+            .any(|offered| offered.short_name() == action)
+    };
     [Api::Sqs, Api::Sns, Api::Sts].into_iter().find(has_action)
 }
 
@@ -328,6 +344,7 @@ fn encode_response(
     };
     let error = result.as_ref().err().map(Fault::query_error);
     let name = action.map_or("", Action::short_name);
+
     let (media_type, body) = match (encoding, result) {
         (Encoding::Json, Ok(Output(shape))) => (AMZ_JSON, shape),
         (Encoding::Json, Err(fault)) => {
@@ -351,7 +368,14 @@ fn encode_response(
             ("application/json", text.into())
         }
     };
-    let mut encoded = response(action.map(|it| it.name), problem, status, media_type, body);
+
+    let mut encoded = response(
+        action.map(|action| action.name),
+        problem,
+        status,
+        media_type,
+        body,
+    );
     let headers = encoded.response.headers_mut();
     headers.insert(REQUEST_ID, request_id.clone());
     if let Some(error) = error.and_then(|error| HeaderValue::try_from(error).ok()) {

@@ -108,7 +108,8 @@ impl Caller {
         name: Name,
         config: R::Config,
     ) -> Lookup<R> {
-        let (catalog, absent) = (self.catalog(), absent());
+        let catalog = self.catalog();
+        let absent = absent();
         let put = catalog.put::<R>(self.principal, name, config, &absent);
         Ok(put.await?.thing)
     }
@@ -119,7 +120,8 @@ impl Caller {
         current: &R,
         config: R::Config,
     ) -> Lookup<R> {
-        let (catalog, unchanged) = (self.catalog(), unchanged(current.settings().version));
+        let catalog = self.catalog();
+        let unchanged = unchanged(current.settings().version);
         let put = catalog.put::<R>(self.principal, current.name().clone(), config, &unchanged);
         Ok(put.await?.thing)
     }
@@ -131,7 +133,9 @@ impl Caller {
         name: Name,
         config: SubscriptionConfig,
     ) -> Lookup<Subscription> {
-        let (catalog, topic, absent) = (self.catalog(), topic.name.clone(), absent());
+        let catalog = self.catalog();
+        let topic = topic.name.clone();
+        let absent = absent();
         let put = catalog.put_subscription(self.principal, topic, name, config, &absent);
         Ok(put.await?.thing)
     }

@@ -131,7 +131,7 @@ pub(crate) fn actions() -> impl Iterator<Item = &'static str> {
 pub(crate) fn may_match(head: &Parts) -> bool {
     // The SDK for Java posts its forms as `*/*;charset=utf-8`.
     let media_type = head.headers.get(CONTENT_TYPE);
-    let is_wildcard = media_type.is_some_and(|it| it.as_bytes().starts_with(b"*/*"));
+    let is_wildcard = media_type.is_some_and(|value| value.as_bytes().starts_with(b"*/*"));
     is_cmq_head(head) || (is_wildcard && head.method == Method::POST && head.uri.path() == "/")
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn may_sign_body(head: &Parts) -> bool {
     match head.headers.get(AUTHORIZATION) {
         Some(header) => header
             .to_str()
-            .is_ok_and(|it| tc3::Authorization::read(it).is_some()),
+            .is_ok_and(|text| tc3::Authorization::read(text).is_some()),
         None => !head.headers.contains_key("x-amz-target"),
     }
 }
@@ -157,13 +157,18 @@ pub(crate) fn matches(head: &Parts, body: &[u8]) -> bool {
         return true;
     }
     let aws_headers = ["x-amz-target", AUTHORIZATION.as_str()];
-    if head.uri.path() != "/" || aws_headers.iter().any(|it| head.headers.contains_key(*it)) {
+    if head.uri.path() != "/"
+        || aws_headers
+            .iter()
+            .any(|name| head.headers.contains_key(*name))
+    {
         return false;
     }
+
     // Values are percent-encoded, so `&` always separates parameters.
     let has_key = |text: &[u8]| {
-        text.split(|it| *it == b'&')
-            .any(|it| it.starts_with(b"SecretId="))
+        text.split(|byte| *byte == b'&')
+            .any(|parameter| parameter.starts_with(b"SecretId="))
     };
     has_key(head.uri.query().unwrap_or("").as_bytes()) || has_key(body)
 }
@@ -179,12 +184,18 @@ pub(crate) async fn handle(
         Ok(body) => ParsedRequest::parse(&request.head, body),
         Err(error) => Err(error.clone().into()),
     };
-    let api = api_of(&request.head, parsed.as_ref().ok().map(|it| &it.parameters));
-    let routed = parsed.and_then(|it| Ok((find_action(api, &it.name)?, it.parameters)));
+
+    // The API version decides the format of an error too, so it is needed even if parsing failed.
+    let api = api_of(
+        &request.head,
+        parsed.as_ref().ok().map(|parsed| &parsed.parameters),
+    );
+    let routed = parsed.and_then(|parsed| Ok((find_action(api, &parsed.name)?, parsed.parameters)));
     let (action, parameters) = match routed {
         Ok(routed) => routed,
         Err(fault) => return response::encode(api, None, Err(fault), &id),
     };
+
     let body = body.unwrap_or_default();
     let result = match signer::principal(&mut request, &parameters, &body).await {
         Ok(principal) => {
@@ -220,6 +231,7 @@ impl ParsedRequest {
             let query = head.uri.query().unwrap_or("").as_bytes();
             Parameters::from_form(&[query, b"&", body].concat())?
         };
+
         let name = header.or_else(|| parameters.text("Action"));
         let name = name.unwrap_or_default().to_owned();
         Ok(Self { name, parameters })

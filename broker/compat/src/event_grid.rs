@@ -45,7 +45,7 @@ impl<'a> Route<'a> {
         let (resource, verb) = path.strip_prefix(TOPICS)?.rsplit_once(':')?;
         let action = ACTIONS
             .into_iter()
-            .find(|action| action.split_once(':').is_some_and(|(_, it)| it == verb))?;
+            .find(|action| action.split_once(':').is_some_and(|(_, name)| name == verb))?;
         let (topic, subscription) = resource.split_once(SUBSCRIPTIONS).unwrap_or((resource, ""));
         let is_publish = verb == "publish";
         (is_publish == subscription.is_empty()).then_some(Self {
@@ -77,6 +77,7 @@ pub(crate) async fn handle(mut request: AdapterRequest) -> AdapterResponse {
         )),
         (_, Err(error)) => Err(error),
     };
+
     let problem = outcome.as_ref().err().map(|error| error.code().to_owned());
     let (status, body) = match outcome {
         Ok(body) => (StatusCode::OK, body),
@@ -86,7 +87,13 @@ pub(crate) async fn handle(mut request: AdapterRequest) -> AdapterResponse {
         }
     };
     let media_type = "application/json; charset=utf-8";
-    response(route.map(|it| it.action), problem, status, media_type, body)
+    response(
+        route.map(|route| route.action),
+        problem,
+        status,
+        media_type,
+        body,
+    )
 }
 
 /// Encodes an error in Azure's format, with the broker's own code.
@@ -103,9 +110,9 @@ async fn run(
     if route.subscription.is_empty() {
         return publish(request, principal, route.topic).await;
     }
-    let (topic, subscription) = (route.topic, route.subscription);
+
     let catalog = request.service().catalog();
-    let queue = catalog.queue_of_subscription(principal, topic, subscription);
+    let queue = catalog.queue_of_subscription(principal, route.topic, route.subscription);
     let queue = queue.await?;
     match route.action {
         "event-grid:receive" => consume::receive(request, principal, &queue).await,

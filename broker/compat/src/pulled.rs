@@ -33,7 +33,10 @@ impl PulledMessage {
         let source = format!("/queues/{}", self.queue);
         let mut event = message::build_event(format, self.id, source, self.sent_at, self.body);
         let extensions = self.extensions.into_iter();
-        message::add_extensions(&mut event, extensions.map(|(name, it)| (name, Some(it))));
+        message::add_extensions(
+            &mut event,
+            extensions.map(|(name, value)| (name, Some(value))),
+        );
         message::add_attributes(format, &mut event, self.attributes.0);
         event
     }

@@ -43,6 +43,7 @@ pub(crate) fn may_match(head: &Parts) -> bool {
     if path.starts_with("/v1/") {
         return false;
     }
+
     // `curl -d` labels every body as a form. The path is checked too, so that a mistyped native
     // path still gets the native 404.
     let is_aws_path = path.ends_with('/')
@@ -65,7 +66,7 @@ pub(crate) fn is_bare_queue_url(head: &Parts) -> bool {
 
 fn is_form(headers: &HeaderMap) -> bool {
     let media_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-    media_type.is_some_and(|it| it.starts_with(b"application/x-www-form-urlencoded"))
+    media_type.is_some_and(|value| value.starts_with(b"application/x-www-form-urlencoded"))
 }
 
 /// Identifies the protocol and service from `x-amz-target`, `version` or the signature's scope.
@@ -73,6 +74,7 @@ pub(crate) fn protocol<'a>(head: &'a Parts, version: Option<&str>) -> Option<Pro
     if let Some(action) = target(head) {
         return Some(Protocol::SqsJson(action));
     }
+
     for (api_version, name, api) in VERSIONS {
         let is_match = match version {
             Some(version) => version == api_version,
@@ -82,8 +84,9 @@ pub(crate) fn protocol<'a>(head: &'a Parts, version: Option<&str>) -> Option<Pro
             return Some(Protocol::Query(api));
         }
     }
+
     let mut parameters = head.uri.query().unwrap_or("").split('&');
-    let is_link = parameters.any(|it| LINKS.contains(&it));
+    let is_link = parameters.any(|parameter| LINKS.contains(&parameter));
     is_link.then_some(Protocol::Query(Api::Sns))
 }
 
@@ -100,7 +103,7 @@ fn target(head: &Parts) -> Option<&str> {
 /// Returns the parts of the signature's credential scope: key, day, region and service.
 fn scope(head: &Parts) -> impl Iterator<Item = &str> {
     let header = head.headers.get(AUTHORIZATION);
-    let header = header.and_then(|it| it.to_str().ok()).unwrap_or("");
+    let header = header.and_then(|value| value.to_str().ok()).unwrap_or("");
     let (_, rest) = header.split_once("Credential=").unwrap_or_default();
     let credential = rest.split([',', ' ']).next().unwrap_or("");
     credential.split('/')
@@ -127,7 +130,7 @@ pub(crate) struct QueueAddress<'a> {
 pub(crate) fn parse_queue_url(path: &str) -> Option<QueueAddress<'_>> {
     let (rest, name) = path.strip_suffix('/').unwrap_or(path).rsplit_once('/')?;
     let account = rest.rsplit('/').next()?;
-    let is_account = account.len() == 12 && account.bytes().all(|it| it.is_ascii_digit());
+    let is_account = account.len() == 12 && account.bytes().all(|byte| byte.is_ascii_digit());
     (is_account && !name.is_empty()).then_some(QueueAddress { account, name })
 }
 

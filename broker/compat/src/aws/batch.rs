@@ -8,6 +8,6 @@ pub(crate) const ID_BYTES_MAX: usize = 80;
 
 /// Returns whether `id` is a valid id for a batch entry.
 pub(crate) fn is_valid_id(id: &str) -> bool {
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
     (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
 }

@@ -124,7 +124,8 @@ impl Call {
     }
 
     pub(crate) fn queue_arn(&self, name: &str) -> String {
-        let (region, account) = (&self.head.region, &self.settings.account);
+        let region = &self.head.region;
+        let account = &self.settings.account;
         format!("arn:aws:sqs:{region}:{account}:{name}")
     }
 

@@ -199,6 +199,7 @@ impl From<ServiceError> for Fault {
             | "provider_unavailable" => &Kind::UNAVAILABLE,
             _ => &Kind::PARAMETER,
         };
+
         let message = if kind == &Kind::QUEUE_MISSING {
             "The specified queue does not exist.".to_owned()
         } else {

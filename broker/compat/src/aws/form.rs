@@ -57,6 +57,7 @@ pub(crate) fn read(parameters: &[u8]) -> Result<Map<String, Value>, String> {
     if percent_decode(parameters).decode_utf8().is_err() {
         return Err("parameters must be valid UTF-8".to_owned());
     }
+
     let mut root = Node::default();
     for (count, (name, value)) in form_urlencoded::parse(parameters).enumerate() {
         if count >= PARAMETERS_MAX {
@@ -69,12 +70,14 @@ pub(crate) fn read(parameters: &[u8]) -> Result<Map<String, Value>, String> {
             let name = excerpt(&*name);
             return Err(format!("the parameter {name:?} has too many parts"));
         }
+
         let mut node = &mut root;
         for part in parts {
             node = node.parts.entry(part.to_owned()).or_default();
         }
         node.text = Some(value.into_owned());
     }
+
     match root.value() {
         Value::Object(parameters) => Ok(parameters),
         _ => Err("parameter names must not be empty".to_owned()),
@@ -88,18 +91,23 @@ impl Node {
         if parts.is_empty() {
             return text.into();
         }
+
         // SNS wraps the items in a level `member` or `entry`, which is skipped.
         if parts.len() == 1
             && let Some(inner) = parts.remove("member").or_else(|| parts.remove("entry"))
         {
             return inner.value();
         }
+
+        // Parts that are all numbered are the items of a list, or the entries of a map.
         let number = |name: &String| name.parse::<u32>().ok();
         if parts.keys().all(|name| number(name).is_some()) {
             let mut items: Vec<_> = parts.into_iter().collect();
             items.sort_by_key(|(name, _)| number(name));
             return list_or_map(items.into_iter().map(|(_, item)| item.value()).collect());
         }
+
+        // Any other node is a structure, whose members get the names of the JSON protocol.
         let mut members = Map::new();
         for (name, part) in parts {
             let has_key = part.parts.contains_key("Name") || part.parts.contains_key("Key");
@@ -107,6 +115,7 @@ impl Node {
             if has_key && MAPS.contains(&name.as_str()) {
                 value = list_or_map(vec![value]);
             }
+
             let renaming = NAMES.iter().find(|(query, _)| *query == name);
             let name = renaming.map_or(name, |(_, json)| (*json).to_owned());
             // SDKs encode an empty list or map as an empty string.
@@ -115,6 +124,7 @@ impl Node {
                 members.insert(name, value);
             }
         }
+
         Value::Object(members)
     }
 }

@@ -43,8 +43,10 @@ pub(crate) fn build_event(
     let (mut event_data, mut content_type) = data(body);
     // Nodes without `PaddedJson` would strip the white space around the JSON, so store it as text.
     if event_data.is_padded_json() && !format.has(Feature::PaddedJson) {
-        (event_data, content_type) = (Data::Text(event_data.bytes()), "text/plain");
+        event_data = Data::Text(event_data.bytes());
+        content_type = "text/plain";
     }
+
     Event {
         id,
         source,
@@ -68,7 +70,7 @@ pub(crate) fn check_ids<'a>(
     group_id: Option<&'a str>,
 ) -> Result<(), InvalidId<'a>> {
     let is_valid = |id: &str| {
-        (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_graphic())
+        (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic())
     };
     let check = |parameter, id: Option<&'a str>| match id {
         Some(id) if !is_valid(id) => Err(InvalidId { parameter, id }),
@@ -104,24 +106,29 @@ pub(crate) fn add_attributes(format: FormatVersion, event: &mut Event, attribute
             let value = Extension::Text(text.clone());
             event.extensions.push((name.clone(), value));
         }
-        let has_room = event.extensions.len() < EXTENSIONS_MAX;
+
+        let fits = event.extensions.len() < EXTENSIONS_MAX;
         match attribute.extension(&name) {
-            Some(value) if has_room => event.extensions.push((name, value)),
+            Some(value) if fits => event.extensions.push((name, value)),
             _ => non_extensions.push((name, attribute)),
         }
     }
     if non_extensions.is_empty() {
         return;
     }
+
     let mut text = extension_json(&non_extensions);
     // The extension is JSON within JSON, so a quote takes four bytes. If that could make the event
     // too large, the values are stored in base64.
     let data_base64_bytes = event.data.bytes().len() / 3 * 4;
     let stored_bytes = escaped_len(&text) + data_base64_bytes + OTHER_BYTES_MAX;
     if stored_bytes > limit::STORED_EVENT_BYTES_MAX && format.has(Feature::PackedAttributes) {
-        let packed = non_extensions.iter().map(|(name, it)| (name, it.packed()));
+        let packed = non_extensions
+            .iter()
+            .map(|(name, attribute)| (name, attribute.packed()));
         text = extension_json(&packed.collect::<Vec<_>>());
     }
+
     let extension = (ATTRIBUTES.to_owned(), Extension::Text(text));
     event.extensions.push(extension);
 }
@@ -146,12 +153,15 @@ pub(crate) fn extension_json(value: &impl Serialize) -> String {
 /// Returns the message attributes that a consumer receives with an event.
 pub(crate) fn delivered_attributes(event: &Event) -> Attributes {
     let attributes = event.delivered_attributes().into_iter();
-    let attributes = attributes.map(|it| (it.name.clone(), Attribute::from_model(it)));
+    let attributes =
+        attributes.map(|attribute| (attribute.name.clone(), Attribute::from_model(attribute)));
     let mut attributes: Attributes = attributes.collect();
+
     if is_native_with_default_type(event) {
         for name in ["id", "source", "subject", "time"] {
-            if let Some(value) = event.attribute(name).filter(|it| !it.is_empty()) {
-                let (name, value) = (format!("ce_{name}"), value.into_owned());
+            if let Some(value) = event.attribute(name).filter(|value| !value.is_empty()) {
+                let name = format!("ce_{name}");
+                let value = value.into_owned();
                 let entry = attributes.entry(name.clone());
                 let kind = "String".to_owned();
                 entry.or_insert(Attribute::from_model(MessageAttribute {

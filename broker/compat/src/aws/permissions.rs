@@ -61,8 +61,10 @@ impl PolicyEditor<'_> {
     /// Checks that the caller may set the policy, and parses it. An empty text means no policy.
     /// Fails if the caller lacks the permission, or the document is invalid or unsupported.
     pub(crate) async fn parse(&self, text: &str) -> Result<ResourcePolicyConfig, Fault> {
-        let (auth, principal) = (self.call.auth(), self.call.principal);
-        auth.may_put_policy(principal, &self.owner).await?;
+        self.call
+            .auth()
+            .may_put_policy(self.call.principal, &self.owner)
+            .await?;
         if text.trim().is_empty() {
             return Ok(ResourcePolicyConfig::default());
         }
@@ -72,12 +74,14 @@ impl PolicyEditor<'_> {
     /// Translates an AWS policy document to the broker's policy.
     fn convert(&self, text: String) -> Result<ResourcePolicyConfig, Fault> {
         let invalid_document = self.dialect.invalid_document;
-        let (max, bytes) = (limit::RESOURCE_POLICY_BYTES_MAX, text.len());
+        let max = limit::RESOURCE_POLICY_BYTES_MAX;
+        let bytes = text.len();
         if bytes > max {
             return Err(invalid_document(&format!(
                 "a policy may have at most {max} bytes, got {bytes}"
             )));
         }
+
         let document = document::value(text.as_bytes())
             .map_err(|_| invalid_document("failed to parse JSON"))?;
         let account = &self.call.settings.account;
@@ -86,6 +90,7 @@ impl PolicyEditor<'_> {
             statements: statements.map_err(|why| invalid_document(&why))?,
             document: Some(text),
         };
+
         // Validating now avoids creating a queue or topic whose policy is then refused.
         if let Some(problem) = config.problems(&self.owner).first() {
             return Err(invalid_document(&problem.detail));
@@ -96,13 +101,17 @@ impl PolicyEditor<'_> {
 
     /// Stores a policy that `parse` has returned. An empty one deletes the current policy.
     pub(crate) async fn set(&self, config: ResourcePolicyConfig) -> Result<(), Fault> {
-        let (auth, principal) = (self.call.auth(), self.call.principal);
-        let (owner, unconditional) = (self.owner.clone(), Precondition::default());
+        let auth = self.call.auth();
+        let principal = self.call.principal;
+        let owner = self.owner.clone();
+        let unconditional = Precondition::default();
+
         if config != ResourcePolicyConfig::default() {
             let put = auth.put_resource_policy(principal, owner, config, &unconditional);
             put.await?;
             return Ok(());
         }
+
         let deleted = auth.delete_resource_policy(principal, owner, &unconditional);
         match deleted.await {
             Err(error) if error.code() != "policy_not_found" => Err(error.into()),
@@ -125,12 +134,13 @@ impl PolicyEditor<'_> {
     pub(crate) async fn add(&self, request: &Request) -> Result<(), Fault> {
         let dialect = self.dialect;
         let mut actions = request.actions.iter();
-        if let Some(action) = actions.find(|it| !dialect.grantable.contains(&it.as_str())) {
+        if let Some(action) = actions.find(|action| !dialect.grantable.contains(&action.as_str())) {
             return Err((dialect.unknown_action)(action));
         }
+
         self.edit(|statements| {
             let label = request.label.as_str();
-            if statements.iter().any(|it| it["Sid"] == label) {
+            if statements.iter().any(|statement| statement["Sid"] == label) {
                 return Err((dialect.duplicate_label)(label));
             }
             statements.push(self.statement(request));
@@ -142,10 +152,13 @@ impl PolicyEditor<'_> {
     /// `RemovePermission`.
     pub(crate) async fn remove(&self, request: &Request) -> Result<(), Fault> {
         self.edit(|statements| {
-            let (label, count) = (request.label.as_str(), statements.len());
-            statements.retain(|it| it["Sid"] != label);
+            let label = request.label.as_str();
+            let count_before = statements.len();
+            statements.retain(|statement| statement["Sid"] != label);
             match self.dialect.unknown_label {
-                Some(unknown_label) if statements.len() == count => Err(unknown_label(label)),
+                Some(unknown_label) if statements.len() == count_before => {
+                    Err(unknown_label(label))
+                }
                 _ => Ok(()),
             }
         })
@@ -157,19 +170,22 @@ impl PolicyEditor<'_> {
         &self,
         change: impl Fn(&mut Vec<Value>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let (auth, principal) = (self.call.auth(), self.call.principal);
+        let auth = self.call.auth();
+        let principal = self.call.principal;
         retry_conflicts(|| async {
             let current = match auth.resource_policy(principal, &self.owner).await {
                 Ok(policy) => Some(policy),
                 Err(error) if error.code() == "policy_not_found" => None,
                 Err(error) => return Err(error.into()),
             };
+
             let mut document = self.document(current.as_deref())?;
             let mut statements = match document["Statement"].take() {
                 Value::Array(statements) => statements,
                 single => vec![single],
             };
             change(&mut statements)?;
+
             let precondition =
                 current.map_or_else(absent, |policy| unchanged(policy.settings.version));
             let owner = self.owner.clone();
@@ -177,6 +193,7 @@ impl PolicyEditor<'_> {
                 let deleted = auth.delete_resource_policy(principal, owner, &precondition);
                 return Ok(deleted.await?);
             }
+
             document["Statement"] = statements.into();
             let config = self.convert(document.to_string())?;
             let put = auth.put_resource_policy(principal, owner, config, &precondition);
@@ -201,9 +218,12 @@ impl PolicyEditor<'_> {
 
     fn statement(&self, request: &Request) -> Value {
         let accounts = request.accounts.iter();
-        let accounts = accounts.map(|it| format!("arn:aws:iam::{it}:root"));
+        let accounts = accounts.map(|account| format!("arn:aws:iam::{account}:root"));
         let prefix = self.dialect.prefix;
-        let actions = request.actions.iter().map(|it| format!("{prefix}:{it}"));
+        let actions = request
+            .actions
+            .iter()
+            .map(|action| format!("{prefix}:{action}"));
         json!({
             "Sid": request.label,
             "Effect": "Allow",

@@ -16,12 +16,15 @@ pub(crate) fn encode_response(action: &str, shape: &[u8], request_id: &str) -> V
         (name, value)
     });
     let mut result: Map<_, _> = shape.collect();
+
     if action == "ReceiveMessage" {
         // The name that SQS uses here. `Messages` stays for clients of release 0.1.0.
         let messages = result.get("Messages").and_then(Value::as_array);
-        let messages = messages.map(|all| all.iter().map(encode_message).collect::<Value>());
+        let messages =
+            messages.map(|messages| messages.iter().map(encode_message).collect::<Value>());
         result.insert("messages".to_owned(), messages.unwrap_or_default());
     }
+
     let response = json!({
         format!("{action}Result"): result,
         "ResponseMetadata": { "RequestId": request_id },
@@ -50,7 +53,8 @@ fn map_to_pairs(name: &str, value: Value) -> Value {
 }
 
 pub(crate) fn encode_error(fault: &Fault, request_id: &str) -> Vec<u8> {
-    let (code, message) = (fault.kind.code, fault.query_message());
+    let code = fault.kind.code;
+    let message = fault.query_message();
     let error = json!({ "Type": fault.party(), "Code": code, "Message": message });
     json!({ "Error": error, "RequestId": request_id })
         .to_string()

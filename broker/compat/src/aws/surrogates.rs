@@ -14,7 +14,9 @@ pub(super) fn replace_lone(json: &[u8]) -> Vec<u8> {
         let digits = json.get(at..at + ESCAPE_BYTES)?.strip_prefix(b"\\u")?;
         u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
     };
-    let (mut text, mut at) = (json.to_vec(), 0);
+
+    let mut text = json.to_vec();
+    let mut at = 0;
     while at < json.len() {
         at += match escaped_unit(at) {
             Some(HIGH..LOW) if matches!(escaped_unit(at + ESCAPE_BYTES), Some(LOW..END)) => {

@@ -13,7 +13,7 @@ pub(crate) const TAGS_MAX: usize = 50;
 const RESERVED: [&str; 2] = ["aws:", "qcs:"];
 
 pub(crate) fn is_reserved(key: &str) -> bool {
-    RESERVED.iter().any(|it| key.starts_with(it))
+    RESERVED.iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Returns whether a key or a value is longer than AWS allows.

@@ -37,11 +37,13 @@ pub(super) fn message(refusal: &Declined) -> String {
     for (field, name) in NAMES {
         detail = detail.replace(&format!("`{field}`"), name);
     }
+
     // Other pointers name headers and parameters of the HTTP API.
     let pointer = refusal.pointer.as_deref();
-    let Some(path) = pointer.and_then(|it| it.strip_prefix('/')) else {
+    let Some(path) = pointer.and_then(|pointer| pointer.strip_prefix('/')) else {
         return detail;
     };
+
     let is_below = |field: &str| {
         let rest = path.strip_prefix(field);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

@@ -50,6 +50,7 @@ pub(crate) fn encode_response(
     let Style { namespace, lists } = style;
     let shape = document::object(shape).unwrap_or_default();
     let mut text = format!("<?xml version=\"1.0\"?><{action}Response xmlns=\"{namespace}\">");
+
     // SNS clients expect a result element even if it is empty.
     if !shape.is_empty() || lists == Lists::Wrapped {
         open(&mut text, &format!("{action}Result"));
@@ -60,9 +61,13 @@ pub(crate) fn encode_response(
             }
         }
         close(&mut text, &format!("{action}Result"));
-    } else if READ_PREFIXES.iter().any(|it| action.starts_with(it)) {
+    } else if READ_PREFIXES
+        .iter()
+        .any(|prefix| action.starts_with(prefix))
+    {
         text.extend(["<", action, "Result/>"]);
     }
+
     text.push_str("<ResponseMetadata>");
     element(&mut text, "RequestId", request_id);
     text.push_str("</ResponseMetadata>");
@@ -92,6 +97,7 @@ fn write_flat(text: &mut String, action: &str, name: &str, value: &Value) {
         "Successful" => format!("{action}ResultEntry"),
         _ => item.map_or(name, |(_, item)| *item).to_owned(),
     };
+
     match value {
         Value::Null => {}
         Value::Array(items) => {

@@ -57,16 +57,21 @@ pub(super) fn defaults() -> QueueConfig {
 pub(super) fn set(config: &mut QueueConfig, parameters: &Parameters) -> Result<(), Fault> {
     let max_entries = parameters.number("maxMsgHeapNum", HEAP_MIN, HEAP_MAX)?;
     config.max_entries = max_entries.or(config.max_entries);
+
     let wait = parameters.number("pollingWaitSeconds", 0, limit::WAIT_SECONDS_MAX.into())?;
     config.wait_seconds = wait.unwrap_or(config.wait_seconds);
+
     let max = limit::VISIBILITY_SECONDS_MAX.into();
     let visibility = parameters.number("visibilityTimeout", 1, max)?;
     config.visibility_seconds = visibility.unwrap_or(config.visibility_seconds);
+
     let size = parameters.number("maxMsgSize", SIZE_MIN, limit::EVENT_BYTES_MAX as u64)?;
     config.max_message_bytes = size.or(config.max_message_bytes);
+
     let min = limit::RETENTION_SECONDS_MIN;
     let retention = parameters.number("msgRetentionSeconds", min, RETENTION_SECONDS_MAX)?;
     config.retention_seconds = retention.or(config.retention_seconds);
+
     let rewind = parameters.number("rewindSeconds", 0, RETENTION_SECONDS_MAX)?;
     config.rewind_seconds = rewind.unwrap_or(config.rewind_seconds);
     let retention = config.retention_seconds.unwrap_or(u64::MAX);
@@ -74,6 +79,7 @@ pub(super) fn set(config: &mut QueueConfig, parameters: &Parameters) -> Result<(
         let advice = format!("here {} and {retention}", config.rewind_seconds);
         return Err(Fault::new(&Kind::REWIND_SECONDS, advice));
     }
+
     set_dead_letter(config, parameters)?;
     set_transactions(config, parameters)?;
     set_labels(&mut config.labels, parameters)
@@ -91,12 +97,14 @@ fn set_dead_letter(config: &mut QueueConfig, parameters: &Parameters) -> Result<
     let receives_max = limit::DEAD_LETTER_RECEIVES_MAX;
     let is_by_age = parameters.number::<u8>("policy", 0, 1)? == Some(1);
     let receives = parameters.number("maxReceiveCount", 1, receives_max.into())?;
+
     config.ttl_seconds = None;
     if is_by_age {
         let min = TTL_SECONDS_MIN;
         let seconds = parameters.number("maxTimeToLive", min, TTL_SECONDS_MAX)?;
         config.ttl_seconds = Some(seconds.ok_or_else(|| missing("maxTimeToLive"))?);
     }
+
     config.dead_letter = Some(DeadLetter {
         queue,
         max_receives: match receives {
@@ -141,8 +149,9 @@ pub(super) fn set_labels(labels: &mut Labels, parameters: &Parameters) -> Result
             labels.0.remove(&label(TRACE))
         };
     }
-    for at in 0..limit::LABELS_MAX {
-        let text = |part: &str| parameters.text(&format!("tags.{at}.{part}"));
+
+    for index in 0..limit::LABELS_MAX {
+        let text = |part: &str| parameters.text(&format!("tags.{index}.{part}"));
         let Some(key) = text("TagKey") else {
             break;
         };
@@ -150,6 +159,7 @@ pub(super) fn set_labels(labels: &mut Labels, parameters: &Parameters) -> Result
             let advice = format!("tags that begin with {LABEL_PREFIX} or aws: are reserved");
             return Err(parameters.fault("tags", &Kind::RANGE, advice));
         }
+
         let value = text("TagValue").unwrap_or_default();
         labels.0.insert(key.to_owned(), value.to_owned());
     }
@@ -174,9 +184,11 @@ pub(super) fn queue_id(queue: &Queue) -> String {
 
 /// Returns all attributes of a queue.
 pub(super) fn describe(call: &Call, queue: &Queue, counters: &QueueCounters) -> Value {
-    let (config, settings) = (&queue.settings.config, &queue.settings);
+    let settings = &queue.settings;
+    let config = &settings.config;
     let age = counters.oldest_ready_age_seconds;
     let now = seconds(call.now());
+
     json!({
         "queueId": queue_id(queue),
         "queueName": queue.name,
@@ -203,11 +215,11 @@ pub(super) fn describe(call: &Call, queue: &Queue, counters: &QueueCounters) -> 
             "firstQueryInterval": rules.first_query_seconds,
             "maxQueryCount": rules.max_queries,
         })),
-        "deadLetterPolicy": config.dead_letter.as_ref().map(|it| json!({
-            "deadLetterQueueName": it.queue,
-            "deadLetterQueue": it.queue,
-            "policy": u8::from(it.expired),
-            "maxReceiveCount": it.max_receives,
+        "deadLetterPolicy": config.dead_letter.as_ref().map(|rule| json!({
+            "deadLetterQueueName": rule.queue,
+            "deadLetterQueue": rule.queue,
+            "policy": u8::from(rule.expired),
+            "maxReceiveCount": rule.max_receives,
             "maxTimeToLive": config.ttl_seconds,
         })),
     })

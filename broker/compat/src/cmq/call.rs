@@ -101,13 +101,14 @@ impl Call {
     /// Parses the name of a new resource, which must also follow CMQ's stricter rules.
     pub(super) fn new_name(&self, parameter: &str, kind: &'static Kind) -> Result<Name, Fault> {
         let text = self.parameters.required(parameter)?;
-        let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
         let is_name = text.len() <= NAME_BYTES_MAX
-            && text.starts_with(|it: char| it.is_ascii_alphabetic())
+            && text.starts_with(|first: char| first.is_ascii_alphabetic())
             && text.bytes().all(is_allowed);
         if is_name && let Ok(name) = Name::new(text) {
             return Ok(name);
         }
+
         let advice = format!(
             "a name must begin with a letter and have at most {NAME_BYTES_MAX} letters, \
              digits, - and _; got {text:?}"

@@ -45,7 +45,7 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
 async fn acknowledge(call: &Call, handles: &[&str]) -> Result<Vec<(u32, Refusal)>, Fault> {
     let queue = call.parameters.required("queueName")?;
     let receipts = handles.iter().map(|handle| handle.parse::<Receipt>().ok());
-    let (messaging, receipts) = (call.messaging(), receipts.collect());
-    let settled = messaging.settle(call.principal, queue, receipts, SettleAction::ACK);
+    let messaging = call.messaging();
+    let settled = messaging.settle(call.principal, queue, receipts.collect(), SettleAction::ACK);
     Ok(settled.await?.failed)
 }

@@ -95,6 +95,7 @@ pub(super) fn set(
     if url.contains(char::is_whitespace) {
         return Err(Fault::new(&Kind::BLANKS, format!("got {url:?}")));
     }
+
     let is_new = config.push.is_none();
     if is_new {
         config.retention_seconds = Some(RETENTION_SECONDS);
@@ -105,15 +106,19 @@ pub(super) fn set(
             Strategy::Decay => DECAY.to_vec(),
         };
     }
+
     let new_push = || Box::new(Push::new(url.to_owned()));
     let push = config.push.get_or_insert_with(new_push);
     // A 410 response pauses the queue. A new URL resumes it.
-    push.paused &= push.url == url;
+    if push.url != url {
+        push.paused = false;
+    }
     url.clone_into(&mut push.url);
     push.format = match content {
         Content::Json => PushFormat::Cmq,
         Content::Simplified => PushFormat::CmqSimplified,
     };
+
     match config.problems().into_iter().next() {
         Some(problem) => Err(Fault::new(&Kind::ENDPOINT, problem.detail)),
         None => Ok(()),

@@ -251,6 +251,7 @@ impl From<ServiceError> for Fault {
             | "precondition_failed" => &Kind::UNAVAILABLE,
             _ => &Kind::REQUEST,
         };
+
         // The broker's own advice names the setting as the native API does.
         let advice = match declined.code.as_str() {
             "rewind_off" => "set its rewindSeconds".to_owned(),

@@ -38,6 +38,7 @@ impl<T> Page<T> {
         name: impl Fn(&T) -> &str,
     ) -> Result<Self, Fault> {
         let parameters = &call.parameters;
+
         // The name filter is an exact match in `cmq`, and a substring in `tdmq`.
         let name_filter = parameters.text(parameter);
         let (substring, exact) = match call.api {
@@ -49,12 +50,14 @@ impl<T> Page<T> {
         let filter_value = parameters.text("filters.0.Values.0");
         let word = search_word.or(filter_value).or(substring).unwrap_or("");
         let listed_names = parameters.list(&format!("{parameter}List"))?;
+
         items.retain(|item| {
             let name = name(item);
             name.contains(word)
                 && exact.is_none_or(|exact| name == exact)
                 && (listed_names.is_empty() || listed_names.contains(&name))
         });
+
         let offset = parameters.number("offset", 0, u32::MAX.into())?;
         let limit = parameters.number("limit", 0, limit_max)?;
         let total = items.len();
@@ -79,7 +82,9 @@ pub(super) async fn queue_page(call: &Call) -> Result<Page<Arc<Queue>>, Fault> {
     if let Some(key) = call.parameters.text("tagKey") {
         queues.retain(|queue| queue.settings.config.labels.get(key).is_some());
     }
-    Page::select(call, "queueName", PAGE_MAX, queues, |it| it.name.as_str())
+    Page::select(call, "queueName", PAGE_MAX, queues, |queue| {
+        queue.name.as_str()
+    })
 }
 
 pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<Topic>>, Fault> {
@@ -87,16 +92,26 @@ pub(super) async fn topic_page(call: &Call) -> Result<Page<Arc<Topic>>, Fault> {
     if let Some(key) = call.parameters.text("tagKey") {
         topics.retain(|topic| topic.settings.config.labels.get(key).is_some());
     }
-    Page::select(call, "topicName", PAGE_MAX, topics, |it| it.name.as_str())
+    Page::select(call, "topicName", PAGE_MAX, topics, |topic| {
+        topic.name.as_str()
+    })
 }
 
 pub(super) async fn subscription_page(call: &Call) -> Result<Page<Arc<Subscription>>, Fault> {
     let topic = call.parameters.required("topicName")?;
     let entries = call.catalog().subscriptions(call.principal, topic, ALL);
-    let items = entries.await?.into_iter().map(|(_, it)| it).collect();
-    Page::select(call, "subscriptionName", SUBSCRIPTIONS_MAX, items, |it| {
-        it.name.as_str()
-    })
+    let items = entries
+        .await?
+        .into_iter()
+        .map(|(_, subscription)| subscription)
+        .collect();
+    Page::select(
+        call,
+        "subscriptionName",
+        SUBSCRIPTIONS_MAX,
+        items,
+        |subscription| subscription.name.as_str(),
+    )
 }
 
 /// `ListQueue`.

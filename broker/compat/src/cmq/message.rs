@@ -76,16 +76,20 @@ pub(super) fn incoming(
     extensions: &[(&str, String)],
     body: &str,
 ) -> Result<Incoming, Fault> {
-    let (bytes, bytes_max) = (body.len(), destination.bytes_max);
+    let bytes = body.len();
+    let bytes_max = destination.bytes_max;
     if bytes > bytes_max {
         let advice = format!("the message has {bytes} bytes; the limit is {bytes_max}");
         return Err(Fault::new(&Kind::SIZE, advice));
     }
+
     // Some clients store ids as signed 64-bit integers.
     let id = (call.context().entropy().number() >> 1).to_string();
     let now = call.now();
-    let (source, body) = (destination.source.clone(), body.to_owned());
+    let source = destination.source.clone();
+    let body = body.to_owned();
     let mut event = message::build_event(call.context().format(), id, source, now, body);
+
     let user = call.user().map(|name| ("authid", name));
     let extensions = extensions.iter().cloned().chain(user);
     event.extensions = extensions
@@ -106,6 +110,7 @@ pub(super) fn check_tags(
         let advice = format!("at most {TAGS_MAX}, got {}", tags.len());
         return Err(Fault::new(too_many, advice));
     }
+
     let is_tag = |tag: &str| {
         (1..=TAG_CHARACTERS_MAX).contains(&tag.chars().count())
             && !tag.contains(',')

@@ -29,13 +29,16 @@ impl Parameters {
     /// or not UTF-8.
     pub(super) fn from_form(text: &[u8]) -> Result<Self, Fault> {
         let mut parameters = Self::default();
-        let pairs = text.split(|it| *it == b'&').filter(|pair| !pair.is_empty());
+        let pairs = text
+            .split(|byte| *byte == b'&')
+            .filter(|pair| !pair.is_empty());
         for pair in pairs {
-            let mut parts = pair.splitn(2, |it| *it == b'=');
+            let mut parts = pair.splitn(2, |byte| *byte == b'=');
             let mut part = || decode(parts.next().unwrap_or_default());
             let name = part().ok_or_else(|| invalid_utf8("a name"))?;
             check_name(&name)?;
             let value = part().ok_or_else(|| invalid_utf8(&name))?;
+
             if parameters.values.contains_key(&name) {
                 let advice = "send it once, or number the values: name.1, name.2";
                 return Err(Fault::parameter(&name, &Kind::REPEATED, advice));
@@ -160,6 +163,7 @@ impl Parameters {
             })?;
             items.push((number, value.as_str()));
         }
+
         items.sort_unstable();
         let first = items.first().map_or(0, |(first, _)| *first);
         let numbers = items.iter().map(|(number, _)| *number);
@@ -201,7 +205,9 @@ fn check_name(name: &str) -> Result<(), Fault> {
 
 /// Decodes a name or value of a form. Returns `None` if it is not UTF-8.
 fn decode(text: &[u8]) -> Option<String> {
-    let bytes = text.iter().map(|&it| if it == b'+' { b' ' } else { it });
+    let bytes = text
+        .iter()
+        .map(|&byte| if byte == b'+' { b' ' } else { byte });
     let bytes: Vec<_> = bytes.collect();
     let text = percent_decode(&bytes).decode_utf8().ok()?;
     Some(text.into_owned())

@@ -28,6 +28,7 @@ async fn publish_bodies(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, F
     let name = call.parameters.required("topicName")?;
     let topic = call.messaging().topic_for_events(call.principal, name);
     let topic = topic.await?;
+
     let extensions = filter_extensions(call, &topic)?;
     let destination = message::Destination {
         source: format!("/topics/{name}"),
@@ -35,11 +36,22 @@ async fn publish_bodies(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, F
     };
     let event = |body| message::incoming(call, &destination, &extensions, body).map(Ok);
     let events = bodies.into_iter().map(event).collect::<Result<_, _>>()?;
-    let (service, options) = (call.service(), Options::default());
-    let published = caller::publish(service, call.principal, &topic, events, options).await?;
+
+    let published = caller::publish(
+        call.service(),
+        call.principal,
+        &topic,
+        events,
+        Options::default(),
+    )
+    .await?;
     let ids = accepted_ids(published.events())?;
+
     let is_routed = |event: &EventResult| {
-        let deliveries = event.result.as_ref().map_or(0, |it| it.deliveries);
+        let deliveries = event
+            .result
+            .as_ref()
+            .map_or(0, |accepted| accepted.deliveries);
         deliveries > 0 || event.parked > 0
     };
     if published.events().any(|(_, event)| is_routed(event)) {
@@ -55,12 +67,14 @@ async fn publish_bodies(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, F
 /// Returns the extensions that filters match: the tags and the routing key.
 fn filter_extensions(call: &Call, topic: &Topic) -> Result<Vec<(&'static str, String)>, Fault> {
     let parameters = &call.parameters;
-    let (tags, key) = (parameters.list("msgTag")?, parameters.text("routingKey"));
+    let tags = parameters.list("msgTag")?;
+    let key = parameters.text("routingKey");
     message::check_tags(call, "msgTag", &tags, &Kind::MESSAGE_TAGS)?;
     if key.is_none() && filtering(&topic.settings.config) == Filtering::Keys {
         let advice = "the topic was created with filterType 2";
         return Err(Fault::new(&Kind::ROUTING_KEY, advice));
     }
+
     let mut extensions = Vec::new();
     if !tags.is_empty() {
         extensions.push(("tags", tags.join(",")));

@@ -69,7 +69,7 @@ async fn unbind_once(call: &Call) -> Result<Output, Fault> {
     };
     let queue = queue(call, name).await?;
     let mut config = queue.settings.config.clone();
-    if config.dead_letter.take().is_some_and(|it| it.expired) {
+    if config.dead_letter.take().is_some_and(|rule| rule.expired) {
         config.ttl_seconds = None;
     }
     call.update(&*queue, config).await?;
@@ -87,13 +87,16 @@ pub(super) async fn rewind(call: &Call) -> Result<Output, Fault> {
     let queue = queue(call, "queueName").await?;
     parameters.required("startConsumeTime")?;
     let since = parameters.number::<u64>("startConsumeTime", 0, u64::MAX)?;
-    let (since, now) = (since.unwrap_or_default(), seconds(call.now()));
+    let since = since.unwrap_or_default();
+
+    let now = seconds(call.now());
     let rewind_seconds = queue.settings.config.rewind_seconds;
     let oldest = now.saturating_sub(rewind_seconds);
     if rewind_seconds > 0 && !(oldest..=now).contains(&since) {
         let advice = format!("startConsumeTime must be {oldest} to {now}, got {since}");
         return Err(Fault::new(&Kind::REWIND_TIME, advice));
     }
+
     let to = RewindTo::Time(Timestamp(since.saturating_mul(1_000)));
     let name = queue.name.as_str();
     let messaging = call.messaging();
@@ -111,7 +114,8 @@ pub(super) async fn clear(call: &Call) -> Result<Output, Fault> {
 /// `DeleteQueue`. Also deletes the subscriptions to the queue. A dead-letter queue that is in use
 /// cannot be deleted.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
-    let (catalog, principal) = (call.catalog(), call.principal);
+    let catalog = call.catalog();
+    let principal = call.principal;
     let name = call.name("queueName", &Kind::QUEUE_NAME)?;
     let unconditional = Precondition::default();
     let deleted = catalog.delete::<Queue>(principal, name.clone(), &unconditional);
@@ -120,6 +124,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
         Err(error) if error.code() == "in_use" => {}
         Err(error) => return Err(error.into()),
     }
+
     let sources = catalog.dead_letter_sources(principal, name.as_str());
     if let Some(source) = sources.await?.first() {
         let advice =

@@ -42,7 +42,8 @@ fn encode_v2(result: Result<Output, Fault>, id: &str) -> Bytes {
             output.with_prefix(&head)
         }
         Err(fault) => {
-            let (code, message) = (fault.kind.code, fault.message());
+            let code = fault.kind.code;
+            let message = fault.message();
             let mut document = json!({ "code": code, "message": message, "requestId": id });
             if !fault.failed.is_empty() {
                 document["errorList"] = json!(fault.failed);

@@ -45,6 +45,7 @@ async fn send_bodies(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Faul
     let queue = queue.await?;
     let delay = parameters.number::<u64>("delaySeconds", 0, DELAY_SECONDS_MAX);
     let delay = delay.map_err(|fault| fault.with_kind(&Kind::DELAY))?;
+
     let destination = message::Destination {
         source: format!("/queues/{name}"),
         bytes_max: queue.settings.config.event_bytes_max(),
@@ -55,6 +56,7 @@ async fn send_bodies(call: &Call, bodies: Vec<&str>) -> Result<Vec<String>, Faul
         delay_ms: delay.map(|seconds| seconds * 1_000),
         ..Options::default()
     };
+
     // Held until the messages are stored.
     let _permit = call.admit()?;
     let published = call.messaging().send(&queue, events, options).await?;

@@ -45,10 +45,12 @@ async fn verify_tc3(
     authorization: Result<tc3::Authorization<'_>, Wrong>,
     body: &[u8],
 ) -> Result<Who, Fault> {
-    let (head, service) = (&request.head, request.service());
+    let head = &request.head;
+    let service = request.service();
     let authorization = authorization.map_err(invalid_credentials)?;
     check_time(service, header_text(&head.headers, "x-tc-timestamp"))?;
     let signer = service.auth().signer(authorization.key).await?;
+
     let header = |name| (name, header_text(&head.headers, name));
     // The SDK for Node.js sends the port, and signs the host without it.
     let hosts = request.hosts().chain(request.hosts_without_port());
@@ -73,13 +75,15 @@ async fn verify_v2(
     key: &str,
     parameters: &Parameters,
 ) -> Result<Who, Fault> {
-    let (head, service) = (&request.head, request.service());
+    let head = &request.head;
+    let service = request.service();
     if !key.starts_with(SECRET_ID_PREFIX) {
         let advice = "create a SecretId and SecretKey with `millrace key create USER --access-key`";
         return Err(Fault::new(&Kind::SECRET_ID, advice));
     }
     check_time(service, parameters.text("Timestamp").unwrap_or_default())?;
     let signer = service.auth().signer(key).await?;
+
     verify_any(request.hosts(), |host| {
         let signed = qcloud::Request {
             method: head.method.as_str(),
@@ -115,7 +119,7 @@ fn verify_any<'a>(
 fn check_time(service: &Service, signed_at: &str) -> Result<(), ServiceError> {
     let now = service.context().clock().now().0 / 1_000;
     let signed_at = signed_at.parse::<u64>().ok();
-    if signed_at.is_some_and(|it| now.abs_diff(it) <= CLOCK_SKEW_SECONDS_MAX) {
+    if signed_at.is_some_and(|signed_at| now.abs_diff(signed_at) <= CLOCK_SKEW_SECONDS_MAX) {
         return Ok(());
     }
     let detail = format!(

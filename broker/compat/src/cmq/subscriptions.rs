@@ -26,11 +26,13 @@ pub(super) fn subscription_id(subscription: &Subscription) -> String {
 /// `Subscribe`.
 pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let parameters = &call.parameters;
-    let (topic, protocol) = (topic(call).await?, parameters.required("protocol")?);
+    let topic = topic(call).await?;
+    let protocol = parameters.required("protocol")?;
     let name = call.new_name("subscriptionName", &Kind::SUBSCRIPTION_NAME)?;
     let endpoint = parameters.required("endpoint")?;
     let filter = filter(call, &topic)?;
     let strategy = strategy(call)?.unwrap_or(Strategy::Decay);
+
     let subscription = match protocol {
         "queue" => {
             check_queue_format(call)?;
@@ -45,6 +47,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
             return Err(Fault::new(&Kind::PROTOCOL, advice));
         }
     };
+
     let id = subscription_id(&subscription);
     Ok(Output::new(&json!({ "subscriptionId": id })))
 }
@@ -96,6 +99,7 @@ async fn create_endpoint(
     let content = content(call)?.unwrap_or(Content::Json);
     let queue = endpoint::queue_name(&topic.name, &name);
     let queue = queue.ok_or_else(|| Fault::new(&Kind::SUBSCRIPTION_NAME, "use a shorter name"))?;
+
     let mut queue_config = QueueConfig::default();
     endpoint::set(&mut queue_config, url, content, strategy)?;
     let put = call.create::<Queue>(queue.clone(), queue_config);
@@ -103,6 +107,7 @@ async fn create_endpoint(
         "precondition_failed" => already_exists(),
         _ => error.into(),
     })?;
+
     let created = create_subscription(call, topic, name, config(&queue, filter, None)).await;
     if created.is_err() {
         let unconditional = Precondition::default();
@@ -132,11 +137,16 @@ async fn subscription(call: &Call) -> Result<Arc<Subscription>, Fault> {
 
 /// Returns all attributes of a subscription.
 pub(super) async fn describe(call: &Call, subscription: &Subscription) -> Result<Value, Fault> {
-    let (config, settings) = (&subscription.settings.config, &subscription.settings);
+    let settings = &subscription.settings;
+    let config = &settings.config;
     let endpoint = endpoint::describe(call, subscription);
-    let (mut waiting_messages, mut content) = (0, Content::Simplified);
+
+    // An HTTP subscription has these in its push queue.
+    let mut waiting_messages = 0;
+    let mut content = Content::Simplified;
     let stored_strategy = config.labels.get(&label(STRATEGY));
     let mut strategy = stored_strategy.unwrap_or(Strategy::Decay.text());
+
     if let Some(queue) = endpoint::push_queue(call, subscription) {
         let catalog = call.catalog();
         let counted = catalog.counted_queue(call.principal, queue.name.as_str());
@@ -144,9 +154,14 @@ pub(super) async fn describe(call: &Call, subscription: &Subscription) -> Result
         content = endpoint::content(&queue.settings.config).unwrap_or(content);
         strategy = endpoint::strategy(&queue.settings.config).text();
     }
+
     let filter = config.filter.as_ref();
-    let tags = filter.and_then(|it| it.tags.clone()).unwrap_or_default();
-    let keys = filter.and_then(|it| it.keys.clone()).unwrap_or_default();
+    let tags = filter
+        .and_then(|filter| filter.tags.clone())
+        .unwrap_or_default();
+    let keys = filter
+        .and_then(|filter| filter.keys.clone())
+        .unwrap_or_default();
     Ok(json!({
         "subscriptionId": subscription_id(subscription),
         "subscriptionName": subscription.name,
@@ -169,13 +184,16 @@ pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
 }
 
 async fn set_attributes_once(call: &Call) -> Result<Output, Fault> {
-    let (topic, subscription) = (topic(call).await?, subscription(call).await?);
+    let topic = topic(call).await?;
+    let subscription = subscription(call).await?;
+
     let mut config = subscription.settings.config.clone();
     config.filter = match filter(call, &topic) {
         // The request names no binding keys, so the subscription keeps its present ones.
         Err(fault) if fault.kind == &Kind::BINDING_KEY => config.filter,
         filter => filter?.or(config.filter),
     };
+
     match endpoint::push_queue(call, &subscription) {
         Some(queue) => change_endpoint(call, &queue).await?,
         None => {
@@ -209,7 +227,8 @@ pub(super) async fn clear_tags(call: &Call) -> Result<Output, Fault> {
 }
 
 async fn clear_tags_once(call: &Call) -> Result<Output, Fault> {
-    let (topic, subscription) = (topic(call).await?, subscription(call).await?);
+    let topic = topic(call).await?;
+    let subscription = subscription(call).await?;
     let mut config = subscription.settings.config.clone();
     config.filter = config.filter.filter(|filter| filter.tags.is_none());
     update(call, &topic.name, &subscription, config).await
@@ -222,7 +241,8 @@ async fn update(
     subscription: &Subscription,
     config: SubscriptionConfig,
 ) -> Result<Output, Fault> {
-    let (topic, name) = (topic.clone(), subscription.name.clone());
+    let topic = topic.clone();
+    let name = subscription.name.clone();
     let unchanged = unchanged(subscription.settings.version);
     call.catalog()
         .put_subscription(call.principal, topic, name, config, &unchanged)
@@ -233,7 +253,8 @@ async fn update(
 /// `Unsubscribe`. Drops the messages that an HTTP endpoint has not yet received.
 pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
     let subscription = subscription(call).await?;
-    let (catalog, principal) = (call.catalog(), call.principal);
+    let catalog = call.catalog();
+    let principal = call.principal;
     if let Some(queue) = endpoint::push_queue(call, &subscription) {
         // Deleting the queue also deletes every subscription that delivers only to it.
         catalog
@@ -241,6 +262,7 @@ pub(super) async fn delete(call: &Call) -> Result<Output, Fault> {
             .await?;
         return Ok(Output::empty());
     }
+
     let topic = Name::new(call.parameters.required("topicName")?);
     let topic =
         topic.map_err(|error| ServiceError::problem("topic", "invalid_name", error.to_string()))?;
@@ -279,6 +301,7 @@ fn filter(call: &Call, topic: &Topic) -> Result<Option<FilterConfig>, Fault> {
     let mut tags = parameters.list("filterTag")?;
     tags.extend(parameters.list("filterTags")?);
     let keys = parameters.list("bindingKey")?;
+
     if filtering(&topic.settings.config) == Filtering::Keys {
         if keys.is_empty() {
             let advice = "the topic was created with filterType 2";
@@ -295,6 +318,7 @@ fn filter(call: &Call, topic: &Topic) -> Result<Option<FilterConfig>, Fault> {
             ..FilterConfig::default()
         }));
     }
+
     if tags.is_empty() && !keys.is_empty() {
         // Ignoring the keys would subscribe to every message.
         let advice = "the topic filters by tags: create it with filterType 2 to use binding keys";

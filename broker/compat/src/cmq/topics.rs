@@ -50,6 +50,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         let labels = &mut config.labels.0;
         labels.insert(label(FILTER_TYPE), "2".to_owned());
     }
+
     match call.create::<Topic>(name, config).await {
         Ok(topic) => Ok(Output::new(&json!({ "topicId": topic_id(&topic) }))),
         Err(error) => Err(match error.code() {
@@ -100,7 +101,8 @@ pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
 
 /// Returns all attributes of a topic.
 pub(super) fn describe(call: &Call, topic: &Topic) -> Value {
-    let (config, settings) = (&topic.settings.config, &topic.settings);
+    let settings = &topic.settings;
+    let config = &settings.config;
     let filter_type = match filtering(config) {
         Filtering::Tags => 1,
         Filtering::Keys => 2,

@@ -41,8 +41,12 @@ fn number(
     let Some((_, text)) = parameters.find(|(key, _)| key == name) else {
         return Ok(None);
     };
-    let number = text.parse().ok().filter(|it| (min..=max).contains(it));
-    let number = number.and_then(|it| u32::try_from(it).ok());
+
+    let number = text
+        .parse()
+        .ok()
+        .filter(|number| (min..=max).contains(number));
+    let number = number.and_then(|number| u32::try_from(number).ok());
     number.map(Some).ok_or_else(|| {
         let detail = format!("must be {min} to {max}, got {text:?}");
         ServiceError::problem(name, "out_of_range", detail)
@@ -63,16 +67,19 @@ pub(super) async fn receive(
         visibility_seconds: None,
         max_per_key: None,
     };
+
     let started = Instant::now();
     let client_closed = || request.closed(started);
     let messaging = request.service().messaging();
     let received = messaging.receive(&principal, queue.as_str(), options, client_closed);
     let received = received.await?;
+
     let mut text = Vec::with_capacity(received.bytes);
     text.extend_from_slice(b"{\"value\":[");
-    for (at, message) in received.messages.iter().enumerate() {
-        let separator = if at == 0 { "" } else { "," };
-        let (receipt, count) = (message.lease.receipt, message.lease.receipt.receive_count);
+    for (index, message) in received.messages.iter().enumerate() {
+        let separator = if index == 0 { "" } else { "," };
+        let receipt = message.lease.receipt;
+        let count = receipt.receive_count;
         write!(
             text,
             "{separator}{{\"brokerProperties\":{{\"lockToken\":\"{receipt}\",\
@@ -83,8 +90,9 @@ pub(super) async fn receive(
         text.push(b'}');
     }
     text.extend_from_slice(b"]}");
+
     Ok(match received.charge {
-        Some(charge) => charge.hold(text),
+        Some(reservation) => reservation.hold(text),
         None => text.into(),
     })
 }
@@ -102,6 +110,7 @@ pub(super) async fn settle(
         let detail = format!("the body must be {{\"lockTokens\": [\"…\"]}}: {error}");
         ServiceError::problem("", "invalid_value", detail)
     })?;
+
     let service = request.service();
     let settle_action = match action {
         "event-grid:acknowledge" => SettleAction::ACK,
@@ -119,7 +128,8 @@ pub(super) async fn settle(
             }
         }
     };
-    let receipts = lock_tokens.iter().map(|it| it.parse().ok()).collect();
+
+    let receipts = lock_tokens.iter().map(|token| token.parse().ok()).collect();
     let messaging = service.messaging();
     let settled = messaging.settle(principal, queue.as_str(), receipts, settle_action);
     Ok(encode_results(lock_tokens, settled.await?.failed))
@@ -128,15 +138,17 @@ pub(super) async fn settle(
 /// Builds the lists of succeeded and failed lock tokens. `failed` must be sorted by index.
 fn encode_results(tokens: Vec<String>, failed: Vec<(u32, Refusal)>) -> Bytes {
     let mut failed = failed.into_iter().peekable();
-    let (mut succeeded, mut errors) = (Vec::new(), Vec::new());
+    let mut succeeded = Vec::new();
+    let mut errors = Vec::new();
     for (index, token) in (0..).zip(tokens) {
-        match failed.next_if(|(at, _)| *at == index) {
+        match failed.next_if(|(failed_index, _)| *failed_index == index) {
             None => succeeded.push(token),
             Some((_, refusal)) => {
                 errors.push(json!({ "lockToken": token, "error": encode_error(&refusal.into()) }));
             }
         }
     }
+
     let results = json!({ "succeededLockTokens": succeeded, "failedLockTokens": errors });
     results.to_string().into()
 }

@@ -18,7 +18,8 @@ pub(super) struct SubscriptionArn {
 
 impl Call {
     pub(super) fn topic_arn(&self, name: &str) -> String {
-        let (region, account) = (&self.head.region, &self.settings.account);
+        let region = &self.head.region;
+        let account = &self.settings.account;
         format!("arn:aws:sns:{region}:{account}:{name}")
     }
 

@@ -184,10 +184,13 @@ pub(super) fn describe(
 ) -> BTreeMap<String, String> {
     let config = &topic.settings.config;
     let arn = call.topic_arn(topic.name.as_str());
-    let is_pending = |it: &&Arc<Subscription>| it.settings.config.is_pending();
-    let pending = subscriptions.iter().filter(is_pending).count();
+    let pending = subscriptions
+        .iter()
+        .filter(|subscription| subscription.settings.config.is_pending())
+        .count();
     let confirmed = subscriptions.len() - pending;
     let delivery_policy = delivery::effective_topic_policy(config);
+
     let mut attributes = BTreeMap::new();
     let mut add = |name: &str, value: String| attributes.insert(name.to_owned(), value);
     add("DisplayName", String::new());
@@ -205,6 +208,7 @@ pub(super) fn describe(
         add("ContentBasedDeduplication", deduplicates.to_string());
         add("FifoTopic", "true".to_owned());
     }
+
     // Stored attributes come last, so that they replace the defaults.
     for (key, value) in &config.labels.0 {
         if let Some(name) = key.strip_prefix(PREFIX) {

@@ -32,7 +32,11 @@ pub(super) async fn subscriptions(
     topic: &str,
 ) -> Result<Vec<Arc<Subscription>>, Fault> {
     let entries = call.catalog().subscriptions(Principal::BROKER, topic, ALL);
-    Ok(entries.await?.into_iter().map(|(_, it)| it).collect())
+    Ok(entries
+        .await?
+        .into_iter()
+        .map(|(_, subscription)| subscription)
+        .collect())
 }
 
 /// Changes a part of the configuration of a topic, and retries after a concurrent change.

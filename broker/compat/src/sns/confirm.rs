@@ -31,9 +31,11 @@ pub(super) async fn confirm(call: &Call) -> Result<Output, Fault> {
     let token = token.ok_or_else(|| fault::null("token"))?;
     let name = endpoint::verify_token(call, topic, token)?;
     let topic = Name::new(topic).map_err(|_| fault::parameter("Topic"))?;
+
     let is_signed = call.principal.who != Who::Nobody;
     let flag = &request.authenticate_on_unsubscribe;
     let requires_signature = attributes::optional_flag("AuthenticateOnUnsubscribe", flag)?;
+
     let arn = call.subscription_arn(topic.as_str(), name.as_str());
     let names = SubscriptionArn { topic, name };
     let principal = call.principal.with_broker_rights();
@@ -98,6 +100,7 @@ async fn unsubscribe_by_link(
     if !call.auth().is_stamped(&text, token) {
         return Err(fault::parameter("Token"));
     }
+
     let principal = call.principal.with_broker_rights();
     let current = subscriptions::find(call, principal, names).await?;
     let config = &current.subscription.settings.config;
@@ -106,12 +109,14 @@ async fn unsubscribe_by_link(
                        signed request may end it";
         return Err(fault::unauthorized(message));
     }
+
     if !endpoint::has_push_queue(call, &current.topic, &current.subscription) {
         return delete(call, principal, names).await;
     }
     if config.is_pending() {
         return Ok(());
     }
+
     let suspended = subscriptions::edit(call, principal, names, |_, config| {
         if let Some(notification) = &mut config.notification {
             notification.pending = true;

@@ -24,7 +24,7 @@ impl<'a> EndpointUrl<'a> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let user_info = authority.rsplit_once('@').map(|(user_info, _)| user_info);
-        let credentials = user_info.and_then(|it| it.split_once(':'));
+        let credentials = user_info.and_then(|user_info| user_info.split_once(':'));
         let location = match user_info {
             Some(user_info) if credentials.is_some() => &rest[user_info.len() + 1..],
             _ => rest,

@@ -121,7 +121,9 @@ impl Retries {
             self.num_min_delay_retries,
         ];
         let phase_retries = phase_retries.into_iter().fold(0, u32::saturating_add);
-        let (min, max) = (self.min_delay_target, self.max_delay_target);
+
+        let min = self.min_delay_target;
+        let max = self.max_delay_target;
         if self.num_retries > RETRIES_MAX || phase_retries > self.num_retries {
             return Err(format!(
                 "numRetries must be at most {RETRIES_MAX}, and at least the sum of the other \
@@ -140,9 +142,11 @@ impl Retries {
     /// Returns the delay in seconds before each retry. SNS has four phases: no delay, the minimum
     /// delay, a growing delay, and the maximum delay.
     fn delays(self) -> Vec<u64> {
-        let (min_delay, max_delay) = (self.min_delay_target, self.max_delay_target);
+        let min_delay = self.min_delay_target;
+        let max_delay = self.max_delay_target;
         let early_retries = self.num_no_delay_retries + self.num_min_delay_retries;
         let growing_retries = self.num_retries - early_retries - self.num_max_delay_retries;
+
         let delay = |retry: u32| match retry {
             retry if retry < self.num_no_delay_retries => 0,
             retry if retry < early_retries => min_delay,
@@ -175,9 +179,12 @@ impl Policy {
         if rate.is_some_and(|rate| rate == 0 || rate > max) {
             return Err(format!("maxReceivesPerSecond must be 1 to {max}"));
         }
+
         let is_header = |text: &str| {
             (1..=limit::PUSH_URL_BYTES_MAX).contains(&text.len())
-                && text.bytes().all(|it| it == b' ' || it.is_ascii_graphic())
+                && text
+                    .bytes()
+                    .all(|byte| byte == b' ' || byte.is_ascii_graphic())
         };
         if self.content_type().is_some_and(|text| !is_header(&text)) {
             return Err("headerContentType must be a media type".to_owned());
@@ -251,7 +258,7 @@ impl Policy {
             "sicklyRetryPolicy": self.sickly_retry_policy,
             "throttlePolicy": self.throttle_policy,
             "requestPolicy": self.request_policy,
-            "guaranteed": guaranteed.is_some_and(|it| it.0 == true),
+            "guaranteed": guaranteed.is_some_and(|value| value.0 == true),
         })
     }
 

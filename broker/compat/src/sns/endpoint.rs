@@ -62,7 +62,9 @@ pub(super) async fn certificate_pem(service: &Service, id: Uuid) -> Option<Strin
     let queue = queue.await.ok()?;
     let key = queue.settings.config.push.as_ref()?.signing_key.as_ref()?;
     let sealing_keys = service.auth().sealing_keys();
-    let key = sealing_keys.iter().find_map(|it| open(it, &key.bytes()))?;
+    let key = sealing_keys
+        .iter()
+        .find_map(|sealing_key| open(sealing_key, &key.bytes()))?;
     Notary::new(&key)?.certificate()
 }
 
@@ -97,6 +99,7 @@ pub(super) async fn create(
         push.signing_key = new_key(call.service()).await;
         set_authorization(call.service(), push, authorization);
     }
+
     match call.create::<Queue>(queue_name(name)?, queue).await {
         Ok(_) => Ok(()),
         Err(error) if error.code() == "precondition_failed" => Ok(()),
@@ -133,6 +136,7 @@ pub(super) async fn apply_topic_policy(call: &Call, topic: &str) -> Result<(), F
         if is_denied(call, Action::Put, resource) {
             continue;
         }
+
         let policy = settings::delivery_policy(&topic, &subscription.settings.config);
         let apply = |queue: &mut QueueConfig| set_delivery(&policy, queue);
         let principal = call.principal.with_broker_rights();
@@ -167,16 +171,20 @@ async fn edit(
 ) -> Result<(), Fault> {
     let push_queue = queue_name(subscription)?;
     retry_conflicts(|| async {
-        let (mut current, mut precondition) = (QueueConfig::default(), absent());
-        if let Some(queue) = call.known_queue(push_queue.as_str()) {
-            current = queue.settings.config.clone();
-            precondition = unchanged(queue.settings.version);
-        }
+        let (current, precondition) = match call.known_queue(push_queue.as_str()) {
+            Some(queue) => (
+                queue.settings.config.clone(),
+                unchanged(queue.settings.version),
+            ),
+            None => (QueueConfig::default(), absent()),
+        };
+
         let mut config = current.clone();
         change(&mut config);
         if config == current {
             return Ok(());
         }
+
         let catalog = call.catalog();
         let put = catalog.put::<Queue>(principal, push_queue.clone(), config, &precondition);
         put.await?;
@@ -199,6 +207,7 @@ fn set(
         max_receives: 1, // Replaced by `set_delivery`.
         expired: false,
     });
+
     let new_push = || Box::new(Push::new(String::new()));
     let push = queue.push.get_or_insert_with(new_push);
     push.url = EndpointUrl::new(&url).without_credentials();
@@ -253,6 +262,7 @@ async fn remove_queue(call: &Call, topic: &Name, queue: &Queue) -> Result<(), Fa
     if is_denied(call, Action::Delete, resource) {
         return Ok(());
     }
+
     let principal = call.principal.with_broker_rights();
     let catalog = call.catalog();
     let deleted = catalog.delete_used_queue(principal, queue.name.clone());
@@ -264,8 +274,9 @@ async fn remove_queue(call: &Call, topic: &Name, queue: &Queue) -> Result<(), Fa
 
 /// Returns whether a policy explicitly denies an action to the caller.
 fn is_denied(call: &Call, action: Action, resource: Resource<'_>) -> bool {
-    let (auth, principal) = (call.auth(), call.principal);
-    auth.check_not_denied(principal, action, resource).is_err()
+    call.auth()
+        .check_not_denied(call.principal, action, resource)
+        .is_err()
 }
 
 /// Returns whether `queue` is a push queue of `topic`. Its name and subscription ARN must agree.
@@ -299,8 +310,10 @@ pub(super) async fn send_confirmation(
 ) -> Result<(), Fault> {
     let token = token(call, topic.name.as_str(), name)?;
     let event = confirmation_event(call, topic, name, confirmation, &token);
+
     let push_queue = queue_name(name)?;
-    let (messaging, events) = (call.messaging(), vec![Ok(Incoming::new(event))]);
+    let messaging = call.messaging();
+    let events = vec![Ok(Incoming::new(event))];
     let queue = messaging.queue_for_events(Principal::BROKER, push_queue.as_str());
     let queue = queue.await?;
     let sent = messaging.send(&queue, events, Options::default());
@@ -325,6 +338,7 @@ fn confirmation_event(
     let arn = call.topic_arn(topic_name);
     let base = &call.head.base_url;
     let subscription = call.subscription_arn(topic_name, name.as_str());
+
     let (kind, message) = match confirmation {
         Confirmation::Subscribe => (
             "SubscriptionConfirmation",
@@ -342,6 +356,7 @@ fn confirmation_event(
             ),
         ),
     };
+
     let body = json!({
         "Type": kind,
         "MessageId": id,
@@ -354,6 +369,7 @@ fn confirmation_event(
         "Signature": "",
         "SigningCertURL": certificate::url(call, name),
     });
+
     Event {
         id,
         source: ["/topics/", topic_name].concat(),
@@ -382,6 +398,7 @@ pub(super) fn verify_token(call: &Call, topic: &str, token: &str) -> Result<Name
     let invalid = || fault::parameter("Token");
     let id = Uuid::parse_str(id).map_err(|_| invalid())?;
     let name = Name::new(&id.to_string()).map_err(|_| invalid())?;
+
     let text = ConfirmToken::text(topic, name.as_str(), until);
     let is_valid = until >= call.now() && call.auth().is_stamped(&text, stamp);
     is_valid.then_some(name).ok_or_else(invalid)

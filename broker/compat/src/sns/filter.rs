@@ -60,6 +60,7 @@ pub(super) fn filter(text: &str, scope: &str) -> Result<Option<FilterConfig>, St
         let path = problem.pointer.trim_start_matches('/');
         return Err(format!("{path} {}", problem.detail));
     }
+
     if members.is_empty() {
         return Ok(None);
     }
@@ -68,12 +69,14 @@ pub(super) fn filter(text: &str, scope: &str) -> Result<Option<FilterConfig>, St
             "Filter policy can not have more than {KEYS_MAX} keys"
         ));
     }
+
     let is_body = scope == BODY;
     let combinations = combinations(&members, 1);
     let policy = translate(members, is_body)?;
     if combinations > COMBINATIONS_MAX {
         return Err("Filter policy is too complex".to_owned());
     }
+
     let filter = FilterConfig {
         policy: Some(policy.into()),
         scope: Some(if is_body { Scope::Data } else { Scope::Message }),
@@ -211,7 +214,7 @@ fn check_cidr(operand: &Value) -> Result<(), String> {
 fn check_negated(operation: &Map<String, Value>) -> Result<(), String> {
     let operators = ["prefix", "suffix", "wildcard"];
     let mut names = operation.keys();
-    match names.find(|it| !operators.contains(&it.as_str())) {
+    match names.find(|name| !operators.contains(&name.as_str())) {
         Some(other) => Err(format!("Unsupported anything-but pattern: {other}")),
         None => check_operation(operation),
     }
@@ -227,12 +230,14 @@ fn check_numeric(items: &[Value]) -> Result<(), String> {
     if !["=", "<", "<=", ">", ">="].contains(&operator) {
         return Err(format!("Unrecognized numeric range operator: {operator}"));
     }
-    let number = |at: usize, operator: &str| {
-        let number = items.get(at).and_then(Value::as_f64);
+
+    let number = |index: usize, operator: &str| {
+        let number = items.get(index).and_then(Value::as_f64);
         let name = if operator == "=" { "equals" } else { operator };
         number.ok_or_else(|| format!("Value of {name} must be numeric"))
     };
     let low = number(1, operator)?;
+
     let end = match items.get(2) {
         None => return Ok(()),
         Some(_) if !operator.starts_with('>') => {
@@ -244,6 +249,7 @@ fn check_numeric(items: &[Value]) -> Result<(), String> {
     if !["<", "<="].contains(&end) {
         return Err(format!("Bad numeric range operator: {end}"));
     }
+
     let high = number(3, end)?;
     if items.len() > 4 {
         return Err("Too many terms in numeric range expression".to_owned());

@@ -50,18 +50,20 @@ impl Message {
     /// dot, or empty for a single message.
     pub(super) fn check(&self, call: &Call, topic: &Topic, path: &str) -> Result<(), Fault> {
         let mut attributes = self.message_attributes.iter();
-        if let Some((name, _)) = attributes.find(|(_, it)| it.data_type.is_empty()) {
+        if let Some((name, _)) = attributes.find(|(_, attribute)| attribute.data_type.is_empty()) {
             let name = excerpt(name.as_str());
             return Err(fault::null(&format!(
                 "{path}messageAttributes.{name}.member.dataType"
             )));
         }
+
         if self.message.is_empty() {
             return Err(fault::parameter("Empty message"));
         }
         if self.size() > attributes::message_bytes_max(&topic.settings.config) {
             return Err(fault::parameter("Message too long"));
         }
+
         if let Some(subject) = &self.subject {
             if subject.is_empty() || subject.contains(char::is_control) {
                 return Err(fault::parameter("Subject"));
@@ -71,6 +73,7 @@ impl Message {
                 return Err(fault::plain(message));
             }
         }
+
         let is_forwarded = message::forwarded::is_marked(&self.message_attributes);
         if self.message_attributes.len() > ATTRIBUTES_MAX && !is_forwarded {
             let message = format!("A message has at most {ATTRIBUTES_MAX} attributes.");
@@ -97,6 +100,7 @@ impl Message {
                  characters. 1 to 128 in length"
             )));
         }
+
         let has_deduplication_id = self.message_deduplication_id.is_some();
         let is_fifo = config.key_required;
         let reason = if is_fifo && self.message_group_id.is_none() {
@@ -119,6 +123,7 @@ impl Message {
         let now = call.now();
         let id = call.context().entropy().uuid(now).to_string();
         let config = &topic.settings.config;
+
         let structured_texts = match &self.message_structure {
             Some(structure) => Some(parse_texts(&self.message, structure)?),
             None => None,
@@ -128,6 +133,7 @@ impl Message {
             default: self.message,
             by_protocol: None,
         });
+
         let content_digest = || message::hex(&Sha256::digest(texts.default.as_bytes()));
         let is_fifo = config.key_required;
         let deduplication_id = match self.message_deduplication_id {
@@ -159,8 +165,9 @@ fn sequence(now_ms: u64) -> String {
     static LAST: AtomicU64 = AtomicU64::new(0);
     let floor = now_ms * SEQUENCES_PER_MS;
     let next = |last: u64| floor.max(last + 1);
-    let (Ok(last) | Err(last)) =
-        LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(next(it)));
+    let (Ok(last) | Err(last)) = LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
+        Some(next(last))
+    });
     let number = next(last);
     format!("{number:020}")
 }
@@ -184,6 +191,7 @@ fn parse_texts(message: &str, structure: &str) -> Result<Texts, Fault> {
     let default = text("default").ok_or_else(|| {
         fault::parameter("Message Structure - No default entry in JSON message body")
     })?;
+
     let protocols = ["sqs", "http", "https"].into_iter();
     let by_protocol: BTreeMap<_, _> = protocols
         .filter_map(|name| Some((name, text(name)?)))
@@ -205,12 +213,14 @@ fn invalid_type(name: &str) -> String {
 fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Fault> {
     let invalid_character = name
         .chars()
-        .find(|it| !it.is_ascii_alphanumeric() && !"_-.".contains(*it));
-    let (kind, full_type) = (attribute.kind(), &attribute.data_type);
+        .find(|character| !character.is_ascii_alphanumeric() && !"_-.".contains(*character));
+    let kind = attribute.kind();
+    let full_type = &attribute.data_type;
     let (field, unused_value) = match kind {
         "Binary" => ("Binary", &attribute.string_value),
         _ => ("String", &attribute.binary_value),
     };
+
     let message = if name.is_empty() || name.len() >= limit::NAME_BYTES_MAX {
         "Length of message attribute name must be less than 256 bytes.".to_owned()
     } else if let Some(character) = invalid_character {
@@ -227,7 +237,7 @@ fn check_attribute(name: &str, attribute: &Attribute) -> Result<(), Fault> {
         "Message attribute name can not have successive '.' character.".to_owned()
     } else if !["Binary", "Number", "String"].contains(&kind) {
         invalid_type(name)
-    } else if unused_value.as_ref().is_some_and(|it| !it.is_empty()) {
+    } else if unused_value.as_ref().is_some_and(|value| !value.is_empty()) {
         format!("The message attribute '{name}' with type '{full_type}' must use field '{field}'.")
     } else if attribute.bytes().is_none() {
         format!(

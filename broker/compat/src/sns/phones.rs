@@ -26,7 +26,7 @@ struct Request {
 pub(super) fn is_number(text: &str) -> bool {
     let number = text.strip_prefix('+').unwrap_or(text);
     let mut parts = number.split(['-', '.', '/']);
-    let is_part = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());
+    let is_part = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     let are_digits = parts.all(is_part);
     let count = number.bytes().filter(u8::is_ascii_digit).count();
     are_digits && !number.starts_with('0') && DIGITS.contains(&count)

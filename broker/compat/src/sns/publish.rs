@@ -19,7 +19,7 @@ use crate::caller;
 /// The parameters of `Publish`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct One {
+struct PublishRequest {
     topic_arn: Option<String>,
     target_arn: Option<String>,
     phone_number: Option<String>,
@@ -30,7 +30,7 @@ struct One {
 /// The parameters of `PublishBatch`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Several {
+struct BatchRequest {
     topic_arn: Option<String>,
     #[serde(rename = "PublishBatchRequestEntries", deserialize_with = "list::read")]
     entries: Vec<Message>,
@@ -81,19 +81,22 @@ impl Prepared {
 
 /// `Publish`.
 pub(super) async fn publish(call: &Call) -> Result<Output, Fault> {
-    let request: One = call.input()?;
+    let request: PublishRequest = call.input()?;
     if request.phone_number.is_some() {
         let reason = "PhoneNumber Reason: the broker does not support SMS";
         return Err(fault::parameter(reason));
     }
+
     let arn = request.topic_arn.or(request.target_arn);
     let arn = arn.as_deref();
     if arn.is_some_and(|arn| arn.contains(":endpoint/")) {
         let reason = "TargetArn Reason: No endpoint found for the target arn specified";
         return Err(fault::parameter(reason));
     }
+
     let topic = topic(call, arn).await?;
     request.message.check(call, &topic, "")?;
+
     let event = Prepared::new(call, &topic, request.message)?;
     let published = send(call, &topic, vec![event]).await?.pop();
     let published = published.ok_or_else(|| fault::parameter("Empty message"))?;
@@ -109,17 +112,19 @@ async fn topic(call: &Call, arn: Option<&str>) -> Result<Arc<Topic>, Fault> {
 /// `PublishBatch`. As in SNS, one invalid message fails the whole request. Only the broker's own
 /// refusals fail single entries.
 pub(super) async fn publish_batch(call: &Call) -> Result<Output, Fault> {
-    let batch: Several = call.input()?;
+    let batch: BatchRequest = call.input()?;
     let topic = topic(call, batch.topic_arn.as_deref()).await?;
     check_batch(&topic, &batch.entries)?;
-    let ids: Vec<_> = batch.entries.iter().map(|it| it.id.clone()).collect();
+    let ids: Vec<_> = batch.entries.iter().map(|entry| entry.id.clone()).collect();
     for (number, message) in (1..).zip(&batch.entries) {
         let path = format!("publishBatchRequestEntries.{number}.member.");
         message.check(call, &topic, &path)?;
     }
+
     let events = batch.entries.into_iter();
     let events = events.map(|message| Prepared::new(call, &topic, message));
     let events = events.collect::<Result<Vec<_>, Fault>>()?;
+
     let mut response = BatchResult::default();
     for (id, published) in ids.into_iter().zip(send(call, &topic, events).await?) {
         match published {
@@ -150,14 +155,20 @@ fn check_batch(topic: &Topic, entries: &[Message]) -> Result<(), Fault> {
         let message = "The batch request contains more entries than permissible.";
         return Err(Fault::new(fault::BATCH_TOO_MANY, message));
     }
-    if let Some(entry) = entries.iter().find(|it| !is_valid_id(&it.id)) {
+
+    if let Some(entry) = entries.iter().find(|entry| !is_valid_id(&entry.id)) {
         return Err(fault::batch_has_wrong_id(&entry.id));
     }
-    let is_repeated = |index: usize| entries[..index].iter().any(|it| it.id == entries[index].id);
+    let is_repeated = |index: usize| {
+        entries[..index]
+            .iter()
+            .any(|earlier| earlier.id == entries[index].id)
+    };
     if (0..entries.len()).any(is_repeated) {
         let message = "Two or more batch entries in the request have the same Id.";
         return Err(Fault::new(fault::BATCH_REPEATS, message));
     }
+
     let bytes = entries.iter().map(Message::size).sum::<usize>();
     if bytes > attributes::message_bytes_max(&topic.settings.config) {
         let message = "The length of all the messages put together is more than the limit.";
@@ -172,16 +183,22 @@ async fn send(
     topic: &Arc<Topic>,
     events: Vec<Prepared>,
 ) -> Result<Vec<Result<Published, Fault>>, Fault> {
-    let provisional: Vec<_> = events.iter().map(|it| to_result(&it.event)).collect();
+    let provisional: Vec<_> = events
+        .iter()
+        .map(|prepared| to_result(&prepared.event))
+        .collect();
     let events = events.into_iter();
-    let events = events.map(|it| Ok(Incoming::with_size(it.event, it.bytes)));
+    let events = events.map(|prepared| Ok(Incoming::with_size(prepared.event, prepared.bytes)));
+
     let deduplicates_retries = attributes::deduplicates_retries(&topic.settings.config);
     let mut options = Options::default();
     if deduplicates_retries {
         options.deduplication = call.retry_key(0);
     }
+
     let events = events.collect();
     let outcome = caller::publish(call.service(), call.principal, topic, events, options).await?;
+
     let mut results = Vec::new();
     for ((_, result), provisional) in outcome.events().zip(provisional) {
         results.push(resolve_duplicate(call, topic, result, provisional).await);
@@ -193,7 +210,9 @@ fn to_result(event: &Event) -> Published {
     Published {
         id: None,
         message_id: event.id.clone(),
-        sequence_number: event.extension(SEQUENCE).map(|it| it.text().into_owned()),
+        sequence_number: event
+            .extension(SEQUENCE)
+            .map(|value| value.text().into_owned()),
     }
 }
 
@@ -209,6 +228,7 @@ async fn resolve_duplicate(
     if !accepted.is_duplicate {
         return Ok(provisional);
     }
+
     let name = topic.name.as_str();
     let messaging = call.messaging();
     let lookup = messaging.topic_event(Principal::BROKER, name, accepted.sequence);

@@ -54,6 +54,7 @@ pub(super) fn new(
         loose: protocol == SQS_PROTOCOL,
         ..notification(call, topic, name, protocol)
     };
+
     SubscriptionConfig {
         filter: None,
         unmatched: false,
@@ -76,12 +77,14 @@ fn notification(call: &Call, topic: &Topic, name: &Name, protocol: &str) -> Noti
     let arn = call.subscription_arn(topic_name, name.as_str());
     let base = &call.head.base_url;
     let link = format!("{base}/?Action=Unsubscribe&SubscriptionArn={arn}");
+
     // If the nodes share no secret, the link has no token and works only when signed.
     let text = unsubscribe_text(topic_name, name.as_str());
     let link = match call.auth().stamp(&text) {
         Ok(stamp) => format!("{link}&Token={stamp}"),
         Err(_) => link,
     };
+
     // Messages of FIFO topics have no signature.
     let is_fifo = topic.settings.config.key_required;
     Notification {
@@ -110,6 +113,7 @@ pub(super) fn set(
     let is_fifo = topic.settings.config.key_required
         && protocol == SQS_PROTOCOL
         && endpoint.ends_with(".fifo");
+
     for (attribute, value) in attributes {
         let invalid = |why: String| invalid(attribute, &why);
         match attribute.as_str() {
@@ -133,12 +137,14 @@ pub(super) fn set(
             other if LABEL_NAMES.contains(&other) => {}
             _ => return Err(set_by.unknown_name(attribute)),
         }
+
         if is_unset(attribute, value) {
             config.labels.0.remove(&label(attribute));
         } else {
             config.labels.0.insert(label(attribute), value.clone());
         }
     }
+
     if attributes.contains_key(redrive::NAME) {
         let dead_letter = dead_letter_queue(call, config);
         // An HTTP subscription, which is not `loose`, has this setting on its push queue instead.
@@ -148,6 +154,7 @@ pub(super) fn set(
             notification.dead_letter = dead_letter;
         }
     }
+
     if attributes.contains_key(filter::NAME) || attributes.contains_key(filter::SCOPE) {
         config.filter = translate_filter(config).map_err(|why| match why.as_str() {
             filter::NESTED => set_by.invalid_value(filter::NESTED),
@@ -211,7 +218,10 @@ pub(super) struct Consumer {
 /// Returns a subscription's consumer. For a subscription that was not created through SNS, it is
 /// derived from the destinations.
 pub(super) fn consumer(call: &Call, config: &SubscriptionConfig) -> Consumer {
-    let protocol = config.notification.as_ref().map(|it| it.protocol.clone());
+    let protocol = config
+        .notification
+        .as_ref()
+        .map(|notification| notification.protocol.clone());
     let endpoint = config.labels.get(&label(ENDPOINT)).map(str::to_owned);
     let protocol = protocol.unwrap_or_else(|| SQS_PROTOCOL.to_owned());
     let from_destinations = || match &config.to {
@@ -248,9 +258,11 @@ pub(super) fn describe(
     subscription: &Subscription,
 ) -> BTreeMap<String, String> {
     let config = &subscription.settings.config;
-    let (topic_name, name) = (topic.name.as_str(), subscription.name.as_str());
+    let topic_name = topic.name.as_str();
+    let name = subscription.name.as_str();
     let Consumer { protocol, endpoint } = consumer(call, config);
     let is_http = protocol.starts_with("http");
+
     let stored_text = |name: &str| stored(config, name).map(str::to_owned);
     let filter_policy = stored_text(filter::NAME);
     let scope = filter_policy.as_ref().map(|_| {
@@ -259,15 +271,20 @@ pub(super) fn describe(
     });
     let delivery = stored_text(delivery::NAME);
     let delivery = delivery.and_then(|text| delivery::Policy::parse(&text).ok());
-    let is_raw = config.notification.as_ref().is_none_or(|it| it.raw);
+
+    let is_raw = config
+        .notification
+        .as_ref()
+        .is_none_or(|notification| notification.raw);
     let account = &call.settings.account;
     let was_signed = !is_http || requires_signature(config);
     let arn = call.subscription_arn(topic_name, name);
     let principal = format!("arn:aws:iam::{account}:root");
     let effective_policy = || delivery_policy(topic, config).to_effective_attribute();
+
     let attributes = [
         ("ConfirmationWasAuthenticated", Some(was_signed.to_string())),
-        (delivery::NAME, delivery.map(|it| it.to_attribute())),
+        (delivery::NAME, delivery.map(|policy| policy.to_attribute())),
         ("EffectiveDeliveryPolicy", is_http.then(effective_policy)),
         (ENDPOINT, Some(endpoint)),
         (filter::NAME, filter_policy),

@@ -60,6 +60,7 @@ pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
     let returns_arn = optional_flag("ReturnSubscriptionArn", &request.return_subscription_arn)?;
     let topic = call.topic_of("TopicArn", request.topic_arn.as_deref())?;
     let topic = call.get::<Topic>(topic).await?;
+
     let protocol = request.protocol.as_str();
     let subscription = match protocol {
         SQS_PROTOCOL => subscribe_queue(call, &topic, &request).await?,
@@ -79,6 +80,7 @@ pub(super) async fn subscribe(call: &Call) -> Result<Output, Fault> {
             return Err(fault::parameter(reason));
         }
     };
+
     let arn = if subscription.settings.config.is_pending() && !returns_arn {
         "pending confirmation".to_owned()
     } else {
@@ -94,8 +96,10 @@ async fn subscribe_queue(
     request: &Request,
 ) -> Result<Arc<Subscription>, Fault> {
     let address = parse_queue_arn(&request.endpoint);
-    let address = address.and_then(|it| Some((it.account, Name::new(it.name).ok()?)));
+    let address =
+        address.and_then(|address| Some((address.account, Name::new(address.name).ok()?)));
     let (account, queue) = address.ok_or_else(|| fault::parameter("SQS endpoint ARN"))?;
+
     let is_same_account = account == call.settings.account;
     let existing_queue = if is_same_account {
         known_queue(call, topic, &queue).await?
@@ -111,6 +115,7 @@ async fn subscribe_queue(
                     standard SNS topics";
         return Err(fault::parameter(reason));
     }
+
     if !is_same_account {
         return subscribe_cross_account(call, topic, request, account, &queue).await;
     }
@@ -126,7 +131,10 @@ async fn queue_subscription_name(call: &Call, topic: &Topic, queue: &Name) -> Re
     // Only an SNS subscription to a queue is `loose`, which means that it outlives the queue.
     let existing = subscriptions.iter().find(|subscription| {
         let config = &subscription.settings.config;
-        config.notification.as_ref().is_some_and(|it| it.loose)
+        config
+            .notification
+            .as_ref()
+            .is_some_and(|notification| notification.loose)
             && matches!(&config.to, Destinations::Queue(to) if to == queue)
     });
     match existing {
@@ -172,12 +180,13 @@ async fn subscribe_cross_account(
     let name = catalog::subscription_name(topic, SQS_PROTOCOL, &request.endpoint)?;
     let topic_name = topic.name.clone();
     let existing = call.subscription(topic_name.as_str(), name.as_str()).await;
-    if existing.is_ok_and(|it| it.settings.config.is_pending()) {
+    if existing.is_ok_and(|subscription| subscription.settings.config.is_pending()) {
         let unconditional = Precondition::default();
         call.catalog()
             .delete_subscription(call.principal, topic_name, name.clone(), &unconditional)
             .await?;
     }
+
     // The default account can have a different number for AWS clients. Its native number must not
     // be mistaken for another account.
     if let Ok(qualified) = Name::new(&format!("{account}:{queue}"))
@@ -189,6 +198,8 @@ async fn subscribe_cross_account(
             result => return result,
         }
     }
+
+    // Not allowed yet: store a pending subscription, with a queue name that is never delivered to.
     let placeholder = endpoint::queue_name(&name)?;
     let mut config = queue_config(call, topic, &name, request, placeholder)?;
     if let Some(notification) = &mut config.notification {
@@ -203,11 +214,13 @@ async fn subscribe_endpoint(
     topic: &Topic,
     request: &Request,
 ) -> Result<Arc<Subscription>, Fault> {
-    let (protocol, url) = (request.protocol.as_str(), request.endpoint.as_str());
+    let protocol = request.protocol.as_str();
+    let url = request.endpoint.as_str();
     if !url.starts_with(&format!("{protocol}://")) {
         let reason = "Endpoint must match the specified protocol";
         return Err(fault::parameter(reason));
     }
+
     // The name is public, so it must not depend on the password.
     let endpoint_url = EndpointUrl::new(url);
     let url = endpoint_url.masked();
@@ -216,17 +229,20 @@ async fn subscribe_endpoint(
     // Authorize first: the next step deletes expired subscriptions that others have made.
     call.authorize(Action::Put, resource).await?;
     endpoint::remove_unconfirmed(call, topic).await?;
+
     let push_queue = endpoint::queue_name(&name)?;
     if endpoint_url.is_masked() && call.known_queue(push_queue.as_str()).is_none() {
         let reason = "Endpoint Reason: the password is masked: provide the actual password";
         return Err(fault::parameter(reason));
     }
+
     let authorization = endpoint_url.authorization();
     let mut config = settings::new(call, topic, &name, protocol, &url, push_queue);
     request.apply_attributes(call, topic, &name, &mut config)?;
     if let Some(notification) = &mut config.notification {
         notification.pending = true;
     }
+
     endpoint::create(call, topic, &name, &config, authorization.as_deref()).await?;
     let subscription = create_or_match(call, topic, &name, config, request).await?;
     endpoint::resume(call, &name, authorization.as_deref()).await?;

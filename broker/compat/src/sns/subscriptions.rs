@@ -185,6 +185,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         // The topic may have been deleted since the previous page.
         topic => read_page(call, topic, name).await.unwrap_or_default(),
     };
+
     // Continue with all topics whose names sort after the token's topic.
     let later_topics = Span {
         after: topic,
@@ -192,7 +193,10 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     };
     let catalog = call.catalog();
     let topics = catalog.list::<Topic>(call.principal, later_topics).await?;
-    for topic in topics.iter().filter(|it| catalog.has_subscriptions(it)) {
+    for topic in topics
+        .iter()
+        .filter(|topic| catalog.has_subscriptions(topic))
+    {
         if entries.len() > list::PAGE {
             break;
         }

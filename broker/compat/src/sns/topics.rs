@@ -48,6 +48,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         None => false,
     };
     let name = topic_name(&request.name, is_fifo)?;
+
     let mut config = TopicConfig {
         key_required: is_fifo,
         ..TopicConfig::default()
@@ -60,11 +61,13 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     strict::check_tags(call, &request.tags)?;
     attributes::set(&mut config, &request.attributes)?;
     tags::put(&mut config, request.tags.clone())?;
+
     let editor = permissions::editor(call, name.clone());
     let policy = match request.attributes.get(POLICY) {
         Some(text) => Some(editor.parse(text).await?),
         None => None,
     };
+
     match call.create::<Topic>(name.clone(), config).await {
         Ok(_) => {
             if let Some(policy) = policy {
@@ -77,6 +80,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         }
         Err(error) => return Err(error.into()),
     }
+
     let arn = call.topic_arn(name.as_str());
     Ok(Output::new(&json!({ "TopicArn": arn })))
 }
@@ -86,7 +90,7 @@ fn topic_name(name: &str, is_fifo: bool) -> Result<Name, Fault> {
     let invalid = || fault::parameter("Topic Name");
     let suffix = if is_fifo { FIFO } else { "" };
     let stem = name.strip_suffix(suffix).ok_or_else(invalid)?;
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
     if stem.is_empty() || !stem.bytes().all(is_allowed) {
         return Err(invalid());
     }
@@ -100,9 +104,10 @@ fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> R
     let mut requested_attributes = request.attributes.clone();
     requested_attributes.retain(|name, value| !attributes::is_default(existing, name, value));
     attributes::set(&mut config, &requested_attributes)?;
+
     let parse_json = |text: &str| document::value(text.as_bytes()).ok();
     let policy_differs = request.attributes.get(POLICY).is_some_and(|text| {
-        parse_json(text) != attributes::policy(call, topic).and_then(|it| parse_json(&it))
+        parse_json(text) != attributes::policy(call, topic).and_then(|stored| parse_json(&stored))
     });
     let kind_differs =
         request.attributes.contains_key("FifoTopic") && is_fifo != existing.key_required;
@@ -110,6 +115,7 @@ fn check_same(call: &Call, topic: &Topic, is_fifo: bool, request: &Request) -> R
         let reason = "Attributes Reason: Topic already exists with different attributes";
         return Err(fault::parameter(reason));
     }
+
     tags::put(&mut config, request.tags.clone())?;
     if config != *existing {
         let reason = "Tags Reason: Topic already exists with different tags";
@@ -139,7 +145,9 @@ pub(super) async fn set_attributes(call: &Call) -> Result<Output, Fault> {
         editor.set(policy).await?;
         return Ok(Output::empty());
     }
-    let (attribute, value) = (&request.attribute_name, &request.attribute_value);
+
+    let attribute = &request.attribute_name;
+    let value = &request.attribute_value;
     catalog::edit_topic(call, name, |config| {
         match strict::attribute_problem(call, config.key_required, attribute, value) {
             Some(why) => Err(SetBy::Update.invalid_value(&why)),

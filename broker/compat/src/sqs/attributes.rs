@@ -110,7 +110,7 @@ pub(super) fn fifo_flag(attributes: &Attributes) -> Result<Option<bool>, Fault> 
     let mut entries = attributes.iter();
     let entry = entries.find(|(name, _)| name.trim() == "FifoQueue");
     entry
-        .map(|(_, it)| parse_boolean("FifoQueue", it))
+        .map(|(_, value)| parse_boolean("FifoQueue", value))
         .transpose()
 }
 
@@ -160,6 +160,7 @@ fn set_one(
     value: &str,
 ) -> Result<(), Fault> {
     let is_fifo = config.kind == QueueKind::Fifo;
+
     // Flags are stored at once. Other attributes are validated here, and stored below.
     match name {
         THROUGHPUT_LIMIT | DEDUPLICATION_SCOPE => check_fifo_attribute(name, value, is_fifo)?,
@@ -174,6 +175,7 @@ fn set_one(
         }
         _ => {}
     }
+
     if LABEL_NAMES.contains(&name) {
         // A default value is not stored, so a repeated `CreateQueue` may leave it out. An empty
         // value unsets any attribute, `PER_QUEUE` is the default limit, and `false` that of flags.
@@ -270,7 +272,10 @@ fn parse_boolean(name: &str, value: &str) -> Result<bool, Fault> {
 }
 
 fn parse_number<N: TryFrom<u64>>(name: &str, value: &str, min: u64, max: u64) -> Result<N, Fault> {
-    let number = value.parse().ok().filter(|it| (min..=max).contains(it));
+    let number = value
+        .parse()
+        .ok()
+        .filter(|number| (min..=max).contains(number));
     let number = number.and_then(|number| N::try_from(number).ok());
     number.ok_or_else(|| invalid_value(name))
 }
@@ -317,7 +322,8 @@ pub(super) fn describe(
     queue: &Queue,
     counters: &QueueCounters,
 ) -> Vec<(String, String)> {
-    let (config, settings) = (&queue.settings.config, &queue.settings);
+    let settings = &queue.settings;
+    let config = &settings.config;
     let seconds = |time: Timestamp| (time.0 / 1_000).to_string();
     let is_fifo = config.kind == QueueKind::Fifo;
     let retention = config.retention_seconds.map(|seconds| seconds.to_string());
@@ -329,11 +335,12 @@ pub(super) fn describe(
         "queue"
     };
     let deduplicates = config.content_deduplication.to_string();
-    let number_text = |it: u64| Some(it.to_string());
+    let number_text = |number: u64| Some(number.to_string());
     let name = queue.name.as_str();
     let retry_deduplication = stored_or(RETRY_DEDUPLICATION, "false");
     let bytes_max = config.event_bytes_max() as u64;
     let visibility = config.visibility_seconds.into();
+
     let attributes = [
         ("ApproximateNumberOfMessages", number_text(counters.ready)),
         (DELAYED, number_text(counters.delayed)),

@@ -44,7 +44,8 @@ impl Failed {
 
 /// Splits the results into successful and failed entries.
 pub(crate) fn partition<T>(results: impl IntoIterator<Item = Result<T, Failed>>) -> BatchResult<T> {
-    let (mut successful, mut failed) = (Vec::new(), Vec::new());
+    let mut successful = Vec::new();
+    let mut failed = Vec::new();
     for result in results {
         match result {
             Ok(outcome) => successful.push(outcome),
@@ -73,9 +74,10 @@ pub(crate) fn check(entry: &str, ids: &[&str]) -> Result<(), Fault> {
         );
         return Err(Fault::new(&Kind::BATCH_TOO_MANY, message));
     }
+
     // The search takes quadratic time, so the length is checked first.
-    if let Some(at) = (0..ids.len()).find(|at| ids[..*at].contains(&ids[*at])) {
-        let message = format!("Id {} repeated.", ids[at]);
+    if let Some(index) = (0..ids.len()).find(|index| ids[..*index].contains(&ids[*index])) {
+        let message = format!("Id {} repeated.", ids[index]);
         return Err(Fault::new(&Kind::BATCH_IDS_REPEAT, message));
     }
     Ok(())

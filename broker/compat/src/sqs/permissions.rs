@@ -92,7 +92,7 @@ pub(super) async fn remove(call: &Call) -> Result<Output, Fault> {
     let editor = requested_editor(call, &request)?;
     let policy = call.auth().resource_policy(call.principal, &editor.owner);
     let policy = policy.await;
-    if policy.is_err_and(|it| it.code() == "policy_not_found") {
+    if policy.is_err_and(|error| error.code() == "policy_not_found") {
         return Err(Fault::value("Label", &request.label, "can't find label."));
     }
     editor.remove(&request).await?;

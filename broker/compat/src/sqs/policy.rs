@@ -58,6 +58,7 @@ impl Redrive {
                 "Redrive policy does not contain mandatory attribute: {name}."
             ))
         };
+
         let input: RedriveInput = serde_json::from_str(text)
             .map_err(|_| invalid("Redrive policy is not a valid JSON map."))?;
         let arn = input.dead_letter_target_arn;
@@ -65,16 +66,19 @@ impl Redrive {
         if !arn.starts_with("arn:") {
             return Err(invalid("Invalid value for deadLetterTargetArn."));
         }
+
         let count = input.max_receive_count;
         let count = count.ok_or_else(|| missing("maxReceiveCount"))?;
         let max = limit::DEAD_LETTER_RECEIVES_MAX;
         let max_receives = u32::try_from(count).ok();
-        let Some(max_receives) = max_receives.filter(|it| (1..=max).contains(it)) else {
+        let Some(max_receives) = max_receives.filter(|receives| (1..=max).contains(receives))
+        else {
             return Err(invalid(&format!(
                 "Invalid value for maxReceiveCount: {count}, valid values are from 1 to {max} \
                  both inclusive."
             )));
         };
+
         let target = queue_of(call, &arn).ok_or_else(|| invalid(NO_TARGET))?;
         Ok(Self {
             arn,
@@ -101,19 +105,22 @@ pub(super) fn set_redrive(
     if is_empty(text) {
         return Ok(());
     }
+
     let policy = Redrive::parse(call, text)?;
     if is_former_source(call, queue, &policy.target) {
         let reason = not_allowed(policy.target.as_str());
         return Err(Fault::value(REDRIVE, text, &reason));
     }
+
     // A queue that is its own dead-letter queue keeps its messages, like one without any.
     if policy.target.as_str() != queue {
         config.dead_letter = Some(DeadLetter {
             queue: policy.target,
             max_receives: policy.max_receives,
-            expired: previous.is_some_and(|it| it.expired),
+            expired: previous.is_some_and(|rule| rule.expired),
         });
     }
+
     let text = redrive_text(&policy.arn, policy.max_receives);
     if redrive(call, queue, config).as_ref() != Some(&text) {
         config.labels.0.insert(label(REDRIVE), text);
@@ -134,7 +141,7 @@ fn is_former_source(call: &Call, queue: &str, target: &Name) -> bool {
     });
     let is_source = call.known_queue(queue).is_some_and(|source| {
         let dead_letter = source.settings.config.dead_letter.as_ref();
-        dead_letter.is_some_and(|it| it.queue == *target)
+        dead_letter.is_some_and(|rule| rule.queue == *target)
     });
     is_exempt && !is_source
 }
@@ -143,16 +150,17 @@ fn is_former_source(call: &Call, queue: &str, target: &Name) -> bool {
 pub(super) fn redrive(call: &Call, queue: &str, config: &QueueConfig) -> Option<String> {
     let dead_letter = config.dead_letter.as_ref();
     let agrees = |policy: &Redrive| match dead_letter {
-        Some(it) => it.queue == policy.target && it.max_receives == policy.max_receives,
+        Some(rule) => rule.queue == policy.target && rule.max_receives == policy.max_receives,
         None => policy.target.as_str() == queue,
     };
+
     if let Some(text) = config.labels.get(&label(REDRIVE))
         && let Ok(policy) = Redrive::parse(call, text)
         && agrees(&policy)
     {
         return Some(redrive_text(&policy.arn, policy.max_receives));
     }
-    dead_letter.map(|it| redrive_text(&call.queue_arn(it.queue.as_str()), it.max_receives))
+    dead_letter.map(|rule| redrive_text(&call.queue_arn(rule.queue.as_str()), rule.max_receives))
 }
 
 /// Returns whether the `RedrivePolicy` of `queue` names that queue itself.
@@ -189,6 +197,7 @@ pub(super) fn set_allow(call: &Call, config: &mut QueueConfig, text: &str) -> Re
         config.dead_letter_sources = None;
         return Ok(());
     }
+
     config.dead_letter_sources = parse_allow(call, text)?;
     let compact = document::parameter(text.as_bytes())
         .map_err(|error| Fault::value(ALLOW, text, &error.to_string()))?
@@ -206,11 +215,12 @@ pub(super) fn keep_sources(call: &Call, config: &mut QueueConfig, sources: &[Nam
     let (Some(text), Some(listed)) = (allow(call, config), &mut config.dead_letter_sources) else {
         return;
     };
-    let excluded = sources.iter().filter(|it| !listed.contains(it));
+    let excluded = sources.iter().filter(|source| !listed.contains(source));
     let excluded: Vec<_> = excluded.cloned().collect();
     if excluded.is_empty() {
         return;
     }
+
     let names: Vec<_> = excluded.iter().map(Name::as_str).collect();
     config.labels.0.insert(label(EXEMPT), names.join(","));
     config.labels.0.insert(label(ALLOW), text);
@@ -241,7 +251,9 @@ pub(super) fn allow(call: &Call, config: &QueueConfig) -> Option<String> {
         return Some(text.to_owned());
     }
     let sources = config.dead_letter_sources.as_ref()?.iter();
-    let arns: Vec<_> = sources.map(|it| call.queue_arn(it.as_str())).collect();
+    let arns: Vec<_> = sources
+        .map(|source| call.queue_arn(source.as_str()))
+        .collect();
     let policy = if arns.is_empty() {
         json!({ "redrivePermission": "denyAll" })
     } else {

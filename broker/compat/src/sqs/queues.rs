@@ -54,12 +54,14 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let requested_name = request.queue_name.as_deref().unwrap_or("");
     let name = queue_name(requested_name, &request.attributes)?;
+
     let mut config = QueueConfig::default();
     attributes::set(call, requested_name, &mut config, &request.attributes)?;
     strict::check_attributes(call, &config, &request.attributes)?;
     strict::check_tags(call, &request.tags)?;
     attributes::set_tags(requested_name, &mut config, &request.tags)?;
     let policy = read_policy(call, &name, &request.attributes).await?;
+
     strict::check_create(call, &name).await?;
     match call.create::<Queue>(name.clone(), config).await {
         Ok(_) => set_policy(call, &name, policy).await?,
@@ -69,6 +71,7 @@ pub(super) async fn create(call: &Call) -> Result<Output, Fault> {
         }
         Err(error) => return Err(config_fault(error, requested_name, &request.attributes)),
     }
+
     let shape = json!({ "QueueUrl": call.queue_url(name.as_str()) });
     Ok(Output::new(&shape))
 }
@@ -105,11 +108,12 @@ fn queue_name(name: &str, attributes: &Attributes) -> Result<Name, Fault> {
     } else {
         name
     };
-    let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b"_-".contains(&it);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
     let is_name = !stem.is_empty() && stem.bytes().all(is_allowed) && name.len() <= NAME_BYTES_MAX;
     if is_name && let Ok(name) = Name::new(name) {
         return Ok(name);
     }
+
     let message = if is_fifo {
         "The name of a FIFO queue can only include alphanumeric characters, hyphens, or \
          underscores, must end with .fifo suffix and be 1 to 80 in length."
@@ -151,6 +155,7 @@ fn config_fault(error: ServiceError, queue: &str, attributes: &Attributes) -> Fa
     let ServiceError::Refused(refusal) = &error else {
         return error.into();
     };
+
     let has_redrive = attributes.contains_key(REDRIVE);
     let (attribute, reason) = match refusal {
         Refusal::DeadLetterNotAllowed { to, from } if to == queue || !has_redrive => (
@@ -170,6 +175,7 @@ fn config_fault(error: ServiceError, queue: &str, attributes: &Attributes) -> Fa
         }
         _ => return error.into(),
     };
+
     let text = attributes.get(attribute).map_or("", String::as_str);
     Fault::value(attribute, text, &reason)
 }
@@ -179,7 +185,10 @@ pub(super) async fn get_url(call: &Call) -> Result<Output, Fault> {
     let request: Request = call.input()?;
     let name = request.queue_name;
     let name = name.ok_or_else(|| Fault::missing("QueueName"))?;
-    if request.owner.is_some_and(|it| it != call.settings.account) {
+    if request
+        .owner
+        .is_some_and(|owner| owner != call.settings.account)
+    {
         return Err(missing_queue());
     }
     let queue = call.get::<Queue>(&name).await.map_err(to_fault)?;
@@ -204,9 +213,12 @@ pub(super) async fn get_attributes(call: &Call) -> Result<Output, Fault> {
     attributes::check_names(&request.attribute_names)?;
     let config = &counted.queue.settings.config;
     strict::check_names(call, config, &request.attribute_names)?;
+
     let is_requested = |name: &String| {
         let mut names = request.attribute_names.iter();
-        names.any(|it| it == name || (it == "All" && attributes::is_standard_attribute(name)))
+        names.any(|requested| {
+            requested == name || (requested == "All" && attributes::is_standard_attribute(name))
+        })
     };
     let mut selected = attributes::describe(call, &counted.queue, &counted.counters);
     selected.retain(|(name, _)| is_requested(name));
@@ -264,6 +276,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
     check_page(max)?;
     let after = decode_token(request.next_token.as_deref())?;
     let prefix = request.queue_name_prefix.unwrap_or_default();
+
     let span = Span {
         prefix: &prefix,
         after: &after,
@@ -271,12 +284,15 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         with_dormant: false,
     };
     let mut queues = call.catalog().list::<Queue>(call.principal, span).await?;
+
     let page = page_size(max) as usize;
     // SQS returns a token only if the request has `MaxResults`.
     let has_token = max.is_some() && queues.len() > page;
     let next = has_token.then(|| queues[page - 1].name.to_string());
     queues.truncate(page);
-    let urls = queues.iter().map(|it| call.queue_url(it.name.as_str()));
+    let urls = queues
+        .iter()
+        .map(|queue| call.queue_url(queue.name.as_str()));
     Ok(Output::new(&build_page("QueueUrls", urls.collect(), next)))
 }
 
@@ -322,12 +338,14 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     if call.settings.is_strict {
         check_page(request.max_results)?;
     }
+
     if let Some(queue) = call.known_queue(name)
         && policy::targets_itself(call, name, &queue.settings.config)
     {
         sources.push(queue.name.clone());
         sources.sort();
     }
+
     let after = decode_token(request.next_token.as_deref())?;
     sources.retain(|source| source.as_str() > after.as_str());
     let page = page_size(request.max_results) as usize;
@@ -335,6 +353,7 @@ pub(super) async fn sources(call: &Call) -> Result<Output, Fault> {
     sources.truncate(page);
     let last = if has_more { sources.last() } else { None };
     let next = last.map(Name::to_string);
+
     let urls = sources.iter().map(|name| call.queue_url(name.as_str()));
     // Unlike `ListQueues`, this action returns its list even when it is empty.
     let mut response = build_page("queueUrls", Vec::new(), next);

@@ -134,9 +134,11 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
     let receive: Receive = call.input()?;
     let queue = call.queue_name(receive.queue_url.as_deref())?;
     let request = receive.request()?;
+
     let started = Instant::now();
     let closed = || call.request.closed(started);
-    let (messaging, principal) = (call.messaging(), &call.principal);
+    let messaging = call.messaging();
+    let principal = &call.principal;
     let Received {
         messages, charge, ..
     } = match &receive.receive_request_attempt_id {
@@ -147,6 +149,7 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
             again.await?
         }
     };
+
     let mut system = receive.attribute_names;
     system.extend(receive.message_system_attribute_names);
     let selection = AttributeSelection {
@@ -154,9 +157,10 @@ pub(super) async fn receive(call: &Call) -> Result<Output, Fault> {
         custom: receive.message_attribute_names,
         is_fifo: is_fifo(call, queue),
     };
+
     let messages = messages
         .iter()
-        .map(|it| selection.message(call, it))
+        .map(|leased| selection.message(call, leased))
         .collect();
     let output = Output::new(&Messages { messages });
     Ok(match charge {
@@ -189,7 +193,7 @@ impl Receive {
         }
         Ok(ReceiveRequest {
             max: u32::try_from(max).unwrap_or(1),
-            wait_seconds: self.wait_time_seconds.and_then(|it| it.try_into().ok()),
+            wait_seconds: self.wait_time_seconds.and_then(|wait| wait.try_into().ok()),
             visibility_seconds: self.visibility_timeout.map(visibility).transpose()?,
             max_per_key: None,
         })
@@ -242,6 +246,7 @@ impl AttributeSelection {
         if self.system.is_empty() {
             return Vec::new();
         }
+
         let lease = &leased.lease;
         let letter = lease.dead_letter.as_deref();
         let earlier_receives = letter.map_or(0, |letter| letter.receive_count);
@@ -252,9 +257,15 @@ impl AttributeSelection {
         };
         let first_received_at = letter.and_then(|letter| letter.first_received_at);
         let first_received_at = first_received_at.unwrap_or(lease.first_received_at);
-        let is_requested = |name: &str| self.system.iter().any(|it| it == name || it == "All");
+
+        let is_requested = |name: &str| {
+            self.system
+                .iter()
+                .any(|requested| requested == name || requested == "All")
+        };
         let attribute = |name: &str| event.attribute(name).map(std::borrow::Cow::into_owned);
         let content_digest = || message::hex(&Sha256::digest(body.as_bytes()));
+
         // The digest is computed only on request, because it costs more than all other attributes.
         let needs_deduplication_id = self.is_fifo && is_requested("MessageDeduplicationId");
         // A standard queue hides the group id and the deduplication id of a FIFO topic's messages.
@@ -273,11 +284,13 @@ impl AttributeSelection {
             let explicit_id = fifo_attribute("deduplicationid").or_else(|| attribute(IGNORED_ID));
             explicit_id.or_else(|| needs_deduplication_id.then(content_digest))
         };
+
         let count = lease.receipt.receive_count + earlier_receives;
         let sequence = || format!("{:020}", lease.receipt.sequence);
         let source = letter.map(|letter| call.queue_arn(&letter.name));
         let source = source.or_else(|| attribute(SQS_SOURCE));
         let sender = || call.settings.account.clone();
+
         let attributes = [
             ("SenderId", Some(attribute("authid").unwrap_or_else(sender))),
             ("SentTimestamp", Some(sent_at.0.to_string())),

@@ -51,6 +51,7 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
         let reason = format!("Must be between 1 and {PER_SECOND_MAX}.");
         return Err(Fault::value("MaxNumberOfMessagesPerSecond", rate, &reason));
     }
+
     let to = match &request.destination_arn {
         Some(arn) => Some(destination(call, arn).await?),
         None => None,
@@ -60,12 +61,14 @@ pub(super) async fn start(call: &Call) -> Result<Output, Fault> {
         per_second: per_second.and_then(|rate| u32::try_from(rate).ok()),
         max: None,
     };
+
     let sources = call.catalog().dead_letter_sources(call.principal, queue);
     if sources.await.map_err(to_fault)?.is_empty() {
         return Err(Fault::parameter(
             "Source queue must be configured as a Dead Letter Queue.",
         ));
     }
+
     let jobs = call.service().jobs();
     let task = jobs.start_redrive(call.principal, queue, &redrive, None);
     let task = task.await.map_err(to_fault)?;
@@ -182,6 +185,7 @@ fn describe(call: &Call, queue: &str, task: &RedriveTask) -> Value {
         "ApproximateNumberOfMessagesToMove": task.total,
         "StartedTimestamp": task.started_at.0,
     });
+
     if task.is_running() {
         description["TaskHandle"] = encode_handle(call, queue, task).into();
     }
@@ -191,6 +195,7 @@ fn describe(call: &Call, queue: &str, task: &RedriveTask) -> Value {
     if let Some(rate) = task.per_second {
         description["MaxNumberOfMessagesPerSecond"] = rate.into();
     }
+
     if task.state == JobState::Failed {
         let to = task.to.as_ref();
         let destination_exists = to.map(|(_, to)| call.known_queue(to.as_str()).is_some());

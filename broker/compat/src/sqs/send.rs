@@ -50,7 +50,7 @@ struct Message {
 /// The parameters of `SendMessageBatch`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Several {
+struct BatchRequest {
     queue_url: Option<String>,
     #[serde(default)]
     entries: Vec<Message>,
@@ -108,8 +108,9 @@ pub(super) async fn send(call: &Call) -> Result<Output, Fault> {
 
 /// `SendMessageBatch`.
 pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
-    let request: Several = call.input_with_messages()?;
+    let request: BatchRequest = call.input_with_messages()?;
     let queue = queue(call, request.queue_url.as_deref()).await?;
+
     let ids: Vec<_> = request.entries.iter().map(Message::id).collect();
     batch::check("SendMessageBatchRequestEntry", &ids)?;
     let bytes: usize = request.entries.iter().map(|entry| entry.size(call)).sum();
@@ -125,16 +126,21 @@ pub(super) async fn send_batch(call: &Call) -> Result<Output, Fault> {
         // In a batch, SQS reports all of these errors as `InvalidParameterValue`.
         checked.map_err(|fault| Fault::parameter(fault.message))?;
     }
+
     let sender = call.user();
-    let (mut prepared, mut results) = (Vec::new(), Vec::new());
+    let mut prepared = Vec::new();
+    let mut results = Vec::new();
     for message in request.entries {
         match message.check(call, &queue) {
             Ok(()) => prepared.push(message.prepare(call, &queue, sender.as_deref())),
             Err(fault) => results.push(Err(Failed::new(message.id().to_owned(), fault))),
         }
     }
+
     let outcomes = send_all(call, &queue, prepared).await.into_iter();
-    results.extend(outcomes.map(|result| result.map_err(|it| Failed::new(it.id, it.fault))));
+    results.extend(
+        outcomes.map(|result| result.map_err(|refused| Failed::new(refused.id, refused.fault))),
+    );
     Ok(Output::new(&batch::partition(results)))
 }
 
@@ -155,12 +161,18 @@ async fn send_all(
         let same_delay = by_delay.entry(prepared.delay_seconds).or_default();
         same_delay.push(prepared);
     }
+
     let mut results = Vec::new();
     let deduplicates_retries = attributes::deduplicates_retries(&queue.settings.config);
     for (delay_seconds, prepared) in by_delay {
         let (events, sent): (Vec<_>, Vec<_>) = prepared
             .into_iter()
-            .map(|it| (Ok(Incoming::with_size(it.event, it.bytes)), it.sent))
+            .map(|message| {
+                (
+                    Ok(Incoming::with_size(message.event, message.bytes)),
+                    message.sent,
+                )
+            })
             .unzip();
         let delay_ms = delay_seconds.and_then(|seconds| u64::try_from(seconds * 1_000).ok());
         let mut options = Options {
@@ -171,12 +183,14 @@ async fn send_all(
             // The delay tells the commands of one request apart. No valid delay is -1.
             options.deduplication = call.retry_key(delay_seconds.unwrap_or(-1));
         }
+
         // Held until the messages are stored.
         let permit = call.admit();
         let published = match &permit {
             Ok(_) => call.messaging().send(queue, events, options).await,
             Err(error) => Err(error.clone()),
         };
+
         match published {
             Ok(published) => {
                 let outcomes = published.events().map(|(_, result)| result).zip(sent);
@@ -252,11 +266,13 @@ impl Message {
             system_attributes: message::attributes_md5(&self.message_system_attributes),
             sequence_number: None,
         };
+
         let source = ["/queues/", queue.name.as_str()].concat();
         let mut event = message::build_event(call.context().format(), id, source, now, body);
         let trace = self.message_system_attributes.get(TRACE);
         let trace = trace.and_then(|trace| trace.string_value.clone());
         let trace = trace.or_else(|| call.head.trace.clone());
+
         // In a FIFO queue, a message cannot override the delay of the queue.
         let is_fifo = queue.settings.config.kind == QueueKind::Fifo;
         let delay_seconds = if is_fifo { None } else { self.delay_seconds };
@@ -266,6 +282,7 @@ impl Message {
         } else {
             IGNORED_ID
         };
+
         let extensions = [
             ("partitionkey", self.message_group_id),
             (id_name, self.message_deduplication_id),
@@ -356,12 +373,14 @@ impl Message {
         let deduplication_id = self.message_deduplication_id.as_deref();
         let checked = message::check_ids(deduplication_id, self.message_group_id.as_deref());
         if let Err(invalid) = checked {
-            let (name, id) = (invalid.parameter, invalid.id);
+            let name = invalid.parameter;
+            let id = invalid.id;
             return Err(Fault::parameter(format!(
                 "Value {id} for parameter {name} is invalid. Reason: {name} can only include \
                  alphanumeric and punctuation characters. 1 to 128 in length."
             )));
         }
+
         let config = &queue.settings.config;
         // In a batch, SQS ignores a deduplication id for a standard queue.
         if let Some(id) = &self.message_deduplication_id
@@ -370,6 +389,7 @@ impl Message {
         {
             return Err(Fault::value("MessageDeduplicationId", id, WRONG_QUEUE_TYPE));
         }
+
         if config.kind != QueueKind::Fifo {
             return Ok(());
         }

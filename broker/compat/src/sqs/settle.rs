@@ -34,7 +34,7 @@ struct Entry {
 /// The parameters of a batch action.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Several {
+struct BatchRequest {
     queue_url: Option<String>,
     #[serde(default)]
     entries: Vec<Entry>,
@@ -59,16 +59,18 @@ pub(super) async fn extend(call: &Call) -> Result<Output, Fault> {
 
 /// `DeleteMessageBatch`.
 pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
-    let request: Several = call.input()?;
+    let request: BatchRequest = call.input()?;
     request.check("DeleteMessageBatchRequestEntry")?;
     let queue = call.queue_name(request.queue_url.as_deref())?;
+
     let receipts = request.entries.iter().map(|entry| entry.receipt().ok());
     let action = SettleAction::Ack { is_late: true };
     let messaging = call.messaging();
     let settled = messaging.settle(call.principal, queue, receipts.collect(), action);
+
     let mut failed = settled.await?.failed.into_iter().peekable();
     let results = (0..).zip(request.entries).map(|(index, entry)| {
-        let failed = failed.next_if(|(at, _)| *at == index);
+        let failed = failed.next_if(|(failed_index, _)| *failed_index == index);
         match failed {
             Some((_, refusal)) => Err(entry.failed(refusal.into())),
             None => Ok(Id { id: entry.id }),
@@ -79,28 +81,36 @@ pub(super) async fn delete_batch(call: &Call) -> Result<Output, Fault> {
 
 /// `ChangeMessageVisibilityBatch`: one command for all entries with the same timeout.
 pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
-    let request: Several = call.input()?;
+    let request: BatchRequest = call.input()?;
     request.check("ChangeMessageVisibilityBatchRequestEntry")?;
     let queue = call.queue_name(request.queue_url.as_deref())?;
-    let (mut by_seconds, mut faults) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+
+    let mut by_seconds = BTreeMap::<_, Vec<_>>::new();
+    let mut faults = BTreeMap::new();
     for (index, entry) in request.entries.iter().enumerate() {
         match entry.seconds() {
             Ok(seconds) => by_seconds.entry(seconds).or_default().push((index, entry)),
-            Err(fault) => drop(faults.insert(index, fault)),
+            Err(fault) => {
+                faults.insert(index, fault);
+            }
         }
     }
+
     if by_seconds.is_empty() {
         // Call the service anyway, to check that the queue exists and that the caller may use it.
         by_seconds.insert(0, Vec::new());
     }
+
     for (seconds, entries) in by_seconds {
         let receipts = entries.iter().map(|(_, entry)| entry.receipt().ok());
-        let (messaging, receipts) = (call.messaging(), receipts.collect());
-        let is_late = true;
-        let action = SettleAction::Extend { seconds, is_late };
-        let settled = messaging.settle(call.principal, queue, receipts, action);
-        for (at, refusal) in settled.await?.failed {
-            let (index, entry) = entries[at as usize];
+        let action = SettleAction::Extend {
+            seconds,
+            is_late: true,
+        };
+        let messaging = call.messaging();
+        let settled = messaging.settle(call.principal, queue, receipts.collect(), action);
+        for (position, refusal) in settled.await?.failed {
+            let (index, entry) = entries[position as usize];
             let fault = match refusal {
                 // In a batch, SQS reports an expired receipt with another code.
                 Refusal::ReceiptExpired if !is_fifo(call, queue) => {
@@ -111,6 +121,7 @@ pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
             faults.insert(index, fault);
         }
     }
+
     let results = request.entries.into_iter().enumerate();
     let results = results.map(|(index, entry)| match faults.remove(&index) {
         Some(fault) => Err(Failed::new(entry.id, fault)),
@@ -119,9 +130,9 @@ pub(super) async fn extend_batch(call: &Call) -> Result<Output, Fault> {
     Ok(Output::new(&batch::partition(results)))
 }
 
-impl Several {
+impl BatchRequest {
     fn check(&self, entry: &str) -> Result<(), Fault> {
-        let ids: Vec<_> = self.entries.iter().map(|it| it.id.as_str()).collect();
+        let ids: Vec<_> = self.entries.iter().map(|entry| entry.id.as_str()).collect();
         batch::check(entry, &ids)
     }
 }
@@ -137,7 +148,7 @@ impl Entry {
     /// looks like base64.
     fn malformed(&self) -> Fault {
         let handle = self.receipt_handle.as_deref().unwrap_or_default();
-        let is_base64 = |it: u8| it.is_ascii_alphanumeric() || b"+/=".contains(&it);
+        let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);
         if handle.bytes().all(is_base64) {
             return Fault::new(&Kind::RECEIPT, not_a_handle(handle));
         }
@@ -157,6 +168,7 @@ impl Entry {
             None => SettleAction::Ack { is_late },
             Some(seconds) => SettleAction::Extend { seconds, is_late },
         };
+
         let receipt = self.receipt();
         let receipts = vec![receipt.as_ref().ok().copied()];
         // Called even with an invalid receipt: an unknown queue is reported first.
@@ -164,6 +176,7 @@ impl Entry {
         let settle = messaging.settle(call.principal, queue, receipts, action);
         let settled = settle.await?;
         receipt?;
+
         match settled.failed.into_iter().next() {
             Some((_, Refusal::ReceiptExpired)) if seconds.is_some() && !is_fifo(call, queue) => {
                 Err(self.invalid(NOT_IN_FLIGHT))
@@ -213,7 +226,9 @@ pub(super) fn is_fifo(call: &Call, queue: &str) -> bool {
 /// Validates a `VisibilityTimeout`.
 pub(super) fn visibility(seconds: i64) -> Result<u32, Fault> {
     let max = limit::VISIBILITY_SECONDS_MAX;
-    let valid = u32::try_from(seconds).ok().filter(|it| *it <= max);
+    let valid = u32::try_from(seconds)
+        .ok()
+        .filter(|seconds| *seconds <= max);
     valid.ok_or_else(|| {
         let reason = format!("VisibilityTimeout must be >= 0 and <= {max}.");
         Fault::value("VisibilityTimeout", seconds, &reason)

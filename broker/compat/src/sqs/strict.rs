@@ -78,7 +78,9 @@ pub(super) async fn check_purge(call: &Call, name: &str) -> Result<(), Fault> {
     }
     call.authorize(Action::Purge, Resource::Queue(name)).await?;
     let queue = call.catalog().get::<Queue>(Principal::BROKER, name).await?;
-    let (mut config, now) = (queue.settings.config.clone(), call.now());
+
+    let now = call.now();
+    let mut config = queue.settings.config.clone();
     let last_purge = config.labels.get(&label(PURGED_AT));
     let last_purge = last_purge.and_then(|text| text.parse().ok()).map(Timestamp);
     let too_soon = || {
@@ -86,9 +88,10 @@ pub(super) async fn check_purge(call: &Call, name: &str) -> Result<(), Fault> {
             format!("Only one PurgeQueue operation on {name} is allowed every 60 seconds.");
         Fault::new(&Kind::PURGE_IN_PROGRESS, message)
     };
-    if last_purge.is_some_and(|at| now.since(at) < COOLDOWN_MS) {
+    if last_purge.is_some_and(|purged_at| now.since(purged_at) < COOLDOWN_MS) {
         return Err(too_soon());
     }
+
     config.labels.0.insert(label(PURGED_AT), now.0.to_string());
     let unchanged = unchanged(queue.settings.version);
     let principal = call.principal.with_broker_rights();
@@ -112,13 +115,15 @@ pub(super) async fn check_create(call: &Call, name: &Name) -> Result<(), Fault> 
     if call.known_queue(name.as_str()).is_some() {
         return Ok(());
     }
+
     let auth = call.auth();
     let changes = auth.audit_log(Principal::BROKER, None, AUDIT_RECORDS_MAX);
     let changes = changes.await?;
-    let (audit_name, now) = (format!("queue/{name}"), call.now());
-    let records = changes.iter().map(|it| &it.record);
-    let mut recent = records.take_while(|it| now.since(it.at) < COOLDOWN_MS);
-    if recent.any(|it| it.action == "queue:delete" && it.resource == audit_name) {
+    let audit_name = format!("queue/{name}");
+    let now = call.now();
+    let records = changes.iter().map(|change| &change.record);
+    let mut recent = records.take_while(|record| now.since(record.at) < COOLDOWN_MS);
+    if recent.any(|record| record.action == "queue:delete" && record.resource == audit_name) {
         let message = "You must wait 60 seconds after deleting a queue before you can create \
                        another with the same name.";
         return Err(Fault::new(&Kind::DELETED_RECENTLY, message));

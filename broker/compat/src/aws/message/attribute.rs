@@ -76,7 +76,7 @@ impl Attribute {
     pub(crate) fn is_number_or_text(&self) -> bool {
         let value = self.string_value.as_deref().unwrap_or("").trim();
         // `f64` also parses words such as `inf` and `NaN`.
-        let is_numeric = |it: u8| it.is_ascii_digit() || b"+-.eE".contains(&it);
+        let is_numeric = |byte: u8| byte.is_ascii_digit() || b"+-.eE".contains(&byte);
         self.kind() != "Number" || (value.bytes().all(is_numeric) && value.parse::<f64>().is_ok())
     }
 
@@ -126,13 +126,16 @@ impl Attribute {
     /// can have any value.
     pub(crate) fn problem(&self, name: &str, is_forwarded: bool) -> Option<String> {
         // SQS accepts letters beyond ASCII, although its message does not say so.
-        let is_allowed = |it: char| it.is_alphabetic() || it.is_ascii_digit() || "_-.".contains(it);
+        let is_allowed = |character: char| {
+            character.is_alphabetic() || character.is_ascii_digit() || "_-.".contains(character)
+        };
         if name.is_empty() || !name.chars().all(is_allowed) {
             return Some(format!(
                 "The message attribute name '{name}' is invalid. Attribute name can contain A-Z, \
                  a-z, 0-9, underscore (_), hyphen (-), and period (.) characters."
             ));
         }
+
         let lowercase = name.to_ascii_lowercase();
         let is_reserved = lowercase.starts_with("aws.") || lowercase.starts_with("amazon.");
         let has_misplaced_dot = name.starts_with('.') || name.ends_with('.') || name.contains("..");
@@ -143,12 +146,14 @@ impl Attribute {
                  trailing or consecutive periods."
             ));
         }
+
         if !["Binary", "Number", "String"].contains(&self.kind()) {
             return Some(format!(
                 "The message attribute '{name}' has an invalid message attribute type, the set of \
                  supported type prefixes is Binary, Number, and String."
             ));
         }
+
         let kind = &self.data_type;
         let is_exempt = is_forwarded && self.has_unusual_text();
         if self.bytes().is_none() && !is_exempt {
@@ -162,6 +167,7 @@ impl Attribute {
                 "Can't cast the value of message (user) attribute '{name}' to a number."
             ));
         }
+
         let is_too_long = kind.len() > limit::NAME_BYTES_MAX;
         (is_too_long || !(is_exempt || is_xml(value))).then(|| {
             format!(
