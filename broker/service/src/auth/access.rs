@@ -25,13 +25,13 @@ pub(crate) use lease::AuthLease;
 pub(crate) use signer::SharedSecrets;
 pub use signer::{SealingKeys, Signer};
 
-/// What the tokens of users begin with; the number of the key follows.
+/// The prefix of user tokens. The number of the key follows it.
 const TOKEN: &str = "mrt_";
 
-/// Who asks, and from where.
+/// The caller of a request, and how the request arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// Who.
+    /// The caller's identity.
     pub who: Who,
     /// The address that the request came from.
     pub from: Option<IpAddr>,
@@ -43,26 +43,26 @@ pub struct Principal {
     has_broker_rights: bool,
 }
 
-/// Who asks.
+/// The kind of a caller, with the id of its credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
-    /// Whoever reaches a node that wants no token: may do everything.
+    /// Any caller of a node that requires no token. It may do everything.
     Anybody,
-    /// Whoever has the token with this number in the node's own file: may do everything.
+    /// A caller with the token of this number in the node's own file. It may do everything.
     Operator(u64),
-    /// Whoever has this key of a user.
+    /// A caller with this key of a user.
     Key(KeyId),
-    /// Whoever has proved without a key who it is.
+    /// A caller who has logged in with a certificate or an identity provider's token.
     Login(LoginId),
-    /// The broker itself, which pushes what its queues hold, and publishes what schedules say.
+    /// The broker itself, such as when it pushes messages or publishes scheduled events.
     Broker,
-    /// Whoever follows a link of the broker, and shows nothing else: may do nothing but what the
+    /// A caller who follows one of the broker's links without credentials. It may do only what the
     /// link is for ([`crate::Auth::is_stamped`]).
     Nobody,
 }
 
 impl Who {
-    /// Whether policies say what this one may do.
+    /// Whether policies decide what this caller may do.
     pub(crate) fn is_user(self) -> bool {
         matches!(self, Self::Key(_) | Self::Login(_))
     }
@@ -81,7 +81,7 @@ impl Principal {
     /// The broker itself.
     pub const BROKER: Self = Self::new(Who::Broker, None);
 
-    /// Who asks from an address, in the native protocol.
+    /// A caller at this address, in the native protocol.
     #[must_use]
     pub const fn new(who: Who, from: Option<IpAddr>) -> Self {
         Self {
@@ -117,7 +117,7 @@ impl Principal {
         }
     }
 
-    /// Whose rights apply.
+    /// The identity whose rights apply.
     fn acting(self) -> Who {
         if self.has_broker_rights {
             Who::Broker
@@ -126,7 +126,7 @@ impl Principal {
         }
     }
 
-    /// The same one, who asks for an action of another protocol.
+    /// The same caller, requesting an action of another protocol.
     #[must_use]
     pub fn via(self, action: &'static str) -> Self {
         let via = Some(action);
@@ -134,7 +134,7 @@ impl Principal {
     }
 }
 
-/// The token of a key: whoever sends it has the key.
+/// Builds the token with which a client presents a key.
 pub(crate) fn token(id: KeyId, secret: &str) -> String {
     format!("{TOKEN}{id}_{secret}")
 }
@@ -146,7 +146,7 @@ impl<'a> Auth<'a> {
         text.starts_with(TOKEN.as_bytes())
     }
 
-    /// The owner of a user's token, if this node knows that it is good.
+    /// The owner of a user's token, if this node knows that it is valid.
     #[must_use]
     pub fn known(self, token: &[u8]) -> Option<Who> {
         let owner = self.owner(token)?;
@@ -168,7 +168,7 @@ impl<'a> Auth<'a> {
         self.owner(token).ok_or_else(unknown)
     }
 
-    /// The owner of a user's token, as far as this node's copy of the catalog says.
+    /// The owner of a user's token, according to this node's copy of the catalog.
     #[must_use]
     pub fn owner(self, token: &[u8]) -> Option<Who> {
         let rest = std::str::from_utf8(token).ok()?.strip_prefix(TOKEN)?;
@@ -176,7 +176,7 @@ impl<'a> Auth<'a> {
         let id = KeyId(id.parse().ok()?);
         let catalog = self.context.full_catalog();
         let key = catalog.keys.get(&id)?;
-        // Digests may be compared in any time: whoever learns a part of one knows no token.
+        // The comparison need not take constant time: a part of a digest reveals no token.
         let is_token = key.config.access.is_none() && key.digest == digest::of(secret.as_bytes());
         (is_token && self.admit_key(&catalog, key)).then_some(Who::Key(id))
     }
@@ -196,7 +196,7 @@ impl<'a> Auth<'a> {
         is_valid(catalog, key, self.context.clock().now()).then_some(key)
     }
 
-    /// The account that somebody comes from.
+    /// The account to which the caller belongs.
     #[must_use]
     pub fn home(self, principal: Principal) -> Account {
         if self.context.full_catalog().accounts.is_empty() {
@@ -206,7 +206,7 @@ impl<'a> Auth<'a> {
         user.and_then(|name| name.account()).unwrap_or_default()
     }
 
-    /// The full name of the user who asks, if a user of the catalog does.
+    /// The full name of the caller, if it is a user in the catalog.
     pub(crate) fn user_of(self, principal: Principal) -> Option<Name> {
         match principal.who {
             Who::Key(id) => self
@@ -223,9 +223,10 @@ impl<'a> Auth<'a> {
         }
     }
 
-    /// Refuses what `principal` may not do. Every verb asks this for each thing that a request
-    /// names, in its path and in its body. A protocol asks it, too, before it looks at something by
-    /// itself: whoever has no right must not learn from the answer what there is.
+    /// Refuses an action that `principal` may not take. Every operation calls this for each
+    /// resource in a request's path and body. A protocol adapter also calls it before its own
+    /// lookups, so that the response does not reveal to an unauthorized caller which resources
+    /// exist.
     ///
     /// # Errors
     /// `forbidden`, or an availability error.
@@ -271,7 +272,7 @@ impl<'a> Auth<'a> {
         Some(Box::pin(self.authorize_again(principal, access)))
     }
 
-    /// Asks a catalog that has every change that was acknowledged before.
+    /// Authorizes against a catalog that has every change acknowledged so far.
     async fn authorize_again(
         self,
         principal: Principal,
@@ -303,8 +304,8 @@ impl<'a> Auth<'a> {
         principal: Principal,
         access: AccessRequest<'_>,
     ) -> Result<(), ServiceError> {
-        let access = principal.context(access);
-        let (who, access) = (principal.acting(), access.within(self.context.account()));
+        let who = principal.acting();
+        let access = principal.context(access).within(self.context.account());
         if !who.is_user() || self.may_with(who, &access, ForeignDecision::Invites) {
             return Ok(());
         }
@@ -326,8 +327,8 @@ impl<'a> Auth<'a> {
         ServiceError::problem("", "forbidden", detail)
     }
 
-    /// Whether `principal` may see something, as far as this node knows: for the parts of an answer
-    /// that was authorized before.
+    /// Whether `principal` may read a resource, as far as this node knows. This filters the parts
+    /// of a response whose request is already authorized.
     pub(crate) fn may_get(self, principal: Principal, resource: Resource<'_>) -> bool {
         self.may_do(principal, AccessRequest::new(Action::Get, resource))
     }
@@ -342,10 +343,10 @@ impl<'a> Auth<'a> {
         self.may_with(who, access, ForeignDecision::IsAsked)
     }
 
-    fn may_with(self, who: Who, access: &AccessRequest<'_>, there: ForeignDecision) -> bool {
+    fn may_with(self, who: Who, access: &AccessRequest<'_>, consent: ForeignDecision) -> bool {
         match &self.state.plan_rights {
-            Some(catalog) => self.may_under(catalog, who, &access.as_read(), there),
-            None => self.may_under(&self.context.full_catalog(), who, access, there),
+            Some(catalog) => self.may_under(catalog, who, &access.as_read(), consent),
+            None => self.may_under(&self.context.full_catalog(), who, access, consent),
         }
     }
 
@@ -354,14 +355,14 @@ impl<'a> Auth<'a> {
         catalog: &Catalog,
         who: Who,
         access: &AccessRequest<'_>,
-        there: ForeignDecision,
+        consent: ForeignDecision,
     ) -> bool {
         match who {
             Who::Key(key) => {
                 let key = self.valid_key(catalog, key);
-                key.is_some_and(|key| may(catalog, key, access, there))
+                key.is_some_and(|key| may(catalog, key, access, consent))
             }
-            Who::Login(login) => self.may_login(catalog, login, access, there),
+            Who::Login(login) => self.may_login(catalog, login, access, consent),
             Who::Anybody | Who::Operator(_) | Who::Broker => true,
             Who::Nobody => false,
         }

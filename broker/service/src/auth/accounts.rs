@@ -5,8 +5,8 @@ use millrace_model::{Name, base::account};
 use crate::{Auth, ServiceError};
 
 impl Auth<'_> {
-    /// Notes what clients of other APIs call the default account. No account may have this number,
-    /// or nobody could tell which of the two they mean.
+    /// Sets the number by which clients of other APIs know the default account. No account may have
+    /// this number, since it would be ambiguous.
     ///
     /// # Errors
     /// `invalid_account` when an account has it already.

@@ -26,8 +26,8 @@ impl Auth<'_> {
         Ok(self.context.read(GroupId::CATALOG, query).await??)
     }
 
-    /// The command, recorded as that of whoever asks. What the broker does by itself has a reason
-    /// elsewhere, and is not recorded.
+    /// Attributes a command to its caller, for the audit log. The broker's own commands are not
+    /// recorded, since their reasons are stored elsewhere.
     pub(crate) fn by(self, principal: Principal, command: CatalogCommand) -> Command {
         if principal.who == Who::Broker {
             return Command::from(command);
@@ -38,11 +38,11 @@ impl Auth<'_> {
         })
     }
 
-    /// Records that somebody is about to do something that a data group does. Nobody is recorded
-    /// who needs no token.
+    /// Records that a caller is about to run an operation in a data group. Callers who need no
+    /// token are not recorded.
     ///
     /// # Errors
-    /// What is not there, or an availability error: then nothing should be done.
+    /// The resource's `*_not_found`, or an availability error. The operation must then not run.
     pub(crate) async fn audit(
         self,
         principal: Principal,
@@ -53,7 +53,7 @@ impl Auth<'_> {
             return Ok(());
         }
         self.check_exists(resource).await?;
-        // The trail is that of all accounts.
+        // All accounts share one audit log.
         let access = AccessRequest::new(action, resource).within(self.context.account());
         let access = access.read_by(Account::DEFAULT);
         let note = CatalogCommand::Note {

@@ -27,9 +27,9 @@ const COMPILE_WAIT_MAX: Duration = Duration::from_secs(20);
 const COMPILE_POLL: Duration = Duration::from_millis(100);
 
 impl Auth<'_> {
-    /// Creates or changes something of the catalog, and stores the shipped plugins that it needs.
-    /// They are stored when the catalog asks for them, so a change that it refuses for an earlier
-    /// reason stores none.
+    /// Creates or changes a resource in the catalog. If the catalog refuses that for lack of a
+    /// shipped plugin, it stores the plugin and tries again. So a change that is refused for an
+    /// earlier reason stores no plugin.
     pub(crate) async fn put<T: CatalogEntry>(
         self,
         principal: Principal,
@@ -43,9 +43,10 @@ impl Auth<'_> {
             let Err(ServiceError::Refused(Refusal::PluginNotFound(missing))) = &put else {
                 return put;
             };
+
             let missing = self.context.account().short(missing).into_owned();
             let mut shipped = self.context.shipped().iter();
-            match shipped.find(|it| it.label() == missing) {
+            match shipped.find(|plugin| plugin.label() == missing) {
                 Some(plugin) if !stored.contains(&missing) => self.store(principal, plugin).await?,
                 _ => return put,
             }
@@ -80,15 +81,17 @@ impl Auth<'_> {
     pub(crate) async fn await_plugins(self, bindings: Vec<&PluginBinding>) {
         let catalog = self.context.log().catalog();
         let stored = bindings.iter();
-        let stored = stored.filter_map(|it| catalog.plugin(&it.name, &it.version));
+        let stored = stored.filter_map(|binding| catalog.plugin(&binding.name, &binding.version));
         let digests = BTreeSet::from_iter(stored.map(|plugin| plugin.digest.clone()));
         let digests = Vec::from_iter(digests);
-        let is_asked = !digests.is_empty() && catalog.has(Feature::CompileQueries);
-        let Some(nodes) = self.state.nodes.as_ref().filter(|_| is_asked) else {
+        let can_query = !digests.is_empty() && catalog.has(Feature::CompileQueries);
+        let (Some(nodes), true) = (&self.state.nodes, can_query) else {
             return;
         };
+
         let compiled = async {
-            let is_lacking = |all: ByNode<bool>| all.values().any(|it| *it == Some(true));
+            let is_lacking =
+                |by_node: ByNode<bool>| by_node.values().any(|lacks| *lacks == Some(true));
             while is_lacking(nodes.lacks_plugins(digests.clone()).await) {
                 tokio::time::sleep(COMPILE_POLL).await;
             }
@@ -118,7 +121,7 @@ impl Auth<'_> {
                     .context
                     .shipped()
                     .iter()
-                    .find(|it| it.is(name, version))
+                    .find(|plugin| plugin.is(name, version))
             {
                 self.store(principal, plugin).await?;
                 catalog = self.context.fresh().await?;
@@ -195,7 +198,7 @@ impl Auth<'_> {
             .all(|name| self.may_get(principal, name.resource()))
     }
 
-    /// Deletes something of the catalog.
+    /// Deletes a resource from the catalog.
     pub(crate) async fn delete(
         self,
         principal: Principal,

@@ -60,29 +60,36 @@ struct List<T>(Vec<T>);
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for List<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let all = match Value::deserialize(deserializer)? {
-            Value::Array(all) => all,
-            one => vec![one],
+        let items = match Value::deserialize(deserializer)? {
+            Value::Array(items) => items,
+            single => vec![single],
         };
-        let all = all.into_iter().map(T::deserialize);
-        all.collect::<Result<_, _>>()
+        let items = items.into_iter().map(T::deserialize);
+        items
+            .collect::<Result<_, _>>()
             .map(Self)
             .map_err(D::Error::custom)
     }
 }
 
-/// The policy that says the same as a document of AWS or Tencent Cloud. Statements about other
-/// services are left out.
+/// Converts a policy document of AWS or Tencent Cloud. Statements about other services are left
+/// out.
 ///
 /// # Errors
 /// A message that names the feature for which the broker has no equivalent.
 pub fn policy(document: &Value, accounts: &Accounts<'_>) -> Result<PolicyConfig, String> {
     let document = Document::<UserPolicyDocument>::deserialize(document);
     let document = document.map_err(|why| refused(&why.to_string()))?;
-    let all = document.statement.0.iter().map(|it| it.convert(accounts));
-    let all = all.collect::<Result<Vec<_>, _>>()?;
+
+    let converted = document
+        .statement
+        .0
+        .iter()
+        .map(|statement| statement.convert(accounts));
+    let converted = converted.collect::<Result<Vec<_>, _>>()?;
     check_one_account(&document.statement.0, accounts)?;
-    let statements: Vec<_> = all.into_iter().flatten().collect();
+
+    let statements: Vec<_> = converted.into_iter().flatten().collect();
     if statements.is_empty() {
         Err("the policy has no SQS, SNS or CMQ statements".to_owned())
     } else {
@@ -96,15 +103,18 @@ fn check_one_account(
     statements: &[UserPolicyDocument],
     accounts: &Accounts<'_>,
 ) -> Result<(), String> {
-    let resources = statements.iter().flat_map(|it| &it.resource.0);
-    let ours =
-        resources.filter(|text| resource_patterns(text).is_ok_and(|found| !found.is_empty()));
-    let numbers = ours.map(|text| account_of(text));
-    let own: BTreeSet<_> = numbers.filter(|it| accounts.is_own(it)).collect();
-    match own.len() {
+    let resources = statements
+        .iter()
+        .flat_map(|statement| &statement.resource.0);
+    let supported =
+        resources.filter(|text| resource_patterns(text).is_ok_and(|patterns| !patterns.is_empty()));
+    let numbers = supported.map(|text| account_of(text));
+    let candidates: BTreeSet<_> = numbers.filter(|number| accounts.is_own(number)).collect();
+
+    match candidates.len() {
         0 | 1 => Ok(()),
         _ => Err(format!(
-            "the policy names several accounts, {own:?}: specify yours with `own_account` \
+            "the policy names several accounts, {candidates:?}: specify yours with `own_account` \
              (`--own-account`)"
         )),
     }
@@ -136,6 +146,7 @@ impl UserPolicyDocument {
     fn convert(&self, accounts: &Accounts<'_>) -> Result<Option<Statement>, String> {
         let effect = effect(&self.effect)?;
         let actions = actions(&self.action.0, effect)?;
+
         let mut resources = BTreeSet::new();
         for resource in &self.resource.0 {
             for pattern in resource_patterns(resource)? {
@@ -145,7 +156,8 @@ impl UserPolicyDocument {
                 });
             }
         }
-        resources.retain(|thing| actions.iter().any(|action| is_about(action, thing)));
+        resources.retain(|resource| actions.iter().any(|action| is_about(action, resource)));
+
         let statement = Statement {
             effect,
             from: self.networks()?,
@@ -226,12 +238,14 @@ fn resource_patterns(text: &str) -> Result<Vec<String>, String> {
             "{sign} in {text:?} is not supported: use `*` to match any text"
         ));
     }
+
     let parts: Vec<_> = text.splitn(6, ':').collect();
     if parts.get(2).is_none_or(|service| service.contains('*')) {
         return Err(format!(
             "{text:?} names no service: use `*` for all resources"
         ));
     }
+
     let name = parts.get(5).or(parts.last()).copied().unwrap_or_default();
     // A resource of Tencent Cloud ends with `queueName/CREATOR/NAME`.
     let last = name.rsplit('/').next().unwrap_or(name);
@@ -246,10 +260,10 @@ fn resource_patterns(text: &str) -> Result<Vec<String>, String> {
     })
 }
 
-/// Whether an action and a thing are of the same kind, as `queue:send` and `queue/orders` are.
-fn is_about(action: &str, thing: &str) -> bool {
+/// Whether an action and a resource are of the same kind, as `queue:send` and `queue/orders` are.
+fn is_about(action: &str, resource: &str) -> bool {
     let kind = |text: &str, end| text.split(end).next().map(str::to_owned);
-    kind(action, ':') == kind(thing, '/')
+    kind(action, ':') == kind(resource, '/')
 }
 
 #[cfg(test)]

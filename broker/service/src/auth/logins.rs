@@ -14,32 +14,32 @@ use tokio::sync::watch;
 use crate::auth::access::{ForeignDecision, enabled, may_by, may_user};
 use crate::{Auth, ServiceError, Who};
 
-/// Somebody who has proved who it is.
+/// A client that has proved its identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
-    /// Who.
+    /// The proved identity.
     pub identity: Identity,
-    /// When the proof ends.
+    /// When the certificate or token expires.
     pub ends_at: Timestamp,
-    /// The certificate that was shown, if it was one, by a text that no other one has.
+    /// A text that uniquely identifies the client's certificate, if it presented one.
     pub certificate: Option<String>,
 }
 
-/// Who has logged in.
+/// The identity of a login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
     /// A user of the broker.
     User(Name),
-    /// Somebody whom an identity provider knows.
+    /// A client that only an identity provider knows.
     Subject(Arc<Subject>),
 }
 
-/// Somebody whom an identity provider knows, and who is no user of the broker.
+/// A client that an identity provider knows, and that is not a user of the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
-    /// The provider and what it calls this one, as in `github/repo:acme/shop`.
+    /// The provider and its name for the client, as in `github/repo:acme/shop`.
     pub name: String,
-    /// The policies that say what this one may do. One that the broker does not have says nothing.
+    /// The names of the client's policies. Those that do not exist are ignored.
     pub policies: Vec<Name>,
 }
 
@@ -61,7 +61,7 @@ struct Entry {
     alive: watch::Sender<()>,
 }
 
-/// A login, which counts as long as this lives.
+/// A guard that keeps a login valid until it is dropped.
 pub struct LoggedIn {
     id: LoginId,
     logins: Arc<Logins>,
@@ -106,20 +106,24 @@ impl Logins {
 }
 
 impl Auth<'_> {
-    /// Notes that somebody has proved who it is.
+    /// Registers a client that has proved its identity.
     #[must_use]
     pub fn log_in(self, login: Login) -> LoggedIn {
         let logins = Arc::clone(&self.state.logins);
         let id = LoginId(logins.count.fetch_add(1, Ordering::Relaxed));
-        let (login, alive) = (Arc::new(login), watch::Sender::new(()));
+        let login = Arc::new(login);
+        let alive = watch::Sender::new(());
         logins.write().insert(id, Entry { login, alive });
         LoggedIn { id, logins }
     }
 
-    /// Ends the logins whose certificates count no more. Whoever waits for messages gets none.
+    /// Ends the logins whose certificates are revoked. Their waiting receives get no messages.
     pub fn end_logins(self, is_revoked: impl Fn(&str) -> bool) {
-        let counts = |login: &Login| !login.certificate.as_deref().is_some_and(&is_revoked);
-        self.state.logins.write().retain(|_, it| counts(&it.login));
+        let is_valid = |login: &Login| !login.certificate.as_deref().is_some_and(&is_revoked);
+        self.state
+            .logins
+            .write()
+            .retain(|_, entry| is_valid(&entry.login));
     }
 
     /// The principal of a login, if this node knows that the login is valid.
@@ -129,7 +133,7 @@ impl Auth<'_> {
         (is_good && self.state.lease.is_current()).then_some(Who::Login(id))
     }
 
-    /// Who has logged in so.
+    /// Confirms that a login is valid, and returns its principal.
     ///
     /// # Errors
     /// `invalid_credentials`, or an availability error.
@@ -149,7 +153,7 @@ impl Auth<'_> {
         Err(ServiceError::problem("", "invalid_credentials", detail))
     }
 
-    /// What somebody has logged in with.
+    /// Looks up a login of this node.
     pub(crate) fn login(self, id: LoginId) -> Option<Arc<Login>> {
         self.state.logins.get(id)
     }
@@ -165,28 +169,28 @@ impl Auth<'_> {
         is_there && login.ends_at > self.context.clock().now()
     }
 
-    /// Whether somebody who has logged in may do something.
+    /// Returns whether a request of a login is allowed.
     pub(crate) fn may_login(
         self,
         catalog: &Catalog,
         id: LoginId,
         access: &AccessRequest<'_>,
-        there: ForeignDecision,
+        consent: ForeignDecision,
     ) -> bool {
         let login = self
             .login(id)
-            .filter(|it| it.ends_at > self.context.clock().now());
+            .filter(|login| login.ends_at > self.context.clock().now());
         match login.as_ref().map(|login| &login.identity) {
             None => false,
             Some(Identity::User(name)) => {
-                enabled(catalog, name).is_some_and(|user| may_user(catalog, user, access, there))
+                enabled(catalog, name).is_some_and(|user| may_user(catalog, user, access, consent))
             }
             Some(Identity::Subject(subject)) => may_by(
                 catalog,
                 Requester::Subject,
                 subject.policies.iter(),
                 access,
-                there,
+                consent,
             ),
         }
     }

@@ -12,7 +12,7 @@ use crate::base::lookup;
 use crate::{Auth, Precondition, Principal, Put, ServiceError};
 
 impl Auth<'_> {
-    /// Shows the policy of a queue or topic, for whoever may see that.
+    /// Returns the policy of a queue or topic.
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`, or an availability
@@ -24,11 +24,11 @@ impl Auth<'_> {
     ) -> Result<Arc<ResourcePolicy>, ServiceError> {
         self.authorize(principal, Action::Get, of.resource())
             .await?;
-        let found = policy(&*self.context.fresh().await?, of)?;
-        found.ok_or_else(|| Refusal::PolicyNotFound(of.name().to_string()).into())
+        let stored = policy(&*self.context.fresh().await?, of)?;
+        stored.ok_or_else(|| Refusal::PolicyNotFound(of.name().to_string()).into())
     }
 
-    /// Refuses whoever may not say who may do what with a queue or topic.
+    /// Refuses a caller who may not change the policy of a queue or topic.
     ///
     /// # Errors
     /// `forbidden`, or an availability error.
@@ -73,28 +73,30 @@ impl Auth<'_> {
     ) -> Result<Put<ResourcePolicy>, ServiceError> {
         self.may_put_policy(principal, &of).await?;
         ServiceError::check(config.problems(&of))?;
-        let present = policy(&*self.context.fresh().await?, &of)?;
+
+        let current = policy(&*self.context.fresh().await?, &of)?;
         self.check_policy_format(&config)?;
         // A document of AWS may deny users whose names cannot exist here.
-        let is_new = present
+        let is_new = current
             .as_ref()
-            .is_none_or(|it| it.settings.config != config);
+            .is_none_or(|policy| policy.settings.config != config);
         if is_new && config.document.is_none() {
             ServiceError::check(config.void_denies(&of, self.context.account()))?;
         }
-        let expect = precondition.expect(present.map(|it| it.settings.version))?;
-        let takes_away = config.denies();
+
+        let expect = precondition.expect(current.map(|policy| policy.settings.version))?;
+        let revokes = config.denies();
         let command = CatalogCommand::PutResourcePolicy { of, config, expect };
         let put = self.put::<ResourcePolicy>(principal, command).await?;
-        // An earlier request, whose answer was lost, may have made the change that this one
-        // confirms.
-        if takes_away || !put.is_new {
+
+        // This may be the retry of a request that made the change, but whose response was lost.
+        if revokes || !put.is_new {
             self.await_lease_expiry().await;
         }
         Ok(put)
     }
 
-    /// Takes away the policy of a queue or topic, as [`Self::put_resource_policy`] sets it.
+    /// Deletes the policy of a queue or topic, and waits as [`Self::put_resource_policy`] does.
     ///
     /// # Errors
     /// `forbidden`, `queue_not_found`, `topic_not_found`, `policy_not_found`,
@@ -106,8 +108,8 @@ impl Auth<'_> {
         precondition: &Precondition,
     ) -> Result<(), ServiceError> {
         self.may_put_policy(principal, &of).await?;
-        let present = policy(&*self.context.fresh().await?, &of)?;
-        let expect = precondition.expect(present.map(|it| it.settings.version))?;
+        let current = policy(&*self.context.fresh().await?, &of)?;
+        let expect = precondition.expect(current.map(|policy| policy.settings.version))?;
         let command = CatalogCommand::DeleteResourcePolicy { of, expect };
         self.delete(principal, command).await?;
         self.await_lease_expiry().await;

@@ -42,7 +42,7 @@ pub struct NewKey {
 }
 
 impl Auth<'_> {
-    /// Tells who asks.
+    /// Describes the caller.
     #[must_use]
     pub fn me(self, principal: Principal) -> Me {
         let account = self.home(principal);
@@ -52,6 +52,7 @@ impl Auth<'_> {
             account,
             ..Me::default()
         };
+
         let user = match principal.who {
             Who::Login(id) => match self.login(id).map(|login| login.identity.clone()) {
                 Some(Identity::User(name)) => Some(name.short(account)),
@@ -71,7 +72,7 @@ impl Auth<'_> {
         me
     }
 
-    /// Refuses whoever may not read the metrics of the node.
+    /// Refuses a caller who may not read the metrics of the node.
     ///
     /// # Errors
     /// `forbidden`, or an availability error.
@@ -98,10 +99,9 @@ impl Auth<'_> {
         let access = AccessRequest::parse(action, thing)
             .map_err(|why| ServiceError::problem("action", "invalid_parameter", why))?;
         let access = access.from(from).within(self.context.account());
-        let (whole, name) = (
-            self.context.full_catalog(),
-            user.name.full(self.context.account()),
-        );
+
+        let whole = self.context.full_catalog();
+        let name = user.name.full(self.context.account());
         let user = enabled(&whole, &name);
         Ok(user.is_some_and(|user| may_user(&whole, user, &access, ForeignDecision::IsAsked)))
     }
@@ -138,10 +138,12 @@ impl Auth<'_> {
             ServiceError::check(problem::below("/restriction", restriction.problems()))?;
             ServiceError::check(problem::below("/restriction", restriction.void_denies()))?;
         }
+
         let secret = match config.access {
             Some(salt) => self.state.shared_secrets.make(salt)?,
             None => self.context.entropy().secret(),
         };
+
         let command = CatalogCommand::AddKey {
             user,
             digest: digest::of(secret.as_bytes()),
@@ -149,6 +151,7 @@ impl Auth<'_> {
         };
         let put = self.put::<Key>(principal, command);
         let key = put.await?.thing;
+
         let secret = match key.config.access {
             Some(_) => secret,
             None => token(key.id, &secret),
@@ -178,8 +181,8 @@ impl Auth<'_> {
     async fn user(self, principal: Principal, name: &str) -> Result<Arc<User>, ServiceError> {
         self.authorize(principal, Action::Get, Resource::User(name))
             .await?;
-        let found = self.context.fresh().await?.users.get(name).cloned();
-        found.ok_or_else(|| lookup::missing("user", name, Refusal::UserNotFound))
+        let user = self.context.fresh().await?.users.get(name).cloned();
+        user.ok_or_else(|| lookup::missing("user", name, Refusal::UserNotFound))
     }
 
     /// Fails unless the principal may change the permissions of others.

@@ -73,15 +73,16 @@ impl Auth<'_> {
     ) -> Result<(), ServiceError> {
         let error = match self.authorize_for(principal, to).await {
             Err(error) if error.code() == "forbidden" => error,
-            done => return done,
+            result => return result,
         };
+
         // The catalog is current: `authorize` refreshed it before it refused.
         let catalog = self.context.full_catalog();
-        let own = catalog.policy_for(&access);
+        let queue_policy = catalog.policy_for(&access);
         if decide(
             Requester::Topic(self.context.account(), topic),
             [],
-            own,
+            queue_policy,
             &access,
         ) {
             return Ok(());
@@ -89,9 +90,9 @@ impl Auth<'_> {
         Err(error)
     }
 
-    /// The same for a queue of another account. Whoever makes the subscription must be allowed at
-    /// home to send there. The queue must let in the topic: its owner has no say over who changes
-    /// the subscription later.
+    /// Authorizes a delivery to a queue of another account. The caller's own account must allow
+    /// sending there. The queue must also accept the topic, since its owner has no control over who
+    /// changes the subscription later.
     async fn authorize_foreign(
         self,
         principal: Principal,
@@ -99,29 +100,34 @@ impl Auth<'_> {
         access: AccessRequest<'_>,
     ) -> Result<(), ServiceError> {
         self.renew_lease().await?;
-        let whole = self.context.full_catalog();
-        let home = access.read_by(self.context.account());
+        let catalog = self.context.full_catalog();
+        let own_view = access.read_by(self.context.account());
         if access.kind != Kind::Queue {
-            let thing = home.thing_text();
+            let resource = own_view.thing_text();
             let detail = format!(
-                "{thing} belongs to another account: name a queue of that account, or a topic \
+                "{resource} belongs to another account: name a queue of that account, or a topic \
                      of this one"
             );
             return Err(Refusal::OtherAccount(detail).into());
         }
+
         if !self.may_with(principal.acting(), &access, ForeignDecision::Agrees) {
-            let detail = format!("the request requires {home}");
+            let detail = format!("the request requires {own_view}");
             return Err(ServiceError::problem("", "forbidden", detail));
         }
+
         let topic = Name::new(&self.context.account().full(topic));
-        let queue = whole.queues.get(&*access.owner.full(&access.name));
-        let lets_in = topic.is_ok_and(|topic| queue.is_some_and(|it| it.takes_from(&topic)));
-        if lets_in {
+        let queue = catalog.queues.get(&*access.owner.full(&access.name));
+        let accepts_topic =
+            topic.is_ok_and(|topic| queue.is_some_and(|queue| queue.takes_from(&topic)));
+        if accepts_topic {
             return Ok(());
         }
-        let (account, thing) = (self.context.account(), home.thing_text());
+
+        let account = self.context.account();
+        let resource = own_view.thing_text();
         let detail = format!(
-            "{thing} does not accept events from the topic: its policy must allow queue:send to \
+            "{resource} does not accept events from the topic: its policy must allow queue:send to \
              topic/{account}:TOPIC, and must not deny it to the account"
         );
         Err(ServiceError::problem("", "forbidden", detail))

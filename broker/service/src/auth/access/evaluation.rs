@@ -1,4 +1,7 @@
-//! Evaluates the policies of a user or key in a catalog.
+//! Decides whether the policies in a catalog allow a request.
+//!
+//! A request passes up to three layers: the restriction of its key, the policies of its user, and
+//! the policies of the account that owns the resource. An explicit deny in any of them refuses it.
 
 use std::iter::once;
 use std::sync::{Arc, LazyLock};
@@ -10,60 +13,71 @@ use millrace_model::auth::user::{CollaboratorConfig, Key};
 use millrace_model::catalog::{Collaborator, User};
 use millrace_model::{Account, Catalog, Name};
 
-/// The user of this name, unless the user or the user's account is disabled.
+/// The name of the user who administers an account. The default account has no such user: it is
+/// administered with the node's own token.
+const ROOT: &str = "root";
+
+/// The name of the shipped policy that allows everything.
+static ADMINISTRATOR: LazyLock<Name> =
+    LazyLock::new(|| Name::new("administrator").expect("letters are a name"));
+
+/// Returns the user with this name, unless the user or the user's account is disabled.
 pub(crate) fn enabled<'t>(catalog: &'t Catalog, name: &Name) -> Option<&'t Arc<User>> {
     let user = catalog.users.get(name)?;
-    let account = catalog.account(name.account().unwrap_or_default());
-    let is_disabled = user.settings.config.disabled || account.is_some_and(|it| it.disabled);
-    (!is_disabled).then_some(user)
+    let account = name.account().unwrap_or_default();
+    if user.settings.config.disabled || is_account_disabled(catalog, account) {
+        return None;
+    }
+    Some(user)
 }
 
-/// The decision of the account that has a thing, about a user of another account.
+/// How to obtain the consent of the account that owns a resource, if the requester is in another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ForeignDecision {
-    /// That account's policies are evaluated.
+    /// Evaluate the owner's policies. This is the ordinary check of a request.
     IsAsked,
-    /// That account is assumed to agree.
+    /// Assume that the owner consents, and evaluate only the requester's own policies.
     Agrees,
-    /// Every account is assumed to allow it, so only an explicit deny refuses.
+    /// Assume that everything is allowed, also within one account, and look only for an explicit
+    /// deny.
     Invites,
 }
 
 impl ForeignDecision {
-    /// The policy that is assumed beside the real ones.
-    fn assumed<'p>(self) -> Option<&'p PolicyConfig> {
-        (self == Self::Invites).then(|| &shipped()[ALL.as_str()])
+    /// Returns the policy that is added to each set of real ones: if only a deny counts, the one
+    /// that allows everything.
+    fn assumed_policy<'p>(self) -> Option<&'p PolicyConfig> {
+        (self == Self::Invites).then(|| &shipped()[ADMINISTRATOR.as_str()])
     }
 }
 
-/// Whether the user of a key may do something with it: a restriction takes away, and never gives.
+/// Returns whether a request with this key is allowed. Both the key's restriction, if it has one,
+/// and the policies of its user must allow it, so a restriction never adds a right.
 pub(crate) fn may(
     catalog: &Catalog,
     key: &Key,
     access: &AccessRequest<'_>,
-    there: ForeignDecision,
+    consent: ForeignDecision,
 ) -> bool {
-    let home = key.user.account().unwrap_or_default();
-    let restriction = &key.config.restriction;
-    let is_allowed =
-        |it: &PolicyConfig| allows(once(it).chain(there.assumed()), &access.read_by(home));
-    if !restriction.as_ref().is_none_or(is_allowed) {
-        return false;
+    if let Some(restriction) = &key.config.restriction {
+        let user_account = key.user.account().unwrap_or_default();
+        let policies = once(restriction).chain(consent.assumed_policy());
+        if !allows(policies, &access.read_by(user_account)) {
+            return false;
+        }
     }
+
     let user = catalog.users.get(&key.user);
-    user.is_some_and(|user| may_user(catalog, user, access, there))
+    user.is_some_and(|user| may_user(catalog, user, access, consent))
 }
 
-/// The user of an account who may do everything there, except in the default account: there those
-/// who have the node's own token may.
-const ROOT: &str = "root";
-
-/// Whether a user may do something. The names of `catalog` are full ones.
+/// Returns whether a user's request is allowed. `catalog` must be the whole catalog, whose names
+/// include their accounts.
 pub(crate) fn may_user(
     catalog: &Catalog,
     user: &User,
     access: &AccessRequest<'_>,
-    there: ForeignDecision,
+    consent: ForeignDecision,
 ) -> bool {
     let (account, name) = Account::split(user.name.as_str());
     let requester = Requester::User {
@@ -71,66 +85,94 @@ pub(crate) fn may_user(
         name,
         teams: &user.settings.config.teams,
     };
-    if account.is_none() || name != ROOT {
-        let policies = catalog.policies_of(&user.settings.config);
-        return may_by(catalog, requester, policies, access, there);
+
+    let is_root = account.is_some() && name == ROOT;
+    if !is_root {
+        let policy_names = catalog.policies_of(&user.settings.config);
+        return may_by(catalog, requester, policy_names, access, consent);
     }
-    // A policy of a queue or topic cannot lock everybody out of it.
-    let opens = matches!(
+
+    // The policy of a queue or topic can deny requests even to root. So that it cannot lock out
+    // the whole account, root may always read the resource, replace its policy, or delete it.
+    let can_end_lockout = matches!(
         access.action,
         Action::Get | Action::PutPolicy | Action::Delete
     );
-    let is_own = account == Some(access.owner) && catalog.policy_for(access).is_some();
-    opens && is_own || may_by(catalog, requester, [&*ALL].into_iter(), access, there)
+    let is_in_own_account = account == Some(access.owner);
+    if can_end_lockout && is_in_own_account && catalog.policy_for(access).is_some() {
+        return true;
+    }
+
+    may_by(catalog, requester, once(&*ADMINISTRATOR), access, consent)
 }
 
-/// The policy that allows everything.
-static ALL: LazyLock<Name> =
-    LazyLock::new(|| Name::new("administrator").expect("letters are a name"));
-
-/// Whether somebody with these policies may do something: they count beside the policy of the queue
-/// or topic. In another account they are not enough: that must allow it, too.
+/// Returns whether a requester who has the policies `policy_names` may make a request.
+///
+/// Within one account, an allow in these policies or in the policy of the queue or topic is enough.
+/// Across accounts, these policies must allow the request, and the resource's owner must too.
 pub(crate) fn may_by<'a>(
     catalog: &Catalog,
     requester: Requester<'_>,
-    policies: impl Iterator<Item = &'a Name>,
+    policy_names: impl Iterator<Item = &'a Name>,
     access: &AccessRequest<'_>,
-    there: ForeignDecision,
+    consent: ForeignDecision,
 ) -> bool {
-    let named = |name: &Name| policy(catalog, name.as_str());
-    let policies = policies.filter_map(named).chain(there.assumed());
-    let own = catalog.policy_for(access);
+    let requester_policies = policy_names
+        .filter_map(|name| find_policy(catalog, name))
+        .chain(consent.assumed_policy());
+    let resource_policy = catalog.policy_for(access);
+
     if requester.account() == access.owner {
-        return decide(requester, policies, own, access);
+        return decide(requester, requester_policies, resource_policy, access);
     }
-    if there == ForeignDecision::Agrees {
-        return allows(policies, &access.read_by(requester.account()));
+
+    // From here on, the resource belongs to another account.
+    if consent == ForeignDecision::Agrees {
+        return allows(requester_policies, &access.read_by(requester.account()));
     }
-    if catalog.account(access.owner).is_some_and(|it| it.disabled) {
+    if is_account_disabled(catalog, access.owner) {
         return false;
     }
-    let entry = collaborator(catalog, requester, access.owner);
-    let entry = entry.map(|entry| &entry.settings.config.0);
-    if entry.is_some_and(|entry| entry.disabled) {
+
+    // The owner consents in the resource's policy, or by giving policies to a collaborator.
+    let collaborator = find_collaborator(catalog, requester, access.owner)
+        .map(|collaborator| &collaborator.settings.config.0);
+    if collaborator.is_some_and(|collaborator| collaborator.disabled) {
         return false;
     }
-    let requester = match requester {
+    let collaborator_policies = collaborator
+        .into_iter()
+        .flat_map(|collaborator| catalog.policies_of(collaborator))
+        .filter_map(|name| find_policy(catalog, name))
+        .chain(consent.assumed_policy());
+
+    // A team in the resource's policy is one of the owner's, so the user's own teams do not count.
+    let visitor = match requester {
         Requester::User { account, name, .. } => Requester::User {
             account,
             name,
-            teams: entry.map_or(&[], |entry| &entry.teams),
+            teams: collaborator.map_or(&[], |collaborator| &collaborator.teams),
         },
         other => other,
     };
-    let here = entry
-        .into_iter()
-        .flat_map(|entry| catalog.policies_of(entry));
-    let here = here.filter_map(named).chain(there.assumed());
-    decide_across(requester, policies, here, own, access)
+
+    decide_across(
+        visitor,
+        requester_policies,
+        collaborator_policies,
+        resource_policy,
+        access,
+    )
 }
 
-/// What an account says of a user of another one.
-fn collaborator<'t>(
+fn is_account_disabled(catalog: &Catalog, account: Account) -> bool {
+    catalog
+        .account(account)
+        .is_some_and(|config| config.disabled)
+}
+
+/// Returns the entry in which the account `owner` gives rights to a user of another account.
+fn find_collaborator<'t>(
     catalog: &'t Catalog,
     requester: Requester<'_>,
     owner: Account,
@@ -142,8 +184,11 @@ fn collaborator<'t>(
     catalog.collaborators.get(&*owner.full(&name))
 }
 
-/// The policy of this name: one that every broker has, or one of the catalog.
-fn policy<'t>(catalog: &'t Catalog, name: &str) -> Option<&'t PolicyConfig> {
-    let own = || Some(&catalog.policies.get(name)?.settings.config);
-    shipped().get(name).or_else(own)
+/// Looks up a policy among the shipped ones, and then in the catalog.
+fn find_policy<'t>(catalog: &'t Catalog, name: &Name) -> Option<&'t PolicyConfig> {
+    if let Some(policy) = shipped().get(name.as_str()) {
+        return Some(policy);
+    }
+    let stored = catalog.policies.get(name.as_str())?;
+    Some(&stored.settings.config)
 }

@@ -15,26 +15,26 @@ use tokio::time::Instant;
 
 use crate::{Auth, ServiceError};
 
-/// How long a copy of the catalog counts. An election of a leader takes about as long, so the users
-/// of other groups do not notice it.
+/// How long a confirmed copy of the catalog is trusted. An election takes about as long, so the
+/// users of other groups do not notice one.
 const LEASE: Duration = Duration::from_secs(3);
 
-/// How often a node that is used asks whether its copy is current.
+/// How often a node with user requests confirms that its copy is current.
 const RENEW_EVERY: Duration = Duration::from_millis(500);
 
-/// What clocks of different nodes may differ by in [`LEASE`].
+/// The maximum drift between the clocks of two nodes during one [`LEASE`].
 const DRIFT: Duration = Duration::from_millis(50);
 
-/// The right of a node to go by its own copy of the catalog.
+/// The right of a node to authorize from its own copy of the catalog.
 pub(crate) struct AuthLease {
     began: Instant,
-    /// Until when, in milliseconds since `began`.
+    /// The end of the lease, in milliseconds since `began`.
     until: AtomicU64,
-    /// When the last question began, and what came of it; held while one is asked.
+    /// When the last renewal began, and its result. It is locked during a renewal.
     asked: Mutex<Option<(Instant, Result<(), ServiceError>)>>,
-    /// Whether somebody was asked for a token since the last look.
+    /// Whether the lease was needed since the renewal task last checked.
     is_used: AtomicBool,
-    /// Told of whatever may have withdrawn rights.
+    /// Signals each change that may have revoked rights.
     changes: watch::Sender<()>,
     /// The numbers of the operator tokens that were removed from their file.
     revoked_operators: watch::Sender<BTreeSet<u64>>,
@@ -54,7 +54,7 @@ impl Default for AuthLease {
 }
 
 impl AuthLease {
-    /// Whether the node may go by its copy now.
+    /// Whether the node may trust its copy now.
     pub(crate) fn is_current(&self) -> bool {
         if !self.is_used.load(Ordering::Relaxed) {
             self.is_used.store(true, Ordering::Relaxed);
@@ -70,12 +70,12 @@ impl AuthLease {
         }
     }
 
-    /// Wakes those who wait for messages: rights may have been withdrawn.
+    /// Wakes waiting receivers, since their rights may have been revoked.
     pub(crate) fn notify_changes(&self) {
         self.changes.send_replace(());
     }
 
-    /// Tells of changes that may have withdrawn rights.
+    /// Subscribes to changes that may have revoked rights.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
@@ -91,8 +91,8 @@ impl AuthLease {
 }
 
 impl Auth<'_> {
-    /// Ready when this node's copy of the catalog has every change that was acknowledged before.
-    /// One question serves all who waited when it began.
+    /// Waits until this node's copy of the catalog has every change acknowledged so far. One
+    /// renewal serves all callers who were waiting when it began.
     ///
     /// # Errors
     /// An availability error.
@@ -115,30 +115,33 @@ impl Auth<'_> {
         answer
     }
 
-    /// Keeps this node's copy of the catalog current while users come, and wakes those who wait for
-    /// messages when rights may have been withdrawn. Never ends.
+    /// Keeps this node's copy of the catalog current while users make requests, and wakes waiting
+    /// receivers when rights may have been withdrawn. Never ends.
     pub async fn run_lease_renewal(self) {
-        let (authority, mut seen) = (&self.state.lease, Revision::default());
+        let lease = &self.state.lease;
+        let mut seen = Revision::default();
         loop {
             tokio::time::sleep(RENEW_EVERY).await;
-            let is_used = authority.is_used.swap(false, Ordering::Relaxed);
-            if !is_used && authority.changes.receiver_count() == 0 {
+            let is_used = lease.is_used.swap(false, Ordering::Relaxed);
+            if !is_used && lease.changes.receiver_count() == 0 {
                 continue;
             }
+
             let renewed = tokio::time::timeout(RENEW_EVERY, self.renew_lease()).await;
             let is_current = matches!(renewed, Ok(Ok(())));
             if !is_current {
-                authority.end_if_late();
+                lease.end_if_late();
             }
+
             let revision = self.context.log().catalog().revision;
             if !is_current || revision != seen {
-                authority.notify_changes();
+                lease.notify_changes();
             }
             seen = revision;
         }
     }
 
-    /// Ready when no node goes by rights any more that were withdrawn before.
+    /// Waits until no node can still apply rights that were revoked before this call.
     pub(crate) async fn await_lease_expiry(self) {
         self.state.lease.notify_changes();
         let groups = self.context.log().status().groups;

@@ -108,11 +108,14 @@ impl Auth<'_> {
             Resource::Subscription(_, name) => (Requirement::for_subscription(action)?, name),
             _ => return None,
         };
+
         // The name rules out most resources, which saves each send and receive a catalog lookup.
         if who == Who::Broker || Parts::link_name(Account::split(name).1).is_none() {
             return None;
         }
-        let (account, catalog) = (self.context.account(), self.context.full_catalog());
+
+        let account = self.context.account();
+        let catalog = self.context.full_catalog();
         let link = match resource {
             Resource::Subscription(topic, _) => {
                 catalog.owner(Resource::Subscription(&account.full(topic), name))
@@ -135,6 +138,7 @@ impl Auth<'_> {
         if is_user {
             self.authorize_again(principal, access).await?;
         }
+
         let parts = rule.link.parts();
         let further = match (rule.requirement, &parts) {
             (Requirement::PeekTopic, Some(parts)) => {
@@ -200,7 +204,9 @@ impl Auth<'_> {
         let SubscriptionName { topic, name } = subscription;
         let may_peek =
             |resource| self.may_do(principal, AccessRequest::new(Action::Peek, resource));
-        if let Some(obstacle) = obstacle.as_mut().filter(|it| it.plugin.is_some())
+        if let Some(obstacle) = obstacle
+            .as_mut()
+            .filter(|obstacle| obstacle.plugin.is_some())
             && !may_peek(Resource::Topic(topic))
             && (self.is_of_link(topic, name) || !may_peek(Resource::Subscription(topic, name)))
         {

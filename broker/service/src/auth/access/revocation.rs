@@ -20,8 +20,8 @@ impl Auth<'_> {
         matches!(who, Who::Operator(number) if revoked.borrow().contains(&number))
     }
 
-    /// Ready when `principal` may not receive from `queue` any more, or this node cannot tell.
-    /// Credentials that have ended before are left to `authorize`, which reports the reason.
+    /// Resolves when `principal` may no longer receive from `queue`, or this node cannot check
+    /// that. Credentials that have ended before are left to `authorize`, which reports the reason.
     pub(crate) async fn withdrawn(self, principal: Principal, queue: &str) {
         if let Who::Operator(number) = principal.who {
             let mut revoked = self.state.lease.revoked_operators().subscribe();
@@ -29,9 +29,10 @@ impl Auth<'_> {
                 return pending().await;
             }
             // The sender lives as long as the service, which this borrows.
-            let _ = revoked.wait_for(|it| it.contains(&number)).await;
+            let _ = revoked.wait_for(|numbers| numbers.contains(&number)).await;
             return;
         }
+
         let mut changes = self.state.lease.changes();
         let receives = || self.authorize(principal, Action::Receive, Resource::Queue(queue));
         tokio::select! {
@@ -43,7 +44,7 @@ impl Auth<'_> {
         }
     }
 
-    /// Ready when the key or the login of `principal` expires.
+    /// Resolves when the key or the login of `principal` expires.
     async fn expired(self, principal: Principal) {
         let end = match principal.who {
             Who::Login(login) => self.login(login).map(|login| login.ends_at),
@@ -58,7 +59,7 @@ impl Auth<'_> {
         }
     }
 
-    /// Ready when the login is gone, as after its identity provider was removed.
+    /// Resolves when the login is gone, as after its identity provider was removed.
     async fn logged_out(self, who: Who) {
         let Who::Login(login) = who else {
             return pending().await;

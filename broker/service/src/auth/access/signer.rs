@@ -15,7 +15,7 @@ use crate::{Auth, ServiceError};
 /// Length of the secret of an access key, in characters: that of AWS. 160 random bits.
 const SECRET_CHARACTERS: usize = 40;
 
-/// What the nodes of a cluster share to know the secrets of access keys.
+/// The secrets that all nodes share, from which those of access keys are derived.
 #[derive(Default)]
 pub(crate) struct SharedSecrets(RwLock<Secrets>);
 
@@ -40,7 +40,7 @@ impl SealingKeys {
     }
 }
 
-/// Whoever has an access key.
+/// The owner of an access key, with its secret.
 #[derive(Clone)]
 pub struct Signer {
     /// The user's key.
@@ -66,33 +66,34 @@ impl SharedSecrets {
     /// # Errors
     /// `secrets_missing`.
     pub(crate) fn make(&self, salt: AccessSalt) -> Result<String, ServiceError> {
-        let all = self.all();
-        let newest = all.first().ok_or_else(missing)?;
+        let secrets = self.all();
+        let newest = secrets.first().ok_or_else(missing)?;
         Ok(derived(newest, salt))
     }
 }
 
 impl Auth<'_> {
-    /// A stamp for a text that stands in a link: whoever has it got it from the broker, so that
-    /// nothing is stored of the link.
+    /// Signs a text for use in a link. The stamp proves that the broker made the link, so the link
+    /// need not be stored.
     ///
     /// # Errors
     /// `secrets_missing`.
     pub fn stamp(self, text: &str) -> Result<String, ServiceError> {
-        let all = self.state.shared_secrets.all();
-        let newest = all.first().ok_or_else(missing)?;
+        let secrets = self.state.shared_secrets.all();
+        let newest = secrets.first().ok_or_else(missing)?;
         Ok(stamped(newest, &self.context.account().full(text)))
     }
 
     /// Whether [`Self::stamp`] made the stamp for this text, at any node.
     #[must_use]
     pub fn is_stamped(self, text: &str, stamp: &str) -> bool {
-        let all = self.state.shared_secrets.all();
-        // Digests are compared: how long that takes tells nothing of the right stamp.
+        let secrets = self.state.shared_secrets.all();
+        // Comparing digests keeps the time of the comparison from revealing the right stamp.
         let given = digest::of(stamp.as_bytes());
-        // Other accounts have things of the same names.
+        // Other accounts have resources with the same names.
         let text = self.context.account().full(text);
-        all.iter()
+        secrets
+            .iter()
             .any(|shared| digest::of(stamped(shared, &text).as_bytes()) == given)
     }
 
@@ -157,9 +158,12 @@ impl Auth<'_> {
     fn find_signer(self, id: AccessKeyId) -> Option<Signer> {
         let catalog = self.context.full_catalog();
         let key = catalog.keys.get(&id.key)?;
-        let all = self.state.shared_secrets.with_fallbacks();
-        let secrets = all.iter().map(|shared| derived(shared, id.salt));
-        let secret = { secrets }.find(|secret| digest::of(secret.as_bytes()) == key.digest)?;
+        let shared_secrets = self.state.shared_secrets.with_fallbacks();
+        let secret = shared_secrets
+            .iter()
+            .map(|shared| derived(shared, id.salt))
+            .find(|secret| digest::of(secret.as_bytes()) == key.digest)?;
+
         let is_same = key.config.access == Some(id.salt);
         (is_same && self.admit_key(&catalog, key)).then_some(Signer {
             who: Who::Key(id.key),
@@ -179,7 +183,7 @@ fn derived(shared: &[u8; 32], salt: AccessSalt) -> String {
     secret
 }
 
-/// One answer for whoever has a wrong id and whoever has a wrong secret.
+/// The error is the same for a wrong id and for a wrong secret.
 fn unknown() -> ServiceError {
     let detail = "the request is not signed with a valid access key, or the key has expired";
     ServiceError::problem("authorization", "invalid_credentials", detail)

@@ -22,12 +22,12 @@ impl Accounts<'_> {
             return Ok(None);
         }
         let parsed = number.parse::<Account>();
-        let known = parsed.ok().and_then(self.known);
-        if known.is_some() || self.own.is_none() {
-            return Ok(known);
+        let existing = parsed.ok().and_then(self.known);
+        if existing.is_some() || self.own.is_none() {
+            return Ok(existing);
         }
-        let no_equal = |why| format!("the account {number:?} is not supported: {why}");
-        parsed.map(Some).map_err(no_equal)
+        let unsupported = |why| format!("the account {number:?} is not supported: {why}");
+        parsed.map(Some).map_err(unsupported)
     }
 
     /// Whether `number` is a single account that is read as the user's own.

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use millrace_model::auth::access::Effect;
 
-/// Actions of the other service, each with the actions here that say the same. Names are compared
-/// without case, as both clouds do.
+/// The actions of each cloud service, with their equivalents here. Names are compared without case,
+/// as both clouds do.
 const ACTIONS: &[(&str, &[(&str, &str)])] = &[
     (
         "sqs",
@@ -119,8 +119,8 @@ const INERT: [&str; 7] = [
 /// Whether `text` names an action of `service` that has no effect here.
 pub(super) fn is_inert(text: &str, service: &str) -> bool {
     let text = text.to_lowercase();
-    let mut own = INERT.iter().filter(|action| action.starts_with(service));
-    own.any(|action| is_like(&text, action))
+    let mut of_service = INERT.iter().filter(|action| action.starts_with(service));
+    of_service.any(|action| is_like(&text, action))
 }
 
 /// The broker's actions that these actions of a cloud allow in full.
@@ -143,8 +143,8 @@ fn lookup(text: &str) -> (String, Vec<(&'static str, &'static str)>) {
     let text = text.trim_start_matches("name/").to_lowercase();
     let (service, pattern) = text.split_once(':').unwrap_or(("*", &text));
     let services = ACTIONS.iter().filter(|(name, _)| is_like(service, name));
-    let known = services.flat_map(|(_, actions)| actions.iter().copied());
-    let named = known.filter(|(name, _)| is_like(pattern, &name.to_lowercase()));
+    let rows = services.flat_map(|(_, actions)| actions.iter().copied());
+    let named = rows.filter(|(name, _)| is_like(pattern, &name.to_lowercase()));
     (pattern.to_owned(), named.collect())
 }
 
@@ -166,49 +166,60 @@ pub(super) fn touched(text: &str) -> Vec<String> {
 /// A message that names an action which cannot be allowed alone.
 pub(super) fn actions(texts: &[String], effect: Effect) -> Result<BTreeSet<String>, String> {
     if effect == Effect::Deny {
-        let mut all: BTreeSet<_> = texts.iter().flat_map(|text| touched(text)).collect();
+        let mut denied_actions: BTreeSet<_> = texts.iter().flat_map(|text| touched(text)).collect();
         for (denied, equivalent) in EQUIVALENTS {
-            if all.contains(denied) {
-                all.insert(equivalent.to_owned());
+            if denied_actions.contains(denied) {
+                denied_actions.insert(equivalent.to_owned());
             }
         }
-        return Ok(all);
+        return Ok(denied_actions);
     }
+
     let named: BTreeSet<_> = texts.iter().flat_map(|text| lookup(text).1).collect();
-    let all = whole_actions(texts);
+    let allowed = whole_actions(texts);
     // A confirmation needs its token and no right, so nothing is lost without it.
-    let mut needed = named.iter().filter(|it| it.0 != "ConfirmSubscription");
-    match needed.find(|(_, ours)| !all.contains(*ours)) {
+    let mut needed = named
+        .iter()
+        .filter(|(name, _)| *name != "ConfirmSubscription");
+    match needed.find(|(_, ours)| !allowed.contains(*ours)) {
         Some((name, ours)) => Err(format!(
             "{name} is not supported on its own, because it is part of {ours}: remove it, or add \
              it to the statement that allows the other part"
         )),
-        None => Ok(all),
+        None => Ok(allowed),
     }
 }
 
 /// Whether a glob pattern with `*` and `?` matches a text, byte by byte. On a mismatch only the
 /// last `*` backtracks.
 pub(super) fn is_like(pattern: &str, text: &str) -> bool {
-    let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
-    let (mut at, mut read, mut star) = (0, 0, None);
-    while read < text.len() {
-        match (pattern.get(at), star) {
+    let pattern = pattern.as_bytes();
+    let text = text.as_bytes();
+    let mut in_pattern = 0;
+    let mut in_text = 0;
+    // The position of the last `*`, and the end of the text that it covers so far.
+    let mut last_star = None;
+
+    while in_text < text.len() {
+        match (pattern.get(in_pattern), last_star) {
             (Some(b'*'), _) => {
-                star = Some((at, read));
-                at += 1;
+                last_star = Some((in_pattern, in_text));
+                in_pattern += 1;
             }
-            (Some(letter), _) if *letter == b'?' || *letter == text[read] => {
-                (at, read) = (at + 1, read + 1);
+            (Some(letter), _) if *letter == b'?' || *letter == text[in_text] => {
+                in_pattern += 1;
+                in_text += 1;
             }
-            (_, Some((of, from))) => {
-                star = Some((of, from + 1));
-                (at, read) = (of + 1, from + 1);
+            // Let the last `*` cover one more byte, and try again.
+            (_, Some((star, covered))) => {
+                last_star = Some((star, covered + 1));
+                in_pattern = star + 1;
+                in_text = covered + 1;
             }
             (_, None) => return false,
         }
     }
-    pattern[at..].iter().all(|letter| *letter == b'*')
+    pattern[in_pattern..].iter().all(|letter| *letter == b'*')
 }
 
 #[cfg(test)]

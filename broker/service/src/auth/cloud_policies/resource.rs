@@ -74,7 +74,9 @@ pub fn is_source_of(
             account,
             is_legacy,
         };
-        reader.statements(document).is_ok_and(|it| it == stored)
+        reader
+            .statements(document)
+            .is_ok_and(|converted| converted == stored)
     })
 }
 
@@ -82,8 +84,12 @@ impl Reader<'_> {
     fn statements(&self, document: &Value) -> Result<Vec<ResourceStatement>, String> {
         let document = Document::<ResourcePolicyDocument>::deserialize(document);
         let document = document.map_err(|why| refused(&why.to_string()))?;
-        let all = document.statement.0.iter().map(|it| self.convert(it));
-        all.filter_map(Result::transpose).collect()
+        let converted = document
+            .statement
+            .0
+            .iter()
+            .map(|statement| self.convert(statement));
+        converted.filter_map(Result::transpose).collect()
     }
 
     /// `None` for a statement that applies to no request.
@@ -95,12 +101,14 @@ impl Reader<'_> {
         if !self.is_about_owner(statement, effect)? {
             return Ok(None);
         }
+
         let mut scope = Scope::new(Audience::new(&statement.principal, effect, self.account)?);
         for (operator, keys) in &statement.condition {
             for (key, values) in keys {
                 scope.narrow(&Condition::new(operator, key, &values.0)?)?;
             }
         }
+
         let principals = scope.audience.principals()?;
         if principals.is_empty() {
             return Ok(None);
@@ -109,6 +117,7 @@ impl Reader<'_> {
         if actions.is_empty() {
             return Ok(None);
         }
+
         Ok(Some(ResourceStatement {
             effect,
             principals: parsed(&principals)?,
@@ -138,6 +147,7 @@ impl Reader<'_> {
         let Some(List(resources)) = &statement.resource else {
             return Ok(true);
         };
+
         let name = self.owner.name().as_str();
         let mut unclear = None;
         for text in resources {
@@ -147,10 +157,10 @@ impl Reader<'_> {
                 parts.resize(6, "*");
             }
             match parts[..] {
-                ["arn" | "*", _, service, _, account, own]
+                ["arn" | "*", _, service, _, account, resource]
                     if is_like(service, self.service())
                         && is_like(account, self.account)
-                        && is_like(own, name) =>
+                        && is_like(resource, name) =>
                 {
                     return Ok(true);
                 }
@@ -158,36 +168,42 @@ impl Reader<'_> {
                 _ => unclear = Some(text),
             }
         }
-        match unclear.filter(|_| effect == Effect::Deny) {
-            Some(text) => Err(format!("the Resource {text:?} of a Deny is not an ARN")),
-            None => Ok(false),
+
+        if effect == Effect::Deny
+            && let Some(text) = unclear
+        {
+            return Err(format!("the Resource {text:?} of a Deny is not an ARN"));
         }
+        Ok(false)
     }
 
     fn actions(&self, given: &List<String>, effect: Effect) -> Result<BTreeSet<String>, String> {
-        let (kinds, service) = (self.owner.kinds(), self.service());
-        let is_own = |word: &String| {
-            let kind = word.split(':').next();
-            kinds.iter().any(|own| Some(own.word()) == kind)
+        let kinds = self.owner.kinds();
+        let service = self.service();
+        let is_applicable = |action: &String| {
+            let action_kind = action.split(':').next();
+            kinds.iter().any(|kind| Some(kind.word()) == action_kind)
         };
-        let mut all = BTreeSet::new();
+
+        let mut converted = BTreeSet::new();
         for text in &given.0 {
-            let own: Vec<_> = touched(text).into_iter().filter(is_own).collect();
-            if own.is_empty() && !is_inert(text, service) {
+            let applicable: Vec<_> = touched(text).into_iter().filter(is_applicable).collect();
+            if applicable.is_empty() && !is_inert(text, service) {
                 return Err(format!(
                     "{text:?} is not an action of {service} that can be granted to others"
                 ));
             }
-            all.extend(own);
+            converted.extend(applicable);
         }
+
         if !self.is_legacy {
-            all = match effect {
+            converted = match effect {
                 Effect::Allow => whole_actions(&given.0),
                 Effect::Deny => actions(&given.0, effect)?,
             };
-            all.retain(is_own);
+            converted.retain(is_applicable);
         }
-        Ok(all)
+        Ok(converted)
     }
 }
 

@@ -110,6 +110,7 @@ impl<'a> Audience<'a> {
             topics: Group::default(),
             lists_topics: false,
         };
+
         match principal {
             Value::String(text) if text == "*" => audience.add("AWS", text)?,
             Value::Null if effect == Effect::Allow => {}
@@ -117,8 +118,8 @@ impl<'a> Audience<'a> {
             Value::Object(kinds) => {
                 for (kind, names) in kinds {
                     List::<String>::deserialize(names).map_err(|_| unsupported(kind))?;
-                    let all = names.as_array().into_iter().flatten().chain([names]);
-                    for name in all.filter_map(Value::as_str) {
+                    let values = names.as_array().into_iter().flatten().chain([names]);
+                    for name in values.filter_map(Value::as_str) {
                         audience.add(kind, name)?;
                     }
                 }
@@ -154,6 +155,7 @@ impl<'a> Audience<'a> {
             ["arn", _, "iam" | "sts", _, account, name] => (account, name),
             _ => return Err(unsupported(principal)),
         };
+
         let is_allow = self.effect == Effect::Allow;
         let name = match name.split_once('/') {
             _ if !is_account(account) => return Err(unsupported(principal)),
@@ -181,41 +183,44 @@ impl<'a> Audience<'a> {
     pub(super) fn principals(&self) -> Result<BTreeSet<String>, String> {
         let is_deny = self.effect == Effect::Deny;
         let has_everybody = self.users.has_all() && (is_deny || self.topics.has_all());
-        let mut all = BTreeSet::new();
+        let mut principals = BTreeSet::new();
+
         for user in &self.users.members {
-            all.extend(match *user {
+            principals.extend(match *user {
                 user if user == Pattern::ANY && has_everybody => Some("*".to_owned()),
                 // `user/*` would miss the subjects of identity providers.
                 user if is_deny && user == Pattern::all_of(self.account) => Some("*".to_owned()),
                 user => self.user(user, is_deny)?,
             });
         }
+
         for topic in &self.topics.members {
-            all.extend(match *topic {
+            principals.extend(match *topic {
                 topic if topic == Pattern::ANY && has_everybody && !self.lists_topics => None,
                 topic if topic == Pattern::ANY && is_deny => Some(ALL_TOPICS.to_owned()),
                 topic => self.topic(topic, is_deny)?,
             });
         }
-        bounded(all)
+        bounded(principals)
     }
 
     /// The `except` of the broker's statement.
     pub(super) fn exceptions(&self) -> Result<BTreeSet<String>, String> {
-        let mut all = BTreeSet::new();
+        let mut exceptions = BTreeSet::new();
         // A colon in a name would be read as the end of an account number.
-        let is_name = |it: &&Pattern<'_>| !it.name.contains(':');
+        let is_name = |pattern: &&Pattern<'_>| !pattern.name.contains(':');
         for user in self.users.exceptions.iter().filter(is_name) {
-            all.extend(self.user(*user, false)?);
+            exceptions.extend(self.user(*user, false)?);
         }
         for topic in self.topics.exceptions.iter().filter(is_name) {
-            all.extend(self.topic(*topic, false)?);
+            exceptions.extend(self.topic(*topic, false)?);
         }
+
         let spares_topics = self.users.has_all() && self.topics.members.is_empty();
         if self.effect == Effect::Deny && spares_topics {
-            all.insert(ALL_TOPICS.to_owned());
+            exceptions.insert(ALL_TOPICS.to_owned());
         }
-        bounded(all)
+        bounded(exceptions)
     }
 
     fn user(&self, user: Pattern<'_>, rounds_up: bool) -> Result<Option<String>, String> {

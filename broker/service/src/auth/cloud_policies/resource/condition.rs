@@ -54,16 +54,18 @@ impl<'a> Condition<'a> {
         key: &'a str,
         values: &'a [Value],
     ) -> Result<Self, String> {
-        let most = limit::POLICY_CONDITION_VALUES_MAX;
-        if values.len() > most {
-            return Err(format!("the condition {key} has more than {most} values"));
+        let max = limit::POLICY_CONDITION_VALUES_MAX;
+        if values.len() > max {
+            return Err(format!("the condition {key} has more than {max} values"));
         }
+
         let text = |value: &'a Value| match value {
             Value::String(text) => Ok(text.as_str()),
             Value::Bool(true) => Ok("true"),
             Value::Bool(false) => Ok("false"),
             _ => Err(format!("a value of the condition {key} is not a string")),
         };
+
         let lower = operator.to_lowercase();
         let (qualifier, name) = lower.split_once(':').unwrap_or(("", &lower));
         let base = name.strip_suffix("ifexists").unwrap_or(name);
@@ -76,13 +78,16 @@ impl<'a> Condition<'a> {
             "null" => Comparison::Null,
             _ => return Err(no_condition(operator, key)),
         };
-        let (is_negated, is_optional) = (base.contains("not"), base != name);
+
+        let is_negated = base.contains("not");
+        let is_optional = base != name;
         let holds_if_absent = match qualifier {
             "" => is_negated || is_optional,
             "foranyvalue" => is_optional,
             "forallvalues" => true,
             _ => return Err(no_condition(operator, key)),
         };
+
         Ok(Self {
             operator,
             key,
@@ -111,13 +116,14 @@ impl<'a> Condition<'a> {
             (Comparison::Boolean | Comparison::Address, _) => return Err(self.unsupported()),
             (_, Some(value)) => value,
         };
-        let matches = |own: &&str| {
-            let own = if is_boolean {
-                Cow::Owned(own.to_lowercase())
+
+        let matches = |listed: &&str| {
+            let listed = if is_boolean {
+                Cow::Owned(listed.to_lowercase())
             } else {
-                Cow::Borrowed(*own)
+                Cow::Borrowed(*listed)
             };
-            own == value || (self.comparison == Comparison::Wildcard && is_like(&own, value))
+            listed == value || (self.comparison == Comparison::Wildcard && is_like(&listed, value))
         };
         Ok(self.values.iter().any(matches) != self.is_negated)
     }
@@ -141,6 +147,7 @@ impl<'a> Condition<'a> {
         if !matches!(self.comparison, Comparison::Exact | Comparison::Wildcard) {
             return Err(self.unsupported());
         }
+
         let mut patterns = BTreeSet::new();
         for &value in &self.values {
             if value.contains('?') {
@@ -148,6 +155,7 @@ impl<'a> Condition<'a> {
                     "? in {value:?} is not supported: use `*` to match any text"
                 ));
             }
+
             let matched = match identifier {
                 _ if rounds_up && value.contains("${") => Matched::Unclear,
                 Identifier::Account => Matched::Exactly(Pattern::all_of(value)),
@@ -155,11 +163,12 @@ impl<'a> Condition<'a> {
                 Identifier::TopicArn => topics(value),
             };
             let has_wildcard = match (&matched, identifier) {
-                (Matched::Exactly(it), Identifier::TopicArn) => {
-                    it.account.contains('*') || it.name.contains('*')
+                (Matched::Exactly(pattern), Identifier::TopicArn) => {
+                    pattern.account.contains('*') || pattern.name.contains('*')
                 }
                 _ => value.contains('*'),
             };
+
             match matched {
                 // An exact comparison takes `*` literally, and no name has one.
                 _ if has_wildcard && self.comparison == Comparison::Exact => {}

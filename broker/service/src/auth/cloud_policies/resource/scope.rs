@@ -1,4 +1,8 @@
-//! The requests that a statement applies to, as its conditions narrow them.
+//! Works out which requests a statement of a cloud policy applies to.
+//!
+//! The broker does not evaluate condition keys for each request. When a policy is converted, a
+//! [`Scope`] starts with the statement's principals, and each condition removes callers, networks
+//! or transports from it.
 
 use ipnet::IpNet;
 use millrace_model::auth::access::Effect;
@@ -10,7 +14,9 @@ use crate::auth::cloud_policies::{List, networks};
 /// The value of a condition key in the requests of users, or in the deliveries of topics.
 #[derive(Clone, Copy)]
 enum Fact {
+    /// Their requests never have the key.
     Absent,
+    /// All their requests have this value.
     Fixed(&'static str),
     /// Identifies the caller.
     Identity(Identifier),
@@ -60,8 +66,11 @@ fn facts(key: &str) -> Option<KeyFacts> {
 /// Who sends the requests, from where, and how.
 pub(super) struct Scope<'a> {
     pub(super) audience: Audience<'a>,
+    /// The networks that the requests come from; empty for any.
     pub(super) from: Vec<IpNet>,
+    /// The networks that they do not come from.
     pub(super) not_from: Vec<IpNet>,
+    /// Whether they use TLS; `None` for both kinds.
     pub(super) tls: Option<bool>,
 }
 
@@ -81,49 +90,61 @@ impl<'a> Scope<'a> {
         let Audience {
             account, effect, ..
         } = self.audience;
-        let is_unverifiable = UNVERIFIABLE.iter().any(|prefix| key.starts_with(prefix));
+
         match key.as_str() {
             "aws:securetransport" => return self.narrow_transport(condition),
             "aws:sourceip" | "qcs:ip" => return self.narrow_networks(condition),
-            // The default policy of a topic has this key. It names the own account, whose users
-            // have policies of their own.
-            key if effect == Effect::Allow && (key == "aws:sourceowner" || is_unverifiable) => {
-                self.audience.clear();
-                return Ok(());
-            }
             _ => {}
         }
-        let KeyFacts {
-            users: of_users,
-            topics: of_topics,
-        } = facts(&key).ok_or_else(|| condition.unsupported())?;
-        let audience = &mut self.audience;
-        narrow_group(&mut audience.users, of_users, condition, effect, account)?;
-        narrow_group(&mut audience.topics, of_topics, condition, effect, account)?;
-        audience.lists_topics |= effect == Effect::Deny;
-        Ok(())
-    }
 
-    fn narrow_transport(&mut self, condition: &Condition<'_>) -> Result<(), String> {
-        let holds = |is_tls: bool, text| -> Result<bool, String> {
-            let is_possible = self.tls.is_none_or(|own| own == is_tls);
-            Ok(condition.holds(Some(text), self.audience.effect)? && is_possible)
-        };
-        let (with_tls, without_tls) = (holds(true, "true")?, holds(false, "false")?);
-        if with_tls != without_tls {
-            self.tls = Some(with_tls);
-        } else if !with_tls {
+        // The default policy of a topic has `aws:SourceOwner`. It names the own account, whose
+        // users have policies of their own, so the statement need not allow anybody.
+        let is_unverifiable = UNVERIFIABLE.iter().any(|prefix| key.starts_with(prefix));
+        if effect == Effect::Allow && (key == "aws:sourceowner" || is_unverifiable) {
             self.audience.clear();
+            return Ok(());
+        }
+
+        // The remaining keys describe the caller, and have other values for users than for topics.
+        let facts = facts(&key).ok_or_else(|| condition.unsupported())?;
+        let audience = &mut self.audience;
+        narrow_group(&mut audience.users, facts.users, condition, effect, account)?;
+        narrow_group(
+            &mut audience.topics,
+            facts.topics,
+            condition,
+            effect,
+            account,
+        )?;
+        if effect == Effect::Deny {
+            audience.lists_topics = true;
         }
         Ok(())
     }
 
+    /// Applies a condition on `aws:SecureTransport`, by evaluating it for both of its values.
+    fn narrow_transport(&mut self, condition: &Condition<'_>) -> Result<(), String> {
+        let effect = self.audience.effect;
+        let covers_tls = condition.holds(Some("true"), effect)? && self.tls != Some(false);
+        let covers_plain = condition.holds(Some("false"), effect)? && self.tls != Some(true);
+
+        match (covers_tls, covers_plain) {
+            (true, true) => {}
+            (true, false) => self.tls = Some(true),
+            (false, true) => self.tls = Some(false),
+            (false, false) => self.audience.clear(),
+        }
+        Ok(())
+    }
+
+    /// Applies a condition on the caller's address.
     fn narrow_networks(&mut self, condition: &Condition<'_>) -> Result<(), String> {
         if condition.comparison != Comparison::Address {
             return Err(condition.unsupported());
         }
-        let values = condition.values.iter().map(|it| (*it).to_owned());
+        let values = condition.values.iter().map(|value| (*value).to_owned());
         let listed = networks(&List(values.collect()))?;
+
         // The deliveries of a topic have no address.
         let covers_topics = condition.holds(None, self.audience.effect)?;
         if condition.is_negated {
@@ -135,12 +156,15 @@ impl<'a> Scope<'a> {
         } else if self.from.is_empty() && !covers_topics {
             self.from = listed;
         } else {
+            // One list of networks cannot express an intersection, or include topics.
             return Err(condition.unsupported());
         }
         Ok(())
     }
 }
 
+/// Keeps the users or topics for which a condition holds, given the value `fact` of its key.
+/// `account` owns the policy.
 fn narrow_group<'a>(
     group: &mut Group<'a>,
     fact: Fact,
@@ -149,27 +173,35 @@ fn narrow_group<'a>(
     account: &'a str,
 ) -> Result<(), String> {
     let is_deny = effect == Effect::Deny;
-    let holds = match fact {
+    let keeps_members = match fact {
+        // With one value for the whole group, the condition holds for all members or for none.
         Fact::Absent => condition.holds(None, effect)?,
         Fact::Fixed(value) => condition.holds(Some(value), effect)?,
+        // `Null` asks only whether the key is present, so any value will do.
         _ if condition.comparison == Comparison::Null => condition.holds(Some(""), effect)?,
+
         Fact::Identity(identifier) if !condition.is_negated => {
             return group.narrow(&condition.patterns(identifier, is_deny)?);
         }
+        // "Deny unless the caller is one of these."
         Fact::Identity(identifier) if is_deny => {
-            group
-                .exceptions
-                .extend(condition.patterns(identifier, false)?);
+            let exempt = condition.patterns(identifier, false)?;
+            group.exceptions.extend(exempt);
             true
         }
+
+        // The broker knows no organizations, so it allows nobody on that ground.
         Fact::Organization if !is_deny => false,
+        // "Deny unless the caller is in the organization" exempts only the own account.
         Fact::Organization if condition.is_negated => {
             group.exceptions.insert(Pattern::all_of(account));
             true
         }
+
         Fact::Identity(_) | Fact::Organization => return Err(condition.unsupported()),
     };
-    if !holds {
+
+    if !keeps_members {
         group.members.clear();
     }
     Ok(())
