@@ -50,7 +50,10 @@ impl NamedResource for Collaborator {
 
     fn stored_name(context: &Context, user: Name) -> Result<Name, ServiceError> {
         let invalid = |detail| ServiceError::problem("collaborator", "invalid_name", detail);
-        if user.account().is_none_or(|it| it == context.account()) {
+        if user
+            .account()
+            .is_none_or(|account| account == context.account())
+        {
             let detail = "name a user of another account, such as 123456789012:ann; users of this \
                           account get their permissions from their own policies";
             return Err(invalid(detail.to_owned()));

@@ -54,8 +54,8 @@ impl CatalogApi<'_> {
         principal: Principal,
         version: &PluginVersion,
     ) -> PermissionReport {
-        let sheet = self.compare_with_version_in_use(principal, version).await;
-        sheet.unwrap_or_else(|| PermissionReport {
+        let report = self.compare_with_version_in_use(principal, version).await;
+        report.unwrap_or_else(|| PermissionReport {
             permissions: Permissions::new(&version.description, None),
             present: None,
         })
@@ -73,9 +73,10 @@ impl CatalogApi<'_> {
             subscription,
             binding: present,
         } = in_use(&catalog, &version.name)?;
+
         let name = topic.name.as_str();
         let resource = match subscription {
-            Some(own) => Resource::Subscription(name, own.name.as_str()),
+            Some(subscription) => Resource::Subscription(name, subscription.name.as_str()),
             None => Resource::Topic(name),
         };
         self.auth()
@@ -85,6 +86,7 @@ impl CatalogApi<'_> {
         self.authorize_pins(principal, std::slice::from_ref(present))
             .await
             .ok()?;
+
         let plugin = PluginBinding {
             version: version.version.clone(),
             ..present.clone()
@@ -94,15 +96,16 @@ impl CatalogApi<'_> {
             plugin: Some(&plugin),
             plugins: None,
         });
-        let to = subscription.map(|own| &own.settings.config.to);
-        let stages = subscription.map(|own| own.settings.config.stages());
+        let to = subscription.map(|subscription| &subscription.settings.config.to);
+        let stages = subscription.map(|subscription| subscription.settings.config.stages());
         let stages = stages.unwrap_or(topic.settings.config.stages());
         let permissions = self.compare_permissions(stages, to, &wanted);
+
         Some(PermissionReport {
             permissions: permissions.await.ok()??,
             present: Some(VersionInUse {
                 topic: topic.name.clone(),
-                subscription: subscription.map(|own| own.name.clone()),
+                subscription: subscription.map(|subscription| subscription.name.clone()),
                 version: present.version.clone(),
             }),
         })
@@ -126,6 +129,7 @@ impl CatalogApi<'_> {
             ..Wanted::of(wanted)
         };
         self.authorize_version(principal, &wanted).await?;
+
         let current = self.deployable(principal, target).await?;
         let wanted = current.propose(&self.context.log().catalog(), &wanted)?;
         self.authorize_pins(principal, &wanted.pipeline).await?;
@@ -138,7 +142,7 @@ impl CatalogApi<'_> {
     }
 
     /// Returns the permissions of all stages of `wanted` together, or `None` if it has no stages.
-    /// Those that new plugin versions add to the permissions of `present` need consent. `to` is
+    /// Those that new plugin versions add to the permissions of `current` need consent. `to` is
     /// `None` for an admission plugin.
     pub(crate) async fn compare_permissions(
         self,
@@ -147,31 +151,39 @@ impl CatalogApi<'_> {
         wanted: &Proposed,
     ) -> Result<Option<Permissions>, ServiceError> {
         let catalog = self.context.fresh().await?;
-        let each = self.check_stages(&catalog, wanted, to).await?;
+        let by_stage = self.check_stages(&catalog, wanted, to).await?;
+
         let is_new = |stage: &PluginBinding| {
-            let mut current = current.iter();
-            current.all(|own| (&own.name, &own.version) != (&stage.name, &stage.version))
+            current
+                .iter()
+                .all(|old| (&old.name, &old.version) != (&stage.name, &stage.version))
         };
-        let stages = wanted.pipeline.iter().zip(&each);
-        let new = stages.filter(|(stage, _)| is_new(stage));
-        let new = new.map(|(stage, own)| self.needing_consent(&catalog, stage, own.clone()));
-        let new = new.reduce(Permissions::union);
-        let all = each.into_iter().reduce(Permissions::union);
-        let Some(new) = new else {
-            return Ok(all);
+        let of_new_stages = wanted
+            .pipeline
+            .iter()
+            .zip(&by_stage)
+            .filter(|(stage, _)| is_new(stage))
+            .map(|(stage, permissions)| self.needing_consent(&catalog, stage, permissions.clone()))
+            .reduce(Permissions::union);
+        let combined = by_stage.into_iter().reduce(Permissions::union);
+        let Some(of_new_stages) = of_new_stages else {
+            return Ok(combined);
         };
+
         let mut granted = Vec::new();
         for stage in current {
             // If the current version fails its own check, skip the comparison.
             match self.check_plugin(&catalog, stage, to).await {
-                Ok(own) => granted.push(own),
-                Err(_) => return Ok(all),
+                Ok(permissions) => granted.push(permissions),
+                Err(_) => return Ok(combined),
             }
         }
-        let granted = granted.into_iter().reduce(Permissions::union);
-        let added = granted.map(|granted| new.compared_with(&granted).added);
-        let added = added.unwrap_or_default();
-        Ok(all.map(|all| Permissions { added, ..all }))
+
+        let added = match granted.into_iter().reduce(Permissions::union) {
+            Some(granted) => of_new_stages.compared_with(&granted).added,
+            None => Vec::new(),
+        };
+        Ok(combined.map(|combined| Permissions { added, ..combined }))
     }
 
     /// Leaves out a shipped plugin's import of `lookups`. It reads only what its stage pins, so
@@ -201,12 +213,17 @@ impl CatalogApi<'_> {
     ) -> Result<Option<Permissions>, ServiceError> {
         check_accepted(accepted)?;
         let permissions = self.compare_permissions(current, to, wanted).await?;
-        let mut added: Vec<_> = permissions.iter().flat_map(|it| it.added.clone()).collect();
-        added.retain(|one| !accepted.contains(one));
+        let mut added: Vec<_> = permissions
+            .iter()
+            .flat_map(|permissions| permissions.added.clone())
+            .collect();
+        added.retain(|permission| !accepted.contains(permission));
+
         if added.is_empty() {
             return Ok(permissions);
         }
-        let (version, added) = (&wanted.pipeline, added.join(", "));
+        let version = &wanted.pipeline;
+        let added = added.join(", ");
         let detail = format!("{version} has permissions that the current version lacks: {added}");
         Err(ServiceError::problem("/accept", "consent_needed", detail))
     }
@@ -219,11 +236,16 @@ impl CatalogApi<'_> {
         current: Option<&Subscription>,
         config: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
-        let own = current.map(|it| it.settings.config.all_plugins());
-        let own: Vec<_> = own.into_iter().flatten().collect();
-        let wanted = config.located_plugins();
-        let new: Vec<_> = wanted.filter(|(_, it)| !own.contains(it)).collect();
-        for (pointer, binding) in new {
+        let used_plugins: Vec<_> = current
+            .into_iter()
+            .flat_map(|stored| stored.settings.config.all_plugins())
+            .collect();
+        let new_plugins: Vec<_> = config
+            .located_plugins()
+            .filter(|(_, plugin)| !used_plugins.contains(plugin))
+            .collect();
+
+        for (pointer, binding) in new_plugins {
             let is_canary = pointer.starts_with("/canary");
             let to = if is_canary {
                 config.canary_to()
@@ -266,26 +288,29 @@ impl CatalogApi<'_> {
         if self.auth().is_plan() {
             return Ok(());
         }
+
         let catalog = self.context.fresh().await?;
-        let kept = Resource::Topic(topic);
+        let topic_resource = Resource::Topic(topic);
         let topic = &lookup::topic(&catalog, topic)?.topic;
-        let found = self.messaging().newest_events(topic, PROBE_EVENTS).await?;
-        let Some((first, _)) = found.items.first() else {
+        let newest = self.messaging().newest_events(topic, PROBE_EVENTS).await?;
+        let Some((first, _)) = newest.items.first() else {
             return Ok(());
         };
-        let (name, version) = (&plugin.name, &plugin.version);
-        let own = self.context.plugin(&catalog, name, version)?;
-        if own.description.world == World::Stateful {
+
+        let PluginBinding { name, version, .. } = plugin;
+        let stored_plugin = self.context.plugin(&catalog, name, version)?;
+        if stored_plugin.description.world == World::Stateful {
             return Ok(());
         }
+
         let accepted_at = first.accepted_at;
-        let events = found.items.into_iter();
+        let events = newest.items.into_iter();
         let events: Vec<_> = events
             .filter_map(|(_, text)| Event::from_json(text).ok())
             .collect();
         let ids: Vec<_> = events.iter().map(|event| event.id.clone()).collect();
         let request = TrialRequest {
-            version: own,
+            version: stored_plugin,
             config: plugin.config.clone(),
             lookups: plugin.lookups.clone(),
             destinations: to.map(Destinations::names).unwrap_or_default(),
@@ -294,17 +319,26 @@ impl CatalogApi<'_> {
             memory: None,
             old_state: Vec::new(),
         };
-        let tried = tokio::time::timeout(PROBE_MAX, self.context.router().trial(request)).await;
-        let Ok(tried) = tried else { return Ok(()) };
-        for (tried, id) in tried?.iter().zip(ids) {
+
+        let trial = self.context.router().trial(request);
+        let Ok(results) = tokio::time::timeout(PROBE_MAX, trial).await else {
+            return Ok(());
+        };
+
+        for (tried, id) in results?.iter().zip(ids) {
             // Skip failures: they have already been confirmed on a fresh instance.
             let fails = |result: &PluginAnswer| matches!(result, PluginAnswer::Reject(_));
             if let Some(alone) = tried.alone.as_ref().filter(|alone| !fails(alone))
                 && !fails(&tried.answer)
             {
-                let (result, alone) = (quote(&tried.answer), quote(alone));
+                let result = quote(&tried.answer);
+                let alone = quote(alone);
                 // Results can contain event data, so quoting them requires permission to peek.
-                let first = match self.auth().authorize(principal, Action::Peek, kept).await {
+                let first = match self
+                    .auth()
+                    .authorize(principal, Action::Peek, topic_resource)
+                    .await
+                {
                     Ok(()) => format!("{result} for event {id} in a batch, but {alone}"),
                     Err(_) => "one result for an event in a batch, but another".to_owned(),
                 };
@@ -326,12 +360,13 @@ fn check_accepted(accepted: &[String]) -> Result<(), ServiceError> {
         Some((kind, _)) => ["world", "import", "destination", "attribute"].contains(&kind),
         None => entry == "data",
     };
-    let Some(at) = accepted.iter().position(|entry| !is_permission(entry)) else {
+
+    let Some(index) = accepted.iter().position(|entry| !is_permission(entry)) else {
         return Ok(());
     };
     let detail = "must be `world:W`, `import:I`, `destination:D`, `attribute:A` or `data`";
     Err(ServiceError::problem(
-        &format!("/accept/{at}"),
+        &format!("/accept/{index}"),
         "invalid_value",
         detail,
     ))
@@ -348,19 +383,20 @@ struct InUse<'t> {
 /// it, or else the first topic that uses it for admission.
 fn in_use<'t>(catalog: &'t Catalog, plugin: &Name) -> Option<InUse<'t>> {
     let routes = catalog.topics.values();
-    let all = routes.flat_map(|route| {
-        let own = route.subscriptions.values();
-        own.flat_map(move |one| {
-            let stages = one.settings.config.stages().iter();
+    let uses = routes.flat_map(|route| {
+        route.subscriptions.values().flat_map(move |subscription| {
+            let stages = subscription.settings.config.stages().iter();
             stages.map(move |binding| InUse {
                 topic: &route.topic,
-                subscription: Some(one),
+                subscription: Some(subscription),
                 binding,
             })
         })
     });
-    let own = all.filter(|it| it.binding.name == *plugin);
-    let last = own.max_by_key(|it| Some(it.subscription?.deployments.last()?.revision));
+    let last = uses
+        .filter(|usage| usage.binding.name == *plugin)
+        .max_by_key(|usage| Some(usage.subscription?.deployments.last()?.revision));
+
     last.or_else(|| {
         let mut topics = catalog.topics.values().map(|route| &*route.topic);
         topics.find_map(|topic| {
@@ -368,7 +404,7 @@ fn in_use<'t>(catalog: &'t Catalog, plugin: &Name) -> Option<InUse<'t>> {
             Some(InUse {
                 topic,
                 subscription: None,
-                binding: stages.find(|it| it.name == *plugin)?,
+                binding: stages.find(|stage| stage.name == *plugin)?,
             })
         })
     })

@@ -42,24 +42,23 @@ impl CatalogApi<'_> {
         if !catalog.has(Feature::ClosedDeletes) {
             return Ok(Ok(Some(Closed { deadline: None })));
         }
-        if queue.partitions().any(|it| it.moving.is_some()) {
+        if queue
+            .partitions()
+            .any(|partition| partition.moving.is_some())
+        {
             return Ok(Err(moving(queue.name.as_str())));
         }
+
+        // The deletion must be committed before the first partition opens again.
         let mut deadline = Timestamp::MAX;
         for index in 0..queue.partition_count() {
             let partition = queue.partition(index);
-            match self
-                .context
-                .commit_bare(
-                    partition.group,
-                    Close {
-                        queue: partition.id,
-                        condition,
-                    },
-                )
-                .await?
-            {
-                Ok(Some(own)) => deadline = deadline.min(own),
+            let close = Close {
+                queue: partition.id,
+                condition,
+            };
+            match self.context.commit_bare(partition.group, close).await? {
+                Ok(Some(partition_deadline)) => deadline = deadline.min(partition_deadline),
                 other => return Ok(other.map(|_| None)),
             }
         }
@@ -82,6 +81,7 @@ impl CatalogApi<'_> {
             .may_change::<Queue>(principal, Action::Delete, name)
             .await?;
         let expect = resource::expect::<Queue>(&*self.context.fresh().await?, &name, precondition)?;
+
         let not_empty = |messages: &str| {
             let detail = format!("queue {name} has messages{messages}");
             ServiceError::problem("if_empty", "queue_not_empty", detail)
@@ -91,6 +91,7 @@ impl CatalogApi<'_> {
         if left > 0 {
             return Err(not_empty(&format!(": {left}")));
         }
+
         let closed = self
             .context
             .locate(name.as_str(), |catalog, queue| async move {
@@ -105,6 +106,7 @@ impl CatalogApi<'_> {
             });
         let (closed, queue) = closed.await?;
         let closed = closed.ok_or_else(|| not_empty(""))?;
+
         // The version keeps a new queue of the same name from being deleted.
         let expect = match expect {
             Expect::Version(_) => expect,
@@ -117,5 +119,6 @@ impl CatalogApi<'_> {
 
 fn is_used(catalog: &Catalog, queue: &Name) -> bool {
     let subscriptions = exclusive_subscriptions(catalog, queue);
-    subscriptions.is_none_or(|all| !all.is_empty()) || !sources(catalog, queue).is_empty()
+    subscriptions.is_none_or(|subscriptions| !subscriptions.is_empty())
+        || !sources(catalog, queue).is_empty()
 }

@@ -71,20 +71,27 @@ impl Deployable {
     pub(crate) fn target(&self) -> PluginTarget<'_> {
         PluginTarget {
             topic: self.topic.name.as_str(),
-            subscription: self.subscription.as_ref().map(|it| it.name.as_str()),
+            subscription: self
+                .subscription
+                .as_ref()
+                .map(|subscription| subscription.name.as_str()),
         }
     }
 
     /// Returns the id under which scores and backtests are recorded.
     pub(crate) fn id(&self) -> SubscriptionId {
-        let subscription = self.subscription.as_ref();
-        subscription.map_or_else(|| self.topic.admission_id(), |it| it.id)
+        match &self.subscription {
+            Some(subscription) => subscription.id,
+            None => self.topic.admission_id(),
+        }
     }
 
     /// Returns the version of the configuration that holds the plugins.
     pub(crate) fn revision(&self) -> Revision {
-        let subscription = self.subscription.as_ref();
-        subscription.map_or(self.topic.settings.version, |it| it.settings.version)
+        match &self.subscription {
+            Some(subscription) => subscription.settings.version,
+            None => self.topic.settings.version,
+        }
     }
 
     pub(crate) fn membership(&self) -> Option<&Membership> {
@@ -99,16 +106,20 @@ impl Deployable {
         self.membership().is_some_and(Membership::is_on_trial)
     }
 
-    pub(crate) fn phase(&self) -> Phase<'_> {
-        Phase::of(self.canary())
+    /// Returns the roles of the stored versions. It ignores the changes of [`Self::with`].
+    pub(crate) fn phase(&self, catalog: &Catalog) -> Phase<'_> {
+        match &self.subscription {
+            Some(subscription) => Phase::of(catalog, subscription),
+            None => Phase::of_admission(catalog, &self.topic),
+        }
     }
 
-    /// See [`Phase::in_force`].
-    pub(crate) fn in_force(&self) -> &[PluginBinding] {
-        self.phase().in_force(self.stages())
+    /// Returns a copy of [`Phase::active`].
+    pub(crate) fn active(&self, catalog: &Catalog) -> Routing {
+        self.phase(catalog).active().clone()
     }
 
-    /// Returns the stored version. During a trial it is the one that a rollback restores.
+    /// Returns the plugins of the baseline: during a trial, the version that a rollback restores.
     pub(crate) fn stages(&self) -> &[PluginBinding] {
         match &self.subscription {
             Some(subscription) => subscription.settings.config.stages(),
@@ -125,8 +136,7 @@ impl Deployable {
 
     /// Returns `None` for an admission.
     pub(crate) fn destinations(&self) -> Option<&Destinations> {
-        let subscription = self.subscription.as_ref();
-        subscription.map(|it| &it.settings.config.to)
+        Some(&self.subscription.as_ref()?.settings.config.to)
     }
 
     /// Returns the deployments, oldest first.
@@ -142,7 +152,7 @@ impl Deployable {
         Deployment::on_trial(self.id(), &self.history())
     }
 
-    /// Returns the content of the stored version.
+    /// Returns the content of the baseline.
     pub(crate) fn routing(&self) -> Routing {
         match &self.subscription {
             Some(subscription) => subscription.settings.config.routing(),
@@ -152,20 +162,13 @@ impl Deployable {
 
     /// Returns the content of the version on trial.
     pub(crate) fn tried(&self) -> Option<Routing> {
-        self.canary().map(|it| it.routing(&self.routing()))
+        self.canary().map(|canary| canary.routing(&self.routing()))
     }
 
-    /// Returns the content of the version [`Self::in_force`].
-    pub(crate) fn baseline(&self) -> Routing {
-        let switched = matches!(self.phase(), Phase::GuardedSwitch(_));
-        let tried = self.tried().filter(|_| switched);
-        tried.unwrap_or_else(|| self.routing())
-    }
-
-    /// Returns whether a version has another filter or other destinations than the stored one.
+    /// Returns whether a version has another filter or other destinations than the baseline.
     pub(crate) fn has_other_filter_or_destinations(&self, other: &Routing) -> bool {
-        let own = self.routing();
-        (&own.filter, &own.to) != (&other.filter, &other.to)
+        let baseline = self.routing();
+        (&baseline.filter, &baseline.to) != (&other.filter, &other.to)
     }
 
     /// Returns the numbered versions.
@@ -183,18 +186,21 @@ impl Deployable {
     /// Returns the content of a kept version.
     pub(crate) fn version(&self, catalog: &Catalog, number: u64) -> Result<Routing, ServiceError> {
         let versions = self.versions(catalog)?;
-        let found = versions.get(number).map(|it| it.routing.clone());
-        found.ok_or_else(|| {
-            let detail = if (1..=versions.last).contains(&number) {
-                format!("version {number} is no longer kept")
-            } else {
-                format!(
-                    "there is no version {number}: the last is {}",
-                    versions.last
-                )
-            };
-            ServiceError::problem("/use_version", "version_not_found", detail)
-        })
+        if let Some(version) = versions.get(number) {
+            return Ok(version.routing.clone());
+        }
+
+        let last = versions.last;
+        let detail = if (1..=last).contains(&number) {
+            format!("version {number} is no longer kept")
+        } else {
+            format!("there is no version {number}: the last is {last}")
+        };
+        Err(ServiceError::problem(
+            "/use_version",
+            "version_not_found",
+            detail,
+        ))
     }
 
     /// Resolves the version that a backtest asks for.
@@ -205,13 +211,15 @@ impl Deployable {
     ) -> Result<Proposed, ServiceError> {
         let base = match wanted.number {
             Some(number) => Proposed::from_routing(self.version(catalog, number)?),
-            None if !wanted.names_stages() => Proposed::from_routing(self.baseline()),
+            None if !wanted.names_stages() => Proposed::from_routing(self.active(catalog)),
             None => {
-                let inherited = self.phase().inherited(self.stages(), &wanted.stages);
-                let mut proposed = Proposed::new(&wanted.stages, inherited)?;
-                if let Some(own) = &self.subscription {
-                    let routing = phase::routing_of(&own.settings.config, &proposed.pipeline);
-                    (proposed.filter, proposed.to) = (routing.filter, routing.to);
+                let phase = self.phase(catalog);
+                let mut proposed =
+                    Proposed::new(&wanted.stages, phase.config_source(&wanted.stages))?;
+                if self.subscription.is_some() {
+                    let routing = phase.routing_for(&proposed.pipeline);
+                    proposed.filter = routing.filter;
+                    proposed.to = routing.to;
                 }
                 proposed
             }
@@ -226,27 +234,40 @@ impl Deployable {
         catalog: &Catalog,
         wanted: &Wanted<'_>,
     ) -> Result<Proposed, ServiceError> {
-        let base = match self.tried() {
-            _ if wanted.number.is_some() => return self.propose(catalog, wanted),
-            _ if !wanted.names_stages() => Proposed::from_routing(self.routing()),
-            Some(tried) if phase::names(&wanted.stages, &tried.stages) => {
-                let mut proposed = Proposed::new(&wanted.stages, &tried.stages)?;
-                (proposed.filter, proposed.to) = (tried.filter, tried.to);
-                proposed
-            }
-            _ => return self.propose(catalog, wanted),
+        if wanted.number.is_some() {
+            return self.propose(catalog, wanted);
+        }
+        if !wanted.names_stages() {
+            return self.with_named_parts(Proposed::from_routing(self.routing()), wanted);
+        }
+
+        let named_trial = self
+            .tried()
+            .filter(|trial| phase::has_plugins(&trial.stages, &wanted.stages));
+        let Some(trial) = named_trial else {
+            return self.propose(catalog, wanted);
         };
-        self.with_named_parts(base, wanted)
+
+        let mut proposed = Proposed::new(&wanted.stages, &trial.stages)?;
+        proposed.filter = trial.filter;
+        proposed.to = trial.to;
+        self.with_named_parts(proposed, wanted)
     }
 
+    /// Gives a version the destinations and the filter that the request names, if any.
     fn with_named_parts(
         &self,
         mut proposed: Proposed,
         wanted: &Wanted<'_>,
     ) -> Result<Proposed, ServiceError> {
-        let named = wanted.to.map(|_| ("/to", "destinations"));
-        let named = named.or(wanted.filter.map(|_| ("/filter", "filter")));
-        if let Some((pointer, part)) = named.filter(|_| self.subscription.is_none()) {
+        if self.subscription.is_none() {
+            let (pointer, part) = if wanted.to.is_some() {
+                ("/to", "destinations")
+            } else if wanted.filter.is_some() {
+                ("/filter", "filter")
+            } else {
+                return Ok(proposed);
+            };
             let detail = format!("an admission plugin has no {part}");
             return Err(ServiceError::problem(
                 pointer,
@@ -254,19 +275,20 @@ impl Deployable {
                 detail,
             ));
         }
+
         if let Some(to) = wanted.to {
             ServiceError::check(to.problem("").into_iter().collect())?;
             proposed.to = Some(to.clone());
         }
-        if let Some(own) = wanted.filter {
-            let filter = FilterConfig::following(own.0.as_ref(), proposed.filter.as_ref());
-            if let Some(new) = filter.as_ref().filter(|_| filter != proposed.filter) {
-                ServiceError::check(
-                    new.problems()
-                        .into_iter()
-                        .chain(new.path_problem())
-                        .collect(),
-                )?;
+
+        if let Some(requested) = wanted.filter {
+            let filter = FilterConfig::following(requested.0.as_ref(), proposed.filter.as_ref());
+            if filter != proposed.filter
+                && let Some(new_filter) = &filter
+            {
+                let mut problems = new_filter.problems();
+                problems.extend(new_filter.path_problem());
+                ServiceError::check(problems)?;
             }
             proposed.filter = filter;
         }
@@ -318,22 +340,25 @@ impl CatalogApi<'_> {
                 .await?;
             return self.check_admission(&catalog, config).await;
         };
+
         let mut config = subscription.settings.config.clone();
-        let any = Precondition::default();
         // The caller has not shown that it knows the unsubscribe token, so check without it.
-        if let Some(it) = &mut config.notification
-            && let Some(link) = it.link_without_token()
+        if let Some(notification) = &mut config.notification
+            && let Some(link) = notification.link_without_token()
         {
-            it.unsubscribe_url = Some(link.to_owned());
+            notification.unsubscribe_url = Some(link.to_owned());
         }
-        let checked = self.check_subscription(
+
+        let no_precondition = Precondition::default();
+        self.check_subscription(
             principal,
             &next.topic.name,
             &subscription.name,
             &config,
-            &any,
-        );
-        checked.await.map(drop)
+            &no_precondition,
+        )
+        .await?;
+        Ok(())
     }
 
     /// Stores the result of [`Deployable::with`], unless the original has changed meanwhile.
@@ -343,7 +368,9 @@ impl CatalogApi<'_> {
         next: &Deployable,
         cause: Cause,
     ) -> Result<Deployable, ServiceError> {
-        let (topic, expect) = (&next.topic, Expect::Version(next.revision()));
+        let topic = &next.topic;
+        let expect = Expect::Version(next.revision());
+
         let Some(subscription) = &next.subscription else {
             let command = CatalogCommand::PutTopic {
                 name: topic.name.clone(),
@@ -355,6 +382,7 @@ impl CatalogApi<'_> {
             let stored: Put<Topic> = self.auth().put(principal, command).await?;
             return Ok(Deployable::new(&stored.thing, None));
         };
+
         let command = CatalogCommand::PutSubscription {
             topic: topic.name.clone(),
             name: subscription.name.clone(),
@@ -369,9 +397,11 @@ impl CatalogApi<'_> {
     /// Returns the score of a deployment on trial, summed over all nodes that respond.
     pub(crate) async fn score(self, on_trial: Option<DeploymentId>) -> Option<Score> {
         let scores = self.state.reports.scores(on_trial?).await;
-        let mut all = Score::default();
-        scores.values().flatten().for_each(|score| all.add(score));
-        Some(all)
+        let mut total = Score::default();
+        for score in scores.values().flatten() {
+            total.add(score);
+        }
+        Some(total)
     }
 }
 
@@ -390,10 +420,9 @@ pub(crate) fn check_guard(
     } else {
         return Ok(());
     };
-    let (pointer, detail) = (
-        format!("{parent}/guard{field}"),
-        format!("{detail}: omit this"),
-    );
+
+    let pointer = format!("{parent}/guard{field}");
+    let detail = format!("{detail}: omit this");
     Err(ServiceError::problem(
         &pointer,
         "conflicting_settings",

@@ -68,6 +68,7 @@ impl CatalogApi<'_> {
         };
         self.may_detach(principal, &catalog, name, &subscriptions)
             .await?;
+
         for VersionedSubscription {
             topic,
             name,
@@ -77,6 +78,7 @@ impl CatalogApi<'_> {
             self.delete_subscription(principal, topic, name, &unchanged(version))
                 .await?;
         }
+
         for source in sources(&catalog, name) {
             let Some(queue) = catalog.queues.get(&source) else {
                 continue;
@@ -124,11 +126,11 @@ pub(crate) fn sources(catalog: &Catalog, queue: &Name) -> Vec<Name> {
     if !catalog.is_used(queue) {
         return Vec::new();
     }
-    let all = catalog.queues.values().filter(|other| {
+    let sources = catalog.queues.values().filter(|other| {
         let dead_letter = other.settings.config.dead_letter.as_ref();
-        dead_letter.is_some_and(|it| it.queue == *queue)
+        dead_letter.is_some_and(|rule| rule.queue == *queue)
     });
-    all.map(|queue| queue.name.clone()).collect()
+    sources.map(|queue| queue.name.clone()).collect()
 }
 
 /// Builds the precondition that a resource still has this version.
@@ -145,29 +147,31 @@ pub(crate) fn exclusive_subscriptions(
     catalog: &Catalog,
     queue: &Name,
 ) -> Option<Vec<VersionedSubscription>> {
-    let is_it = |to: DestinationRef<'_>| to == DestinationRef::Queue(queue);
+    let is_this_queue = |to: DestinationRef<'_>| to == DestinationRef::Queue(queue);
     let mut schedules = catalog.schedules.values();
-    let has_schedule = schedules.any(|it| is_it(it.settings.config.to.as_ref()));
+    let has_schedule =
+        schedules.any(|schedule| is_this_queue(schedule.settings.config.to.as_ref()));
     let notifiers = catalog.notifiers.values();
-    let mut notified = notifiers.filter_map(|it| it.settings.config.inside());
+    let mut notified = notifiers.filter_map(|notifier| notifier.settings.config.inside());
     let has_link = catalog
         .link_using(DestinationRef::Queue(queue))
         .or(catalog.owner(Resource::Queue(queue.as_str())))
         .is_some();
-    if has_schedule || has_link || notified.any(|to| is_it(to.as_ref())) {
+    if has_schedule || has_link || notified.any(|to| is_this_queue(to.as_ref())) {
         return None;
     }
-    let mut found = Vec::new();
+
+    let mut exclusive = Vec::new();
     // Subscriptions of other accounts do not hold the queue, and this account may not delete them.
-    let is_own = |route: &&Arc<TopicRoute>| route.topic.name.account() == queue.account();
-    for route in catalog.topics.values().filter(is_own) {
+    let is_in_account = |route: &&Arc<TopicRoute>| route.topic.name.account() == queue.account();
+    for route in catalog.topics.values().filter(is_in_account) {
         for subscription in route.subscriptions.values() {
             let config = &subscription.settings.config;
-            if !config.is_loose() && subscription.destinations_in_use().any(is_it) {
-                if !subscription.destinations_in_use().all(is_it) {
+            if !config.is_loose() && subscription.destinations_in_use().any(is_this_queue) {
+                if !subscription.destinations_in_use().all(is_this_queue) {
                     return None;
                 }
-                found.push(VersionedSubscription {
+                exclusive.push(VersionedSubscription {
                     topic: route.topic.name.clone(),
                     name: subscription.name.clone(),
                     version: subscription.settings.version,
@@ -175,5 +179,5 @@ pub(crate) fn exclusive_subscriptions(
             }
         }
     }
-    Some(found)
+    Some(exclusive)
 }

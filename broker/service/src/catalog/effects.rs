@@ -29,7 +29,11 @@ impl CatalogApi<'_> {
         after: &QueueConfig,
     ) -> Result<(), ServiceError> {
         let queue = Resource::Queue(name.as_str());
-        let before = catalog.queues.get(name).map(|it| &it.settings.config);
+        let before = catalog
+            .queues
+            .get(name)
+            .map(|stored| &stored.settings.config);
+
         if expires_queue(before, after) {
             self.auth()
                 .authorize(principal, Action::Delete, queue)
@@ -42,15 +46,19 @@ impl CatalogApi<'_> {
                     .await?;
             }
         }
+
+        // A push acknowledges the messages that its endpoint accepts.
         let endpoint = |config: &QueueConfig| config.push.as_ref().map(|push| push.url.clone());
         if after.push.is_some() && before.and_then(endpoint) != endpoint(after) {
             self.auth()
                 .check_not_denied(principal, Action::Ack, queue)?;
         }
+
         // A new queue has no messages yet that could be diverted or dropped.
         let Some(before) = before else {
             return Ok(());
         };
+
         let rejects_more = is_lower(before.max_message_bytes, after.max_message_bytes);
         if diverts_messages(before, after)
             || rejects_more && keeps_rejected(catalog, DestinationRef::Queue(name))
@@ -64,6 +72,7 @@ impl CatalogApi<'_> {
                 .authorize(principal, Action::Purge, queue)
                 .await?;
         }
+
         if is_lower(before.retention_seconds, after.retention_seconds) {
             // In SQS and CMQ, the right to set attributes covers the retention.
             self.auth()
@@ -80,16 +89,10 @@ impl CatalogApi<'_> {
         name: &Name,
         after: &TopicConfig,
     ) -> Result<(), ServiceError> {
-        let rejects_more = catalog.topics.get(name).is_some_and(|route| {
-            let before = &route.topic.settings.config;
-            let is_new_schema =
-                (&before.schema, before.schema_mode) != (&after.schema, after.schema_mode);
-            is_lower(before.max_message_bytes, after.max_message_bytes)
-                || after.schema.is_some() && is_new_schema
-                || !after
-                    .all_plugins()
-                    .all(|it| before.all_plugins().any(|old| old == it))
-        });
+        let rejects_more = catalog
+            .topics
+            .get(name)
+            .is_some_and(|route| may_reject_more(&route.topic.settings.config, after));
         if rejects_more && keeps_rejected(catalog, DestinationRef::Topic(name)) {
             let topic = Resource::Topic(name.as_str());
             self.auth()
@@ -109,11 +112,13 @@ impl CatalogApi<'_> {
         after: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
         let before = route.subscriptions.get(name);
-        let begins = !after.run.is_at_publish() && !before.is_some_and(|it| it.is_follower());
-        if let Some(start) = after.start.filter(|_| begins) {
+        let was_asynchronous = before.is_some_and(|stored| stored.is_follower());
+        let starts_cursor = !after.run.is_at_publish() && !was_asynchronous;
+        if starts_cursor && let Some(start) = after.start {
             self.authorize_start(principal, route, start).await?;
         }
-        if before.is_some_and(|it| redirects_token(&it.settings.config, after)) {
+
+        if before.is_some_and(|stored| redirects_token(&stored.settings.config, after)) {
             let resource = Resource::Subscription(route.topic.name.as_str(), name.as_str());
             self.auth()
                 .authorize(principal, Action::Delete, resource)
@@ -131,12 +136,20 @@ impl CatalogApi<'_> {
         after: &LinkConfig,
     ) -> Result<(), ServiceError> {
         if let Some(parts) = after.parts(name) {
-            let own = Resource::Subscription(parts.topic.as_str(), parts.subscription.as_str());
-            self.auth().check_not_denied(principal, Action::Put, own)?;
+            let subscription =
+                Resource::Subscription(parts.topic.as_str(), parts.subscription.as_str());
+            self.auth()
+                .check_not_denied(principal, Action::Put, subscription)?;
         }
-        let Some(before) = before.filter(|_| !after.remote.has_own_credentials()) else {
+
+        // A caller who supplies the credentials has access to the remote side anyway.
+        let Some(before) = before else {
             return Ok(());
         };
+        if after.remote.has_own_credentials() {
+            return Ok(());
+        }
+
         let diverts = after.dead_letter.is_some() && before.dead_letter != after.dead_letter;
         let filter = FilterConfig::following(after.filter.as_ref(), before.filter.as_ref());
         let rewrites = (&before.filter, &before.plugins) != (&filter, &after.plugins);
@@ -171,6 +184,8 @@ impl CatalogApi<'_> {
         {
             return Ok(());
         }
+
+        // Without that permission, only a start after the last retained event is allowed.
         let SequenceRange { first, last } = self.messaging().resolve_start(route, start).await?;
         if first.max(1) > last {
             return Ok(());
@@ -183,45 +198,74 @@ impl CatalogApi<'_> {
     pub(crate) fn check_redo_effects(
         self,
         principal: Principal,
-        catalog: &millrace_model::Catalog,
+        catalog: &Catalog,
         subscription: &Subscription,
     ) -> Result<(), ServiceError> {
-        let former = catalog.former.values().map(|it| &it.subscription);
-        let versions = former
-            .filter(|it| it.id == subscription.id)
-            .chain([subscription]);
-        let deployed = subscription.deployments.iter();
-        let deployed =
-            deployed.flat_map(|it| it.previous_to.iter().chain(it.deployed_destinations()));
-        let deployed = deployed.flat_map(|it| it.iter().map(|(_, to)| to));
-        let mut seen = BTreeSet::new();
-        for to in versions
-            .flat_map(|it| it.settings.config.all_destinations())
-            .chain(deployed)
-        {
+        let archived = catalog
+            .former
+            .values()
+            .map(|archived| &archived.subscription)
+            .filter(|archived| archived.id == subscription.id);
+        let configured = archived
+            .chain([subscription])
+            .flat_map(|state| state.settings.config.all_destinations());
+        let deployed = subscription
+            .deployments
+            .iter()
+            .flat_map(|deployment| {
+                deployment
+                    .previous_to
+                    .iter()
+                    .chain(deployment.deployed_destinations())
+            })
+            .flat_map(|destinations| destinations.iter().map(|(_, to)| to));
+
+        let mut checked = BTreeSet::new();
+        for destination in configured.chain(deployed) {
             // A redo takes nothing out of queues of other accounts.
-            if let DestinationRef::Queue(queue) = to
-                && queue.account().is_none()
-                && seen.insert(queue)
+            if let DestinationRef::Queue(name) = destination
+                && name.account().is_none()
+                && checked.insert(name)
             {
-                let found = catalog.queues.get(queue);
-                let dead = found.and_then(|it| it.settings.config.dead_letter.as_ref());
-                for queue in [queue].into_iter().chain(dead.map(|rule| &rule.queue)) {
-                    let queue = Resource::Queue(queue.as_str());
-                    self.auth()
-                        .check_not_denied(principal, Action::Purge, queue)?;
+                self.check_purge_not_denied(principal, name)?;
+                if let Some(queue) = catalog.queues.get(name)
+                    && let Some(rule) = &queue.settings.config.dead_letter
+                {
+                    self.check_purge_not_denied(principal, &rule.queue)?;
                 }
             }
         }
         Ok(())
     }
+
+    fn check_purge_not_denied(
+        self,
+        principal: Principal,
+        queue: &Name,
+    ) -> Result<(), ServiceError> {
+        self.auth()
+            .check_not_denied(principal, Action::Purge, Resource::Queue(queue.as_str()))
+    }
+}
+
+/// Returns whether a topic could reject events that it accepts now.
+fn may_reject_more(before: &TopicConfig, after: &TopicConfig) -> bool {
+    let has_new_schema = after.schema.is_some()
+        && (before.schema != after.schema || before.schema_mode != after.schema_mode);
+    let has_new_plugin = after
+        .all_plugins()
+        .any(|plugin| before.all_plugins().all(|old| old != plugin));
+
+    is_lower(before.max_message_bytes, after.max_message_bytes) || has_new_schema || has_new_plugin
 }
 
 /// Returns whether an inbound link dead-letters the events that this queue or topic rejects.
 fn keeps_rejected(catalog: &Catalog, local: DestinationRef<'_>) -> bool {
-    let mut links = catalog.links.values().map(|it| &it.settings.config);
-    links.any(|it| {
-        it.direction == Direction::Inbound && it.dead_letter.is_some() && it.local.as_ref() == local
+    let mut links = catalog.links.values().map(|link| &link.settings.config);
+    links.any(|link| {
+        link.direction == Direction::Inbound
+            && link.dead_letter.is_some()
+            && link.local.as_ref() == local
     })
 }
 
@@ -232,23 +276,29 @@ fn is_lower(before: Option<u64>, after: Option<u64>) -> bool {
 
 /// Returns whether the queue would be deleted sooner. A queue with `push` is never idle.
 fn expires_queue(before: Option<&QueueConfig>, after: &QueueConfig) -> bool {
-    let active = |config: &QueueConfig| config.idle_seconds.filter(|_| config.push.is_none());
-    is_lower(before.and_then(|it| it.idle_seconds), after.idle_seconds)
-        || is_lower(before.and_then(active), active(after))
+    let effective_limit = |config: &QueueConfig| match config.push {
+        Some(_) => None,
+        None => config.idle_seconds,
+    };
+    is_lower(
+        before.and_then(|config| config.idle_seconds),
+        after.idle_seconds,
+    ) || is_lower(before.and_then(effective_limit), effective_limit(after))
 }
 
+/// Returns whether expired messages become dead letters.
 fn keeps_expired(config: &QueueConfig) -> bool {
-    config.dead_letter.as_ref().is_some_and(|it| it.expired)
+    config.dead_letter.as_ref().is_some_and(|rule| rule.expired)
 }
 
 /// Returns whether messages would go to another dead-letter queue, or go there without being
 /// received.
 fn diverts_messages(before: &QueueConfig, after: &QueueConfig) -> bool {
-    let queue = |config: &QueueConfig| config.dead_letter.as_ref().map(|it| it.queue.clone());
+    let queue = |config: &QueueConfig| config.dead_letter.as_ref().map(|rule| rule.queue.clone());
     let is_elsewhere = after.dead_letter.is_some() && queue(before) != queue(after);
-    let is_sooner = !keeps_expired(before) || is_lower(before.ttl_seconds, after.ttl_seconds);
+    let expires_sooner = !keeps_expired(before) || is_lower(before.ttl_seconds, after.ttl_seconds);
     is_elsewhere
-        || keeps_expired(after) && is_sooner
+        || (keeps_expired(after) && expires_sooner)
         || overflows_sooner(before, after, Overflow::DeadLetter)
 }
 
@@ -274,8 +324,11 @@ fn redirects_token(before: &SubscriptionConfig, after: &SubscriptionConfig) -> b
     let (Some(old), Some(new)) = (&before.notification, &after.notification) else {
         return false;
     };
+
+    // A request that repeats the link without its token keeps the stored token.
     let link = old.link_without_token();
-    let is_known = |to| to == &before.to || to == before.canary_to();
-    let is_redirected = !is_known(&after.to) || !is_known(after.canary_to());
-    link.is_some() && link == new.unsubscribe_url.as_deref() && is_redirected
+    let keeps_token = link.is_some() && link == new.unsubscribe_url.as_deref();
+
+    let is_new_destination = |to| to != &before.to && to != before.canary_to();
+    keeps_token && (is_new_destination(&after.to) || is_new_destination(after.canary_to()))
 }

@@ -47,6 +47,7 @@ impl NamedResource for Link {
                 }
             }
         }
+
         for used in Vec::from_iter(config.plugins.iter().flat_map(PluginBinding::resources)) {
             change.authorize(Action::Use, used).await?;
         }
@@ -58,11 +59,15 @@ impl NamedResource for Link {
         catalog: &Catalog,
         config: &LinkConfig,
     ) -> Result<(), ServiceError> {
-        let before = catalog.links.get(change.name).map(|it| &it.settings.config);
+        let before = catalog
+            .links
+            .get(change.name)
+            .map(|link| &link.settings.config);
         change
             .api
             .authorize_link_effects(change.principal, change.name, before, config)
             .await?;
+
         let remote = &config.remote;
         if remote.endpoint.is_some() || remote.credentials_expire_at.is_some() {
             let what = "`endpoint` or `credentials_expire_at`";
@@ -71,8 +76,10 @@ impl NamedResource for Link {
         if config.drop_oldest.is_some() {
             check_feature(catalog, Feature::DroppingLinks, "`drop_oldest`")?;
         }
-        let before = before.map(|it| &it.remote);
+        let before = before.map(|config| &config.remote);
         ServiceError::check(Vec::from_iter(config.remote.missing_credentials(before)))?;
+
+        // A link that runs as a subscription must pass the checks of one.
         let Some(parts) = config.parts(change.name) else {
             return Ok(());
         };
@@ -87,6 +94,7 @@ impl NamedResource for Link {
                 detail,
             ));
         }
+
         let checked = change
             .api
             .check_subscription(

@@ -45,14 +45,15 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::MoveQueue, Resource::Cluster)
             .await?;
+
         // Groups are shared by all accounts, so the move uses full names.
-        let (resource, context) = (
-            resource.full(self.context.account()),
-            self.context.unscoped(),
-        );
-        let (api, mut catalog) = (self.with(&context), context.fresh().await?);
+        let resource = resource.full(self.context.account());
+        let context = self.context.unscoped();
+        let api = self.with(&context);
+        let mut catalog = context.fresh().await?;
+
         let (group, moving) = resource.place(&catalog)?;
-        if moving.map_or(group, |it| it.to) != to {
+        if moving.map_or(group, |moving| moving.to) != to {
             api.check_target(to)?;
             api.start_move(principal, &catalog, &resource, to).await?;
             catalog = context.fresh().await?;
@@ -60,6 +61,7 @@ impl CatalogApi<'_> {
         api.move_status(&catalog, resource).await
     }
 
+    /// Checks and commits the move of a resource, with those that must accompany it.
     async fn start_move(
         self,
         principal: Principal,
@@ -72,6 +74,7 @@ impl CatalogApi<'_> {
         {
             return Err(link.reserved().into());
         }
+
         let request = |resources| MoveRequest {
             resources,
             to: Some(to),
@@ -82,6 +85,7 @@ impl CatalogApi<'_> {
                 .commit_move(principal, request(with_ties(catalog, resource)?))
                 .await;
         }
+
         if let Movable::Queue(name) = resource {
             let family = Vec::from_iter(catalog.family(resource.clone()));
             self.state.cluster.admit_move(request(family)).await?;
@@ -90,17 +94,19 @@ impl CatalogApi<'_> {
                 None => self.begin_move(principal, name, to).await,
             };
         }
+
         check_feature(catalog, Feature::TopicMoves, "moving a topic")?;
         let (group, _) = resource.place(catalog)?;
         if matches!(resource, Movable::Topic(_)) && group != to {
             let queues: Vec<_> = catalog
                 .transaction_queues(resource.name())
-                .filter(|it| it.group == group)
+                .filter(|queue| queue.group == group)
                 .collect();
             for queue in queues {
                 self.messaging().check_may_leave(queue, group).await?;
             }
         }
+
         // Only in its topic's group does a link's buffer keep its limits.
         let resources = [resource.clone()]
             .into_iter()
@@ -116,22 +122,27 @@ impl CatalogApi<'_> {
     ) -> Result<MoveStatus, ServiceError> {
         let (group, moving) = resource.place(catalog)?;
         // The move of a topic is over when the buffers of its links have followed.
-        let buffers = || buffers_of(catalog, &resource).filter_map(|it| it.place(catalog).ok()?.1);
-        let moving = moving.or_else(|| buffers().next());
+        let moving = moving.or_else(|| {
+            buffers_of(catalog, &resource).find_map(|buffer| buffer.place(catalog).ok()?.1)
+        });
+
         let ids = moving
             .iter()
-            .flat_map(|it| catalog.placement.moving(it.revision));
+            .flat_map(|moving| catalog.placement.moving(moving.revision));
         let mut together: Vec<_> = ids.filter_map(|id| catalog.queue(id).cloned()).collect();
-        together.sort_by(|one, other| one.name.cmp(&other.name));
+        together.sort_by(|left, right| left.name.cmp(&right.name));
+
+        // The number is unknown for a move without queues, and if any queue cannot be counted.
         let mut entries_left = (moving.is_none() || !together.is_empty()).then_some(0_u64);
         for queue in &together {
             let more = self.entries_left(queue).await;
             entries_left = entries_left.zip(more).map(|(left, more)| left + more);
         }
+
         Ok(MoveStatus {
             resource,
             moving,
-            group: moving.map_or(group, |it| it.to),
+            group: moving.map_or(group, |moving| moving.to),
             together,
             entries_left,
         })
@@ -216,7 +227,10 @@ impl CatalogApi<'_> {
 
 /// Returns the buffers of the links that read `resource`, if it is a topic.
 fn buffers_of(catalog: &Catalog, resource: &Movable) -> impl Iterator<Item = Movable> {
-    let parts = catalog.links.values().filter_map(|it| it.parts());
-    let own = parts.filter(move |it| matches!(resource, Movable::Topic(name) if *name == it.topic));
-    own.map(|it| Movable::Queue(it.buffer))
+    catalog
+        .links
+        .values()
+        .filter_map(|link| link.parts())
+        .filter(move |parts| matches!(resource, Movable::Topic(name) if *name == parts.topic))
+        .map(|parts| Movable::Queue(parts.buffer))
 }

@@ -31,7 +31,9 @@ impl Proposed {
     ) -> Result<Self, ServiceError> {
         let pipeline = wanted.resolve(current);
         let pipeline = pipeline.map_err(|problem| ServiceError::Problems(vec![problem]))?;
-        let pointers = (0..pipeline.len()).map(|at| wanted.pointer(at)).collect();
+        let pointers = (0..pipeline.len())
+            .map(|index| wanted.pointer(index))
+            .collect();
         Ok(Self {
             pipeline,
             to: None,
@@ -47,7 +49,10 @@ impl Proposed {
 
     /// As [`Self::of`], for stages with their JSON Pointers.
     pub(crate) fn from_located(stages: Vec<(String, &PluginBinding)>) -> Self {
-        let (pointers, stages) = stages.into_iter().map(|(at, it)| (at, it.clone())).unzip();
+        let (pointers, stages) = stages
+            .into_iter()
+            .map(|(pointer, stage)| (pointer, stage.clone()))
+            .unzip();
         Self {
             pipeline: Pipeline(stages),
             to: None,
@@ -100,7 +105,7 @@ impl CatalogApi<'_> {
         wanted: &Wanted<'_>,
     ) -> Result<(), ServiceError> {
         ServiceError::check(wanted.problem().into_iter().collect())?;
-        let names = wanted.stages.stages().iter().map(|it| &it.name);
+        let names = wanted.stages.stages().iter().map(|stage| &stage.name);
         self.authorize_plugins(principal, names.collect()).await
     }
 
@@ -110,7 +115,7 @@ impl CatalogApi<'_> {
         principal: Principal,
         stages: &[PluginBinding],
     ) -> Result<(), ServiceError> {
-        let names = stages.iter().map(|it| &it.name);
+        let names = stages.iter().map(|stage| &stage.name);
         self.authorize_plugins(principal, names.collect()).await?;
         self.authorize_pins(principal, stages).await
     }
@@ -139,23 +144,32 @@ impl CatalogApi<'_> {
     ) -> Result<Vec<Permissions>, ServiceError> {
         check_config_bytes(&version.pipeline)?;
         let to = version.to.as_ref().or(to);
-        let mut all: Vec<Permissions> = Vec::new();
+
+        let mut by_stage: Vec<Permissions> = Vec::new();
         for (pointer, stage) in version.located() {
-            let own = self.check_plugin(catalog, stage, to).await;
-            let own = own.map_err(|error| error.at_plugin(pointer))?;
-            let other = all.iter().position(|it| it.world == World::Stateful);
-            if let Some(other) = other.filter(|_| own.world == World::Stateful) {
+            let permissions = self
+                .check_plugin(catalog, stage, to)
+                .await
+                .map_err(|error| error.at_plugin(pointer))?;
+            if permissions.world == World::Stateful
+                && let Some(other) = by_stage
+                    .iter()
+                    .position(|earlier| earlier.world == World::Stateful)
+            {
                 let detail = format!(
                     "{stage} is stateful, and so is stage {}: a subscription has one state, so a \
                      pipeline can have only one stateful plugin",
                     other + 1
                 );
-                let code = "conflicting_settings";
-                return Err(ServiceError::problem(pointer, code, detail));
+                return Err(ServiceError::problem(
+                    pointer,
+                    "conflicting_settings",
+                    detail,
+                ));
             }
-            all.push(own);
+            by_stage.push(permissions);
         }
-        Ok(all)
+        Ok(by_stage)
     }
 }
 
@@ -163,7 +177,7 @@ impl CatalogApi<'_> {
 /// bound them, since each stage may inherit the same configuration.
 fn check_config_bytes(stages: &[PluginBinding]) -> Result<(), ServiceError> {
     let max = limit::PLUGIN_CONFIG_BYTES_MAX;
-    let sizes = stages.iter().map(|it| it.config.0.to_string().len());
+    let sizes = stages.iter().map(|stage| stage.config.0.to_string().len());
     if stages.len() < 2 || sizes.sum::<usize>() <= max {
         return Ok(());
     }

@@ -58,6 +58,7 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::List, Resource::Plugin(span.prefix))
             .await?;
         let catalog = self.context.fresh().await?;
+
         let mut plugins = SharedMap::<Name, PluginVersions>::new();
         for version in catalog.plugins.values() {
             let name = &version.name;
@@ -68,15 +69,25 @@ impl CatalogApi<'_> {
             });
             plugin.versions.push(Arc::clone(version));
         }
-        let shipped = self.context.shipped().iter().map(|it| &it.version);
+
         // Clients choose the newest version in the list, so it omits those that cannot run yet.
-        let shipped = shipped
-            .filter(|version| catalog.has(Feature::Lookups) || !version.description.has_lookups())
-            .filter(|it| span.after.is_empty() && it.name.as_str().starts_with(span.prefix))
-            .filter_map(|it| {
-                let used = catalog.plugin(&it.name, &it.version).unwrap_or(it);
-                (used.digest == it.digest).then(|| Arc::clone(used))
+        let shipped = self
+            .context
+            .shipped()
+            .iter()
+            .map(|plugin| &plugin.version)
+            .filter(|shipped| catalog.has(Feature::Lookups) || !shipped.description.has_lookups())
+            .filter(|shipped| {
+                span.after.is_empty() && shipped.name.as_str().starts_with(span.prefix)
+            })
+            .filter_map(|shipped| {
+                // A stored version with another digest has replaced the shipped one.
+                let used = catalog
+                    .plugin(&shipped.name, &shipped.version)
+                    .unwrap_or(shipped);
+                (used.digest == shipped.digest).then(|| Arc::clone(used))
             });
+
         Ok(PluginList {
             stored: span.of(&plugins),
             shipped: shipped.collect(),
@@ -96,12 +107,13 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, Resource::Plugin(name.as_str()))
             .await?;
         let catalog = self.context.fresh().await?;
+
         let from = catalog.plugins.range((name.clone(), String::new())..);
-        let own = from.take_while(|((other, _), _)| *other == name);
-        let mut versions: Vec<_> = own.map(|(_, version)| Arc::clone(version)).collect();
+        let stored = from.take_while(|((other, _), _)| *other == name);
+        let mut versions: Vec<_> = stored.map(|(_, version)| Arc::clone(version)).collect();
         if versions.is_empty() {
-            let shipped = self.context.shipped().iter().map(|it| &it.version);
-            versions.extend(shipped.filter(|it| it.name == name).cloned());
+            let shipped = self.context.shipped().iter().map(|plugin| &plugin.version);
+            versions.extend(shipped.filter(|version| version.name == name).cloned());
         }
         if versions.is_empty() {
             return Err(self.context.plugin_not_found(&name, name.to_string()));
@@ -140,15 +152,17 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::Get, plugin)
             .await?;
+
         let bytes = usize::try_from(version.bytes).unwrap_or(usize::MAX);
-        let charge = self.context.charge(bytes).await?;
+        let reservation = self.context.charge(bytes).await?;
+
         let mut shipped = self.context.shipped().iter();
-        if let Some(shipped) = shipped.find(|it| it.version.digest == version.digest) {
-            return Ok((shipped.component.to_vec(), charge));
+        if let Some(shipped) = shipped.find(|plugin| plugin.version.digest == version.digest) {
+            return Ok((shipped.component.to_vec(), reservation));
         }
         let query = Query::Component(version.digest.clone());
         let component = self.context.read(GroupId::CATALOG, query);
-        Ok((component.await??, charge))
+        Ok((component.await??, reservation))
     }
 
     /// Stores a version under this name, regardless of the name in the component's description.
@@ -166,6 +180,7 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Put, Resource::Plugin(name.as_str()))
             .await?;
         check_version(version)?;
+
         let bytes = component.len() as u64;
         let inspection = self.inspect(component.clone()).await?;
         let version = PluginVersion {
@@ -176,6 +191,7 @@ impl CatalogApi<'_> {
             uploaded_at: self.context.clock().now(),
             description: inspection.description,
         };
+
         let rest = self.put_parts(&version.digest, component).await?;
         let command = CatalogCommand::PutPlugin { version };
         self.auth().put_with(principal, command, vec![rest]).await
@@ -196,6 +212,7 @@ impl CatalogApi<'_> {
                 offset,
             };
             offset += part.len() as u64;
+
             let proposal = Proposal {
                 command: Command::from(command),
                 payloads: vec![part],
@@ -251,14 +268,16 @@ impl CatalogApi<'_> {
         version: &Arc<PluginVersion>,
         config: &JsonDocument,
     ) -> Result<Vec<Problem>, ServiceError> {
-        let (account, config) = (self.context.account(), config.0.clone());
+        let account = self.context.account();
+        let config = config.0.clone();
         schema::config_problems(account, Arc::clone(version), config).await
     }
 
     async fn inspect(self, component: Bytes) -> Result<Inspection, ServiceError> {
         let inspection = self.context.router().inspect(component).await?;
         let config_schema = inspection.description.config_schema.0.clone();
-        let (account, format) = (self.context.account(), self.context.format());
+        let account = self.context.account();
+        let format = self.context.format();
         match schema::problem(account, config_schema, format).await? {
             None => Ok(inspection),
             Some(problem) => {

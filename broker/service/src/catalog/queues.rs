@@ -83,6 +83,7 @@ impl Stored for Queue {
         if let Some(push) = &mut config.push {
             check_push(catalog, change.name, push)?;
         }
+
         Ok(CatalogCommand::PutQueue {
             group: GroupId::DATA,
             among: change.api.context.placement_groups(),
@@ -135,19 +136,21 @@ impl NamedResource for Queue {
         let CatalogCommand::PutQueue { name, config, .. } = command else {
             return Ok(false);
         };
+
         let catalog = change.api.context.log().catalog();
-        let before = catalog.queues.get(name).map(|it| &it.settings.config);
-        let target = |it: &QueueConfig| it.dead_letter.as_ref().map(|it| it.queue.clone());
-        let is_placement = match refusal {
-            Refusal::AlreadyExists(_) => before.is_some_and(|it| it.kind == config.kind),
+        let before = catalog.queues.get(name).map(|queue| &queue.settings.config);
+        let is_about_placement = match refusal {
+            Refusal::AlreadyExists(_) => before.is_some_and(|before| before.kind == config.kind),
             refusal => matches!(refusal, Refusal::MoveInProgress(_)),
         };
-        if !is_placement || target(config) == before.and_then(target) {
+        let target = dead_letter_queue(config);
+        if !is_about_placement || target == before.and_then(dead_letter_queue) {
             return Ok(false);
         }
+
         change
             .api
-            .bring_together([name, target(config).as_ref().unwrap_or(name)])
+            .bring_together([name, target.unwrap_or(name)])
             .await
     }
 
@@ -189,14 +192,17 @@ impl CatalogApi<'_> {
 
     /// Counts the entries of all partitions of a queue.
     pub(crate) async fn count(self, queue: &Queue) -> GroupResult<QueueCounters> {
-        let counts =
-            (0..queue.partition_count()).map(|it| self.count_partition(queue.partition(it)));
+        let partitions =
+            (0..queue.partition_count()).map(|index| self.count_partition(queue.partition(index)));
+
         let mut sum = QueueCounters::default();
-        let counted = try_join_all(counts)
-            .await?
-            .into_iter()
-            .try_for_each(|it| it.map(|it| sum.add(&it)));
-        Ok(counted.map(|()| sum))
+        for result in try_join_all(partitions).await? {
+            match result {
+                Ok(counters) => sum.add(&counters),
+                Err(refusal) => return Ok(Err(refusal)),
+            }
+        }
+        Ok(Ok(sum))
     }
 
     /// Counts one partition. A leader of an earlier release gives the age as of its last batch,
@@ -208,6 +214,7 @@ impl CatalogApi<'_> {
             Ok(counted) if counted.oldest_ready_age_seconds.is_some() => counted,
             other => return Ok(other),
         };
+
         let query = Query::Peek {
             queue: queue.id,
             states: States {
@@ -225,6 +232,10 @@ impl CatalogApi<'_> {
         }
         Ok(Ok(counted))
     }
+}
+
+fn dead_letter_queue(config: &QueueConfig) -> Option<&Name> {
+    config.dead_letter.as_ref().map(|rule| &rule.queue)
 }
 
 /// Refuses a push whose headers would lack a value, or that the cluster's format cannot store.
@@ -245,6 +256,7 @@ fn check_push(catalog: &Catalog, name: &Name, push: &mut Push) -> Result<(), Ser
     if push.oauth.is_some() {
         check_feature(catalog, Feature::PushOAuth, "`oauth` of a push")?;
     }
+
     let before = catalog.queues.get(name);
     let before = before.and_then(|queue| queue.settings.config.push.as_deref());
     ServiceError::check(push.missing_credentials(before))

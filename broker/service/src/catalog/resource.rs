@@ -181,15 +181,16 @@ impl CatalogApi<'_> {
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<Arc<R>>, ServiceError> {
-        let (prefix, after) = (R::stored_prefix(span.prefix), R::stored_prefix(span.after));
+        let prefix = R::stored_prefix(span.prefix);
+        let after = R::stored_prefix(span.after);
         let catalog = self.read(principal, Action::List, R::resource(&prefix), R::IS_GLOBAL);
         let span = Span {
             prefix: &prefix,
             after: &after,
             ..span
         };
-        let found = R::page(&*catalog.await?, span);
-        Ok(found.into_iter().map(R::shown).collect())
+        let page = R::page(&*catalog.await?, span);
+        Ok(page.into_iter().map(R::shown).collect())
     }
 
     /// Reads one resource.
@@ -203,8 +204,8 @@ impl CatalogApi<'_> {
     ) -> Result<Arc<R>, ServiceError> {
         let stored = R::stored_prefix(name);
         let catalog = self.read(principal, Action::Get, R::resource(&stored), R::IS_GLOBAL);
-        let found = R::find(&*catalog.await?, &stored);
-        found.map(R::shown).ok_or_else(|| R::not_found(name))
+        let resource = R::find(&*catalog.await?, &stored);
+        resource.map(R::shown).ok_or_else(|| R::not_found(name))
     }
 
     /// Creates or updates a resource. Repeating the request changes nothing.
@@ -226,22 +227,27 @@ impl CatalogApi<'_> {
             name: &name,
         };
         R::validate(change, &mut config).await?;
+
         let context = self.owner(R::IS_GLOBAL);
         let catalog = context.fresh().await?;
         R::check(change, &catalog, &config).await?;
         let expect = expect::<R>(&catalog, &name, precondition)?;
         let mut command = R::put_command(change, &catalog, config, expect)?;
         R::annotate(change, &catalog, &mut command).await;
+
+        // Some refusals can be resolved, such as by moving two queues into one group.
         let auth = self.auth().with(&context);
         let mut put = auth.put::<R>(principal, command.clone()).await;
         for _ in 0..RESOLUTIONS_MAX {
             match &put {
-                Err(ServiceError::Refused(it)) if R::resolve(change, &command, it).await? => {}
+                Err(ServiceError::Refused(refusal))
+                    if R::resolve(change, &command, refusal).await? => {}
                 _ => break,
             }
             put = auth.put::<R>(principal, command.clone()).await;
         }
         let Put { thing, is_new } = put?;
+
         // Wait even if nothing changed: this may be the retry of an update whose response was lost.
         if R::GRANTS_RIGHTS && (!is_new || thing.create_revokes()) {
             auth.await_lease_expiry().await;
@@ -287,8 +293,10 @@ impl CatalogApi<'_> {
             let kind = format!("a {}", R::KIND);
             check_feature(&self.context.full_catalog(), feature, &kind)?;
         }
+
         let name = R::stored_name(self.context, name)?;
-        let (auth, resource) = (self.auth(), R::resource(name.as_str()));
+        let auth = self.auth();
+        let resource = R::resource(name.as_str());
         if R::GRANTS_RIGHTS {
             auth.authorize_rights(principal, action, resource).await?;
         } else {
@@ -328,7 +336,7 @@ pub(super) fn expect<R: Stored>(
     precondition: &Precondition,
 ) -> Result<Expect, ServiceError> {
     let current = R::find(catalog, name.as_str());
-    precondition.expect(current.map(|it| it.settings().version))
+    precondition.expect(current.map(|resource| resource.settings().version))
 }
 
 impl<C: NamedConfig> Stored for Named<C>

@@ -25,13 +25,16 @@ impl NamedResource for Schedule {
         catalog: &Catalog,
         config: &ScheduleConfig,
     ) -> Result<(), ServiceError> {
-        let (context, name) = (change.api.context, change.name);
+        let context = change.api.context;
+        let name = change.name;
+
         // A schedule may keep a stored expression that exceeds the limits for new ones.
         let stored = catalog.schedules.get(name);
         if stored.is_none_or(|stored| stored.settings.config.cron != config.cron) {
             let problem = config.cron.as_deref().and_then(times::length_problem);
             ServiceError::check(problem.into_iter().collect())?;
         }
+
         let times = Times::read(context.account(), config).await;
         let times = times.map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let has_open_step = config.cron.as_deref().is_some_and(times::has_open_step);
@@ -43,11 +46,13 @@ impl NamedResource for Schedule {
             );
             return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
         }
+
         let now = context.clock().now();
         if times.after(now).is_none() {
             let detail = "no date matches this expression: the schedule would never publish";
             return Err(ServiceError::problem("/cron", "invalid_schedule", detail));
         }
+
         let event = event::at(name, &config.event, now);
         let event = event
             .and_then(|event| check_for_destination(catalog, &config.to, Incoming::new(event)));
@@ -59,8 +64,10 @@ impl NamedResource for Schedule {
 impl CatalogApi<'_> {
     /// Returns when a schedule publishes its next event, if ever.
     pub async fn next_run(self, config: &ScheduleConfig) -> Option<Timestamp> {
-        let times = Times::read(self.context.account(), config).await;
-        let times = times.ok().filter(|_| config.enabled)?;
+        let times = Times::read(self.context.account(), config).await.ok()?;
+        if !config.enabled {
+            return None;
+        }
         times.after(self.context.clock().now())
     }
 }

@@ -47,12 +47,16 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::List, resource)
             .await?;
+
         let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
-        let found = span
-            .without(&route.subscriptions, |one| span.hides(one))
-            .into_iter();
-        Ok(found.map(|one| (Arc::clone(route), one)).collect())
+        let page = span.without(&route.subscriptions, |subscription| {
+            span.hides(subscription)
+        });
+        Ok(page
+            .into_iter()
+            .map(|subscription| (Arc::clone(route), subscription))
+            .collect())
     }
 
     /// Returns a subscription.
@@ -88,6 +92,7 @@ impl CatalogApi<'_> {
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
         let subscription = self.context.subscription(topic, name).await?;
+
         match &subscription.settings.config.to {
             Destinations::Queue(queue) => Ok(queue.clone()),
             _ => {
@@ -118,6 +123,7 @@ impl CatalogApi<'_> {
         let checked = self
             .check_subscription(principal, &topic, &name, &config, precondition)
             .await?;
+
         if let Some(current) = &checked.present {
             let stored = current.settings.config.filter.as_ref();
             config.filter = FilterConfig::following(config.filter.as_ref(), stored);
@@ -125,6 +131,7 @@ impl CatalogApi<'_> {
             let subscription = SubscriptionName::new(topic.as_str(), name.as_str());
             self.check_timers_fit(subscription, &config).await?;
         }
+
         self.check_new_plugins(
             principal,
             topic.as_str(),
@@ -155,41 +162,44 @@ impl CatalogApi<'_> {
         for used in Vec::from_iter(config.all_plugins().flat_map(PluginBinding::resources)) {
             self.auth().authorize(principal, Action::Use, used).await?;
         }
+
         ServiceError::check(config.problems())?;
         let catalog = self.context.fresh_with_shipped().await?;
         let route = lookup::topic(&catalog, topic.as_str())?;
         self.authorize_subscription_effects(principal, route, name, config)
             .await?;
+
         let stored = route.subscriptions.get(name);
-        check_new_filters(stored.map(|it| &**it), config)?;
-        let expect = precondition.expect(version(&catalog, topic, name))?;
-        check_effective(stored.map(|it| &it.settings.config), config)?;
+        check_new_filters(stored.map(Arc::as_ref), config)?;
+        let expect = precondition.expect(revision(&catalog, topic, name))?;
+        check_effective(stored.map(|stored| &stored.settings.config), config)?;
+
         pipeline::check_format(&catalog, config)?;
         if config
             .filter
             .as_ref()
-            .is_some_and(|it| it.absence.is_some())
+            .is_some_and(|filter| filter.absence.is_some())
         {
             check_feature(&catalog, Feature::AbsenceSetting, "`absence`")?;
         }
-        let canary = config
-            .canary
-            .iter()
-            .map(|it| (it.fields(), config.canary_to()));
-        for (fields, to) in
-            Vec::from_iter([(config.fields(), &config.to)].into_iter().chain(canary))
-        {
-            self.check_stages(&catalog, &Proposed::of(fields), Some(to))
+
+        self.check_stages(&catalog, &Proposed::of(config.fields()), Some(&config.to))
+            .await?;
+        if let Some(canary) = &config.canary {
+            let trial = Proposed::of(canary.fields());
+            self.check_stages(&catalog, &trial, Some(config.canary_to()))
                 .await?;
         }
         check_stateful_settings(&catalog, config)?;
         timers::check_versions(&catalog, config)?;
+
         Ok(CheckedPut {
             present: stored.cloned(),
             expect,
         })
     }
 
+    /// Stores a checked configuration, and waits for the moves of queues that it requires.
     async fn write_subscription(
         self,
         principal: Principal,
@@ -200,15 +210,24 @@ impl CatalogApi<'_> {
     ) -> Result<Put<Subscription>, ServiceError> {
         let CheckedPut { present, expect } = checked;
         config.normalize();
-        let ends = present.filter(|it| it.settings.config.canary != config.canary);
-        let ends = ends.and_then(|it| Deployment::on_trial(it.id, &it.deployments));
-        let score = self.score(ends).await;
-        let changed = Movable::Topic(topic.clone());
-        let queues = config.to.iter().filter_map(|(_, to)| match to {
-            DestinationRef::Queue(name) => Some(name.clone()),
-            DestinationRef::Topic(_) => None,
-        });
-        let queues: Vec<_> = queues.collect();
+
+        // A put that changes the canary ends the open trial, whose final score goes into the
+        // history.
+        let ended_trial = present
+            .filter(|stored| stored.settings.config.canary != config.canary)
+            .and_then(|stored| Deployment::on_trial(stored.id, &stored.deployments));
+        let score = self.score(ended_trial).await;
+
+        let changed_topic = Movable::Topic(topic.clone());
+        let queues: Vec<_> = config
+            .to
+            .iter()
+            .filter_map(|(_, to)| match to {
+                DestinationRef::Queue(name) => Some(name.clone()),
+                DestinationRef::Topic(_) => None,
+            })
+            .collect();
+
         let command = CatalogCommand::PutSubscription {
             topic,
             name,
@@ -220,10 +239,13 @@ impl CatalogApi<'_> {
             expect,
         };
         let put = self.auth().put(principal, command).await?;
-        for queue in queues.iter().filter(|_| put.is_new) {
-            Box::pin(self.join_topic(changed.name(), queue)).await;
+
+        if put.is_new {
+            for queue in &queues {
+                Box::pin(self.join_topic(changed_topic.name(), queue)).await;
+            }
         }
-        self.await_ties(changed).await;
+        self.await_ties(changed_topic).await;
         Ok(put)
     }
 
@@ -243,7 +265,8 @@ impl CatalogApi<'_> {
         self.auth()
             .authorize(principal, Action::Delete, resource)
             .await?;
-        let current = version(&*self.context.fresh().await?, &topic, &name);
+
+        let current = revision(&*self.context.fresh().await?, &topic, &name);
         let expect = precondition.expect(current)?;
         let command = CatalogCommand::DeleteSubscription {
             topic,
@@ -268,6 +291,7 @@ impl CatalogApi<'_> {
         let version = &self
             .context
             .plugin(catalog, &binding.name, &binding.version)?;
+
         let world = version.description.world;
         let rule = match (world, to) {
             (World::Admission, Some(_)) => Some("only a topic's admission can run it"),
@@ -280,6 +304,7 @@ impl CatalogApi<'_> {
             let detail = format!("{name} is a plugin of the world {world}: {rule}");
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
+
         ServiceError::check(binding.problem("/plugin").into_iter().collect())?;
         let problems = self.config_problems(version, &binding.config).await?;
         ServiceError::check(in_plugin_config(problems))?;
@@ -302,7 +327,7 @@ impl CatalogApi<'_> {
     }
 }
 
-fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
+fn revision(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
     let route = catalog.topics.get(topic)?;
     let subscription = route.subscriptions.get(name)?;
     Some(subscription.settings.version)
@@ -311,13 +336,18 @@ fn version(catalog: &Catalog, topic: &Name, name: &Name) -> Option<Revision> {
 /// Replaces a migration that has already run by its result, so that a file which is applied again
 /// does not convert the state twice.
 fn skip_finished_migration(current: &Subscription, config: &mut SubscriptionConfig) {
-    if let [.., begun, ended] = &current.deployments[..]
-        && (ended.old_state, &ended.canary) == (OldState::Migrate, &None)
-        && config.migration() == Some(&ended.pipeline[..])
-        && config.stages() == &begun.pipeline[..]
+    let [.., started, finished] = &current.deployments[..] else {
+        return;
+    };
+    let has_just_migrated = finished.old_state == OldState::Migrate && finished.canary.is_none();
+    let repeats_migration = config.stages() == &started.pipeline[..]
+        && config.migration() == Some(&finished.pipeline[..]);
+
+    if has_just_migrated
+        && repeats_migration
+        && let Some(migration) = config.canary.take()
     {
-        let migrated = config.canary.take().map(|it| it.routing(&config.routing()));
-        migrated.into_iter().for_each(|it| config.set_routing(it));
+        config.set_routing(migration.routing(&config.routing()));
     }
 }
 
@@ -326,25 +356,38 @@ fn check_new_filters(
     current: Option<&Subscription>,
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
-    let kept = current.iter().flat_map(|it| &it.versions.kept);
-    let known = kept.map(|it| &it.routing.filter);
-    let known = Vec::from_iter(
-        known
-            .chain(current.map(|it| &it.settings.config.filter))
-            .flatten(),
-    );
-    let problem = |filter: Option<&FilterConfig>| {
-        let is_it =
-            |it: &&FilterConfig| FilterConfig::following(filter, Some(it)).as_ref() == Some(it);
-        filter.filter(|_| !known.iter().any(is_it))?.path_problem()
-    };
-    let tried = config
+    let mut problems = Vec::new();
+    if let Some(filter) = &config.filter
+        && !has_had_filter(current, filter)
+    {
+        problems.extend(filter.path_problem());
+    }
+
+    let trial_filter = config
         .canary
         .as_ref()
-        .and_then(|it| it.filter.as_ref()?.0.as_ref());
-    let mut problems = Vec::from_iter(problem(config.filter.as_ref()));
-    problems.extend(problem::below("/canary", Vec::from_iter(problem(tried))));
+        .and_then(|canary| canary.filter.as_ref()?.0.as_ref());
+    if let Some(filter) = trial_filter
+        && !has_had_filter(current, filter)
+    {
+        problems.extend(problem::below(
+            "/canary",
+            Vec::from_iter(filter.path_problem()),
+        ));
+    }
     ServiceError::check(problems)
+}
+
+/// Returns whether a subscription or one of its kept versions has this filter.
+fn has_had_filter(subscription: Option<&Subscription>, filter: &FilterConfig) -> bool {
+    let Some(subscription) = subscription else {
+        return false;
+    };
+    let kept = subscription.versions.kept.iter();
+    kept.map(|version| &version.routing.filter)
+        .chain([&subscription.settings.config.filter])
+        .flatten()
+        .any(|stored| FilterConfig::following(Some(filter), Some(stored)).as_ref() == Some(stored))
 }
 
 /// Refuses changes that would have no effect. Stored settings may stay as they are.
@@ -353,13 +396,14 @@ fn check_effective(
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
     if let Some(before) = before {
-        let [old, new] = [before, config].map(|it| phase::Plugins {
-            stages: it.stages(),
-            canary: it.canary.as_ref(),
+        let [old, new] = [before, config].map(|config| phase::Plugins {
+            stages: config.stages(),
+            canary: config.canary.as_ref(),
         });
         phase::check_change(old, new)?;
-        phase::check_own_parts(before, config)?;
+        phase::check_filter_and_destinations(before, config)?;
     }
+
     match &config.canary {
         Some(canary) if before.is_none_or(|before| before.canary != config.canary) => {
             check_guard(config.stages(), canary, "/canary")
@@ -374,26 +418,28 @@ fn check_stateful_settings(
     catalog: &Catalog,
     config: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
-    let migrates = |plugin: &PluginBinding| {
+    let can_migrate = |plugin: &PluginBinding| {
         let version = catalog.plugin(&plugin.name, &plugin.version);
         version.is_some_and(|version| version.description.migrates)
     };
-    let current = is_stateful(catalog, config.stages());
     let canary = config.canary.as_ref();
-    let next = canary.is_some_and(|it| is_stateful(catalog, it.stages()));
-    let has_state = current || next;
-    let is_tried = canary.is_some_and(|it| !it.migrates);
+    let is_baseline_stateful = is_stateful(catalog, config.stages());
+    let is_canary_stateful = canary.is_some_and(|canary| is_stateful(catalog, canary.stages()));
+    let has_state = is_baseline_stateful || is_canary_stateful;
+    let is_trial = canary.is_some_and(|canary| !canary.migrates);
+    let is_mixed_trial = is_trial && is_baseline_stateful != is_canary_stateful;
     let migration = config.migration();
+
     let (pointer, detail) = if has_state && config.run.is_at_publish() {
         ("/run", "a stateful plugin requires `run: from_events`")
-    } else if has_state && canary.is_some_and(|it| it.fallback) {
+    } else if has_state && canary.is_some_and(|canary| canary.fallback) {
         let detail = "a stateful plugin cannot have a fallback, which would give one key to both \
                       versions";
         ("/canary/fallback", detail)
-    } else if migration.is_some_and(|stages| !stages.iter().any(migrates)) {
+    } else if migration.is_some_and(|stages| !stages.iter().any(can_migrate)) {
         let detail = "the version does not export `migrate`: keep the state as it is, or reset it";
         ("/canary/migrates", detail)
-    } else if is_tried && current != next && !catalog.has(Feature::MixedTrials) {
+    } else if is_mixed_trial && !catalog.has(Feature::MixedTrials) {
         let detail = format!(
             "a trial of a stateful and a stateless version requires format {}, but the cluster is \
              at format {}: finish its upgrade",

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use millrace_model::catalog::{Movable, MoveCause, MoveRequest, Moving, Queue};
-use millrace_model::config::queue::QueueCounters;
+use millrace_model::catalog::{Movable, MoveCause, MoveRequest, Moving};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Catalog, Command, GroupId, Name, Proposal, Refusal, limit};
 use tokio::time::Instant;
@@ -19,23 +18,25 @@ const ARRIVAL_MAX: Duration = Duration::from_secs(20);
 
 /// Returns the resource, followed by all resources that must move with it.
 pub(super) fn with_ties(catalog: &Catalog, resource: &Movable) -> Result<Vec<Movable>, Refusal> {
-    let mut all = Vec::from_iter(catalog.tied(resource.clone()));
-    if all.len() > limit::MOVE_TIED_MAX {
+    let mut resources = Vec::from_iter(catalog.tied(resource.clone()));
+    if resources.len() > limit::MOVE_TIED_MAX {
         return Err(Refusal::LimitReached(
             "topics and queues that must move together".to_owned(),
             limit::MOVE_TIED_MAX as u64,
         ));
     }
-    all.sort_by_key(|it| it != resource);
-    Ok(all)
+
+    resources.sort_by_key(|other| other != resource);
+    Ok(resources)
 }
 
+/// Returns whether the resources that exist are all in one group, and none of them is moving.
 fn are_together(catalog: &Catalog, resources: &[Movable]) -> bool {
-    let mut home = None;
+    let mut first_group = None;
     resources
         .iter()
-        .filter_map(|it| it.place(catalog).ok())
-        .all(|(group, moving)| moving.is_none() && *home.get_or_insert(group) == group)
+        .filter_map(|resource| resource.place(catalog).ok())
+        .all(|(group, moving)| moving.is_none() && *first_group.get_or_insert(group) == group)
 }
 
 /// Returns whether balancing is on, and has placed resources in several groups.
@@ -63,14 +64,15 @@ impl CatalogApi<'_> {
     /// Waits until resources, given by their full names, are in one group and not moving. Returns
     /// false after a timeout.
     pub(super) async fn await_together(self, resources: &[Movable]) -> bool {
-        let (until, mut attempt) = (Instant::now() + ARRIVAL_MAX, 0);
+        let until = Instant::now() + ARRIVAL_MAX;
+        let mut attempt = 0;
         while Instant::now() < until && !self.is_dry_run() {
             if self
                 .context
                 .unscoped()
                 .fresh()
                 .await
-                .is_ok_and(|it| are_together(&it, resources))
+                .is_ok_and(|catalog| are_together(&catalog, resources))
             {
                 return true;
             }
@@ -82,13 +84,12 @@ impl CatalogApi<'_> {
 
     /// After a change of `resource`, gives the controller time to gather what is now tied to it.
     pub(crate) async fn await_ties(self, resource: Movable) {
-        let (catalog, resource) = (
-            self.context.full_catalog(),
-            resource.full(self.context.account()),
-        );
+        let catalog = self.context.full_catalog();
+        let resource = resource.full(self.context.account());
         if !is_spread(&catalog) {
             return;
         }
+
         let mut tied = catalog.ties(&resource);
         tied.push(resource);
         if tied.len() > 1 && !are_together(&catalog, &tied) {
@@ -99,53 +100,65 @@ impl CatalogApi<'_> {
     /// Moves an empty queue to the group of its only topic, where a published event is visible at
     /// once. A queue that has moved before stays, and so does one that cannot move now.
     pub(crate) async fn join_topic(self, topic: &Name, queue: &Name) {
-        let (catalog, context) = (self.context.full_catalog(), self.context.unscoped());
+        let catalog = self.context.full_catalog();
         let topic = Movable::Topic(topic.full(self.context.account()));
         let queue = Movable::Queue(queue.full(self.context.account()));
-        let both = [topic, queue.clone()];
-        let Ok((to, None)) = both[0].place(&catalog) else {
+        let Ok((topic_group, None)) = topic.place(&catalog) else {
             return;
         };
-        if !is_spread(&catalog) || self.is_dry_run() || are_together(&catalog, &both) {
+        let pair = [topic.clone(), queue.clone()];
+        if !is_spread(&catalog) || self.is_dry_run() || are_together(&catalog, &pair) {
             return;
         }
-        let resources = Vec::from_iter(catalog.tied(queue));
+
         // Move at most the queue and its dead-letter queue.
+        let resources = Vec::from_iter(catalog.tied(queue));
         if resources.len() > 2 {
             return;
         }
+        let context = self.context.unscoped();
+        let unscoped = self.with(&context);
         for resource in &resources {
-            let is_free =
-                |it: &&Queue| it.left.is_empty() && it.moving.is_none() && !it.is_partitioned();
-            let Some(queue) = resource.queue(&catalog).filter(is_free) else {
-                return;
-            };
-            let has_others = catalog.feeders(resource).iter().any(|it| *it != both[0]);
-            let is_empty =
-                |it: QueueCounters| it.ready + it.leased + it.delayed + it.rewindable == 0;
-            if has_others
-                || !self
-                    .with(&context)
-                    .count(queue)
-                    .await
-                    .is_ok_and(|it| it.is_ok_and(is_empty))
-            {
+            if !unscoped.can_join(&catalog, resource, &topic).await {
                 return;
             }
         }
+
         let request = MoveRequest {
             resources,
-            to: Some(to),
+            to: Some(topic_group),
             cause: MoveCause::Request,
         };
-        if self
-            .with(&context)
+        if unscoped
             .commit_move(Principal::BROKER, request)
             .await
             .is_ok()
         {
-            self.await_together(&both).await;
+            self.await_together(&pair).await;
         }
+    }
+
+    /// Returns whether `resource` is an empty queue without partitions that has never moved, and
+    /// that only `topic` feeds.
+    async fn can_join(self, catalog: &Catalog, resource: &Movable, topic: &Movable) -> bool {
+        let Some(queue) = resource.queue(catalog) else {
+            return false;
+        };
+        if !queue.left.is_empty() || queue.moving.is_some() || queue.is_partitioned() {
+            return false;
+        }
+        if catalog
+            .feeders(resource)
+            .iter()
+            .any(|feeder| feeder != topic)
+        {
+            return false;
+        }
+
+        let Ok(Ok(counters)) = self.count(queue).await else {
+            return false;
+        };
+        counters.ready + counters.leased + counters.delayed + counters.rewindable == 0
     }
 
     /// Brings two queues into one group, if the controller may have separated them. Call it only
@@ -153,26 +166,37 @@ impl CatalogApi<'_> {
     pub(crate) async fn bring_together(self, queues: [&Name; 2]) -> Result<bool, ServiceError> {
         let context = self.context.unscoped();
         let catalog = context.fresh().await?;
-        let both = queues.map(|it| Movable::Queue(it.full(self.context.account())));
+        let pair = queues.map(|name| Movable::Queue(name.full(self.context.account())));
+        let [first, second] = &pair;
         if !is_spread(&catalog)
-            || are_together(&catalog, &both)
-            || both[0].name().account() != both[1].name().account()
+            || are_together(&catalog, &pair)
+            || first.name().account() != second.name().account()
         {
             return Ok(false);
         }
+
+        // The request could not be checked while a queue was moving, so wait and let it be retried.
         let mut has_waited = false;
-        for queue in both.chunks(1).filter(|it| !are_together(&catalog, it)) {
-            has_waited = self.await_together(queue).await;
-            if !has_waited {
+        for queue in &pair {
+            let alone = std::slice::from_ref(queue);
+            if are_together(&catalog, alone) {
+                continue;
+            }
+            if !self.await_together(alone).await {
                 return Ok(false);
             }
+            has_waited = true;
         }
-        // The request could not be checked while a queue was moving.
         if has_waited {
             return Ok(true);
         }
-        let mut resources = Vec::from_iter(catalog.tied(both[0].clone()));
-        resources.extend(&catalog.tied(both[1].clone()) - &resources.iter().cloned().collect());
+
+        let tied_to_first = catalog.tied(first.clone());
+        let only_tied_to_second = &catalog.tied(second.clone()) - &tied_to_first;
+        let resources = tied_to_first
+            .into_iter()
+            .chain(only_tied_to_second)
+            .collect();
         let request = MoveRequest {
             resources,
             to: None,
@@ -181,6 +205,8 @@ impl CatalogApi<'_> {
         self.with(&context)
             .commit_move(Principal::BROKER, request)
             .await?;
+
+        // In a dry run, no group reports the steps of the move, so commit them here.
         if self.is_dry_run() {
             let catalog = context.full_catalog();
             for (_, Moving { revision, .. }) in catalog.moving().collect::<Vec<_>>() {
@@ -193,7 +219,7 @@ impl CatalogApi<'_> {
                 }
             }
         }
-        self.await_together(&both).await;
+        self.await_together(&pair).await;
         Ok(true)
     }
 

@@ -58,8 +58,10 @@ fn earlier_stages<'v>(
     catalog: &Catalog,
     stages: &'v [PluginBinding],
 ) -> Option<&'v [PluginBinding]> {
-    let at = stages.chunks(1).position(|it| has_timers(catalog, it))?;
-    Some(&stages[..at])
+    let index = stages
+        .chunks(1)
+        .position(|stage| has_timers(catalog, stage))?;
+    Some(&stages[..index])
 }
 
 fn conflict(pointer: &str, detail: impl Into<String>) -> Result<(), ServiceError> {
@@ -81,15 +83,17 @@ pub(super) fn check_versions(
     if current.is_some() || next.is_some() {
         check_feature(catalog, Feature::Timers, "a plugin with timers")?;
     }
-    let shares = canary.is_some_and(|it| (1..100).contains(&it.share_percent));
-    let takes_timers = canary.is_some_and(|it| it.migrates || format_3::takes_timers(catalog, it));
+
+    let shares_events = canary.is_some_and(|canary| (1..100).contains(&canary.share_percent));
+    let takes_timers =
+        canary.is_some_and(|canary| canary.migrates || format_3::takes_timers(catalog, canary));
     match (current, next) {
-        (Some(_), None) | (None, Some(_)) if shares => conflict(
+        (Some(_), None) | (None, Some(_)) if shares_events => conflict(
             "/canary/share_percent",
             "only one of the two versions has timers, so they cannot share the events: use a \
              shadow, or a share of 100",
         ),
-        (Some(one), Some(other)) if takes_timers && one.both_differ(&other) => conflict(
+        (Some(current), Some(next)) if takes_timers && current.both_differ(&next) => conflict(
             "/canary",
             format!("{BOTH_SIDES}: change one side at a time"),
         ),
@@ -104,18 +108,45 @@ fn check_count(
     versions: &Versions,
     next: &SubscriptionConfig,
 ) -> Result<(), ServiceError> {
-    let (stored, max) = (next.routing(), limit::TIMED_VERSIONS_MAX);
-    let deciding = next.canary.as_ref().filter(|it| it.share_percent > 0);
-    let new = deciding.map(|it| it.routing(&stored)).unwrap_or(stored);
+    let max = limit::TIMED_VERSIONS_MAX;
+    let new = match &next.canary {
+        Some(canary) if canary.share_percent > 0 => canary.routing(&next.routing()),
+        _ => next.routing(),
+    };
     let is_new = versions.number_of(&new).is_none() && has_timers(catalog, &new.stages);
     if versions.timed.len() < max || !is_new {
         return Ok(());
     }
+
     let detail = format!(
         "{max} versions already have timers: wait until those of one version have fired, or deploy \
          with `--adopt-timers` if no redaction has moved since"
     );
     Err(ServiceError::problem("", "limit_reached", detail))
+}
+
+/// Refuses a migration to the version `new` if that is incompatible with any version's timers.
+fn check_migration(
+    catalog: &Catalog,
+    versions: &Versions,
+    new: &Sides,
+) -> Result<(), ServiceError> {
+    for old in versions
+        .timed
+        .iter()
+        .filter_map(|number| versions.get(*number))
+    {
+        let old_sides = Sides::of(catalog, old.routing.clone());
+        if old_sides.is_some_and(|sides| sides.both_differ(new)) {
+            let detail = format!(
+                "a migration would take over the timers of version {}, but {BOTH_SIDES}: wait \
+                 until they have fired",
+                old.number
+            );
+            return conflict("/canary", detail);
+        }
+    }
+    Ok(())
 }
 
 impl CatalogApi<'_> {
@@ -133,28 +164,21 @@ impl CatalogApi<'_> {
         if !catalog.has(Feature::Versions) {
             return self.check_unnumbered(&catalog, route, current, next).await;
         }
-        let (timed, migrates) = (current.versions.timed.len(), next.migration().is_some());
+
         // The background job may not have released the unused versions yet.
-        if timed >= limit::TIMED_VERSIONS_MAX || (migrates && timed > 1) {
+        let versions_with_timers = current.versions.timed.len();
+        let migrates = next.migration().is_some();
+        if versions_with_timers >= limit::TIMED_VERSIONS_MAX
+            || (migrates && versions_with_timers > 1)
+        {
             self.release_versions(topic, name).await?;
             catalog = self.context.fresh_with_shipped().await?;
         }
+
         let versions = &lookup::subscription(&catalog, topic, name)?.1.versions;
-        let Some(new) = Sides::from_canary(&catalog, next).filter(|_| migrates) else {
-            return check_count(&catalog, versions, next);
-        };
-        let mut timed = versions.timed.iter().filter_map(|it| versions.get(*it));
-        let sides = |routing: &Routing| Sides::of(&catalog, routing.clone());
-        match timed.find(|it| sides(&it.routing).is_some_and(|it| it.both_differ(&new))) {
-            None => Ok(()),
-            Some(old) => conflict(
-                "/canary",
-                format!(
-                    "a migration would take over the timers of version {}, but {BOTH_SIDES}: wait \
-                     until they have fired",
-                    old.number
-                ),
-            ),
+        if migrates && let Some(new) = Sides::from_canary(&catalog, next) {
+            return check_migration(&catalog, versions, &new);
         }
+        check_count(&catalog, versions, next)
     }
 }

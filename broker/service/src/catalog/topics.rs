@@ -36,12 +36,18 @@ impl Stored for Topic {
     }
 
     fn find(catalog: &Catalog, name: &str) -> Option<Arc<Self>> {
-        catalog.topics.get(name).map(|it| Arc::clone(&it.topic))
+        catalog
+            .topics
+            .get(name)
+            .map(|route| Arc::clone(&route.topic))
     }
 
     fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
         let routes = span.without(&catalog.topics, |route| span.hides_topic(route));
-        routes.iter().map(|it| Arc::clone(&it.topic)).collect()
+        routes
+            .iter()
+            .map(|route| Arc::clone(&route.topic))
+            .collect()
     }
 
     fn put_command(
@@ -94,27 +100,35 @@ impl NamedResource for Topic {
             .authorize_topic_effects(change.principal, catalog, change.name, config)
             .await?;
         change.api.check_admission(catalog, config).await?;
+
         let current = Self::find(catalog, change.name.as_str());
         if let Some(after) = &config.webhook {
-            let before = current.as_ref();
-            let before = before.and_then(|it| it.settings.config.webhook.as_deref());
+            let before = current
+                .as_ref()
+                .and_then(|topic| topic.settings.config.webhook.as_deref());
             check_webhook(change, catalog, before, after).await?;
         }
+
         let Some(current) = current else {
             return Ok(());
         };
-        let versions = [&current.settings.config, config];
-        let [before, after] = versions.map(|it| phase::Plugins {
-            stages: it.stages(),
-            canary: it.admission_canary.as_ref(),
+        let stored = &current.settings.config;
+        let [before, after] = [stored, config].map(|config| phase::Plugins {
+            stages: config.stages(),
+            canary: config.admission_canary.as_ref(),
         });
         phase::check_change(before, after)?;
-        let is_new = |plugin| current.settings.config.all_plugins().all(|it| it != plugin);
-        let new: Vec<_> = config.located_plugins().filter(|it| is_new(it.1)).collect();
-        for (pointer, plugin) in new {
-            let (api, topic) = (change.api, change.name.as_str());
-            let checked = api.check_purity(change.principal, topic, None, plugin);
-            checked.await.map_err(|error| error.at_plugin(&pointer))?;
+
+        let new_plugins: Vec<_> = config
+            .located_plugins()
+            .filter(|(_, plugin)| stored.all_plugins().all(|old| old != *plugin))
+            .collect();
+        for (pointer, plugin) in new_plugins {
+            change
+                .api
+                .check_purity(change.principal, change.name.as_str(), None, plugin)
+                .await
+                .map_err(|error| error.at_plugin(&pointer))?;
         }
         Ok(())
     }
@@ -146,12 +160,15 @@ impl CatalogApi<'_> {
         let name = self
             .may_change::<Topic>(principal, Action::Delete, name)
             .await?;
-        let (auth, catalog) = (self.auth(), self.context.fresh().await?);
+
+        let auth = self.auth();
+        let catalog = self.context.fresh().await?;
         let route = catalog.topics.get(&name);
         for subscription in route.iter().flat_map(|route| route.subscriptions.keys()) {
             let resource = Resource::Subscription(name.as_str(), subscription.as_str());
             auth.authorize(principal, Action::Delete, resource).await?;
         }
+
         let command = CatalogCommand::DeleteTopic {
             expect: resource::expect::<Topic>(&catalog, &name, precondition)?,
             name,
@@ -164,7 +181,10 @@ impl CatalogApi<'_> {
     #[must_use]
     pub fn known_topic(self, name: &str) -> Option<Arc<Topic>> {
         let catalog = self.context.log().catalog();
-        catalog.topics.get(name).map(|it| Arc::clone(&it.topic))
+        catalog
+            .topics
+            .get(name)
+            .map(|route| Arc::clone(&route.topic))
     }
 
     /// Returns whether a topic has subscriptions in this node's copy of the catalog. The caller
@@ -182,17 +202,22 @@ impl CatalogApi<'_> {
         let Some(document) = &config.schema else {
             return Ok(());
         };
+
         let route = self.context.fresh().await?.topics.get(name).cloned();
         if route.is_some_and(|route| route.topic.settings.config.schema == config.schema) {
             return Ok(());
         }
-        let found = schema::problem(
+
+        let schema_problem = schema::problem(
             self.context.account(),
             document.0.clone(),
             self.context.full_catalog().version,
         )
         .await?;
-        ServiceError::check(problem::below("/schema", found.into_iter().collect()))
+        ServiceError::check(problem::below(
+            "/schema",
+            schema_problem.into_iter().collect(),
+        ))
     }
 
     /// Authorizes the use of a topic's plugins and lookups, and checks its configuration.
@@ -218,18 +243,24 @@ impl CatalogApi<'_> {
             check_canary_format(catalog, canary)?;
             check_guard(config.stages(), canary, "/admission_canary")?;
         }
+
         for version in config.admission_versions().map(Proposed::from_located) {
             let stages = self.check_stages(catalog, &version, None).await?;
-            if stages.len() > 1 || stages.iter().any(|it| it.world != World::Admission) {
+            if stages.len() > 1 || stages.iter().any(|stage| stage.world != World::Admission) {
                 let what = "a filter, transform or pipeline at admission";
                 check_feature(catalog, Feature::AdmissionPipelines, what)?;
             }
-            if config.content_deduplication && stages.iter().any(|it| it.world == World::Transform)
+
+            if config.content_deduplication
+                && stages.iter().any(|stage| stage.world == World::Transform)
             {
                 let detail = "events that differ only in what a transform at admission removes \
                               would count as duplicates: give them a `deduplicationid` instead";
-                let (pointer, code) = ("/content_deduplication", "conflicting_settings");
-                return Err(ServiceError::problem(pointer, code, detail));
+                return Err(ServiceError::problem(
+                    "/content_deduplication",
+                    "conflicting_settings",
+                    detail,
+                ));
             }
         }
         Ok(())
@@ -250,6 +281,7 @@ async fn check_webhook(
         return Ok(());
     }
     check_feature(catalog, Feature::IncomingWebhooks, "an incoming webhook")?;
+
     if after.needs_more_senders() {
         check_feature(
             catalog,
@@ -257,9 +289,10 @@ async fn check_webhook(
             "this scheme or setting of a webhook",
         )?;
     }
+
     let topic = Resource::Topic(change.name.as_str());
     change.authorize(Action::Publish, topic).await?;
-    if after.secrets.is_none() && before.is_some_and(|it| it.secrets.is_some()) {
+    if after.secrets.is_none() && before.is_some_and(|webhook| webhook.secrets.is_some()) {
         let detail = "another scheme needs its own secret";
         return Err(ServiceError::problem(SECRETS, "missing_field", detail));
     }

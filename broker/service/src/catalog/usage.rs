@@ -46,9 +46,9 @@ impl CatalogApi<'_> {
         prefix: &str,
         queues: &[Arc<Queue>],
     ) -> Result<Vec<Option<QueueCounters>>, ServiceError> {
-        let all = format!("{prefix}*");
+        let pattern = format!("{prefix}*");
         self.auth()
-            .authorize(principal, Action::Get, Resource::Queue(&all))
+            .authorize(principal, Action::Get, Resource::Queue(&pattern))
             .await?;
         let count = |queue: Arc<Queue>| async move { self.count(&queue).await };
         Ok(count_each(queues, |queue| queue.group, count).await)
@@ -64,9 +64,9 @@ impl CatalogApi<'_> {
         prefix: &str,
         topics: &[Arc<Topic>],
     ) -> Result<Vec<Option<TopicUsage>>, ServiceError> {
-        let all = format!("{prefix}*");
+        let pattern = format!("{prefix}*");
         self.auth()
-            .authorize(principal, Action::Get, Resource::Topic(&all))
+            .authorize(principal, Action::Get, Resource::Topic(&pattern))
             .await?;
         let count = |topic: Arc<Topic>| async move {
             if topic.arriving_from().is_some() {
@@ -156,17 +156,22 @@ fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
     let from = Bound::Included(topic.max(span.prefix));
     let topics = catalog.topics.range::<_, str>((from, Bound::Unbounded));
     let topics = topics.take_while(|(name, _)| name.as_str().starts_with(span.prefix));
-    let found = topics.flat_map(|(own, route)| {
-        let after = if own.as_str() == topic { name } else { "" };
+
+    let subscriptions = topics.flat_map(|(topic_name, route)| {
+        let after = if topic_name.as_str() == topic {
+            name
+        } else {
+            ""
+        };
         let after = Bound::Excluded(after);
         let subscriptions = route
             .subscriptions
             .range::<_, str>((after, Bound::Unbounded));
         subscriptions
             .filter(move |(_, subscription)| !span.hides(subscription))
-            .map(|(_, one)| (Arc::clone(route), Arc::clone(one)))
+            .map(|(_, subscription)| (Arc::clone(route), Arc::clone(subscription)))
     });
-    found.take(span.limit as usize + 1).collect()
+    subscriptions.take(span.limit as usize + 1).collect()
 }
 
 /// Counts each of `resources`. After a group has failed to respond, its other resources are
@@ -179,7 +184,8 @@ async fn count_each<T: Clone, C, F>(
 where
     F: Future<Output = GroupResult<C>>,
 {
-    let (mut counts, mut unavailable) = (Vec::with_capacity(resources.len()), BTreeSet::new());
+    let mut counts = Vec::with_capacity(resources.len());
+    let mut unavailable = BTreeSet::new();
     for chunk in resources.chunks(CONCURRENT_QUERIES_MAX) {
         let queries = chunk.iter().map(|resource| {
             let query = (!unavailable.contains(&group(resource))).then(|| count(resource.clone()));

@@ -47,7 +47,7 @@ impl NamedResource for Policy {
         }
 
         let stored = catalog.policies.get(change.name);
-        if stored.is_none_or(|it| it.settings.config != *config) {
+        if stored.is_none_or(|policy| policy.settings.config != *config) {
             ServiceError::check(config.void_denies())?;
         }
         Ok(())
@@ -64,6 +64,8 @@ impl NamedResource for Policy {
 
     fn create_revokes(&self) -> bool {
         let statements = &self.settings.config.statements;
-        statements.iter().any(|it| it.effect == Effect::Deny)
+        statements
+            .iter()
+            .any(|statement| statement.effect == Effect::Deny)
     }
 }

@@ -62,60 +62,78 @@ pub struct PendingTimers {
     pub is_partial: bool,
 }
 
-/// The number of timers for each list of versions that have set them.
+/// Counts timers by their *origins*: the list of versions that have set a timer.
 #[derive(Default)]
 struct Tally {
-    by_setters: BTreeMap<Vec<u64>, u64>,
+    by_origins: BTreeMap<Vec<u64>, u64>,
     /// The same, for only the timers that name no version themselves.
     unnumbered: BTreeMap<Vec<u64>, u64>,
 }
 
 impl Tally {
     fn add(&mut self, versions: &Versions, event: &Event) {
-        let setters = versions.setters(event);
+        let origins = versions.setters(event);
         if timer::versions(event).is_empty() {
-            *self.unnumbered.entry(setters.clone()).or_default() += 1;
+            *self.unnumbered.entry(origins.clone()).or_default() += 1;
         }
-        *self.by_setters.entry(setters).or_default() += 1;
+        *self.by_origins.entry(origins).or_default() += 1;
+    }
+
+    fn total(&self) -> u64 {
+        self.by_origins.values().sum()
     }
 }
 
-/// Returns the version in which a timer with these setters would fire now.
-fn finisher(versions: &Versions, setters: &[u64]) -> Option<u64> {
-    let set_it = versions.deciding().filter(|it| setters.contains(it)).last();
-    let drawn = set_it.or(versions.deciding().next())?;
-    let found = versions.finishers(drawn, setters).next();
-    found.or(setters.last().copied())
+/// Returns the version in which a timer with these origins would fire now.
+fn firing_version(versions: &Versions, origins: &[u64]) -> Option<u64> {
+    // Prefer an active version that set the timer. During a canary, the trial comes last and wins.
+    let active_origin = versions
+        .deciding()
+        .filter(|version| origins.contains(version))
+        .last();
+    let preferred = active_origin.or(versions.deciding().next())?;
+
+    // If no version can fire the timer, it waits for the last one that set it.
+    let best = versions.finishers(preferred, origins).next();
+    best.or(origins.last().copied())
 }
 
-/// Returns the former versions that no timer of `tally` needs.
+/// Returns the former versions that neither have set a timer of `tally`, nor will fire one.
 fn unneeded(versions: &Versions, tally: &Tally) -> Vec<u64> {
-    let finishers = tally
-        .by_setters
-        .keys()
-        .filter_map(|it| finisher(versions, it));
-    let needed = BTreeSet::from_iter(tally.by_setters.keys().flatten().copied().chain(finishers));
-    let former = versions.former_timed();
-    former.filter(|it| !needed.contains(it)).collect()
+    let mut needed = BTreeSet::new();
+    for origins in tally.by_origins.keys() {
+        needed.extend(origins.iter().copied());
+        needed.extend(firing_version(versions, origins));
+    }
+
+    versions
+        .former_timed()
+        .filter(|version| !needed.contains(version))
+        .collect()
 }
 
 impl PendingTimers {
     fn of(subscription: &Subscription, tally: &Tally, pending: u64) -> Self {
         let versions = &subscription.versions;
-        let mut all = Self {
+        let newest = versions.deciding().last().unwrap_or(versions.in_force);
+        let mut timers = Self {
             unnumbered: UnnumberedTimers::of(subscription, tally),
             pending,
             ..Self::default()
         };
-        let newest = versions.deciding().last().unwrap_or(versions.in_force);
-        for (setters, count) in &tally.by_setters {
-            if let Some(number) = finisher(versions, setters) {
-                *all.by_version.entry(number).or_default() += count;
-                all.behind += count * u64::from(versions.deciding().all(|it| it != number));
+
+        for (origins, count) in &tally.by_origins {
+            if let Some(firing) = firing_version(versions, origins) {
+                *timers.by_version.entry(firing).or_default() += count;
+                if versions.deciding().all(|active| active != firing) {
+                    timers.behind += count;
+                }
             }
-            all.other_input += count * u64::from(versions.has_other_input(newest, setters));
+            if versions.has_other_input(newest, origins) {
+                timers.other_input += count;
+            }
         }
-        all
+        timers
     }
 }
 
@@ -131,71 +149,77 @@ impl CatalogApi<'_> {
     ) -> Result<VersionList, ServiceError> {
         self.deployable(principal, target).await?;
         let catalog = self.context.fresh_for_topic(target.topic).await?;
-        let found = Deployable::find(&catalog, target)?;
-        let versions = found.versions(&catalog)?.into_owned();
+        let deployable = Deployable::find(&catalog, target)?;
+        let versions = deployable.versions(&catalog)?.into_owned();
+
         let mut timers = PendingTimers::default();
-        if let Some(subscription) = found
-            .subscription
-            .as_deref()
-            .filter(|_| !versions.timed.is_empty())
+        if !versions.timed.is_empty()
+            && let Some(subscription) = &deployable.subscription
         {
             let route = lookup::topic(&catalog, target.topic)?;
             timers = self.pending_timers(route, subscription).await?;
         }
         Ok(VersionList {
             versions,
-            history: found.history().into_owned(),
+            history: deployable.history().into_owned(),
             timers,
         })
     }
 
+    /// Counts the timers of a subscription by version, as far as a limited number of pages allows.
     async fn pending_timers(
         self,
         route: &TopicRoute,
         subscription: &Subscription,
     ) -> Result<PendingTimers, ServiceError> {
         let versions = &subscription.versions;
-        let none = TimerSelection::ByKey(StateSelection::Keys(Vec::new()));
-        let pending = self
+        let no_keys = TimerSelection::ByKey(StateSelection::Keys(Vec::new()));
+        let empty_page = self
             .messaging()
-            .timers_of(route.topic.group, subscription.id, none)
-            .await?
-            .size
-            .keys;
+            .timers_of(route.topic.group, subscription.id, no_keys)
+            .await?;
+        let pending = empty_page.size.keys;
+        let mut tally = Tally::default();
+
+        // Usually only one version has timers, and owns them all. Then only one page is searched
+        // for timers without a number.
         if versions.timed.len() == 1 {
-            let mut tally = Tally::default();
-            // This is the usual state, so only one page is searched for timers without a number.
             if pending > 0 && unnumbered::possible_origins(subscription, &versions.timed).len() > 1
             {
                 self.tally_pending(route, subscription, None, &mut tally)
                     .await?;
             }
-            tally.by_setters = BTreeMap::from([(versions.timed.clone(), pending)]);
+            tally.by_origins = BTreeMap::from([(versions.timed.clone(), pending)]);
             return Ok(PendingTimers::of(subscription, &tally, pending));
         }
-        let (mut tally, mut after) = (Tally::default(), None);
+
+        let mut last_key = None;
         for _ in 0..LISTED_PAGES_MAX {
-            after = self
-                .tally_pending(route, subscription, after, &mut tally)
+            last_key = self
+                .tally_pending(route, subscription, last_key, &mut tally)
                 .await?;
-            if after.is_none() {
+            if last_key.is_none() {
                 break;
             }
         }
-        let (counted, mut sequence) = (tally.by_setters.values().sum::<u64>(), None);
+        // These two numbers must not include the parked timers.
+        let counted_pending = tally.total();
         let other_input = PendingTimers::of(subscription, &tally, pending).other_input;
+
+        let mut last_sequence = None;
         for _ in 0..LISTED_PAGES_MAX / 10 {
-            sequence = self
-                .tally_parked(route, subscription, sequence, &mut tally)
+            last_sequence = self
+                .tally_parked(route, subscription, last_sequence, &mut tally)
                 .await?;
-            if sequence.is_none() {
+            if last_sequence.is_none() {
                 break;
             }
         }
+
         Ok(PendingTimers {
-            parked: tally.by_setters.values().sum::<u64>() - counted,
+            parked: tally.total() - counted_pending,
             other_input,
-            is_partial: after.is_some() || sequence.is_some(),
+            is_partial: last_key.is_some() || last_sequence.is_some(),
             ..PendingTimers::of(subscription, &tally, pending)
         })
     }
@@ -217,6 +241,7 @@ impl CatalogApi<'_> {
             .messaging()
             .timers_of(route.topic.group, subscription.id, wanted);
         let entries = page.await?.entries;
+
         let last = entries.last().map(|(key, _)| key.clone());
         for entry in entries {
             let event = Timer::from_entry(entry).event(&route.topic.name, &subscription.name);
@@ -234,26 +259,26 @@ impl CatalogApi<'_> {
         after: Option<u64>,
         tally: &mut Tally,
     ) -> Result<Option<u64>, ServiceError> {
-        let (group, max) = (route.topic.group, limit::PAGE_ITEMS_MAX);
+        let group = route.topic.group;
         let mut page = self
             .messaging()
-            .parked_page(group, subscription.id, after, max)
+            .parked_page(group, subscription.id, after, limit::PAGE_ITEMS_MAX)
             .await?;
-        cut(&mut page, |it| it.payload);
-        let places = Vec::from_iter(page.iter().map(|it| it.payload));
-        let _charge = self
-            .context
-            .charge(response_bytes(places.iter().copied()))
-            .await?;
-        for text in self.context.log().payloads(group, places).await? {
-            let is_timer =
-                |it: &Event| timer::is_event_of(it, &route.topic.name, &subscription.name);
-            if let Some(event) = Event::from_stored(text).ok().filter(is_timer) {
+        cut(&mut page, |parked| parked.payload);
+
+        let payloads = Vec::from_iter(page.iter().map(|parked| parked.payload));
+        let bytes = response_bytes(payloads.iter().copied());
+        let _reservation = self.context.charge(bytes).await?;
+
+        for text in self.context.log().payloads(group, payloads).await? {
+            if let Ok(event) = Event::from_stored(text)
+                && timer::is_event_of(&event, &route.topic.name, &subscription.name)
+            {
                 tally.add(&subscription.versions, &event);
             }
             tokio::task::coop::consume_budget().await;
         }
-        Ok(page.last().map(|it| it.sequence))
+        Ok(page.last().map(|parked| parked.sequence))
     }
 
     /// Releases the former versions of a subscription that no pending or parked timer needs.
@@ -266,12 +291,15 @@ impl CatalogApi<'_> {
         // timers only when one of its own fires.
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+
+        // The search stops as soon as every former version is known to be needed.
         let mut tally = Tally::default();
-        let is_open = |tally: &Tally| !unneeded(&subscription.versions, tally).is_empty();
-        // A timer can pass its setters on to a key that was read already, so all are read twice.
+        let has_unneeded = |tally: &Tally| !unneeded(&subscription.versions, tally).is_empty();
+
+        // A timer can pass its origins on to a key that was read already, so all are read twice.
         for _ in 0..2 {
-            let (mut key, mut sequence) = (None, None);
-            while is_open(&tally) {
+            let mut key = None;
+            while has_unneeded(&tally) {
                 key = self
                     .tally_pending(route, subscription, key, &mut tally)
                     .await?;
@@ -279,7 +307,9 @@ impl CatalogApi<'_> {
                     break;
                 }
             }
-            while is_open(&tally) {
+
+            let mut sequence = None;
+            while has_unneeded(&tally) {
                 sequence = self
                     .tally_parked(route, subscription, sequence, &mut tally)
                     .await?;
@@ -288,9 +318,10 @@ impl CatalogApi<'_> {
                 }
             }
         }
-        if !is_open(&tally) {
+        if !has_unneeded(&tally) {
             return Ok(());
         }
+
         let command = CatalogCommand::ReleaseVersions {
             topic: route.topic.name.clone(),
             name: subscription.name.clone(),
@@ -310,35 +341,47 @@ impl CatalogApi<'_> {
     }
 }
 
+/// Periodically tries to release the former versions of each subscription that has some.
 async fn run(api: OwnedPart<CatalogState>, task: Task) {
-    let (api, mut open, mut seen) = (api.part(), BTreeMap::new(), None);
-    let mut pauses = BTreeMap::<SubscriptionId, Instant>::new();
+    let api = api.part();
+    let mut candidates = BTreeMap::new();
+    let mut last_seen = None;
+    let mut paused_until = BTreeMap::<SubscriptionId, Instant>::new();
+
     while task.pause(RELEASE_INTERVAL).await {
         let leadership = api.context.leadership();
-        if leadership.has_changed(&mut seen) {
-            open = with_former_versions(&leadership.catalog);
+        if leadership.has_changed(&mut last_seen) {
+            candidates = with_former_versions(&leadership.catalog);
         }
-        pauses.retain(|_, until| *until > Instant::now());
-        for (id, (topic, name)) in &open {
-            if pauses.contains_key(id) {
+        paused_until.retain(|_, until| *until > Instant::now());
+
+        for (id, (topic, name)) in &candidates {
+            if paused_until.contains_key(id) {
                 continue;
             }
             let began = Instant::now();
             match api.release_versions(topic.as_str(), name.as_str()).await {
-                Ok(()) => drop(pauses.insert(*id, began + began.elapsed() * PAUSE_RATIO)),
+                Ok(()) => {
+                    paused_until.insert(*id, began + began.elapsed() * PAUSE_RATIO);
+                }
                 Err(error) => tracing::debug!(%topic, %name, %error, "cannot release versions"),
             }
         }
     }
 }
 
+/// Returns the topic and name of each subscription whose former versions may still have timers.
 fn with_former_versions(catalog: &Catalog) -> BTreeMap<SubscriptionId, (Name, Name)> {
-    let all = catalog.topics.iter().flat_map(|(topic, route)| {
-        let own = route.subscriptions.values();
-        // The other side of an open change can still set timers.
-        let own = own.filter(|one| one.open_change().is_none());
-        let own = own.filter(|it| it.versions.former_timed().next().is_some());
-        own.map(|it| (it.id, (topic.clone(), it.name.clone())))
-    });
-    all.collect()
+    let mut names = BTreeMap::new();
+    for (topic, route) in &catalog.topics {
+        for subscription in route.subscriptions.values() {
+            // The other side of an open change can still set timers.
+            if subscription.open_change().is_none()
+                && subscription.versions.former_timed().next().is_some()
+            {
+                names.insert(subscription.id, (topic.clone(), subscription.name.clone()));
+            }
+        }
+    }
+    names
 }

@@ -57,15 +57,22 @@ enum Versions {
 }
 
 impl Versions {
-    fn new(current: &Deployable, candidate: &Proposed) -> Result<Self, ServiceError> {
-        let both = [current.baseline(), candidate.routing()];
+    fn new(
+        catalog: &Catalog,
+        current: &Deployable,
+        candidate: &Proposed,
+    ) -> Result<Self, ServiceError> {
+        let active = current.active(catalog);
+        let new = candidate.routing();
         let Some(subscription) = &current.subscription else {
-            return Ok(Self::Admission(both.map(|it| it.stages)));
+            return Ok(Self::Admission([active.stages, new.stages]));
         };
-        let versions = both.map(|routing| with_routing(subscription, routing));
+
+        let active = with_routing(subscription, active);
+        let new = with_routing(subscription, new);
         // A configuration that cannot be deployed need not be compared.
-        ServiceError::check(versions[1].settings.config.problems())?;
-        Ok(Self::Subscription(versions))
+        ServiceError::check(new.settings.config.problems())?;
+        Ok(Self::Subscription([active, new]))
     }
 }
 
@@ -79,8 +86,9 @@ impl BacktestRun {
         stages: &[PluginBinding],
         wanted: Backtest,
     ) -> Result<Self, ServiceError> {
+        let active = present.active(&catalog);
         Ok(Self {
-            scratch: scratch_states(&catalog, [present.in_force(), stages], &wanted)?,
+            scratch: scratch_states(&catalog, [&active.stages, stages], &wanted)?,
             schemas: Schemas::default(),
             plans_all: false,
             catalog,
@@ -93,9 +101,9 @@ impl BacktestRun {
 
     /// Completes the empty report for `range` with the labels of both versions.
     fn first_report(&self, stages: &[PluginBinding], range: BacktestReport) -> BacktestReport {
-        let in_force = self.present.in_force();
+        let active = self.present.active(&self.catalog).stages;
         BacktestReport {
-            from: (!in_force.is_empty()).then(|| label(in_force)),
+            from: (!active.is_empty()).then(|| label(&active)),
             to: label(stages),
             state: self.scratch.as_ref().map(|_| BacktestState::default()),
             ..range
@@ -131,6 +139,7 @@ impl Rollout<'_> {
         self.authorize_backtest(principal, target).await?;
         let named = wanted.wanted();
         self.catalog().authorize_version(principal, &named).await?;
+
         let catalog = self.context.fresh_with_shipped().await?;
         let current = Deployable::find(&catalog, target)?;
         let proposed = current.propose(&catalog, &named)?;
@@ -139,7 +148,8 @@ impl Rollout<'_> {
         self.catalog()
             .check_stages(&catalog, &proposed, current.destinations())
             .await?;
-        let versions = Versions::new(&current, &proposed)?;
+
+        let versions = Versions::new(&catalog, &current, &proposed)?;
         if let Versions::Subscription([_, new]) = &versions
             && (named.to.is_some() || named.number.is_some())
         {
@@ -149,11 +159,13 @@ impl Rollout<'_> {
                 .await?;
             check_exist(&catalog, &config.to)?;
         }
-        let number = |it: Routing| current.versions(&catalog).ok()?.number_of(&it);
-        let from_version = number(current.baseline());
-        let to_version = named.number.or_else(|| number(proposed.routing()));
+
+        let number_of = |routing: Routing| current.versions(&catalog).ok()?.number_of(&routing);
+        let from_version = number_of(current.active(&catalog));
+        let to_version = named.number.or_else(|| number_of(proposed.routing()));
         let route = Arc::clone(lookup::topic(&catalog, target.topic)?);
         let mut run = BacktestRun::new(catalog, route, current, versions, stages, wanted)?;
+
         let has_redo = target.subscription.is_some()
             && run.scratch.is_none()
             && run.catalog.has(Feature::DeliveryRecord);
@@ -164,6 +176,7 @@ impl Rollout<'_> {
             redo: has_redo.then(RedoForecast::default),
             ..run.first_report(stages, range)
         };
+
         run.catalog = self.auth().store_shipped(principal, stages).await?;
         run.route = Arc::clone(lookup::topic(&run.catalog, target.topic)?);
         Ok((run, report))
@@ -175,16 +188,19 @@ impl Rollout<'_> {
         run: BacktestRun,
         report: BacktestReport,
     ) -> Result<BacktestTask, ServiceError> {
-        let (node, now) = (self.context.log().status().node, self.context.clock().now());
+        let node = self.context.log().status().node;
+        let now = self.context.clock().now();
         let tasks = &*self.state.backtests;
         let task = tasks
             .begin(node, now, self.context.account(), run.present.id(), report)
             .ok_or(ServiceError::Overloaded(
                 "too many backtests on this node: wait for one to finish, or cancel one",
             ))?;
+
         // A separate memory budget keeps slow clients from stalling the backtest.
         let context = self.context.isolated(run::READ_BYTES);
-        let (owned, started) = (self.with(&context).owned(), task.clone());
+        let owned = self.with(&context).owned();
+        let started = task.clone();
         tokio::spawn(async move { owned.part().run_backtest(started, run).await });
         Ok(task)
     }
@@ -199,9 +215,9 @@ impl Rollout<'_> {
         target: PluginTarget<'_>,
     ) -> Result<Vec<BacktestTask>, ServiceError> {
         let nodes = self.query_backtests(principal, target, None, None).await?;
-        let mut found: Vec<_> = nodes.into_values().flatten().flatten().collect();
-        found.sort_by_key(|task| task.id);
-        Ok(found)
+        let mut tasks: Vec<_> = nodes.into_values().flatten().flatten().collect();
+        tasks.sort_by_key(|task| task.id);
+        Ok(tasks)
     }
 
     /// Returns the backtest with this id.
@@ -241,6 +257,7 @@ impl Rollout<'_> {
                     .await?;
             }
         }
+
         let now = self.context.clock().now();
         find_backtest(
             id,
@@ -249,7 +266,7 @@ impl Rollout<'_> {
         )
     }
 
-    /// Waits up to 15 seconds until a backtest differs from `known`. Returns `None` if the node
+    /// Waits up to 15 seconds until a backtest differs from `last_seen`. Returns `None` if the node
     /// stops.
     ///
     /// # Errors
@@ -258,7 +275,7 @@ impl Rollout<'_> {
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-        known: &BacktestTask,
+        last_seen: &BacktestTask,
     ) -> Result<Option<BacktestTask>, ServiceError> {
         let until = Instant::now() + HEARTBEAT_INTERVAL;
         loop {
@@ -266,9 +283,9 @@ impl Rollout<'_> {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = self.context.stopped() => return Ok(None),
             }
-            let now = self.backtest(principal, target, known.id).await?;
-            if now != *known || Instant::now() >= until {
-                return Ok(Some(now));
+            let latest = self.backtest(principal, target, last_seen.id).await?;
+            if latest != *last_seen || Instant::now() >= until {
+                return Ok(Some(latest));
             }
         }
     }
@@ -322,6 +339,7 @@ impl Rollout<'_> {
             let detail = "must be a percentage from 0 to 100";
             return Err(ServiceError::problem("/sample", "out_of_range", detail));
         }
+
         let SequenceRange { first, last } = self.messaging().retained_range(topic).await?;
         let to_sequence = wanted.to_sequence.unwrap_or(last).min(last);
         let newest = |count: u64| (to_sequence + 1).saturating_sub(count);
@@ -331,6 +349,7 @@ impl Rollout<'_> {
             (from, Some(count)) => newest(count).max(from.unwrap_or(0)),
         };
         let from_sequence = requested.max(first);
+
         if from_sequence > to_sequence {
             let name = &topic.name;
             let detail = format!("topic {name} retains none of the requested events");
@@ -354,6 +373,7 @@ fn find_backtest(
     if let Some(task) = nodes.into_values().flatten().flatten().next() {
         return Ok(task);
     }
+
     if let Some(node) = unresponsive {
         let detail = format!("node {node} is not responding and may have the backtest");
         return Err(Unavailable::NotReady(detail).into());
@@ -367,13 +387,15 @@ fn find_backtest(
 /// Returns the subscription with only this version. It parks on failure, so that failures show in
 /// the plan.
 pub(crate) fn with_routing(current: &Subscription, routing: Routing) -> Arc<Subscription> {
-    let mut one = current.clone();
-    one.versions = version::Versions::default();
-    let config = &mut one.settings.config;
+    let mut subscription = current.clone();
+    subscription.versions = version::Versions::default();
+
+    let config = &mut subscription.settings.config;
     config.set_routing(routing);
     config.canary = None;
-    (config.paused, config.on_failure) = (false, OnFailure::Park);
-    Arc::new(one)
+    config.paused = false;
+    config.on_failure = OnFailure::Park;
+    Arc::new(subscription)
 }
 
 /// Refuses missing destinations of the account, whose messages a backtest would not count.

@@ -79,7 +79,7 @@ impl Rollout<'_> {
                 .after
                 .as_ref()
                 .is_some_and(|after| self.state.searches.has(&search_key(&scope, after)));
-            if let Some(name) = scope.affected.values().next().filter(|_| !is_continued) {
+            if !is_continued && let Some(name) = scope.affected.values().next() {
                 self.auth()
                     .audit(principal, Action::Redrive, name.short().resource())
                     .await?;
@@ -117,18 +117,20 @@ impl Rollout<'_> {
                 .topics
                 .get(&name.topic)
                 .and_then(|route| route.subscriptions.get(name.subscription.as_ref()?));
-            if let Some(stored) = stored.filter(|_| !scope.request.dry_run) {
+            if !scope.request.dry_run
+                && let Some(stored) = stored
+            {
                 self.catalog()
                     .check_redo_effects(principal, &catalog, stored)?;
             }
         }
 
+        if scope.request.dry_run {
+            return Ok(());
+        }
+
         // Deleted members have had queues too.
-        for queue in scope
-            .member_queues()
-            .into_iter()
-            .filter(|_| !scope.request.dry_run)
-        {
+        for queue in scope.member_queues() {
             let name = queue.short(account);
             self.auth().check_not_denied(
                 principal,

@@ -397,10 +397,14 @@ impl Rollout<'_> {
 fn next_terms(change: &RoutingChange, shown: Option<&Canary>, wanted: &Canary) -> TrialTerms {
     // The canary of a cursor never shows a fallback.
     let keeps_fallback = shown.is_some_and(|shown| shown.fallback == wanted.fallback);
-    let stored = change.trial.as_ref().filter(|_| keeps_fallback);
+    let fallback = match &change.trial {
+        Some(stored) if keeps_fallback => stored.canary.fallback,
+        _ => wanted.fallback,
+    };
+
     TrialTerms {
         canary: Canary {
-            fallback: stored.map_or(wanted.fallback, |terms| terms.canary.fallback),
+            fallback,
             steps: wanted.steps.clone(),
             ..Canary::of(
                 Routing::default(),

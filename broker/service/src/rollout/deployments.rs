@@ -87,23 +87,30 @@ impl Rollout<'_> {
         let named = request.wanted();
         self.catalog().authorize_version(principal, &named).await?;
         let terms = Terms::of(&request)?;
+
         let current = self.changeable(principal, target).await?;
         let catalog = self.context.log().catalog();
         let proposed = current.propose_deployment(&catalog, &named)?;
         let stages = &proposed.pipeline;
         self.catalog().authorize_stages(principal, stages).await?;
         let routing = proposed.routing();
+
         check_format(&catalog, &current, &routing)?;
         check_can_replace(&catalog, &current, &routing, &request)?;
+        let terms = terms.continued(&request, &current.phase(&catalog));
         drop(catalog);
-        let terms = terms.continued(&request, current.phase());
+
         let to = current.destinations();
         let permissions = self
             .catalog()
             .check_consent(current.stages(), to, &proposed, &request.accept)
             .await?;
+
         let before = Pipeline::from(current.stages());
-        let last_state = current.history().last().map(|it| it.old_state);
+        let last_state = current
+            .history()
+            .last()
+            .map(|deployment| deployment.old_state);
         check_state(
             &request,
             &before,
@@ -114,6 +121,7 @@ impl Rollout<'_> {
         self.catalog()
             .check_purity_of_stages(principal, target.topic, to, &proposed)
             .await?;
+
         // A repeated request must not convert the state a second time.
         let has_migrated = |last: &Deployment| {
             last.old_state == OldState::Migrate && last.canary.is_none() && before == routing.stages
@@ -127,6 +135,7 @@ impl Rollout<'_> {
             deploys_routing: current.has_other_filter_or_destinations(&routing),
             adopts_timers: request.adopt_timers,
         };
+
         let next = match terms.canary(&routing, migrates) {
             None => current.with(routing, None),
             Some(canary) => {
@@ -154,15 +163,18 @@ impl Rollout<'_> {
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
         let current = self.changeable(principal, target).await?;
-        let all = current.history();
-        let place = history::place(&all, ending.deployment)?;
+        let history = current.history();
+        let place = history::place(&history, ending.deployment)?;
         if let Some(subscription) = &current.subscription {
             check_not_migrating(&subscription.settings.config)?;
         }
-        let Some(tried) = current.tried().filter(|_| place + 1 == all.len()) else {
-            let detail = format!("deployment {} is no longer active", all[place].number);
+
+        let is_latest = place + 1 == history.len();
+        let (Some(tried), true) = (current.tried(), is_latest) else {
+            let detail = format!("deployment {} is no longer active", history[place].number);
             return Err(ServiceError::problem("", "deployment_ended", detail));
         };
+
         let next = current.with(tried, None);
         self.change_plugins(principal, &next, ending.cause(), precondition)
             .await
@@ -217,13 +229,15 @@ impl Rollout<'_> {
         mut cause: Cause,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
-        let bytes = cause.reason.as_ref().map_or(0, String::len) as u64;
+        let reason_bytes = cause.reason.as_ref().map_or(0, String::len) as u64;
         let max = limit::DEPLOYMENT_REASON_BYTES_MAX as u64;
-        ServiceError::check_range("/reason", bytes, 0, max)?;
+        ServiceError::check_range("/reason", reason_bytes, 0, max)?;
         precondition.check(next.revision())?;
+
         if cause.adopts_timers {
             check_can_adopt(&*self.context.fresh_with_shipped().await?, next)?;
         }
+
         let catalog = self.catalog();
         catalog.check_deployable(principal, next).await?;
         if let Some(subscription) = &next.subscription
@@ -235,11 +249,14 @@ impl Rollout<'_> {
                 .check_timers_fit(names, &subscription.settings.config)
                 .await?;
         }
+
         // The history of `next` is still that of the original.
         let score = catalog.score(next.on_trial()).await;
         cause.score = score.map(|score| score.figures());
+
         let reason = cause.reason.clone();
         let stored = catalog.store_deployable(principal, next, cause).await?;
+
         let history = stored.history();
         let number = history.last().map(|last| last.number);
         let is_recorded = history.last().is_some_and(|last| last.reason == reason);
@@ -278,6 +295,7 @@ fn check_can_adopt(catalog: &Catalog, next: &Deployable) -> Result<(), ServiceEr
     } else {
         return Ok(());
     };
+
     Err(ServiceError::problem(
         "/adopt_timers",
         "conflicting_settings",
@@ -325,6 +343,7 @@ fn check_state(
         }
         OldState::Reset | OldState::Migrate => return Ok(()),
     };
+
     Err(ServiceError::problem(
         "/state",
         "conflicting_settings",
@@ -340,9 +359,9 @@ fn check_can_replace(
     request: &Deploy,
 ) -> Result<(), ServiceError> {
     let names_stages = request.wanted().names_stages();
-    let changes_ends =
+    let changes_routing =
         catalog.has(Feature::Versions) && current.has_other_filter_or_destinations(new);
-    if new.stages.is_empty() && current.history().is_empty() && !changes_ends {
+    if new.stages.is_empty() && current.history().is_empty() && !changes_routing {
         let detail = if names_stages {
             "no plugin has been deployed: there is nothing to remove"
         } else {
@@ -351,11 +370,13 @@ fn check_can_replace(
         let code = "conflicting_settings";
         return Err(ServiceError::problem("/plugins", code, detail));
     }
+
     // Only a request that names the plugins of the trial may change its other parts.
-    let is_other = |it: &Routing| it.stages != new.stages || (!names_stages && it != new);
+    let is_other = |trial: &Routing| trial.stages != new.stages || (!names_stages && trial != new);
     let Some(other) = current.tried().filter(is_other) else {
         return Ok(());
     };
+
     let version = label(&other.stages);
     let how = if version == label(&new.stages) && other.stages != new.stages {
         " with another configuration"
@@ -363,11 +384,11 @@ fn check_can_replace(
         ""
     };
     let versions = current.versions(catalog).ok();
-    let tried = match versions.and_then(|it| it.trial) {
+    let tried = match versions.and_then(|versions| versions.trial) {
         Some(trial) if other.stages == new.stages => format!("version {}", trial.version),
         _ => version,
     };
-    Err(phase::open(format!(
+    Err(phase::deployment_open(format!(
         "{tried} is being tried{how}: promote it or roll it back first"
     )))
 }

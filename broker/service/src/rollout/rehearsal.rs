@@ -97,20 +97,20 @@ impl Rehearsal {
         only(self.router.admit(request, None).await?)
     }
 
-    /// Plans each event as a publish does, or as the cursor of `follower`.
+    /// Plans each event as a publish does, or as the cursor of an `asynchronous` subscription.
     pub(super) async fn plan(
         &mut self,
         batch: Batch<'_>,
-        follower: Option<&Arc<Subscription>>,
+        asynchronous: Option<&Arc<Subscription>>,
     ) -> Result<Vec<Plan>, ServiceError> {
-        let scope = follower.cloned().map_or(Scope::Topic, Scope::Repeat);
-        if let Some(follower) = follower
-            && is_stateful(&self.catalog, follower.settings.config.stages())
+        let scope = asynchronous.cloned().map_or(Scope::Topic, Scope::Repeat);
+        if let Some(asynchronous) = asynchronous
+            && is_stateful(&self.catalog, asynchronous.settings.config.stages())
         {
             let mut plans = Vec::new();
             for event in batch.events {
                 let request = self.request(batch, slice::from_ref(event), &scope);
-                plans.push(self.plan_with_state(follower.id, request).await?);
+                plans.push(self.plan_with_state(asynchronous.id, request).await?);
             }
             return Ok(plans);
         }
@@ -166,22 +166,28 @@ impl Rehearsal {
         timer: &Timer,
         renews: bool,
     ) -> Result<(Event, Plan), ServiceError> {
-        let follower = route.followers().find(|follower| follower.id == id);
-        let follower = follower.expect("only followers of the topic have a state");
-        let event = timer.event(&route.topic.name, &follower.name);
+        let subscription = route.followers().find(|subscription| subscription.id == id);
+        let subscription = subscription.expect("only asynchronous subscriptions have a state");
+        let event = timer.event(&route.topic.name, &subscription.name);
         let batch = Batch {
             route,
             events: slice::from_ref(&event),
             accepted_at: timer.id.due,
         };
-        let mut request = self.request(batch, batch.events, &Scope::Repeat(Arc::clone(follower)));
+        let mut request = self.request(
+            batch,
+            batch.events,
+            &Scope::Repeat(Arc::clone(subscription)),
+        );
         request.are_timers = true;
 
         let state = self.states[&id].lend();
         state.remove_timer(&timer.id.key);
         let plan = self.plan_with_state(id, request).await?;
-        for renewed in plan.writes.timers.iter().filter(|_| !renews) {
-            state.remove_timer(&renewed.key);
+        if !renews {
+            for renewed in &plan.writes.timers {
+                state.remove_timer(&renewed.key);
+            }
         }
         Ok((event, plan))
     }

@@ -213,9 +213,9 @@ impl Rollout<'_> {
         {
             let [old, new] = member.short_versions(subject.sides.account);
             let is_known = |stage: &PluginBinding| {
-                old.stages
-                    .iter()
-                    .any(|own| own.name == stage.name && own.version == stage.version)
+                old.stages.iter().any(|old_stage| {
+                    old_stage.name == stage.name && old_stage.version == stage.version
+                })
             };
             if new.stages.iter().all(is_known) {
                 continue;

@@ -27,9 +27,11 @@ impl Terms {
         let share = share.map_err(|problem| ServiceError::Problems(vec![problem]))?;
         let mut guard = request.guard.clone().unwrap_or_default();
         ServiceError::check(problem::below("/guard", guard.problems()))?;
+
         if request.mode == Mode::Switch && request.state != OldState::Migrate {
             guard.seconds.get_or_insert(GUARDED_SECONDS);
         }
+
         let fallback = request.fallback == Some(true);
         if fallback && share.unwrap_or(0) == 0 {
             let detail = "only a canary or a guarded switch has a version to fall back to";
@@ -39,6 +41,7 @@ impl Terms {
                 detail,
             ));
         }
+
         Ok(Self {
             share,
             guard,
@@ -48,33 +51,39 @@ impl Terms {
     }
 
     /// Adds the terms of the open trial where the request names none.
-    pub(super) fn continued(mut self, request: &Deploy, phase: Phase<'_>) -> Self {
-        let Some(open) = phase.trial().filter(|_| self.share.is_some()) else {
+    pub(super) fn continued(mut self, request: &Deploy, phase: &Phase<'_>) -> Self {
+        let (Some(open), Some(_)) = (phase.trial_settings(), self.share) else {
             return self;
         };
+
         let keeps_share = match request.first_step() {
             // A repeated request does not start over.
             Some(_) => self.steps == open.steps,
             None => {
-                let is_canary = matches!(phase, Phase::Canary(_)) && request.mode == Mode::Canary;
+                let is_canary = phase.is_canary() && request.mode == Mode::Canary;
                 is_canary && request.share_percent.is_none()
             }
         };
         if keeps_share {
             self.share = Some(open.share_percent);
         }
+
         if request.guard.is_none() {
             self.guard = open.guard.clone();
-            if matches!(phase, Phase::GuardedSwitch(_)) {
+            if phase.is_guarded_switch() {
                 // The default duration of a switch must not promote a version that has been moved
                 // back to a smaller share.
-                self.guard.seconds.take_if(|it| *it == GUARDED_SECONDS);
+                self.guard
+                    .seconds
+                    .take_if(|seconds| *seconds == GUARDED_SECONDS);
             }
         }
+
         if self.share != Some(0) {
             self.fallback = request.fallback.unwrap_or(open.fallback);
             self.steps = request.steps.clone().unwrap_or_else(|| open.steps.clone());
         }
+
         if self.steps.is_empty() && !open.steps.is_empty() && request.guard.is_none() {
             // The duration of a step must not promote the version once there are no steps.
             self.guard.seconds = None;

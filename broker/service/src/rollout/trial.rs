@@ -136,13 +136,13 @@ impl Rollout<'_> {
         trial: Trial,
         now: Timestamp,
     ) -> Result<TrialInput, ServiceError> {
-        let (pointer, code) = ("/accepted_at", "invalid_value");
-        let read = |text: &str| {
-            let wrong =
-                || ServiceError::problem(pointer, code, "must be a time like 2026-01-31T12:00:00Z");
-            Timestamp::read(text).ok_or_else(wrong)
+        let parse_time = |text: &str| {
+            let detail = "must be a time like 2026-01-31T12:00:00Z";
+            Timestamp::read(text)
+                .ok_or_else(|| ServiceError::problem("/accepted_at", "invalid_value", detail))
         };
-        let given = trial.accepted_at.as_deref().map(read).transpose()?;
+        let given = trial.accepted_at.as_deref().map(parse_time).transpose()?;
+
         match trial.stored {
             Some(stored) if trial.cases.is_empty() => {
                 let mut input = self.stored_events(principal, &stored, now).await?;
@@ -160,7 +160,7 @@ impl Rollout<'_> {
                     .cases
                     .into_iter()
                     .enumerate()
-                    .map(|(at, case)| read_case(at, case));
+                    .map(|(index, case)| read_case(index, case));
                 Ok(TrialInput {
                     accepted_at: given.unwrap_or(now),
                     events: events.collect::<Result<_, _>>()?,
@@ -185,13 +185,15 @@ impl Rollout<'_> {
             1,
             limit::PAGE_ITEMS_MAX.into(),
         )?;
+
         let wanted = EventSelection::From(stored.from_sequence);
-        let found = self
+        let page = self
             .messaging()
             .topic_events(principal, stored.topic.as_str(), wanted, limit);
-        let found = found.await?;
-        let accepted_at = found.items.first().map(|(kept, _)| kept.accepted_at);
-        let events = found.items.into_iter().map(|(_, text)| {
+        let page = page.await?;
+
+        let accepted_at = page.items.first().map(|(kept, _)| kept.accepted_at);
+        let events = page.items.into_iter().map(|(_, text)| {
             let event = Event::from_json(text);
             event
                 .map(|event| (event, None))
@@ -200,7 +202,7 @@ impl Rollout<'_> {
         Ok(TrialInput {
             accepted_at: accepted_at.unwrap_or(now),
             events: events.collect::<Result<_, _>>()?,
-            _charge: Some(found.charge),
+            _charge: Some(page.charge),
         })
     }
 }
@@ -231,22 +233,23 @@ fn refused(error: ConfigureError) -> ServiceError {
         return error.into();
     };
     let first = problems.first();
-    let detail = first.map_or_else(String::new, |one| {
-        format!("{}: {}", one.pointer, one.detail)
+    let detail = first.map_or_else(String::new, |problem| {
+        format!("{}: {}", problem.pointer, problem.detail)
     });
     let detail = format!("the plugin refuses its configuration: {detail}");
     ServiceError::problem("/config", "plugin_refused_config", detail)
 }
 
 /// Parses the event of a case, and fills in the required attributes that it omits.
-fn read_case(at: usize, case: TrialCase) -> Result<(Event, Option<TrialCase>), ServiceError> {
-    let pointer = format!("/cases/{at}/event");
+fn read_case(index: usize, case: TrialCase) -> Result<(Event, Option<TrialCase>), ServiceError> {
+    let pointer = format!("/cases/{index}/event");
     let text = lossless::compact(case.event.get());
     let Ok(mut event) = serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(&text) else {
         let detail = "an event must be a JSON object, with its data in the member `data`";
         return Err(ServiceError::problem(&pointer, "invalid_value", detail));
     };
-    let id = at.to_string();
+
+    let id = index.to_string();
     let defaults = [
         ("specversion", "1.0"),
         ("id", id.as_str()),
@@ -257,6 +260,7 @@ fn read_case(at: usize, case: TrialCase) -> Result<(Event, Option<TrialCase>), S
         let value = to_raw_value(value).expect("a string is JSON");
         event.entry(name.to_owned()).or_insert(value);
     }
+
     let event = serde_json::to_vec(&event).expect("all member names are strings");
     let event = Event::from_json(Bytes::from(event));
     let event = event.map_err(|problems: Vec<Problem>| {
@@ -293,10 +297,10 @@ fn fits(expected: &Value, actual: &Value) -> bool {
                 && expected
                     .iter()
                     .zip(actual)
-                    .all(|(one, actual)| fits(one, actual))
+                    .all(|(expected, actual)| fits(expected, actual))
         }
         (Value::String(code), Value::Object(reason)) => {
-            reason.get("code").is_some_and(|own| own == code)
+            reason.get("code").is_some_and(|actual| actual == code)
         }
         _ => expected == actual,
     }

@@ -1,8 +1,16 @@
-//! Finds the wrong messages of events in their queues, for redos and their forecasts.
+//! Locates wrongly delivered messages in their queues, so that a redo can retract them and a
+//! forecast can count them.
 //!
-//! A topic knows no sequence for a message in another group, and a message gets a new one when it
-//! becomes a dead letter, is redriven or is rewound. Such messages are found by id and content.
-//! Equal messages of one queue are interchangeable.
+//! A topic records each message that it delivered for an event. A message is *wrong* if the new
+//! plan of the event does not have it. [`Rollout::find_waiting`] looks for it in three ways:
+//!
+//! 1. By the sequence in the record.
+//! 2. By its time (`window`), since the record has no sequence for a message in another group.
+//! 3. In an index of the queue and its dead-letter queue (`index`), since a message gets a new
+//!    sequence when it becomes a dead letter, is redriven or is rewound.
+//!
+//! The last two recognize a message by its *search key*, a hash of its event's id and its content.
+//! Equal messages of one queue are interchangeable, but each entry is claimed for only one of them.
 
 mod index;
 mod window;
@@ -34,23 +42,26 @@ pub(super) struct WrongMessage {
     /// The sequence of its event.
     pub(super) event: u64,
     pub(super) event_id: Arc<str>,
+    /// The message as its topic has recorded it.
     pub(super) message: Message,
-    /// The times at which the message may have been sent.
+    /// The times at which the message may have been sent. The first is its event's acceptance.
     times: Vec<Timestamp>,
-    /// The hash to look for (see `read_keys`); `None` if a correct message would have the same.
-    key: Option<u64>,
+    /// `None` if it must not be searched for by content, because a correct message has the same.
+    search_key: Option<u64>,
     /// The queue and sequence at which the message was found waiting.
     pub(super) waits_at: Option<(QueueId, u64)>,
+    /// Whether it was found, but a consumer has it.
     is_leased: bool,
-    /// Whether a search for it has reached its limit.
-    is_cut_off: bool,
+    /// Whether a search for it stopped at its limit, before the end of a queue.
+    is_search_incomplete: bool,
 }
 
 /// The wrong messages of some events, in the order of the events.
 #[derive(Debug, Default)]
 pub(super) struct WrongMessages {
     pub(super) all: Vec<WrongMessage>,
-    /// Entries that are accounted for: the records name them, or they were found.
+    /// The entries that a search by content must skip, as queue and sequence: a record names them,
+    /// or they were already matched with a wrong message.
     claimed: BTreeSet<(QueueId, u64)>,
 }
 
@@ -62,7 +73,8 @@ pub(super) struct Search {
     indexes: Indexes,
 }
 
-/// The searches of the latest redos of changes, between two of their requests. They only save work.
+/// A cache of searches. The redo of a change takes one request for each page, and its search is
+/// kept here under the position of the next page. Losing a search only repeats work.
 #[derive(Default)]
 pub(super) struct PausedSearches(Mutex<Vec<(String, Search)>>);
 
@@ -96,80 +108,103 @@ impl PausedSearches {
 pub(super) struct Comparison<'c> {
     pub(super) kept: &'c KeptEvent,
     pub(super) event: &'c Event,
+    /// What the topic has recorded about the event's deliveries.
     pub(super) made: &'c EventOutputs,
+    /// The messages that were delivered.
     pub(super) record: Vec<Message>,
+    /// The messages of the new plan.
     pub(super) wanted: Vec<Message>,
+    /// The difference between the two lists, as indexes into them.
     pub(super) difference: Difference,
 }
 
 impl Comparison<'_> {
+    /// Returns the delivered messages that the new plan does not have.
     pub(super) fn wrong(&self) -> impl Iterator<Item = &Message> {
-        self.difference.wrong.iter().map(|at| &self.record[*at])
+        self.difference
+            .wrong
+            .iter()
+            .map(|index| &self.record[*index])
     }
 
     /// Returns whether a wrong message is in a queue of another account. That account has only
     /// allowed the topic to send, so a redo may neither delete the message nor reveal its state.
     pub(super) fn reaches_other_account(&self, catalog: &Catalog, topic: &Name) -> bool {
         // An account's view of the catalog lacks the queues of others.
-        let (catalog, own) = match &catalog.whole {
+        let (catalog, topic_account) = match &catalog.whole {
             Some(whole) => (&*whole.catalog, whole.account),
             None => (catalog, topic.account().unwrap_or_default()),
         };
-        let mut queues = self.wrong().filter_map(|it| catalog.queue(it.queue));
-        queues.any(|queue| queue.name.account().unwrap_or_default() != own)
+        let mut queues = self
+            .wrong()
+            .filter_map(|message| catalog.queue(message.queue));
+        queues.any(|queue| queue.name.account().unwrap_or_default() != topic_account)
     }
 }
 
 impl WrongMessage {
     /// Returns whether it may still wait, although it was not found.
     pub(super) fn is_unknown(&self) -> bool {
-        self.is_cut_off && self.is_lost()
+        self.is_search_incomplete && self.needs_search()
     }
 
-    fn is_lost(&self) -> bool {
-        self.waits_at.is_none() && !self.is_leased && self.key.is_some()
+    /// Returns whether it has not been found yet, and can be searched for by content.
+    fn needs_search(&self) -> bool {
+        self.waits_at.is_none() && !self.is_leased && self.search_key.is_some()
     }
 }
 
 impl WrongMessages {
-    /// Adds those wrong messages of an event that `is_wanted` accepts.
+    /// Adds those wrong messages of one event that `should_add` accepts.
     pub(super) fn add(
         &mut self,
         subscription: Option<&Name>,
         compared: &Comparison<'_>,
-        is_wanted: impl Fn(&Message) -> bool,
+        should_add: impl Fn(&Message) -> bool,
     ) {
+        let mut messages = compared
+            .wrong()
+            .filter(|message| should_add(message))
+            .peekable();
+        if messages.peek().is_none() {
+            return;
+        }
+        self.claimed.extend(&compared.made.entries);
+
         let original = Original::new(compared.event);
-        let (before, id) = (self.all.len(), &compared.event.id);
-        let mut event_id = None;
-        for message in compared.wrong().filter(|it| is_wanted(it)) {
-            // A wrong message can have correct content: it may be a surplus copy, or have another
-            // delay.
-            let has_twin = compared.wanted.iter().any(|it| {
-                it.queue == message.queue && original.is_same_content(it.form, message.form)
-            });
+        let event_id: Arc<str> = compared.event.id.as_str().into();
+        for message in messages {
+            // Format 1 recorded the hash of an edited message's bytes, which is a key by itself.
             let key = if message.detail.is_format_1 && message.form != UNTOUCHED {
                 message.form
             } else {
-                key(subscription, id, original.resolve(message.form))
+                search_key(subscription, &event_id, original.resolve(message.form))
             };
+
+            // A wrong message can have correct content: it may be a surplus copy, or have another
+            // delay. If an earlier redo has already replaced it, a search could find the
+            // replacement.
+            let has_correct_twin = compared.wanted.iter().any(|planned| {
+                planned.queue == message.queue
+                    && original.is_same_content(planned.form, message.form)
+            });
+            let is_searchable = message.is_current() || !has_correct_twin;
+
             self.all.push(WrongMessage {
                 event: compared.kept.sequence,
-                event_id: Arc::clone(event_id.get_or_insert_with(|| id.as_str().into())),
+                event_id: Arc::clone(&event_id),
                 message: *message,
                 times: [&[compared.kept.accepted_at], &compared.made.times[..]].concat(),
-                key: (message.is_current() || !has_twin).then_some(key),
+                search_key: is_searchable.then_some(key),
                 waits_at: None,
                 is_leased: false,
-                is_cut_off: false,
+                is_search_incomplete: false,
             });
-        }
-        if self.all.len() > before {
-            self.claimed.extend(&compared.made.entries);
         }
     }
 
-    /// Adds wrong messages of any subscriptions from the whole record of an event.
+    /// As [`Self::add`], for the redo of a change, whose wrong `messages` can come from several
+    /// subscriptions.
     pub(super) fn add_recorded(
         &mut self,
         record: &EventRecord,
@@ -177,13 +212,8 @@ impl WrongMessages {
         messages: impl Iterator<Item = Message>,
     ) {
         let original = Original::new(event);
-        let later_times = record.decisions.iter().flat_map(|part| &part.times);
-        let times = Vec::from_iter(
-            [&record.event.accepted_at]
-                .into_iter()
-                .chain(later_times)
-                .copied(),
-        );
+        let mut times = vec![record.event.accepted_at];
+        times.extend(record.decisions.iter().flat_map(|part| &part.times));
 
         self.claimed
             .extend(record.decisions.iter().flat_map(|part| &part.entries));
@@ -192,10 +222,10 @@ impl WrongMessages {
             event_id: event.id.as_str().into(),
             message,
             times: times.clone(),
-            key: Some(key(None, &event.id, original.resolve(message.form))),
+            search_key: Some(search_key(None, &event.id, original.resolve(message.form))),
             waits_at: None,
             is_leased: false,
-            is_cut_off: false,
+            is_search_incomplete: false,
         }));
     }
 
@@ -208,7 +238,8 @@ impl WrongMessages {
     /// Returns the messages that were found waiting.
     pub(super) fn located(&self) -> Vec<Located> {
         let located = self.all.iter().filter_map(|wrong| {
-            let ((queue, sequence), message) = (wrong.waits_at?, wrong.message);
+            let (queue, sequence) = wrong.waits_at?;
+            let message = wrong.message;
             Some(Located {
                 event: wrong.event,
                 recorded: (message.queue, message.sequence, message.form),
@@ -220,17 +251,20 @@ impl WrongMessages {
     }
 }
 
-/// The wrong messages of one queue while they are searched for.
+/// The search for the wrong messages that were delivered to one queue.
 struct QueueSearch<'q> {
+    /// The partition that is being searched, or the queue itself if it has no partitions.
     queue: &'q Queue,
+    /// The subscription that delivered the messages; `None` if there can be several.
     subscription: Option<&'q Name>,
     wrong: Vec<&'q mut WrongMessage>,
+    /// See [`WrongMessages::claimed`].
     claimed: &'q mut BTreeSet<(QueueId, u64)>,
 }
 
 impl Rollout<'_> {
-    /// Records where the wrong messages of a subscription wait. The others are leased, consumed, or
-    /// still in transit to another group.
+    /// Sets `waits_at` for each wrong message that still waits in a queue. The others are leased,
+    /// consumed, still in transit to another group, or [unknown](WrongMessage::is_unknown).
     pub(super) async fn find_waiting(
         self,
         catalog: &Catalog,
@@ -242,33 +276,41 @@ impl Rollout<'_> {
         for wrong in &mut messages.all {
             by_queue.entry(wrong.message.queue).or_default().push(wrong);
         }
-        // Records name the whole queue, and searches name its partitions.
-        let partitions: Vec<_> = messages
+
+        // A record names the whole queue, but a search names a partition. Claim both forms.
+        let claimed_in_partitions: Vec<_> = messages
             .claimed
             .iter()
-            .filter_map(|(id, at)| Some((catalog.queue(*id)?.partition_with(*at).id, *at)))
+            .filter_map(|&(id, sequence)| {
+                Some((catalog.queue(id)?.partition_with(sequence).id, sequence))
+            })
             .collect();
-        messages.claimed.extend(partitions);
+        messages.claimed.extend(claimed_in_partitions);
+
         for (id, wrong) in by_queue {
             let Some(queue) = catalog.queue(id) else {
                 continue;
             };
-            let mut own = QueueSearch {
+            let mut in_queue = QueueSearch {
                 queue,
                 subscription,
                 wrong,
                 claimed: &mut messages.claimed,
             };
+
+            // Sequences are exact and cheap, so try them in all partitions before comparing
+            // content.
             for index in 0..queue.partition_count() {
-                own.queue = queue.partition(index);
-                self.find_by_sequence(&mut own).await?;
+                in_queue.queue = queue.partition(index);
+                self.find_by_sequence(&mut in_queue).await?;
             }
+
             for index in 0..queue.partition_count() {
-                own.queue = queue.partition(index);
-                let last_found = search.last_found.entry(own.queue.id).or_default();
-                self.find_by_time(&mut own, last_found).await?;
+                in_queue.queue = queue.partition(index);
+                let last_found = search.last_found.entry(in_queue.queue.id).or_default();
+                self.find_by_time(&mut in_queue, last_found).await?;
                 if catalog.has(Feature::DeliveryRecord) {
-                    self.find_requeued(catalog, &mut own, &mut search.indexes)
+                    self.find_requeued(catalog, &mut in_queue, &mut search.indexes)
                         .await?;
                 }
             }
@@ -276,42 +318,51 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// Looks again at the messages that were found in a queue, since a consumer may have come.
+    /// Checks that the messages found in a queue still wait there. Those that a consumer has leased
+    /// or acknowledged since then count as leased.
     pub(super) async fn confirm_waiting(
         self,
         queue: &Queue,
         messages: &mut [WrongMessage],
     ) -> Result<(), ServiceError> {
-        let places = messages.iter().filter_map(|wrong| wrong.waits_at);
-        let sequences = places
+        let sequences = messages
+            .iter()
+            .filter_map(|wrong| wrong.waits_at)
             .filter(|(id, _)| *id == queue.id)
             .map(|(_, sequence)| sequence);
         let states = self.entry_states(queue, sequences.collect()).await?;
 
         for wrong in messages {
-            let taken = wrong.waits_at.take_if(|(id, sequence)| {
-                *id == queue.id
-                    && states
-                        .get(sequence)
-                        .is_none_or(|state| *state == EntryState::Leased)
-            });
-            wrong.is_leased |= taken.is_some();
+            let Some((id, sequence)) = wrong.waits_at else {
+                continue;
+            };
+            let is_taken = matches!(states.get(&sequence), None | Some(EntryState::Leased));
+            if id == queue.id && is_taken {
+                wrong.waits_at = None;
+                wrong.is_leased = true;
+            }
         }
         Ok(())
     }
 
-    async fn find_by_sequence(self, own: &mut QueueSearch<'_>) -> Result<(), ServiceError> {
-        let known = own.wrong.iter().map(|it| it.message.sequence);
-        let known = known
+    /// Looks up the messages whose recorded sequence is in this partition. A sequence of 0 means
+    /// that none was recorded.
+    async fn find_by_sequence(self, search: &mut QueueSearch<'_>) -> Result<(), ServiceError> {
+        let queue = search.queue;
+        let sequences = search
+            .wrong
+            .iter()
+            .map(|wrong| wrong.message.sequence)
             .filter(|sequence| {
-                *sequence > 0 && partition::of_sequence(*sequence) == own.queue.partitioning.index
+                *sequence > 0 && partition::of_sequence(*sequence) == queue.partitioning.index
             })
             .collect();
-        let states = self.entry_states(own.queue, known).await?;
-        for wrong in &mut own.wrong {
+        let states = self.entry_states(queue, sequences).await?;
+
+        for wrong in &mut search.wrong {
             match states.get(&wrong.message.sequence) {
                 Some(EntryState::Leased) => wrong.is_leased = true,
-                Some(_) => wrong.waits_at = Some((own.queue.id, wrong.message.sequence)),
+                Some(_) => wrong.waits_at = Some((queue.id, wrong.message.sequence)),
                 None => {}
             }
         }
@@ -326,11 +377,15 @@ impl Rollout<'_> {
     ) -> Result<BTreeMap<u64, EntryState>, ServiceError> {
         let mut states = BTreeMap::new();
         while let Some(first) = sequences.first() {
+            // Read a page from the lowest remaining sequence on. It can have other entries too.
             let max = sequences.len().min(limit::PAGE_ITEMS_MAX as usize) as u32;
             let (_, entries) = self.entries(queue, States::ALL, first - 1, max).await?;
             let Some(last) = entries.last() else { break };
-            let own = entries.iter().filter(|it| sequences.contains(&it.sequence));
-            states.extend(own.map(|entry| (entry.sequence, entry.state)));
+
+            let requested = entries
+                .iter()
+                .filter(|entry| sequences.contains(&entry.sequence));
+            states.extend(requested.map(|entry| (entry.sequence, entry.state)));
             sequences = sequences.split_off(&(last.sequence + 1));
         }
         Ok(states)
@@ -344,72 +399,85 @@ impl Rollout<'_> {
         after: u64,
         limit: u32,
     ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
+        let catalog = self.context.log().catalog();
+        let latest = catalog.queue(queue.id).map_or(queue, |latest| latest);
+        let moving_error = || Refusal::QueueMoving(queue.name.to_string().into()).into();
+        if latest.moving.is_some_and(|moving| moving.leaves) {
+            return Err(moving_error());
+        }
+
         let request = PeekRequest {
             states,
             after: Some(after),
             limit,
         };
-        let catalog = self.context.log().catalog();
-        let known = catalog.queue(queue.id).map_or(queue, |it| it);
-        let moving = || Refusal::QueueMoving(queue.name.to_string().into()).into();
-        if known.moving.is_some_and(|it| it.leaves) {
-            return Err(moving());
-        }
         let (group, entries) = self
             .messaging()
             .entries(queue.name.as_str(), queue.partitioning.index, request)
             .await?;
-        if known.group != group {
-            return Err(moving());
+
+        // The queue may have moved during the read.
+        if latest.group != group {
+            return Err(moving_error());
         }
         Ok((group, entries))
     }
 
-    /// Reads the first few of these entries, and removes them from the list. Returns the sequence
-    /// of each with its keys: the hash of its bytes, and that of its id and content.
+    /// Removes a batch from the front of `entries`, and reads its messages. Returns the sequence of
+    /// each with the two keys that can match it: the hash of its bytes, for records of format 1,
+    /// and its [`search_key`]. Messages that cannot be parsed are left out.
     async fn read_keys(
         self,
         group: GroupId,
         subscription: Option<&Name>,
         entries: &mut Vec<Peeked>,
     ) -> Result<Vec<(u64, [u64; 2])>, ServiceError> {
-        let places = entries.iter().take(READ_AT_ONCE).map(|it| it.payload);
-        let mut places: Vec<_> = places.collect();
-        cut(&mut places, |place| *place);
-        let read: Vec<_> = entries.drain(..places.len()).collect();
-        let bytes = response_bytes(places.iter().copied());
-        let _charge = self.context.charge(bytes).await?;
-        let texts = self.context.log().payloads(group, places).await?;
-        let keys = read.iter().zip(texts).filter_map(|(entry, text)| {
-            let bytes = output::byte_hash(&text);
-            let event = Event::from_stored(text).ok()?;
-            let content = key(subscription, &event.id, output::content(&event));
-            Some((entry.sequence, [bytes, content]))
-        });
-        let keys = keys.collect();
+        let mut payloads: Vec<_> = entries
+            .iter()
+            .take(READ_AT_ONCE)
+            .map(|entry| entry.payload)
+            .collect();
+        cut(&mut payloads, |payload| *payload);
+        let batch: Vec<_> = entries.drain(..payloads.len()).collect();
+
+        let bytes = response_bytes(payloads.iter().copied());
+        let _reservation = self.context.charge(bytes).await?;
+        let texts = self.context.log().payloads(group, payloads).await?;
+
+        let mut keys = Vec::new();
+        for (entry, text) in batch.iter().zip(texts) {
+            let byte_hash = output::byte_hash(&text);
+            if let Ok(event) = Event::from_stored(text) {
+                let key = search_key(subscription, &event.id, output::content(&event));
+                keys.push((entry.sequence, [byte_hash, key]));
+            }
+        }
+
+        // Parsing a batch takes a while, so let other tasks run.
         tokio::task::yield_now().await;
         Ok(keys)
     }
 }
 
 /// Hashes a message's content together with the id of its original event.
-fn key(subscription: Option<&Name>, id: &str, content: u64) -> u64 {
+fn search_key(subscription: Option<&Name>, id: &str, content_hash: u64) -> u64 {
     let id = event_id(subscription.map(Name::as_str), id);
-    output::byte_hash(&[&content.to_le_bytes()[..], id.as_bytes()].concat())
+    output::byte_hash(&[&content_hash.to_le_bytes()[..], id.as_bytes()].concat())
 }
 
 /// Returns the subscription in `TOPIC/SUBSCRIPTION/PART`.
-fn piece_author(suffix: &str) -> Option<&str> {
+fn subscription_in_suffix(suffix: &str) -> Option<&str> {
     let (path, _) = suffix.rsplit_once('/')?;
     Some(path.rsplit_once('/')?.1)
 }
 
-/// Removes each `#TOPIC/SUBSCRIPTION/PART` that splitting, a replay or a redo appended to an id.
-/// Without `subscription`, it removes those of all.
+/// Returns the id of the event behind a message. Splitting, a replay and a redo each append
+/// `#TOPIC/SUBSCRIPTION/PART` to an id. This removes the trailing suffixes of `subscription`, or
+/// those of any subscription if it is `None`.
 fn event_id<'i>(subscription: Option<&str>, mut id: &'i str) -> &'i str {
     while let Some((rest, suffix)) = id.rsplit_once('#')
-        && let Some(author) = piece_author(suffix)
-        && subscription.is_none_or(|name| name == author)
+        && let Some(appended_by) = subscription_in_suffix(suffix)
+        && subscription.is_none_or(|name| name == appended_by)
     {
         id = rest;
     }

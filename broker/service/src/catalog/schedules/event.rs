@@ -16,6 +16,7 @@ pub(crate) fn at(name: &Name, event: &JsonDocument, at: Timestamp) -> Result<Eve
         let detail = "must be an event, as in {\"type\": \"report.due\"}";
         return Err(ServiceError::problem("", "invalid_event", detail));
     };
+
     let time = at.to_string();
     event.insert("id".to_owned(), format!("{name}/{time}").into());
     event.insert("time".to_owned(), time.into());
@@ -25,6 +26,7 @@ pub(crate) fn at(name: &Name, event: &JsonDocument, at: Timestamp) -> Result<Eve
     };
     add("specversion", "1.0".to_owned());
     add("source", format!("/schedules/{name}"));
+
     let text = Value::Object(event).to_string();
     if depth::is_deeper(text.as_bytes(), 1 + limit::DATA_LEVELS_MAX) {
         let detail = format!(

@@ -33,14 +33,13 @@ fn year(cron: &str) -> Option<&str> {
 
 /// Returns the problem if the `cron` of a new schedule is too long.
 pub(crate) fn length_problem(cron: &str) -> Option<Problem> {
-    let (max, year_most) = (limit::CRON_BYTES_MAX, limit::CRON_YEAR_BYTES_MAX);
+    let max = limit::CRON_BYTES_MAX;
+    let year_max = limit::CRON_YEAR_BYTES_MAX;
     let detail = if cron.len() > max {
         format!("must have at most {max} bytes, got {}", cron.len())
     } else {
-        let bytes = year(cron)
-            .map(str::len)
-            .filter(|bytes| *bytes > year_most)?;
-        format!("the year must have at most {year_most} bytes, got {bytes}")
+        let bytes = year(cron).map(str::len).filter(|bytes| *bytes > year_max)?;
+        format!("the year must have at most {year_max} bytes, got {bytes}")
     };
     Some(Problem::new("/cron", "invalid_schedule", detail))
 }

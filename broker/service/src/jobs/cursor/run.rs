@@ -325,7 +325,7 @@ fn max_pause(obstacle: Option<&Obstacle>) -> Option<Duration> {
 fn is_guarded(resolved: ResolvedSubscription<'_>) -> bool {
     let change = resolved.catalog.changes.open_at(resolved.route.topic.id);
     change.is_some_and(|change| change.running_trial().is_some())
-        || Phase::of(resolved.subscription.settings.config.canary.as_ref()).is_guarded()
+        || Phase::of(resolved.catalog, resolved.subscription).is_guarded()
 }
 
 /// Returns the tasks that this node must run. Each version of a subscription has its own task, so

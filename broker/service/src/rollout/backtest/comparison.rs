@@ -52,10 +52,10 @@ impl CostSamples {
             to: spread(&self.to).percentile(percent),
         };
         Costs {
-            fuel_p50: both(|it| &it.fuel, 50),
-            fuel_p99: both(|it| &it.fuel, 99),
-            time_ns_p50: both(|it| &it.time_ns, 50),
-            time_ns_p99: both(|it| &it.time_ns, 99),
+            fuel_p50: both(|histograms| &histograms.fuel, 50),
+            fuel_p99: both(|histograms| &histograms.fuel, 99),
+            time_ns_p50: both(|histograms| &histograms.time_ns, 50),
+            time_ns_p99: both(|histograms| &histograms.time_ns, 99),
         }
     }
 }
@@ -77,22 +77,29 @@ pub(super) fn add(report: &mut BacktestReport, sequence: u64, stored: &Bytes, co
         report.filtered += 1;
         return;
     }
-    report.excluded += u64::from(compared.is_excluded);
-    report.included += u64::from(compared.is_included);
+
+    if compared.is_excluded {
+        report.excluded += 1;
+    }
+    if compared.is_included {
+        report.included += 1;
+    }
     report.fuel.from += compared.fuel.from;
     report.fuel.to += compared.fuel.to;
-    let plans = compared.plans.as_deref();
+
     let timer = compared.timer_key.as_deref();
-    match plans.is_some_and(|[present, candidate]| {
-        differ(
+    let example = Example { sequence, timer };
+    if let Some([old, new]) = compared.plans.as_deref()
+        && differ(
             report,
-            Example { sequence, timer },
-            handling(present, stored),
-            handling(candidate, stored),
+            example,
+            handling(old, stored),
+            handling(new, stored),
         )
-    }) {
-        true => report.changed += 1,
-        false => report.same += 1,
+    {
+        report.changed += 1;
+    } else {
+        report.same += 1;
     }
 }
 
@@ -121,6 +128,7 @@ pub(in crate::rollout) fn differ(
     }
 }
 
+/// Reads from a plan how its version handled the event `stored`.
 pub(super) fn handling<'p>(plan: &'p Plan, stored: &'p Bytes) -> Handling<'p> {
     match &plan.rejection {
         Some(Rejection::ByAdmission(why)) => {
@@ -135,6 +143,7 @@ pub(super) fn handling<'p>(plan: &'p Plan, stored: &'p Bytes) -> Handling<'p> {
     if let Some(park) = plan.parked.first() {
         return Handling::Failed(&park.code, park.detail.clone());
     }
+
     let body = |payload: u32| match payload {
         0 => stored,
         changed => &plan.bodies[changed as usize - 1],
@@ -148,7 +157,7 @@ pub(super) fn handling<'p>(plan: &'p Plan, stored: &'p Bytes) -> Handling<'p> {
     });
     let mut sent: Vec<_> = sent.collect();
     // The order in which a plugin names destinations is irrelevant.
-    sent.sort_by_key(|one| one.to);
+    sent.sort_by_key(|output| output.to);
     Handling::Sent(sent)
 }
 
@@ -161,11 +170,12 @@ fn add_difference(
 ) {
     if !from
         .iter()
-        .map(|one| one.to)
-        .eq(to.iter().map(|one| one.to))
+        .map(|output| output.to)
+        .eq(to.iter().map(|output| output.to))
     {
         return add_reroute(&mut report.rerouted, event, &names(from), &names(to));
     }
+
     let edited = &mut report.edited;
     edited.count += 1;
     if edited.examples.len() < EXAMPLES_MAX {
@@ -175,32 +185,35 @@ fn add_difference(
 }
 
 fn names(sent: &[Sent<'_>]) -> Vec<String> {
-    sent.iter().map(|one| one.to.to_owned()).collect()
+    sent.iter().map(|output| output.to.to_owned()).collect()
 }
 
 fn documents(sent: &[Sent<'_>], parse: fn(&[u8]) -> Option<Value>) -> Value {
-    let delivery = |one: &Sent<'_>| {
-        let event = parse(one.event).unwrap_or_default();
-        json!({"to": one.to, "delay_ms": one.delay_ms, "event": event})
+    let delivery = |output: &Sent<'_>| {
+        let event = parse(output.event).unwrap_or_default();
+        json!({"to": output.to, "delay_ms": output.delay_ms, "event": event})
     };
     sent.iter().map(delivery).collect()
 }
 
+/// Returns the JSON Patch operations that turn the old outputs into the new ones, as many as fit.
 fn changes(from: &[Sent<'_>], to: &[Sent<'_>]) -> Vec<Box<RawValue>> {
     let [before, after] = [from, to].map(|sent| documents(sent, lossless::value));
     let spelled = documents(to, lossless::spelled_value);
+
     let operations = json_patch::diff(&before, &after).0.into_iter();
-    let operations = operations.filter_map(|one| {
-        let mut one = serde_json::to_value(one).ok()?;
-        let as_written = spelled.pointer(one["path"].as_str()?);
-        if let (Some(value), Some(as_written)) = (one.get_mut("value"), as_written) {
+    let operations = operations.filter_map(|operation| {
+        let mut operation = serde_json::to_value(operation).ok()?;
+        let as_written = spelled.pointer(operation["path"].as_str()?);
+        if let (Some(value), Some(as_written)) = (operation.get_mut("value"), as_written) {
             value.clone_from(as_written);
         }
-        RawValue::from_string(lossless::text(&one)).ok()
+        RawValue::from_string(lossless::text(&operation)).ok()
     });
+
     let mut bytes = 0;
-    let fitting = operations.take_while(|one| {
-        let text = one.get().as_bytes();
+    let fitting = operations.take_while(|operation| {
+        let text = operation.get().as_bytes();
         bytes += text.len();
         // Other nodes and clients read the changes inside a backtest, which adds levels.
         bytes <= CHANGES_BYTES_MAX && !depth::is_deeper(text, limit::DOCUMENT_LEVELS_MAX)
@@ -208,17 +221,20 @@ fn changes(from: &[Sent<'_>], to: &[Sent<'_>]) -> Vec<Box<RawValue>> {
     fitting.collect()
 }
 
-fn add_reroute(all: &mut Reroutes, event: Example<'_>, from: &[String], to: &[String]) {
-    all.count += 1;
-    let routes = &mut all.routes;
-    let known = routes
+fn add_reroute(reroutes: &mut Reroutes, event: Example<'_>, from: &[String], to: &[String]) {
+    reroutes.count += 1;
+
+    let routes = &mut reroutes.routes;
+    let existing = routes
         .iter()
-        .position(|one| one.from == from && one.to == to);
-    let at = known.unwrap_or(routes.len());
-    if at == routes.len() {
-        let known = routes.iter().flat_map(|one| one.from.iter().chain(&one.to));
-        let names = known.chain(from).chain(to).map(String::len);
-        if at == GROUPS_MAX || names.sum::<usize>() > NAMES_BYTES_MAX {
+        .position(|route| route.from == from && route.to == to);
+    let index = existing.unwrap_or(routes.len());
+    if existing.is_none() {
+        let listed_names = routes
+            .iter()
+            .flat_map(|route| route.from.iter().chain(&route.to));
+        let name_bytes: usize = listed_names.chain(from).chain(to).map(String::len).sum();
+        if index == GROUPS_MAX || name_bytes > NAMES_BYTES_MAX {
             return;
         }
         routes.push(Reroute {
@@ -227,26 +243,29 @@ fn add_reroute(all: &mut Reroutes, event: Example<'_>, from: &[String], to: &[St
             ..Reroute::default()
         });
     }
-    let group = &mut routes[at];
+
+    let group = &mut routes[index];
     event.count(&mut group.count, &mut group.examples, &mut group.timers);
 }
 
-fn add_failure(all: &mut Failures, event: Example<'_>, code: &str, detail: String) {
-    all.count += 1;
-    let reasons = &mut all.reasons;
-    let known = reasons.iter().position(|one| one.code == code);
-    let at = known.unwrap_or(reasons.len());
-    if at == GROUPS_MAX {
+fn add_failure(failures: &mut Failures, event: Example<'_>, code: &str, detail: String) {
+    failures.count += 1;
+
+    let reasons = &mut failures.reasons;
+    let existing = reasons.iter().position(|reason| reason.code == code);
+    let index = existing.unwrap_or(reasons.len());
+    if index == GROUPS_MAX {
         return;
     }
-    if at == reasons.len() {
+    if existing.is_none() {
         reasons.push(FailureReason {
             code: code.to_owned(),
             detail,
             ..FailureReason::default()
         });
     }
-    let group = &mut reasons[at];
+
+    let group = &mut reasons[index];
     event.count(&mut group.count, &mut group.examples, &mut group.timers);
 }
 

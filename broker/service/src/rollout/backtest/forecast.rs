@@ -43,12 +43,14 @@ impl Forecast<'_> {
             self.total.failed += 1;
             return;
         };
+
         let wanted: Option<Vec<_>> = outputs.iter().map(message).collect();
-        let is_known = made.is_complete() && outputs.len() <= limit::DECISIONS_KEPT_MAX;
-        let Some(mut wanted) = wanted.filter(|_| is_known) else {
+        let is_recordable = made.is_complete() && outputs.len() <= limit::DECISIONS_KEPT_MAX;
+        let (Some(mut wanted), true) = (wanted, is_recordable) else {
             self.total.passed_over += 1;
             return;
         };
+
         let record = made.messages();
         delivered::align(&Original::new(event), &record, outputs, &mut wanted);
         let compared = Comparison {
@@ -59,14 +61,18 @@ impl Forecast<'_> {
             record,
             wanted,
         };
+
         self.is_refused |= compared.reaches_other_account(self.catalog, &self.route.topic.name);
-        self.changed
-            .extend(compared.difference.is_change.then_some(sequence));
-        self.parked.extend(made.parked.map(|at| (sequence, at)));
+        if compared.difference.is_change {
+            self.changed.insert(sequence);
+        }
+        if let Some(parked_sequence) = made.parked {
+            self.parked.push((sequence, parked_sequence));
+        }
         self.wrong
             .add(Some(&self.candidate.name), &compared, |_| true);
-        for at in &compared.difference.missing {
-            self.count(compared.wanted[*at].queue, |queue| queue.sent += 1);
+        for index in &compared.difference.missing {
+            self.count(compared.wanted[*index].queue, |queue| queue.sent += 1);
         }
     }
 
@@ -117,12 +123,16 @@ impl Rollout<'_> {
             .context
             .read(self.group_now(route), Query::Made(wanted));
         let MadeEvents { events, .. } = made.await??;
+
         Ok(Forecast {
             catalog,
             route,
             candidate,
             total,
-            records: events.into_iter().map(|it| (it.0.sequence, it)).collect(),
+            records: events
+                .into_iter()
+                .map(|(event, outputs)| (event.sequence, (event, outputs)))
+                .collect(),
             changed: BTreeSet::new(),
             parked: Vec::new(),
             wrong: WrongMessages::default(),
@@ -133,8 +143,8 @@ impl Rollout<'_> {
     /// Returns the current group of a topic, which may have moved since the backtest began.
     fn group_now(self, route: &TopicRoute) -> GroupId {
         let catalog = self.context.log().catalog();
-        let now = catalog.topics.get(&route.topic.name);
-        now.map_or(route.topic.group, |it| it.topic.group)
+        let latest = catalog.topics.get(&route.topic.name);
+        latest.map_or(route.topic.group, |latest| latest.topic.group)
     }
 
     /// Adds one event that the backtest has compared.
@@ -150,11 +160,13 @@ impl Rollout<'_> {
             forecast.add(kept.sequence, event, compared.outputs.as_deref());
             return Ok(());
         }
+
         // The filter has changed since it matched the event. A redo does not apply the filter
         // again, so run the candidate without it.
         let mut unfiltered = Arc::clone(forecast.candidate);
         let config = &mut Arc::make_mut(&mut unfiltered).settings.config;
-        (config.filter, config.unmatched) = (None, false);
+        config.filter = None;
+        config.unmatched = false;
         let request = BacktestRequest {
             catalog: Arc::clone(forecast.catalog),
             route: Arc::clone(forecast.route),
@@ -165,6 +177,7 @@ impl Rollout<'_> {
             until: None,
             plans_all: false,
         };
+
         let compared = self.context.router().backtest(request).await?.pop();
         let outputs = compared.and_then(|compared| compared.outputs);
         forecast.add(kept.sequence, event, outputs.as_deref());
@@ -181,17 +194,25 @@ impl Rollout<'_> {
         if forecast.is_refused {
             return Ok(None);
         }
-        let (group, subscription) = (self.group_now(forecast.route), forecast.candidate);
-        for (event, place) in std::mem::take(&mut forecast.parked) {
-            let after = place.checked_sub(1);
+
+        // A redo delivers the events that are still parked.
+        let group = self.group_now(forecast.route);
+        let subscription = forecast.candidate;
+        for (event, parked_sequence) in std::mem::take(&mut forecast.parked) {
+            let after = parked_sequence.checked_sub(1);
             let next = self
                 .messaging()
                 .parked_page(group, subscription.id, after, 1);
-            if next.await?.iter().any(|parked| parked.sequence == place) {
+            if next
+                .await?
+                .iter()
+                .any(|parked| parked.sequence == parked_sequence)
+            {
                 forecast.total.unparked += 1;
                 forecast.changed.insert(event);
             }
         }
+
         let mut wrong = std::mem::take(&mut forecast.wrong);
         self.find_waiting(
             forecast.catalog,
@@ -212,6 +233,7 @@ impl Rollout<'_> {
                 forecast.count(wrong.message.queue, |queue| queue.consumed += 1);
             }
         }
+
         forecast.total.changed += forecast.changed.len() as u64;
         Ok(Some(forecast.total))
     }

@@ -56,13 +56,20 @@ impl Rollout<'_> {
         let permissions =
             self.catalog()
                 .compare_permissions(current.stages(), current.destinations(), &proposed);
-        let added_permissions = permissions.await?.map(|it| it.added).unwrap_or_default();
-        let versions = [current.in_force(), &proposed.pipeline];
-        let is_stateful = versions.iter().any(|it| is_stateful(&planned, it));
+        let added_permissions = permissions
+            .await?
+            .map(|permissions| permissions.added)
+            .unwrap_or_default();
+
+        let active = current.active(&planned);
+        let is_stateful =
+            is_stateful(&planned, &active.stages) || is_stateful(&planned, &proposed.pipeline);
         let events_last_hour = self.events_last_hour(&current.topic).await?;
+
         let topic = Arc::clone(&current.topic);
         let backtest = self.backtest_planned(principal, current, planned, &proposed, last);
         let backtest = backtest.await;
+
         // Only a caller who may backtest may learn something about the events.
         let mut few_keys = None;
         let mut redo_from = None;
@@ -70,6 +77,7 @@ impl Rollout<'_> {
             few_keys = self.few_keys(&topic, task.report.to_sequence).await;
             redo_from = self.redo_start(target).await;
         }
+
         Ok(Impact {
             events_last_hour,
             is_stateful,
@@ -87,6 +95,7 @@ impl Rollout<'_> {
         let page = self.messaging().read_retained(topic, wanted, KEY_SAMPLE);
         let page = page.await.ok()?;
         let sample = super::run::events(&page.items).await.ok()?;
+
         let keys = sample.iter().map(Event::partition_key);
         let count = keys.collect::<Option<BTreeSet<_>>>()?.len();
         (count > 0 && count * EVENTS_PER_KEY_MIN <= sample.len()).then_some(count)
@@ -100,7 +109,7 @@ impl Rollout<'_> {
         let wanted = EventsWanted::Since(since);
         let page = self.messaging().retained_page(topic, wanted, 1).await?;
         let first = page.events.first();
-        Ok(first.map_or(0, |it| (page.last + 1).saturating_sub(it.sequence)))
+        Ok(first.map_or(0, |event| (page.last + 1).saturating_sub(event.sequence)))
     }
 
     async fn backtest_planned(
@@ -115,17 +124,23 @@ impl Rollout<'_> {
         self.authorize_backtest(principal, target).await?;
         let stages = &proposed.pipeline;
         self.catalog().authorize_stages(principal, stages).await?;
+
         let wanted = Backtest {
             last,
             fire_pending: true,
             ..Backtest::default()
         };
         let route = Arc::clone(lookup::topic(&planned, target.topic)?);
-        let versions = Versions::new(&current, proposed)?;
+        let versions = Versions::new(&planned, &current, proposed)?;
+
         let range = self.range(&route, &wanted).await?;
-        let first = EventsWanted::From(range.from_sequence);
-        let first = self.messaging().retained_page(&route.topic, first, 1);
-        let since = first.await?.events.first().map(|it| it.accepted_at);
+        let first_event = EventsWanted::From(range.from_sequence);
+        let page = self
+            .messaging()
+            .retained_page(&route.topic, first_event, 1)
+            .await?;
+        let since = page.events.first().map(|event| event.accepted_at);
+
         let run = super::BacktestRun::new(planned, route, current, versions, stages, wanted)?;
         let report = run.first_report(stages, range);
         Ok((self.launch(run, report)?, since))

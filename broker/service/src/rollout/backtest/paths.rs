@@ -45,64 +45,84 @@ impl Example<'_> {
 }
 
 /// Counts each distinct edit between the outputs of two versions.
-pub(super) fn add(all: &mut Edits, event: Example<'_>, from: &[Sent<'_>], to: &[Sent<'_>]) {
-    let (mut edits, mut last) = (BTreeSet::new(), None);
-    for (one, other) in pairs(from, to) {
-        if one.delay_ms != other.delay_ms {
-            edits.insert(("replace", "/delay_ms".to_owned()));
-        }
-        // Several destinations often get the same output.
-        let both = Some((one.event, other.event));
-        if one.event != other.event && std::mem::replace(&mut last, both) != both {
-            edits.extend(between(one.event, other.event));
-        }
-    }
-    let mut bytes: usize = all.paths.iter().map(|it| it.path.len()).sum();
-    let mut has_other = false;
-    for (op, path) in edits {
-        let known = all
+pub(super) fn add(edits: &mut Edits, event: Example<'_>, from: &[Sent<'_>], to: &[Sent<'_>]) {
+    let mut path_bytes: usize = edits.paths.iter().map(|group| group.path.len()).sum();
+    let mut has_ungrouped = false;
+
+    for (op, path) in distinct_edits(from, to) {
+        let existing = edits
             .paths
             .iter()
-            .position(|it| it.op == op && it.path == path);
-        let at = known.unwrap_or(all.paths.len());
-        if known.is_none() {
-            if at == GROUPS_MAX || bytes + path.len() > NAMES_BYTES_MAX {
-                has_other = true;
+            .position(|group| group.op == op && group.path == path);
+        let index = existing.unwrap_or(edits.paths.len());
+        if existing.is_none() {
+            if index == GROUPS_MAX || path_bytes + path.len() > NAMES_BYTES_MAX {
+                has_ungrouped = true;
                 continue;
             }
-            bytes += path.len();
-            all.paths.push(PathEdit {
+            path_bytes += path.len();
+            edits.paths.push(PathEdit {
                 op: op.to_owned(),
                 path,
                 ..PathEdit::default()
             });
         }
-        let group = &mut all.paths[at];
+
+        let group = &mut edits.paths[index];
         event.count(&mut group.count, &mut group.examples, &mut group.timers);
     }
-    all.other_paths += u64::from(has_other);
+
+    if has_ungrouped {
+        edits.other_paths += 1;
+    }
+}
+
+/// Returns each operation and path in which a new output differs from its old one.
+fn distinct_edits(from: &[Sent<'_>], to: &[Sent<'_>]) -> BTreeSet<(&'static str, String)> {
+    let mut edits = BTreeSet::new();
+    let mut last_compared = None;
+    for (old, new) in pairs(from, to) {
+        if old.delay_ms != new.delay_ms {
+            edits.insert(("replace", "/delay_ms".to_owned()));
+        }
+
+        // Several destinations often get the same output, which is compared only once.
+        let events = Some((old.event, new.event));
+        if old.event != new.event && last_compared != events {
+            last_compared = events;
+            edits.extend(between(old.event, new.event));
+        }
+    }
+    edits
 }
 
 /// Pairs the outputs for the same destination, and then the others in order.
 fn pairs<'s, 'p>(from: &'s [Sent<'p>], to: &'s [Sent<'p>]) -> Vec<(&'s Sent<'p>, &'s Sent<'p>)> {
-    let (mut all, mut unpaired, mut left) = (Vec::new(), Vec::new(), Vec::new());
-    // Both are sorted by destination.
-    let mut others = to.iter().peekable();
-    for one in from {
-        left.extend(std::iter::from_fn(|| others.next_if(|it| it.to < one.to)));
-        match others.next_if(|it| it.to == one.to) {
-            Some(other) => all.push((one, other)),
-            None => unpaired.push(one),
+    let mut pairs = Vec::new();
+    let mut unpaired_old = Vec::new();
+    let mut unpaired_new = Vec::new();
+
+    // Both lists are sorted by destination.
+    let mut new_outputs = to.iter().peekable();
+    for old in from {
+        while let Some(new) = new_outputs.next_if(|new| new.to < old.to) {
+            unpaired_new.push(new);
+        }
+        match new_outputs.next_if(|new| new.to == old.to) {
+            Some(new) => pairs.push((old, new)),
+            None => unpaired_old.push(old),
         }
     }
-    all.extend(unpaired.into_iter().zip(left.into_iter().chain(others)));
-    all
+    unpaired_new.extend(new_outputs);
+
+    pairs.extend(unpaired_old.into_iter().zip(unpaired_new));
+    pairs
 }
 
 /// Returns the JSON Patch operations that turn one stored event into another, each with its
 /// generalized path.
-fn between(one: &[u8], other: &[u8]) -> Vec<(&'static str, String)> {
-    let [before, after] = [one, other].map(|it| lossless::value(it).unwrap_or_default());
+fn between(old: &[u8], new: &[u8]) -> Vec<(&'static str, String)> {
+    let [before, after] = [old, new].map(|text| lossless::value(text).unwrap_or_default());
     let operations = json_patch::diff(&before, &after).0.into_iter();
     let named = operations.map(|operation| {
         let op = match operation {
@@ -117,12 +137,13 @@ fn between(one: &[u8], other: &[u8]) -> Vec<(&'static str, String)> {
 
 /// Replaces each array index in a JSON Pointer into `document` with `*`.
 fn general(pointer: &str, document: &Value) -> String {
-    let (mut path, mut parent) = (String::new(), Some(document));
+    let mut path = String::new();
+    let mut parent = Some(document);
     for token in pointer.split('/').skip(1) {
         path.push('/');
         let is_index = parent.is_some_and(Value::is_array);
         path.push_str(if is_index { "*" } else { token });
-        parent = parent.and_then(|it| it.pointer(&format!("/{token}")));
+        parent = parent.and_then(|value| value.pointer(&format!("/{token}")));
     }
     path
 }

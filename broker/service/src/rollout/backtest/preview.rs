@@ -96,19 +96,22 @@ impl PreviewResult {
             Handling::Sent(sent) if sent.is_empty() => return Self::Dropped,
             Handling::Sent(sent) => sent,
         };
-        let (mut outputs, mut bytes) = (Vec::new(), 0);
-        for one in sent.iter().take(OUTPUTS_MAX) {
+
+        let mut outputs = Vec::new();
+        let mut bytes = 0;
+        for output in sent.iter().take(OUTPUTS_MAX) {
             if bytes >= OUTPUT_BYTES_MAX {
                 break;
             }
-            let event = (one.event != stored).then(|| one.event.clone());
+            let event = (output.event != stored).then(|| output.event.clone());
             bytes += event.as_ref().map_or(0, Bytes::len);
             outputs.push(PreviewOutput {
-                to: one.to.to_owned(),
-                delay_ms: one.delay_ms,
+                to: output.to.to_owned(),
+                delay_ms: output.delay_ms,
                 event,
             });
         }
+
         let omitted = sent.len() - outputs.len();
         Self::Delivered { outputs, omitted }
     }
@@ -127,40 +130,56 @@ impl Rollout<'_> {
         wanted: Backtest,
     ) -> Result<Preview, ServiceError> {
         if wanted.fire_pending {
-            let (code, detail) = ("conflicting_settings", "a preview fires no timers");
-            return Err(ServiceError::problem("/fire_pending", code, detail));
+            let detail = "a preview fires no timers";
+            return Err(ServiceError::problem(
+                "/fire_pending",
+                "conflicting_settings",
+                detail,
+            ));
         }
+
         let (mut run, range) = self.prepare_backtest(principal, target, wanted).await?;
         run.plans_all = true;
+
         // The previews of an account take turns with each other, and with the pages of backtests.
         let tenant = Tenant::of(&run.route.topic.name, 0);
         let search = Box::pin(self.preview_newest(&mut run, &range));
         self.state.backtest_turns.run(tenant, search).await.0
     }
 
+    /// Reads the range backwards in pages, until it has previewed enough events or its time is up.
     async fn preview_newest(
         self,
         run: &mut BacktestRun,
         range: &BacktestReport,
     ) -> Result<Preview, ServiceError> {
         let deadline = Instant::now() + SEARCH_MAX;
-        let (mut preview, mut last, mut size) = (Preview::default(), range.to_sequence, PAGE_ITEMS);
+        let mut preview = Preview::default();
+        let mut last = range.to_sequence;
+        let mut size = PAGE_ITEMS;
+
         while last >= range.from_sequence {
             let first = last.saturating_sub(u64::from(size) - 1);
             let first = first.max(range.from_sequence);
-            let (messaging, wanted) = (self.messaging(), EventsWanted::From(first));
-            let page = messaging.read_retained(&run.route.topic, wanted, size);
-            let mut page = page.await?;
-            let is_cut = page.items.last().is_some_and(|(it, _)| it.sequence < last);
+            let wanted = EventsWanted::From(first);
+            let mut page = self
+                .messaging()
+                .read_retained(&run.route.topic, wanted, size)
+                .await?;
+            let is_cut = page
+                .items
+                .last()
+                .is_some_and(|(event, _)| event.sequence < last);
             if is_cut && size > 1 {
                 // Large events have filled the page before its newest one.
                 size /= 2;
                 continue;
             }
-            page.items.retain(|(it, _)| it.sequence <= last);
+            page.items.retain(|(event, _)| event.sequence <= last);
             if page.items.is_empty() {
                 break;
             }
+
             for stored in page.items.drain(..).rev() {
                 preview.examined += 1;
                 match self.preview_event(run, stored).await? {
@@ -187,6 +206,7 @@ impl Rollout<'_> {
         if !run.wanted.takes(stored.0.sequence) {
             return Ok(None);
         }
+
         run.scratch = run.scratch.take().map(|_| ScratchStates::new());
         let batch = std::slice::from_ref(&stored);
         let compared = self.run_both_versions(run, batch, events(batch).await?, None);
@@ -194,17 +214,22 @@ impl Rollout<'_> {
         let Some([from, to]) = compared.plans.as_deref() else {
             return Ok(None);
         };
+
         let state = run.scratch.as_ref();
-        let timers = state.and_then(|it| it.compact(BacktestTimers::default()).timers);
+        let timers = state.and_then(|states| states.compact(BacktestTimers::default()).timers);
         let pending = timers.unwrap_or_default().pending;
-        let result = |plan, is_filtered, timers: u64| match is_filtered {
-            true => PreviewResult::Filtered,
-            false => PreviewResult::of(plan, &stored.1, timers > 0),
+        let result = |plan, is_filtered, timers: u64| {
+            if is_filtered {
+                PreviewResult::Filtered
+            } else {
+                PreviewResult::of(plan, &stored.1, timers > 0)
+            }
         };
         let results = [
             result(from, compared.is_included, pending.from),
             result(to, compared.is_excluded, pending.to),
         ];
+
         Ok(Some(PreviewedEvent {
             stored,
             is_changed: !compared.are_plans_alike,

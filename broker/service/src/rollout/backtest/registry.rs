@@ -37,10 +37,13 @@ impl Backtests {
     ) -> Option<BacktestTask> {
         /// An id ends with the node's number, so that ids of the same millisecond differ.
         const NODES: u64 = 1_000;
+
         let mut tasks = self.lock();
         let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
         accounts.retain(|id, _| tasks.iter().any(|task| task.id == *id && task.is_running()));
-        let max = if accounts.values().any(|it| *it == account) {
+
+        // An account that already runs a backtest has another limit than one that starts its first.
+        let max = if accounts.values().any(|running| *running == account) {
             limit::BACKTESTS_RUNNING_MAX
         } else {
             RUNNING_MAX
@@ -48,6 +51,7 @@ impl Backtests {
         if accounts.len() >= max {
             return None;
         }
+
         let next = tasks.last().map_or(0, |last| last.id + NODES);
         let task = BacktestTask {
             id: next.max(at.0 * NODES + node % NODES),
@@ -118,16 +122,19 @@ impl LocalBacktests for Backtests {
         let is_wanted = |task: &&mut BacktestTask| {
             task.subscription == wanted.subscription && wanted.id.is_none_or(|id| id == task.id)
         };
-        let mut found = Vec::new();
+
+        let mut selected = Vec::new();
         for task in tasks.iter_mut().filter(is_wanted) {
-            if let Some(at) = wanted.cancelled_at.filter(|_| task.is_running()) {
+            if task.is_running()
+                && let Some(at) = wanted.cancelled_at
+            {
                 task.obstacle = None;
                 task.end(at, JobState::Cancelled);
             }
-            found.push(task.clone());
+            selected.push(task.clone());
         }
         prune(&mut tasks);
-        found
+        selected
     }
 }
 

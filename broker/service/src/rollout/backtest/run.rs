@@ -92,17 +92,19 @@ impl Progress {
     /// Starts or ends the phase that fires the timers which are not yet due. The report keeps the
     /// states from before that phase.
     fn fire_pending(&mut self) {
-        let now = self.timers();
+        let current = self.timers();
         if let Some(mut state) = self.at_end.take() {
-            state.timers = state.timers.map(|then| BacktestTimers {
-                pending: then.pending,
+            state.timers = state.timers.map(|saved| BacktestTimers {
+                pending: saved.pending,
                 fired_pending: true,
-                ..now
+                ..current
             });
-            (self.report.state, self.has_fired_all) = (Some(state), true);
-        } else if now.pending != Both::default() {
+            self.report.state = Some(state);
+            self.has_fired_all = true;
+        } else if current.pending != Both::default() {
             self.at_end.clone_from(&self.report.state);
-            (self.until, self.has_fired_all) = (Some(Timestamp::MAX), false);
+            self.until = Some(Timestamp::MAX);
+            self.has_fired_all = false;
         }
     }
 
@@ -121,6 +123,7 @@ impl Progress {
                 timers.stored += u64::from(compared.is_stored);
                 return true;
             };
+
             timers.compared += 1;
             timers.fired.from += fired.from;
             timers.fired.to += fired.to;
@@ -143,6 +146,7 @@ impl Rollout<'_> {
             ended = self.cancelled(&task, &run) => ended,
             () = self.context.stopped() => return,
         };
+
         let obstacle = compared.err().map(|error| Obstacle {
             code: error.code().to_owned(),
             detail: error.to_string(),
@@ -154,33 +158,41 @@ impl Rollout<'_> {
 
     /// Resolves soon after a backtest is cancelled. Fails if its subscription or topic is deleted.
     async fn cancelled(self, task: &BacktestTask, run: &BacktestRun) -> Result<(), ServiceError> {
-        let own = BacktestsWanted {
+        let selection = BacktestsWanted {
             subscription: task.subscription,
             id: Some(task.id),
             cancelled_at: None,
         };
         let tasks = &*self.state.backtests;
-        while tasks.query(&own).iter().any(BacktestTask::is_running) {
+        while tasks.query(&selection).iter().any(BacktestTask::is_running) {
             tokio::time::sleep(POLL_INTERVAL).await;
             self.check_backtested(run)?;
         }
         Ok(())
     }
 
+    /// Compares page after page, taking turns with other backtests, and publishes the progress.
     async fn compare_all(self, task: &BacktestTask, run: &BacktestRun) -> Result<(), ServiceError> {
         let mut progress = Progress {
             report: task.report.clone(),
             next: task.report.from_sequence,
             ..Progress::default()
         };
-        let (tenant, mut attempt) = (Tenant::of(&run.route.topic.name, task.id), 0);
+        let tenant = Tenant::of(&run.route.topic.name, task.id);
+        let mut attempt = 0;
+
         while !progress.is_done() {
             let page = Box::pin(self.compare_next(run, progress.clone()));
             let turns = &self.state.backtest_turns;
             let (compared, mut pause) = turns.run(tenant, page).await;
             turns.skip_if_idle(&mut pause, self.messaging().traffic());
+
             match compared {
-                Ok(more) => (progress, attempt) = (more, 0),
+                Ok(advanced) => {
+                    progress = advanced;
+                    attempt = 0;
+                }
+                // A move can take long, so waiting for it does not count as an attempt.
                 Err(
                     error @ ServiceError::Refused(Refusal::QueueMoving(_) | Refusal::TopicMoving),
                 ) => {
@@ -202,11 +214,13 @@ impl Rollout<'_> {
                 }
                 Err(error) => return Err(error),
             }
+
             let processed = progress.next - task.report.from_sequence;
             let tasks = &*self.state.backtests;
             if !tasks.note(task.id, processed, &progress.report) {
                 return Ok(());
             }
+
             if !progress.is_done() {
                 if let Some(state) = &progress.report.state {
                     check_size(state, progress.next - 1)?;
@@ -224,27 +238,34 @@ impl Rollout<'_> {
         mut progress: Progress,
     ) -> Result<Progress, ServiceError> {
         self.check_backtested(run)?;
-        let (next, last) = (progress.next, progress.report.to_sequence);
-        if let Some(states) = run.scratch.as_ref().filter(|_| next > last) {
+        let next = progress.next;
+        let last = progress.report.to_sequence;
+        if next > last
+            && let Some(states) = &run.scratch
+        {
             return self.compare_last_timers(run, states, progress).await;
         }
-        let left = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
+
+        let remaining = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
         let page_items = progress.size.items(limit::PAGE_ITEMS_MAX);
-        let max = left.min(page_items.max(PAGE_ITEMS_MIN));
+        let max = remaining.min(page_items.max(PAGE_ITEMS_MIN));
         let wanted = EventsWanted::From(next);
         let mut page = self
             .messaging()
             .read_retained(&run.route.topic, wanted, max)
             .await?;
         page.items.retain(|(event, _)| event.sequence <= last);
-        let passed = page.items.last().map(|(event, _)| event.sequence);
-        progress.next = passed.unwrap_or(last) + 1;
+
+        // Events of the page's range that the topic no longer retains count as gone.
+        let last_read = page.items.last().map(|(event, _)| event.sequence);
+        progress.next = last_read.unwrap_or(last) + 1;
         let gone = progress.next - next - page.items.len() as u64;
         progress.report.gone += gone;
         progress
             .report
             .unknown
             .add(UnknownReason::NotRetained, gone);
+
         page.items
             .retain(|(event, _)| run.wanted.takes(event.sequence));
         if matches!(&run.versions, Versions::Admission([old, _]) if !old.is_empty()) {
@@ -253,6 +274,7 @@ impl Rollout<'_> {
                 .unknown
                 .add(UnknownReason::AfterAdmission, page.items.len() as u64);
         }
+
         let mut forecast = None;
         if let (Some(total), Versions::Subscription([_, candidate])) =
             (progress.report.redo.take(), &run.versions)
@@ -265,10 +287,12 @@ impl Rollout<'_> {
             let begun = self.begin_forecast(candidate, total, next, max);
             forecast = Some(begun.await?);
         }
+
         let busy = self
             .compare_events(run, page.items, &mut progress, &mut forecast)
             .await?;
         progress.size.record((progress.next - next) as usize, busy);
+
         // The search reads messages within the same budget.
         drop(page.charge);
         if let Some(forecast) = forecast {
@@ -289,7 +313,8 @@ impl Rollout<'_> {
         progress: &mut Progress,
         forecast: &mut Option<Forecast<'_>>,
     ) -> Result<Duration, ServiceError> {
-        let (mut parts, mut busy) = (vec![stored], Duration::ZERO);
+        let mut parts = vec![stored];
+        let mut busy = Duration::ZERO;
         while let Some(mut part) = parts.pop() {
             if part.is_empty() {
                 continue;
@@ -300,6 +325,7 @@ impl Rollout<'_> {
                 .run_both_versions(run, &part, Arc::clone(&events), None)
                 .await?;
             busy += began.elapsed();
+
             if let Some(states) = &run.scratch {
                 compared = progress.add_timers(states, part[0].0.sequence, compared);
                 // The states have the writes of these events, so none of them may run again.
@@ -310,6 +336,7 @@ impl Rollout<'_> {
                 parts.extend([rest, part]);
                 continue;
             }
+
             for (((kept, stored), compared), event) in part.iter().zip(&compared).zip(&*events) {
                 comparison::add(&mut progress.report, kept.sequence, stored, compared);
                 progress.spent.add(compared);
@@ -335,6 +362,7 @@ impl Rollout<'_> {
             let next = page.await?.items.pop();
             progress.until = Some(next.map_or(now, |(event, _)| event.accepted_at));
         }
+
         let compared = self
             .run_both_versions(run, &[], Arc::new([]), progress.until)
             .await?;
@@ -354,14 +382,15 @@ impl Rollout<'_> {
         let route = catalog.topics.get(&topic.name);
         let route = route.filter(|route| route.topic.id == topic.id);
         let route = route.ok_or_else(|| Refusal::TopicNotFound(topic.name.to_string()))?;
-        let Some(own) = &run.present.subscription else {
+
+        let Some(tested) = &run.present.subscription else {
             return Ok(());
         };
-        let subscription = route.subscriptions.get(&own.name);
-        match subscription.filter(|one| one.id == own.id) {
-            Some(_) => Ok(()),
-            None => Err(Refusal::SubscriptionNotFound(own.name.to_string()).into()),
+        let stored = route.subscriptions.get(&tested.name);
+        if stored.is_none_or(|stored| stored.id != tested.id) {
+            return Err(Refusal::SubscriptionNotFound(tested.name.to_string()).into());
         }
+        Ok(())
     }
 
     /// Runs both versions on stored events, and returns a result for each. Stateful versions also
@@ -373,13 +402,15 @@ impl Rollout<'_> {
         events: Arc<[Event]>,
         until: Option<Timestamp>,
     ) -> Result<Vec<Compared>, ServiceError> {
-        let count = events.len();
-        let fewest = if run.scratch.is_some() {
-            count.min(1)
+        let event_count = events.len();
+        let results_min = if run.scratch.is_some() {
+            event_count.min(1)
         } else {
-            count
+            event_count
         };
-        let (catalog, route) = (Arc::clone(&run.catalog), Arc::clone(&run.route));
+
+        let catalog = Arc::clone(&run.catalog);
+        let route = Arc::clone(&run.route);
         let router = self.context.router();
         let compared = match &run.versions {
             Versions::Subscription(versions) => router.backtest(BacktestRequest {
@@ -406,9 +437,13 @@ impl Rollout<'_> {
                 plans_all: run.plans_all,
             }),
         };
+
         let compared = compared.await?;
-        let events = compared.iter().filter(|it| it.fired.is_none()).count();
-        if compared.len() < fewest || events > count {
+        let event_results = compared
+            .iter()
+            .filter(|result| result.fired.is_none())
+            .count();
+        if compared.len() < results_min || event_results > event_count {
             return Err(ServiceError::bug("expected one result for each event"));
         }
         Ok(compared)
@@ -418,8 +453,8 @@ impl Rollout<'_> {
 /// Parses stored events, and yields to other tasks between chunks.
 pub(super) async fn events(stored: &[(KeptEvent, Bytes)]) -> Result<Arc<[Event]>, ServiceError> {
     let mut events = Vec::with_capacity(stored.len());
-    for some in stored.chunks(READ_AT_ONCE) {
-        for (_, text) in some {
+    for chunk in stored.chunks(READ_AT_ONCE) {
+        for (_, text) in chunk {
             let event = Event::from_stored(text.clone());
             events.push(event.map_err(|_| ServiceError::bug("a stored event cannot be read"))?);
         }

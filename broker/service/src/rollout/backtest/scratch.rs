@@ -34,7 +34,7 @@ impl ScratchStates {
     /// Frees expired and deleted values, and returns the size of the rest. `timers` are those that
     /// have fired so far.
     pub(super) fn compact(&self, mut timers: BacktestTimers) -> BacktestState {
-        let [from, to] = self.0.each_ref().map(|it| it.compact());
+        let [from, to] = self.0.each_ref().map(|state| state.compact());
         let both = |from, to| Both { from, to };
         timers.pending = both(from.timers.keys, to.timers.keys);
         BacktestState {
@@ -44,7 +44,7 @@ impl ScratchStates {
                 from.values.bytes + from.timers.bytes,
                 to.values.bytes + to.timers.bytes,
             ),
-            timers: Some(timers).filter(|it| *it != BacktestTimers::default()),
+            timers: (timers != BacktestTimers::default()).then_some(timers),
         }
     }
 }
@@ -61,6 +61,7 @@ pub(super) fn check_size(state: &BacktestState, sequence: u64) -> Result<(), Ser
         );
         return Err(ServiceError::problem("", "limit_reached", detail));
     }
+
     let sizes = [
         ("current", keys.from + timers.pending.from, bytes.from),
         ("new", keys.to + timers.pending.to, bytes.to),

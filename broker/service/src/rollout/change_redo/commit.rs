@@ -94,7 +94,10 @@ impl Writer<'_> {
         let counted_before = step.clone();
         let mut blocked = None;
         for _ in 0..ATTEMPTS_MAX {
-            let Some(first) = pending.first().map(|one| one.record.event.sequence) else {
+            let Some(first) = pending
+                .first()
+                .map(|examined| examined.record.event.sequence)
+            else {
                 break;
             };
             match self.attempt(&mut pending, search, remote, step).await {
@@ -133,27 +136,24 @@ impl Writer<'_> {
         if wrong.iter().any(|message| message.waits_at.is_none()) {
             self.check_unchanged(pending).await?;
         }
-        let found = BTreeMap::from_iter(
+        let wrong_by_event = BTreeMap::from_iter(
             wrong
-                .chunk_by(|one, next| one.event == next.event)
-                .map(|own| (own[0].event, own)),
+                .chunk_by(|left, right| left.event == right.event)
+                .map(|messages| (messages[0].event, messages)),
         );
 
         let mut outcomes = Vec::new();
         for examined in std::mem::take(pending) {
-            let own = found
+            let messages = wrong_by_event
                 .get(&examined.record.event.sequence)
                 .copied()
                 .unwrap_or_default();
-            let prepare = |difference| self.prepare(examined, difference, own);
-            outcomes.push((
-                examined,
-                own,
-                examined
-                    .result
-                    .clone()
-                    .and_then(|difference| difference.map(prepare).transpose()),
-            ));
+            let prepare = |difference| self.prepare(examined, difference, messages);
+            let outcome = examined
+                .result
+                .clone()
+                .and_then(|difference| difference.map(prepare).transpose());
+            outcomes.push((examined, messages, outcome));
         }
 
         let prepared = Vec::from_iter(
@@ -161,14 +161,15 @@ impl Writer<'_> {
                 .iter()
                 .filter_map(|(.., outcome)| outcome.as_ref().ok()?.as_ref()),
         );
-        let commands = prepared.iter().map(|one| one.command.clone()).collect();
-        let payloads = prepared
-            .iter()
-            .flat_map(|one| one.payloads.clone())
-            .collect();
+        let mut commands = Vec::new();
+        let mut payloads = Vec::new();
+        for correction in prepared {
+            commands.push(correction.command.clone());
+            payloads.extend(correction.payloads.iter().cloned());
+        }
         let mut results = self.commit(commands, payloads).await?.into_iter();
 
-        for (examined, own, outcome) in outcomes {
+        for (examined, messages, outcome) in outcomes {
             let sequence = examined.record.event.sequence;
             let left = match outcome {
                 Ok(None) => None,
@@ -176,9 +177,9 @@ impl Writer<'_> {
                 Ok(Some(prepared)) => match results.next() {
                     Some(CorrectionResult::Done) => {
                         self.count(&prepared, step);
-                        remote.marked.extend(
-                            (!prepared.remote.is_empty()).then_some((sequence, prepared.remote)),
-                        );
+                        if !prepared.remote.is_empty() {
+                            remote.marked.insert(sequence, prepared.remote);
+                        }
                         prepared.left
                     }
                     Some(CorrectionResult::Consumed) if self.is_ordered(&prepared) => {
@@ -194,7 +195,7 @@ impl Writer<'_> {
                     None => return Err(ServiceError::bug("a correction has no result")),
                 },
             };
-            self.count_left(left, own, step);
+            self.count_left(left, messages, step);
         }
         Ok(None)
     }
@@ -204,13 +205,13 @@ impl Writer<'_> {
         let seen = BTreeMap::from_iter(
             examined
                 .iter()
-                .map(|one| (one.record.event.sequence, &one.record)),
+                .map(|examined| (examined.record.event.sequence, &examined.record)),
         );
         let records = self.records(examined[0].record.event.sequence).await?;
 
-        if records.iter().any(|now| {
-            seen.get(&now.event.sequence)
-                .is_some_and(|then| then.decisions != now.decisions)
+        if records.iter().any(|latest| {
+            seen.get(&latest.event.sequence)
+                .is_some_and(|earlier| earlier.decisions != latest.decisions)
         }) {
             return Err(Refusal::StalePlan(self.scope.catalog.revision).into());
         }
@@ -297,20 +298,19 @@ impl Writer<'_> {
         self,
         examined: &Examined,
         mut difference: Difference,
-        found: &[WrongMessage],
+        wrong_messages: &[WrongMessage],
     ) -> Result<Prepared, Skip> {
         let catalog = &self.scope.catalog;
         let stored = &examined.record;
-        for wrong in found
-            .iter()
-            .filter(|_| !self.scope.request.include_consumed)
-        {
-            if let Some(why) = self.obstacle(wrong) {
-                difference.leave(&BTreeSet::from([wrong.message.queue]), why)?;
+        if !self.scope.request.include_consumed {
+            for wrong in wrong_messages {
+                if let Some(why) = self.obstacle(wrong) {
+                    difference.leave(&BTreeSet::from([wrong.message.queue]), why)?;
+                }
             }
         }
         let corrected = difference.growth();
-        let found = found
+        let to_correct = wrong_messages
             .iter()
             .filter(|wrong| corrected.contains_key(&wrong.message.queue));
 
@@ -318,10 +318,11 @@ impl Writer<'_> {
         let mut remote = Vec::new();
         let mut is_repeated = false;
 
-        for ((author, message), found) in
-            std::mem::take(&mut difference.wrong).into_iter().zip(found)
+        for ((author, message), wrong) in std::mem::take(&mut difference.wrong)
+            .into_iter()
+            .zip(to_correct)
         {
-            match found.waits_at {
+            match wrong.waits_at {
                 Some(place) if catalog.placement.queue(place.0) == self.topic.group => {
                     command.retracted.push(place);
                 }
@@ -385,14 +386,17 @@ impl Writer<'_> {
                 .sum();
             indexes.push(earlier + index);
 
-            // Several queues often get the same form.
+            // Several queues often get the same body. Payloads count the bodies from 1.
             missing.delivery.payload = missing.body.map_or(0, |body| {
-                let known = plan
+                let existing = plan
                     .bodies
                     .iter()
                     .position(|other| other.as_ptr() == body.as_ptr());
-                plan.bodies.extend(known.is_none().then_some(body));
-                known.map_or(plan.bodies.len(), |index| index + 1) as u32
+                if let Some(index) = existing {
+                    return (index + 1) as u32;
+                }
+                plan.bodies.push(body);
+                plan.bodies.len() as u32
             });
             plan.deliveries.push(missing.delivery);
         }
@@ -403,16 +407,18 @@ impl Writer<'_> {
     /// that stays, and a consumer would drop it as a duplicate.
     fn avoid_repeated_id(self, entry: &mut Entry, missing: &mut Missing, event: &Event) {
         let index = missing.place.1;
-        let own = entry.messages[index];
-        let twins = entry.messages.iter().filter(|other| {
-            other.is_current() && other.queue == own.queue && other.detail.piece == own.detail.piece
+        let message = entry.messages[index];
+        let same_id = entry.messages.iter().filter(|other| {
+            other.is_current()
+                && other.queue == message.queue
+                && other.detail.piece == message.detail.piece
         });
-        let piece = missing
-            .body
-            .clone()
-            .filter(|_| own.detail.piece > 0 && twins.count() > 1);
+        let repeats_id = message.detail.piece > 0 && same_id.count() > 1;
 
-        if let Some(mut renamed) = piece.and_then(|body| Event::from_stored(body).ok()) {
+        if repeats_id
+            && let Some(body) = &missing.body
+            && let Ok(mut renamed) = Event::from_stored(body.clone())
+        {
             let author = self.scope.affected[&entry.author()].path();
             renamed.id = format!(
                 "{}#{author}/change{}-{}",
@@ -462,18 +468,23 @@ impl Writer<'_> {
     fn count(self, prepared: &Prepared, step: &mut ChangeRedoStep) {
         let command = &prepared.command;
         step.changed += 1;
-        step.repeated += u64::from(prepared.is_repeated);
+        if prepared.is_repeated {
+            step.repeated += 1;
+        }
         step.unparked += command.unparked.len() as u64;
 
         for delivery in &command.deliveries {
             self.row(step, delivery.queue).sent += 1;
         }
-        let predicted = prepared
-            .remote
-            .iter()
-            .filter(|_| self.scope.request.dry_run);
-        for (queue, _) in command.retracted.iter().chain(predicted) {
+        for (queue, _) in &command.retracted {
             self.row(step, *queue).retracted += 1;
+        }
+
+        // A real redo counts the messages in other groups when it retracts them.
+        if self.scope.request.dry_run {
+            for (queue, _) in &prepared.remote {
+                self.row(step, *queue).retracted += 1;
+            }
         }
     }
 

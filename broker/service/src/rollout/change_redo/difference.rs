@@ -104,10 +104,11 @@ impl Comparer<'_> {
 
             let mut deliveries = plan.deliveries.iter().copied();
             for decision in &plan.decisions {
-                let own = Vec::from_iter(deliveries.by_ref().take(decision.deliveries as usize));
+                let decided =
+                    Vec::from_iter(deliveries.by_ref().take(decision.deliveries as usize));
                 let entry = Entry {
                     decision: decision.clone(),
-                    messages: decision.planned(&own),
+                    messages: decision.planned(&decided),
                     parked: None,
                 };
                 if !self.covers(entry.author()) {
@@ -118,7 +119,7 @@ impl Comparer<'_> {
                     return Err(Skip::Fails);
                 }
 
-                for (index, delivery) in own.into_iter().enumerate() {
+                for (index, delivery) in decided.into_iter().enumerate() {
                     let place = (difference.entries.len(), index);
                     difference.missing.push(Missing {
                         place,

@@ -53,12 +53,13 @@ impl<'r> TopicRedo<'r> {
         search: Search,
     ) -> Result<Self, ServiceError> {
         let sides = &scope.sides;
-        let followers = sides.needed.iter().copied().filter(|id| {
+        let asynchronous = sides.needed.iter().copied().filter(|id| {
             sides.names[id].topic == route.topic.name
                 && sides
                     .versions(*id)
                     .any(|(_, version)| version.is_follower())
         });
+
         Ok(Self {
             rollout,
             scope,
@@ -71,7 +72,7 @@ impl<'r> TopicRedo<'r> {
                 scope.in_force(),
                 &route.topic,
             ),
-            needed_followers: followers
+            needed_followers: asynchronous
                 .map(|id| (id, Reach::of_subscription(sides, id)))
                 .collect(),
             cursors: BTreeMap::new(),
@@ -152,16 +153,15 @@ impl<'r> TopicRedo<'r> {
     async fn read_cursors(&mut self) -> Result<(), ServiceError> {
         let stored = &self.scope.catalog.topics[&self.route.topic.name];
         // A dormant subscription takes no further event once its change has closed.
-        for follower in stored
-            .followers()
-            .filter(|follower| !follower.is_dormant() || follower.open_change().is_some())
-        {
+        for subscription in stored.followers().filter(|subscription| {
+            !subscription.is_dormant() || subscription.open_change().is_some()
+        }) {
             let status = self
                 .rollout
                 .messaging()
-                .cursor_of(stored.topic.group, follower.id)
+                .cursor_of(stored.topic.group, subscription.id)
                 .await??;
-            self.cursors.insert(follower.id, status.cursor.next);
+            self.cursors.insert(subscription.id, status.cursor.next);
         }
         Ok(())
     }
@@ -348,9 +348,10 @@ impl<'r> TopicRedo<'r> {
             accepted_at: record.event.accepted_at,
         };
         let mut plans = self.rehearsal.plan(batch, None).await?;
-        for follower in self.route.followers() {
-            if !self.scope.sides.is_stateful(follower.id) && !self.lags(follower.id, record) {
-                plans.extend(self.rehearsal.plan(batch, Some(follower)).await?);
+        for subscription in self.route.followers() {
+            if !self.scope.sides.is_stateful(subscription.id) && !self.lags(subscription.id, record)
+            {
+                plans.extend(self.rehearsal.plan(batch, Some(subscription)).await?);
             }
         }
 

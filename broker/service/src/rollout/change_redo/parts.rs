@@ -74,7 +74,10 @@ impl Difference {
         });
         let is_move =
             growth.values().any(|count| *count >= 0) && growth.values().any(|count| *count <= 0);
-        growth.into_keys().filter(|_| is_move).collect()
+        if !is_move {
+            return BTreeSet::new();
+        }
+        growth.into_keys().collect()
     }
 
     /// Leaves the parts with these queues as they are. Fails if nothing else remains.

@@ -187,12 +187,9 @@ impl Scope {
             .members
             .values()
             .flat_map(|name| self.sides.below(name));
-        let routes = below.filter_map(|name| {
-            self.catalog
-                .topics
-                .get(name)
-                .filter(|_| self.sides.is_own(name))
-        });
+        let routes = below
+            .filter(|name| self.sides.is_own(name))
+            .filter_map(|name| self.catalog.topics.get(name));
         let topics = BTreeMap::from_iter(routes.map(|route| (route.topic.id, &route.topic.name)));
 
         for former in self
@@ -202,9 +199,8 @@ impl Scope {
             .filter(|former| former.until >= self.began || self.request.from.is_some())
         {
             let Subscription { id, name, .. } = &former.subscription;
-            if let Some(topic) = topics
-                .get(&former.topic)
-                .filter(|_| !self.affected.contains_key(id))
+            if let Some(topic) = topics.get(&former.topic)
+                && !self.affected.contains_key(id)
             {
                 self.affected
                     .insert(*id, MemberName::new(topic, Some(name)));
@@ -239,12 +235,13 @@ impl Scope {
 
     /// Returns the account's topics whose events can reach the change, by id.
     pub(super) fn entries(&self) -> Vec<&Arc<TopicRoute>> {
-        let own = self
+        let in_account = self
             .sides
             .entries
             .iter()
             .filter(|name| self.sides.is_own(name));
-        let mut routes = Vec::from_iter(own.filter_map(|name| self.in_force().topics.get(name)));
+        let mut routes =
+            Vec::from_iter(in_account.filter_map(|name| self.in_force().topics.get(name)));
         routes.sort_by_key(|route| route.topic.id);
         routes
     }
@@ -268,11 +265,8 @@ impl Scope {
             .chain(departed.flat_map(|stored| stored.settings.config.all_destinations()))
         {
             if let DestinationRef::Queue(name) = destination
-                && let Some(queue) = self
-                    .catalog
-                    .queues
-                    .get(name)
-                    .filter(|_| self.sides.is_own(name))
+                && self.sides.is_own(name)
+                && let Some(queue) = self.catalog.queues.get(name)
             {
                 names.push(name);
                 names.extend(

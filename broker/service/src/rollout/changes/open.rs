@@ -127,8 +127,11 @@ impl Rollout<'_> {
         let mut plugins = Vec::new();
         let mut added = Vec::new();
         for member in request.members {
-            let stored = checked.member(&member.name).filter(|_| !member.is_removed);
-            let config = stored.map(|stored| stored.config);
+            let config = if member.is_removed {
+                None
+            } else {
+                checked.member(&member.name).map(|stored| stored.config)
+            };
             if let Some(rules) = config.as_ref().map(MemberConfig::rules) {
                 plugins.extend(rules.version.stages.iter().cloned());
                 if before.member(&member.name).is_none() {

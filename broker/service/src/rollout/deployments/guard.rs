@@ -40,19 +40,21 @@ impl Rollout<'_> {
         let Some(score) = self.catalog().score(open.on_trial()).await else {
             return;
         };
+
         let now = self.context.clock().now();
         let catalog = self.context.log().catalog();
         let has_timers = open
             .canary()
-            .is_some_and(|it| has_timers(&catalog, it.stages()));
+            .is_some_and(|canary| has_timers(&catalog, canary.stages()));
         drop(catalog);
         let Some(decision) = open
             .history()
             .last()
-            .and_then(|it| decide(it, has_timers, &score, now))
+            .and_then(|deployment| decide(deployment, has_timers, &score, now))
         else {
             return;
         };
+
         let ended = self.end_deployment(open, decision, Some(score.figures()));
         if let Err(error) = ended.await {
             // Another change came first, or there is no majority and the next round retries.
@@ -84,23 +86,25 @@ impl Rollout<'_> {
             },
             ..Cause::default()
         };
-        let raised = promoted.and_then(|it| {
+
+        // A version that has a further step gets a larger share, instead of taking over.
+        let raised = promoted.and_then(|canary| {
             Some(Canary {
-                share_percent: it.next_step()?,
-                ..it.clone()
+                share_percent: canary.next_step()?,
+                ..canary.clone()
             })
         });
-        let share = raised.as_ref().map(|it| it.share_percent);
-        let next = match open
-            .tried()
-            .filter(|_| promoted.is_some() && raised.is_none())
-        {
-            Some(tried) => open.with(tried, None),
-            None => open.with(open.routing(), raised),
+        let share = raised.as_ref().map(|canary| canary.share_percent);
+        let takes_over = promoted.is_some() && raised.is_none();
+        let next = if takes_over && let Some(trial) = open.tried() {
+            open.with(trial, None)
+        } else {
+            open.with(open.routing(), raised)
         };
         self.catalog()
             .store_deployable(Principal::BROKER, &next, cause)
             .await?;
+
         let (topic, subscription) = log_names(open.target());
         if let Some(share) = share {
             tracing::info!(%topic, %subscription, reason, share, "a canary took its next step");
@@ -119,14 +123,16 @@ fn log_names(target: PluginTarget<'_>) -> (&str, &str) {
 }
 
 async fn run(rollout: OwnedPart<RolloutState>, task: Task) {
-    let (rollout, mut open, mut seen) = (rollout.part(), Vec::new(), None);
+    let rollout = rollout.part();
+    let mut open = Vec::new();
+    let mut last_seen = None;
     while task.pause(GUARD_INTERVAL).await {
         let leadership = rollout.context.leadership();
-        if leadership.has_changed(&mut seen) {
+        if leadership.has_changed(&mut last_seen) {
             open = all_open(&leadership.catalog);
         }
-        for one in &open {
-            rollout.enforce_guard(one).await;
+        for target in &open {
+            rollout.enforce_guard(target).await;
         }
     }
 }
@@ -138,9 +144,11 @@ fn all_open(catalog: &Catalog) -> Vec<Deployable> {
         if route.topic.settings.config.admission_canary.is_some() {
             open.push(Deployable::new(&route.topic, None));
         }
-        let tried = route.subscriptions.values();
-        let tried = tried.filter(|one| one.settings.config.canary.is_some());
-        open.extend(tried.map(|one| Deployable::new(&route.topic, Some(one))));
+        for subscription in route.subscriptions.values() {
+            if subscription.settings.config.canary.is_some() {
+                open.push(Deployable::new(&route.topic, Some(subscription)));
+            }
+        }
     }
     // A change has one guard for all of its members.
     open.retain(|target| !target.is_tried_in_change());
@@ -159,6 +167,7 @@ fn decide(
     if let Some(reason) = guard.broken_by(score) {
         return Some(GuardDecision::RollBack(reason));
     }
+
     let seconds = now.0.saturating_sub(deployment.at.0) / 1_000;
     if let Some(max) = guard.seconds
         && seconds >= max.into()
@@ -169,6 +178,7 @@ fn decide(
         let reason = format!("the guard held for {max} seconds and {events} events");
         return Some(GuardDecision::Promote(reason));
     }
+
     (seconds >= SECONDS_MAX.into())
         .then(|| GuardDecision::RollBack("it was not promoted within a week".to_owned()))
 }

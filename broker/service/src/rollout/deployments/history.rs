@@ -66,10 +66,10 @@ impl Rollout<'_> {
         principal: Principal,
         target: PluginTarget<'_>,
     ) -> Result<Vec<DeploymentStatus>, ServiceError> {
-        let found = self.catalog().deployable(principal, target).await?;
-        let places = (0..found.history().len()).rev();
-        let all = places.map(|index| self.deployment_status(&found, index));
-        Ok(join_all(all).await)
+        let deployable = self.catalog().deployable(principal, target).await?;
+        let indexes = (0..deployable.history().len()).rev();
+        let statuses = indexes.map(|index| self.deployment_status(&deployable, index));
+        Ok(join_all(statuses).await)
     }
 
     /// Returns one deployment.
@@ -82,13 +82,13 @@ impl Rollout<'_> {
         target: PluginTarget<'_>,
         which: DeploymentRef,
     ) -> Result<DeploymentStatus, ServiceError> {
-        let found = self.catalog().deployable(principal, target).await?;
-        let index = place(&found.history(), which)?;
-        Ok(self.deployment_status(&found, index).await)
+        let deployable = self.catalog().deployable(principal, target).await?;
+        let index = place(&deployable.history(), which)?;
+        Ok(self.deployment_status(&deployable, index).await)
     }
 
-    /// Waits up to 15 seconds until a deployment differs from `known`. Returns `None` if the node
-    /// stops.
+    /// Waits up to 15 seconds until a deployment differs from `last_seen`. Returns `None` if the
+    /// node stops.
     ///
     /// # Errors
     /// As [`Self::deployment`].
@@ -96,7 +96,7 @@ impl Rollout<'_> {
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-        known: &DeploymentStatus,
+        last_seen: &DeploymentStatus,
     ) -> Result<Option<DeploymentStatus>, ServiceError> {
         let until = Instant::now() + HEARTBEAT_INTERVAL;
         loop {
@@ -104,41 +104,46 @@ impl Rollout<'_> {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = self.context.stopped() => return Ok(None),
             }
-            let which = DeploymentRef::Number(known.deployment.number);
-            let now = self.deployment(principal, target, which).await?;
-            if now != *known || Instant::now() >= until {
-                return Ok(Some(now));
+            let which = DeploymentRef::Number(last_seen.deployment.number);
+            let latest = self.deployment(principal, target, which).await?;
+            if latest != *last_seen || Instant::now() >= until {
+                return Ok(Some(latest));
             }
         }
     }
 
-    async fn deployment_status(self, found: &Deployable, index: usize) -> DeploymentStatus {
-        let (topic, history) = (&*found.topic, found.history());
-        let all = &history[..];
-        let deployment = all[index].clone();
-        let (state, end) = Deployment::fate(all, index);
+    async fn deployment_status(self, deployable: &Deployable, index: usize) -> DeploymentStatus {
+        let topic = &*deployable.topic;
+        let history = deployable.history();
+        let deployment = history[index].clone();
+        let (state, end) = Deployment::fate(&history, index);
         let (score, newly_failed) = match state {
             State::Running => {
-                let score = self.trial_score(found).await;
-                score.map(|it| (it.figures(), it.newly_failed)).unzip()
+                let score = self.trial_score(deployable).await;
+                score
+                    .map(|score| (score.figures(), score.newly_failed))
+                    .unzip()
             }
             _ => (deployment.score, None),
         };
+
         // A subscription that runs from events changes its plugin at its cursor, which can move
         // back. So its deployments have no range of sequences.
-        let subscription = found.subscription.as_ref();
-        let has_sequences = subscription.is_none_or(|it| !it.is_follower());
-        let end_sequence = match end.filter(|_| has_sequences) {
-            Some(end) => self.first_event(topic, end.revision).await,
-            None => None,
-        };
-        let from_sequence = if has_sequences {
-            self.first_event(topic, deployment.revision).await
-        } else {
-            None
-        };
+        let subscription = deployable.subscription.as_ref();
+        let has_sequences = subscription.is_none_or(|subscription| !subscription.is_follower());
+        let mut end_sequence = None;
+        let mut from_sequence = None;
+        if has_sequences {
+            if let Some(end) = end {
+                end_sequence = self.first_event(topic, end.revision).await;
+            }
+            from_sequence = self.first_event(topic, deployment.revision).await;
+        }
+
         DeploymentStatus {
-            before: Deployment::previous(all, index).unwrap_or_default().into(),
+            before: Deployment::previous(&history, index)
+                .unwrap_or_default()
+                .into(),
             state,
             ended: end.map(|end| DeploymentEnd {
                 at: end.at,
@@ -163,6 +168,7 @@ impl Rollout<'_> {
             let (_, page) = page.await.ok()?;
             let first = page.events.first().map(|event| event.sequence);
             let sequence = first.unwrap_or(page.last + 1);
+
             // This is certainly the first event only if its predecessor is retained too.
             if page.first == 1 || sequence > page.first {
                 return Some(sequence);
@@ -174,16 +180,18 @@ impl Rollout<'_> {
 }
 
 /// Returns the index of a deployment in the history.
-pub(super) fn place(all: &[Deployment], which: DeploymentRef) -> Result<usize, ServiceError> {
-    let (found, detail) = match which {
+pub(super) fn place(history: &[Deployment], which: DeploymentRef) -> Result<usize, ServiceError> {
+    let (index, detail) = match which {
         DeploymentRef::Latest => (
-            all.len().checked_sub(1),
+            history.len().checked_sub(1),
             "no plugin has been deployed".to_owned(),
         ),
         DeploymentRef::Number(number) => (
-            all.iter().position(|one| one.number == number),
+            history
+                .iter()
+                .position(|deployment| deployment.number == number),
             format!("deployment {number} is not in the history"),
         ),
     };
-    found.ok_or_else(|| ServiceError::problem("/deployment", "deployment_not_found", detail))
+    index.ok_or_else(|| ServiceError::problem("/deployment", "deployment_not_found", detail))
 }

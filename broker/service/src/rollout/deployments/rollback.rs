@@ -4,7 +4,7 @@ use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::{Destination, DestinationRef, Destinations};
 use millrace_model::filter::FilterConfig;
 use millrace_model::rollout::deployment::{Cause, Deployment};
-use millrace_model::{Pipeline, Problem};
+use millrace_model::{Name, Pipeline, Problem};
 
 use super::{Deployed, DeploymentRef, Ending, history};
 use crate::catalog::deployable::Deployable;
@@ -25,10 +25,13 @@ impl Rollout<'_> {
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
         let current = self.changeable(principal, target).await?;
-        let (all, which) = (current.history(), ending.deployment);
+        let deployments = current.history();
+        let which = ending.deployment;
         let next = match (number, which) {
             // A member whose version stays has no deployment for the trial that is to end.
-            (None, DeploymentRef::Latest) if current.is_tried_in_change() && !all.is_empty() => {
+            (None, DeploymentRef::Latest)
+                if current.is_tried_in_change() && !deployments.is_empty() =>
+            {
                 current.with(current.routing(), None)
             }
             (None, _) => self.undo(principal, &current, which).await?,
@@ -42,22 +45,27 @@ impl Rollout<'_> {
                 return Err(ServiceError::Problems(vec![problem]));
             }
         };
+
         ending.reason.get_or_insert_with(|| "rollback".to_owned());
         let cause = Cause {
             deploys_routing: current.has_other_filter_or_destinations(&next.routing()),
             ..ending.cause()
         };
-        let mut done = self
+        let mut result = self
             .change_plugins(principal, &next, cause, precondition)
             .await?;
+
         // After a trial was rolled back, the latest deployment has nothing to undo. After an update
         // of the destinations, a repeated request must be reported as unchanged too.
-        let is_updated = all
-            .last()
-            .is_some_and(|it| it.to.is_some() && it.to.as_ref() != current.destinations());
-        done.is_unchanged |= done.version == current.revision()
-            && (matches!(which, DeploymentRef::Latest) || is_updated);
-        Ok(done)
+        let deployed_to = deployments.last().and_then(|last| last.to.as_ref());
+        let has_updated_destinations =
+            deployed_to.is_some() && deployed_to != current.destinations();
+        let has_same_revision = result.version == current.revision();
+        if has_same_revision && (matches!(which, DeploymentRef::Latest) || has_updated_destinations)
+        {
+            result.is_unchanged = true;
+        }
+        Ok(result)
     }
 
     /// Returns the target with a deployment and all later ones undone. Plain updates are kept.
@@ -67,24 +75,28 @@ impl Rollout<'_> {
         current: &Deployable,
         which: DeploymentRef,
     ) -> Result<Deployable, ServiceError> {
-        let all = current.history();
-        let (stages, to) = before(&all, which)?;
-        let since = &all[history::place(&all, which)?..];
-        let (now, filter) = (
-            undeployed(since).or(current.destinations()),
-            filter(current, since),
-        );
-        let with = |to: Option<Destinations>| {
-            let (filter, stages) = (filter.clone(), stages.clone());
-            current.with(Routing { filter, stages, to }, None)
+        let deployments = current.history();
+        let (stages, previous_to) = version_before(&deployments, which)?;
+        let undone = &deployments[history::place(&deployments, which)?..];
+        let updated_to = destinations_without(undone).or(current.destinations());
+        let filter = filter_without(current, undone);
+
+        let restore_with = |to: Option<Destinations>| {
+            let routing = Routing {
+                filter: filter.clone(),
+                stages: stages.clone(),
+                to,
+            };
+            current.with(routing, None)
         };
-        let mut next = with(to.cloned());
+        let mut next = restore_with(previous_to.cloned());
+
         // A destination that an update removed stays removed, unless the restored version needs it.
         for keeps_removed in [false, true] {
-            let Some(to) = updated(to, now, keeps_removed) else {
+            let Some(to) = apply_updates(previous_to, updated_to, keeps_removed) else {
                 continue;
             };
-            next = with(Some(to));
+            next = restore_with(Some(to));
             let checked = self.catalog().check_deployable(principal, &next);
             if checked.await.is_ok() {
                 break;
@@ -94,84 +106,113 @@ impl Rollout<'_> {
     }
 }
 
-/// Returns the filter from before these deployments, unless an update has set another one since.
-fn filter(current: &Deployable, since: &[Deployment]) -> Option<FilterConfig> {
-    let own = current.subscription.as_ref()?;
-    let of = |number: Option<u64>| Some(&own.versions.get(number?)?.routing.filter);
-    let switches = since.iter().filter(|it| it.canary.is_none());
-    let changes = switches.filter_map(|it| of(it.previous_version).zip(of(it.version)));
-    let changes = Vec::from_iter(changes.filter(|(from, to)| from != to));
-    let now = &own.settings.config.filter;
-    match changes.first().zip(changes.last()) {
-        Some(((first, _), (_, last))) if *last == now => (*first).clone(),
-        _ => now.clone(),
+/// Returns the filter from before the `undone` deployments, unless an update has set another one
+/// since.
+fn filter_without(current: &Deployable, undone: &[Deployment]) -> Option<FilterConfig> {
+    let subscription = current.subscription.as_ref()?;
+    let filter_of = |number: Option<u64>| Some(&subscription.versions.get(number?)?.routing.filter);
+
+    // A trial leaves the filter as it is until its promotion, which is a deployment of its own.
+    let changes: Vec<_> = undone
+        .iter()
+        .filter(|deployment| deployment.canary.is_none())
+        .filter_map(|deployment| {
+            filter_of(deployment.previous_version).zip(filter_of(deployment.version))
+        })
+        .filter(|(from, to)| from != to)
+        .collect();
+
+    let current_filter = &subscription.settings.config.filter;
+    if let Some((original, _)) = changes.first()
+        && let Some((_, last_deployed)) = changes.last()
+        && *last_deployed == current_filter
+    {
+        return (*original).clone();
     }
+    current_filter.clone()
 }
 
-/// Returns the destinations from before these deployments changed them. A change and its rollback
-/// cancel out; `None` if no change remains.
-fn undeployed(since: &[Deployment]) -> Option<&Destinations> {
-    let mut in_force: Vec<&Deployment> = Vec::new();
-    for next in since.iter().filter(|it| it.to.is_some()) {
-        match in_force.iter().position(|it| it.previous_to == next.to) {
-            Some(undone) => in_force.truncate(undone),
-            None => in_force.push(next),
+/// Returns the destinations from before the `undone` deployments changed them. A change and its
+/// rollback cancel out; `None` if no change remains.
+fn destinations_without(undone: &[Deployment]) -> Option<&Destinations> {
+    let mut changes: Vec<&Deployment> = Vec::new();
+    for deployment in undone.iter().filter(|deployment| deployment.to.is_some()) {
+        match changes
+            .iter()
+            .position(|earlier| earlier.previous_to == deployment.to)
+        {
+            Some(reverted) => changes.truncate(reverted),
+            None => changes.push(deployment),
         }
     }
-    in_force.first()?.previous_to.as_ref()
+    changes.first()?.previous_to.as_ref()
 }
 
-/// Returns destinations with the `previous` names, each leading to its queue or topic of `now`.
-fn updated(
+/// Returns destinations with the `previous` names, each leading to its queue or topic in `updated`.
+/// Returns `None` if the two cannot be matched.
+fn apply_updates(
     previous: Option<&Destinations>,
-    now: Option<&Destinations>,
+    updated: Option<&Destinations>,
     keeps_removed: bool,
 ) -> Option<Destinations> {
-    let (previous, now) = (previous?, now?);
-    if let ([(name, _)], [(_, place)]) = (
-        &Vec::from_iter(previous.iter())[..],
-        &Vec::from_iter(now.iter())[..],
-    ) {
-        let (named, unnamed) = match *place {
-            DestinationRef::Queue(it) => (
-                Destination::Queue(it.clone()),
-                Destinations::Queue(it.clone()),
-            ),
-            DestinationRef::Topic(it) => (
-                Destination::Topic(it.clone()),
-                Destinations::Topic(it.clone()),
-            ),
-        };
-        return Some(name.map_or(unnamed, |it| {
-            Destinations::Destinations([(it.clone(), named)].into())
-        }));
+    let previous = previous?;
+    let updated = updated?;
+
+    // Single destinations match, whatever their names.
+    if let [(name, _)] = Vec::from_iter(previous.iter())[..]
+        && let [(_, target)] = Vec::from_iter(updated.iter())[..]
+    {
+        return Some(single_destination(name, target));
     }
-    let (Destinations::Destinations(previous), Destinations::Destinations(now)) = (previous, now)
+
+    let (Destinations::Destinations(previous), Destinations::Destinations(updated)) =
+        (previous, updated)
     else {
         return None;
     };
-    let kept = previous.iter().filter_map(|(name, before)| {
-        let place = now.get(name).or(keeps_removed.then_some(before))?;
-        Some((name.clone(), place.clone()))
+    let restored = previous.iter().filter_map(|(name, previous_target)| {
+        let target = updated
+            .get(name)
+            .or(keeps_removed.then_some(previous_target))?;
+        Some((name.clone(), target.clone()))
     });
-    Some(Destinations::Destinations(kept.collect()))
+    Some(Destinations::Destinations(restored.collect()))
+}
+
+fn single_destination(name: Option<&Name>, target: DestinationRef<'_>) -> Destinations {
+    let named = |name: &Name, target| Destinations::Destinations([(name.clone(), target)].into());
+    match (name, target) {
+        (None, DestinationRef::Queue(queue)) => Destinations::Queue(queue.clone()),
+        (None, DestinationRef::Topic(topic)) => Destinations::Topic(topic.clone()),
+        (Some(name), DestinationRef::Queue(queue)) => {
+            named(name, Destination::Queue(queue.clone()))
+        }
+        (Some(name), DestinationRef::Topic(topic)) => {
+            named(name, Destination::Topic(topic.clone()))
+        }
+    }
 }
 
 /// Returns the version from before a deployment. Fails for the first deployment of a subscription
 /// that was created with a plugin, since running without it could leak the data that it redacts.
-fn before(
-    all: &[Deployment],
+fn version_before(
+    deployments: &[Deployment],
     which: DeploymentRef,
 ) -> Result<(Pipeline, Option<&Destinations>), ServiceError> {
-    let place = history::place(all, which)?;
-    let before = Deployment::previous(all, place).map(Pipeline::from);
-    let before = before.map(|it| (it, Deployment::previous_destinations(all, place)));
-    before.ok_or_else(|| {
-        let number = all[place].number;
+    let index = history::place(deployments, which)?;
+    let Some(stages) = Deployment::previous(deployments, index) else {
+        let number = deployments[index].number;
         let detail = format!(
             "the history has no version from before deployment {number}: deploy the version that \
              you want, or `plugins: []` for no plugin"
         );
-        ServiceError::problem("/deployment", "deployment_not_found", detail)
-    })
+        return Err(ServiceError::problem(
+            "/deployment",
+            "deployment_not_found",
+            detail,
+        ));
+    };
+
+    let destinations = Deployment::previous_destinations(deployments, index);
+    Ok((Pipeline::from(stages), destinations))
 }

@@ -219,13 +219,10 @@ impl Tally {
             for (queue, form) in passage.messages() {
                 by_queue.entry(queue).or_default()[side].push(form);
             }
-            for id in passage
-                .outcome
-                .failed
-                .iter()
-                .filter(|_| !passage.outcome.is_refused)
-            {
-                self.failures.entry(*id).or_default()[side] += 1;
+            if !passage.outcome.is_refused {
+                for id in &passage.outcome.failed {
+                    self.failures.entry(*id).or_default()[side] += 1;
+                }
             }
         }
 
@@ -283,8 +280,12 @@ impl Tally {
                 let is_newly_refused = !is_subscription && is_changed && new.failure.is_some();
                 let rates = self.rates.entry(id).or_default();
                 rates.events += 1;
-                rates.changed += u64::from(is_changed);
-                rates.newly_failed += u64::from(new_failures.contains(&id) || is_newly_refused);
+                if is_changed {
+                    rates.changed += 1;
+                }
+                if new_failures.contains(&id) || is_newly_refused {
+                    rates.newly_failed += 1;
+                }
             }
             if is_changed && is_subscription && !is_regrouped {
                 self.add_paths(id, [old, new]);
@@ -294,8 +295,11 @@ impl Tally {
             }
 
             let report = self.reports.entry(id).or_default();
-            report.changed += u64::from(is_changed);
-            report.same += u64::from(!is_changed);
+            if is_changed {
+                report.changed += 1;
+            } else {
+                report.same += 1;
+            }
             count_input(report, example, visits.map(|visit| visit.is_some()));
             if is_changed && (!is_regrouped || new.failure.is_some()) {
                 differ(report, example, old.handling(), new.handling());

@@ -84,7 +84,10 @@ impl TopicRun {
     ) -> Self {
         let is_member = sides.members.contains_key(&topic.admission_id());
         let rules = sides.catalogs.each_ref().map(|catalog| {
-            let route = catalog.topics.get(&topic.name).filter(|_| is_member)?;
+            if !is_member {
+                return None;
+            }
+            let route = catalog.topics.get(&topic.name)?;
             Some(messaging.rules_with(&Schemas::default(), catalog, &route.topic))
         });
         let new_route = sides.catalogs[1].topics.get(&topic.name);
@@ -253,12 +256,16 @@ impl TopicRun {
             if is_dropped(&new) && !old.outcome.queues().is_empty() {
                 let input = slice::from_ref(&inputs[1][index]);
                 let complete = self.route(&mut routings.complete, input, time).await?;
-                tally.impact.nowhere += u64::from(is_dropped(&complete[0]));
+                if is_dropped(&complete[0]) {
+                    tally.impact.nowhere += 1;
+                }
             }
 
             let sampled = comparable[index];
             let is_reached = tally.add_event(&self.topic, sampled, &[old, new]);
-            self.sample.missed += u64::from(!is_reached && !sampled.is_rare);
+            if !is_reached && !sampled.is_rare {
+                self.sample.missed += 1;
+            }
         }
         Ok(())
     }
@@ -335,7 +342,7 @@ impl TopicRun {
             return Ok(passages);
         };
 
-        for follower in [None].into_iter().chain(route.followers().map(Some)) {
+        for asynchronous in [None].into_iter().chain(route.followers().map(Some)) {
             let mut events = Vec::new();
             let mut open = Vec::new();
             for (passage, input) in passages.iter_mut().zip(inputs) {
@@ -354,14 +361,14 @@ impl TopicRun {
                         events: &events,
                         accepted_at,
                     },
-                    follower,
+                    asynchronous,
                 )
                 .await?;
             for ((passage, stored), plan) in open.into_iter().zip(plans) {
                 passage.add_plan(self.sides.account, &plan, stored);
 
                 let is_held = plan.deliveries.is_empty() && plan.writes.iter().next().is_some();
-                if let Some(holder) = follower.filter(|_| is_held) {
+                if is_held && let Some(holder) = asynchronous {
                     let behind =
                         onward_topics(holder).flat_map(|topic| catalog.queues_behind(topic, None));
                     passage

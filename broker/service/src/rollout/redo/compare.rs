@@ -23,16 +23,20 @@ pub(super) fn compare<'c>(
     mode: RedoMode,
 ) -> Option<Comparison<'c>> {
     let decision = plan.decisions.first()?;
-    let is_planned = plan.parked.is_empty() && plan.rejection.is_none();
-    let is_known = decision.topics.is_empty() && plan.deliveries.len() <= limit::DECISIONS_KEPT_MAX;
-    if !(is_planned && is_known && made.is_complete()) {
+    let has_succeeded = plan.parked.is_empty() && plan.rejection.is_none();
+    let is_recordable =
+        decision.topics.is_empty() && plan.deliveries.len() <= limit::DECISIONS_KEPT_MAX;
+    if !(has_succeeded && is_recordable && made.is_complete()) {
         return None;
     }
-    let (record, mut wanted) = (made.messages(), decision.planned(&plan.deliveries));
+
+    let record = made.messages();
+    let mut wanted = decision.planned(&plan.deliveries);
     if suffix.is_some() {
         let outputs = outputs(&wanted, &plan.byte_hashes);
         delivered::align(&Original::new(event), &record, &outputs, &mut wanted);
     }
+
     let mut compared = Comparison {
         kept,
         event,
@@ -49,11 +53,11 @@ pub(super) fn compare<'c>(
 }
 
 fn outputs(messages: &[Message], byte_hashes: &[u64]) -> Vec<Output> {
-    let outputs = messages.iter().enumerate().map(|(at, message)| Output {
+    let outputs = messages.iter().enumerate().map(|(index, message)| Output {
         to: Destination::Queue(message.queue),
         content: message.form,
         delay_ms: message.detail.delay_ms,
-        byte_hash: byte_hashes.get(at).copied().unwrap_or(message.form),
+        byte_hash: byte_hashes.get(index).copied().unwrap_or(message.form),
     });
     outputs.collect()
 }
@@ -64,27 +68,34 @@ fn outputs(messages: &[Message], byte_hashes: &[u64]) -> Vec<Output> {
 /// The id of an output depends on its position among the outputs. So a missing message can have the
 /// id of one that stays in the same queue, or that an earlier redo found consumed.
 fn rename(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &str, mode: RedoMode) {
-    for at in &compared.difference.missing {
-        let (wanted, delivery) = (&mut compared.wanted[*at], &mut plan.deliveries[*at]);
-        let right = compared.difference.right.iter();
-        let right = right.map(|at| &compared.record[*at]);
+    for index in &compared.difference.missing {
+        let wanted = &mut compared.wanted[*index];
+        let delivery = &mut plan.deliveries[*index];
+
+        let staying = compared
+            .difference
+            .right
+            .iter()
+            .map(|index| &compared.record[*index]);
         let consumed = compared
             .record
             .iter()
-            .filter(|it| it.detail.status == Status::Superseded);
-        let collides = right.chain(consumed).any(|it| {
-            !it.detail.is_format_1
-                && (it.queue, it.detail.piece) == (wanted.queue, wanted.detail.piece)
+            .filter(|message| message.detail.status == Status::Superseded);
+        let collides = staying.chain(consumed).any(|other| {
+            !other.detail.is_format_1
+                && (other.queue, other.detail.piece) == (wanted.queue, wanted.detail.piece)
         });
         if !collides && !mode.has_new_ids() {
             continue;
         }
+
+        // Payload 0 is the event itself, and the others count the plan's bodies from 1.
         let message = match delivery.payload.checked_sub(1) {
             Some(body) => Event::from_stored(plan.bodies[body as usize].clone()).ok(),
             None => Some(compared.event.clone()),
         };
         let Some(mut message) = message else { continue };
-        message.id = format!("{}{suffix}-{}", compared.event.id, at + 1);
+        message.id = format!("{}{suffix}-{}", compared.event.id, index + 1);
         message.text = None;
         plan.bodies.push(message.stored());
         delivery.payload = u32::try_from(plan.bodies.len()).expect("bounded by the deliveries");

@@ -8,12 +8,11 @@ use std::collections::BTreeSet;
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::routing::Routing;
-use millrace_model::config::subscription::Canary;
 use millrace_model::jobs::cursor::Start;
 use millrace_model::log::command::{StartRedo, StopRedo};
 use millrace_model::log::query::EventsWanted;
 use millrace_model::messaging::timer::TimerSelection;
-use millrace_model::rollout::deployment::{Candidate, Candidates, Wanted};
+use millrace_model::rollout::deployment::{Candidate, Candidates, Deployment, Wanted};
 use millrace_model::rollout::lookup_change::LookupChange;
 use millrace_model::rollout::redo::{Corrected, RedoMode, RedoOptions, RedoTask, RedoVersion};
 use millrace_model::{Catalog, Feature, Name, Proposal, Query, Refusal, SubscriptionId, Timestamp};
@@ -23,7 +22,7 @@ use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::base::lookup::ResolvedSubscription;
 use crate::catalog::deployable::Deployable;
-use crate::catalog::phase::{Phase, routing_of};
+use crate::catalog::phase::Phase;
 use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
 use crate::messaging::plugin_state::{has_timers, is_stateful};
@@ -81,9 +80,11 @@ impl RedoRequest {
         if self.is_waiting_only {
             check_feature(catalog, Feature::SelectiveRedos, "`waiting_only`")?;
         }
+
         if !catalog.has(Feature::SelectiveRedos) {
             return Ok(RedoMode::new(self.is_dry, self.has_new_ids));
         }
+
         let matching = catalog.versions_of(subscription).number_of(routing);
         let version = self.version.map(RedoVersion::Named);
         Ok(RedoMode::Selective(RedoOptions {
@@ -112,12 +113,16 @@ impl RedoStatus {
     /// Returns whether a corrected message may have the id of a wrong one that was consumed.
     #[must_use]
     pub fn may_reuse_ids(&self) -> bool {
-        let (mut queues, found) = (self.queues.iter(), &self.task.found);
         // With `waiting_only`, events with consumed messages get no correction.
-        if self.task.mode.options().is_waiting_only && found.consumed.events > 0 {
+        if self.task.mode.options().is_waiting_only && self.task.found.consumed.events > 0 {
             return false;
         }
-        !self.task.mode.has_new_ids() && queues.any(|(_, it)| it.consumed > 0 && it.sent > 0)
+
+        let has_corrected_consumed = self
+            .queues
+            .iter()
+            .any(|(_, counts)| counts.consumed > 0 && counts.sent > 0);
+        has_corrected_consumed && !self.task.mode.has_new_ids()
     }
 }
 
@@ -144,19 +149,22 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        let with = request.wanted();
-        if let Some(with) = &with {
+        let requested_version = request.wanted();
+        if let Some(requested_version) = &requested_version {
             // The version's outputs are delivered, so this needs the permissions of a deployment.
             self.auth()
                 .authorize(principal, Action::Put, resource)
                 .await?;
-            self.catalog().authorize_version(principal, with).await?;
+            self.catalog()
+                .authorize_version(principal, requested_version)
+                .await?;
         }
+
         ServiceError::check(request.from.problem("/from").into_iter().collect())?;
         self.context.fresh_for_topic(topic).await?;
         let catalog = self.context.fresh_with_shipped().await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        if with.is_some() {
+        if requested_version.is_some() {
             self.auth()
                 .authorize_destinations(principal, topic, &subscription.settings.config)
                 .await?;
@@ -166,6 +174,7 @@ impl Rollout<'_> {
                 .check_redo_effects(principal, &catalog, subscription)?;
             self.messaging().check_storage()?;
         }
+
         let resolved = ResolvedSubscription {
             catalog: &catalog,
             route,
@@ -173,16 +182,17 @@ impl Rollout<'_> {
         };
         let routing = self.redo_version(principal, resolved, &request);
         let routing = routing.await.map_err(|error| error.at_plugin("/with"))?;
-        let (mode, mut pipeline) = (
-            request.mode(&catalog, subscription, &routing)?,
-            routing.stages,
-        );
+        let mode = request.mode(&catalog, subscription, &routing)?;
+        let mut pipeline = routing.stages;
+
         let range = self.redo_range(route, &request).await?;
         self.check_no_timers(resolved, range.first).await?;
+
         self.auth().store_shipped(principal, &pipeline).await?;
         for stage in pipeline.iter_mut() {
             stage.name = stage.name.full(self.context.account());
         }
+
         self.auth()
             .audit(principal, Action::Redrive, resource)
             .await?;
@@ -194,6 +204,7 @@ impl Rollout<'_> {
             from: range.first,
             to: range.last,
         };
+
         let target = self.context.topic_target(&route.topic, key);
         let started = self
             .context
@@ -220,11 +231,13 @@ impl Rollout<'_> {
             .await?;
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+
         let query = Query::Redos(Some(subscription.id));
         let redos = self
             .context
             .read::<Vec<(SubscriptionId, RedoTask)>>(route.topic.group, query);
         let (_, mut last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
+
         self.auth()
             .conceal(principal, names, &mut last.found.failure);
         let resolved = ResolvedSubscription {
@@ -274,6 +287,7 @@ impl Rollout<'_> {
         self.auth()
             .audit(principal, Action::Redrive, resource)
             .await?;
+
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
         let stop = StopRedo {
@@ -301,42 +315,57 @@ impl Rollout<'_> {
             subscription,
         } = resolved;
         let history = &subscription.deployments;
-        let last = history.iter().rposition(|it| {
-            let mut tried = it.canary.iter().filter(|it| it.share_percent > 0);
-            has_timers(catalog, &it.pipeline) || tried.any(|it| has_timers(catalog, it.stages()))
-        });
-        // The history may have been trimmed since a version set timers.
-        let any = TimerSelection::Summary(Timestamp(0));
-        let timers = || {
-            self.messaging()
-                .timers_of(route.topic.group, subscription.id, any)
+        let last_with_timers = history
+            .iter()
+            .rposition(|deployment| runs_timers(catalog, deployment));
+        let is_trimmed = history.first().is_some_and(|oldest| oldest.number > 1);
+
+        // Find the deployment that replaced the last version with timers.
+        let successor = if let Some(index) = last_with_timers {
+            history.get(index + 1)
+        } else if is_trimmed && self.has_had_timers(resolved).await? {
+            // That version is older than the history.
+            history.first()
+        } else {
+            return Ok(());
         };
-        let is_trimmed = history.first().is_some_and(|it| it.number > 1);
-        let next = match last {
-            Some(last) => last + 1,
-            None if is_trimmed && timers().await?.size.space > 0 => 0,
-            None => return Ok(()),
-        };
-        let ended = history.get(next).map_or(Timestamp::MAX, |it| it.at);
-        let first = self
+        let replaced_at = successor.map_or(Timestamp::MAX, |deployment| deployment.at);
+
+        let page = self
             .messaging()
-            .read_retained(&route.topic, EventsWanted::From(from), 1);
-        if first
-            .await?
+            .read_retained(&route.topic, EventsWanted::From(from), 1)
+            .await?;
+        if page
             .items
             .first()
-            .is_none_or(|(it, _)| it.accepted_at > ended)
+            .is_none_or(|(event, _)| event.accepted_at > replaced_at)
         {
             return Ok(());
         }
+
         let detail = "a version with timers may have handled these events, and a redo cannot \
                       retract its outputs: start after it was replaced, or replay the subscription";
         Err(ServiceError::problem("/from", "wrong_world", detail))
     }
 
+    /// Returns whether the subscription has a state for timers, even an empty one.
+    async fn has_had_timers(
+        self,
+        resolved: ResolvedSubscription<'_>,
+    ) -> Result<bool, ServiceError> {
+        let group = resolved.route.topic.group;
+        let summary = TimerSelection::Summary(Timestamp(0));
+        let timers = self
+            .messaging()
+            .timers_of(group, resolved.subscription.id, summary)
+            .await?;
+        Ok(timers.size.space > 0)
+    }
+
     /// Returns the version with the request's plugins, or else with the subscription's.
     fn redo_plugins(
         subscription: &Subscription,
+        phase: &Phase<'_>,
         request: &RedoRequest,
     ) -> Result<Proposed, ServiceError> {
         if let Some(number) = subscription.open_change() {
@@ -345,19 +374,20 @@ impl Rollout<'_> {
             );
             return Err(ServiceError::problem("", "change_open", detail));
         }
-        let config = &subscription.settings.config;
-        let phase = Phase::of(config.canary.as_ref());
-        phase.check_distinct(config.stages())?;
-        let mut version = match request.wanted().map(|it| it.stages) {
-            Some(with) => Proposed::new(&with, phase.inherited_by_sole(config.stages(), &with)?)?,
+        phase.check_distinct()?;
+
+        let mut version = match request.wanted().map(|wanted| wanted.stages) {
+            Some(stages) => Proposed::new(&stages, phase.inherited_by_sole(&stages)?)?,
             None if subscription.deployments.is_empty() => {
                 let detail = "the subscription has no plugin: specify the plugin for the redo";
                 return Err(ServiceError::problem("/plugin", "missing_field", detail));
             }
-            None => Proposed::from_stages(phase.sole(config.stages())?),
+            None => Proposed::from_stages(phase.sole()?),
         };
-        let routing = routing_of(config, &version.pipeline);
-        (version.filter, version.to) = (routing.filter, routing.to);
+
+        let routing = phase.routing_for(&version.pipeline);
+        version.filter = routing.filter;
+        version.to = routing.to;
         Ok(version)
     }
 
@@ -375,6 +405,7 @@ impl Rollout<'_> {
         } = resolved;
         let routing = Deployable::new(&route.topic, Some(subscription)).version(catalog, number)?;
         let config = &with_routing(subscription, routing.clone()).settings.config;
+
         let api = self.catalog();
         api.authorize_stages(principal, &routing.stages).await?;
         self.auth()
@@ -397,17 +428,19 @@ impl Rollout<'_> {
             subscription,
         } = resolved;
         let config = &subscription.settings.config;
-        let phase = Phase::of(config.canary.as_ref());
+        let phase = Phase::of(catalog, subscription);
         let version = match request.version {
             Some(number) => self.redo_numbered(principal, resolved, number).await?,
-            None => Self::redo_plugins(subscription, request)?,
+            None => Self::redo_plugins(subscription, &phase, request)?,
         };
+
         // The subscription's own version may be redone by whoever may redrive it.
         if request.wanted().is_some() {
             self.catalog()
                 .authorize_pins(principal, &version.pipeline)
                 .await?;
         }
+
         check_version_format(catalog, &version.pipeline)?;
         self.catalog()
             .check_stages(catalog, &version, Some(&config.to))
@@ -417,15 +450,18 @@ impl Rollout<'_> {
                           the subscription instead";
             return Err(ServiceError::problem("/plugin", "wrong_world", detail));
         }
+
         if !request.is_dry {
             // The permissions of the version on trial were accepted at its deployment.
-            let tried = phase.trial().map(Canary::stages);
-            let accepted = tried.filter(|it| **it == *version.pipeline);
-            let accepted = accepted.unwrap_or(config.stages());
+            let accepted = match phase.trial() {
+                Some(trial) if trial.stages == version.pipeline => &trial.stages,
+                _ => &phase.baseline().stages,
+            };
             self.catalog()
                 .check_consent(accepted, Some(&config.to), &version, &request.accept)
                 .await?;
         }
+
         // An impure plugin would send new messages in every redo. The subscription's own plugin is
         // checked too: it may have been deployed before there were events to test it on.
         let topic = route.topic.name.as_str();
@@ -449,37 +485,36 @@ impl Rollout<'_> {
             .first;
         if !(first..=last).contains(&from) {
             let name = &route.topic.name;
-            let detail = match first <= last {
-                true if request.from.time.is_some() => {
-                    format!("topic {name} has accepted no event since that time")
-                }
-                true => format!("topic {name} retains events {first} to {last}"),
-                false => format!("topic {name} retains no events"),
+            let detail = if first > last {
+                format!("topic {name} retains no events")
+            } else if request.from.time.is_some() {
+                format!("topic {name} has accepted no event since that time")
+            } else {
+                format!("topic {name} retains events {first} to {last}")
             };
             return Err(ServiceError::problem("/from", "event_not_kept", detail));
         }
-        let wrong = |code, detail| Err(ServiceError::problem("/to_time", code, detail));
+
         let to = match (request.to, request.to_time) {
             (to, None) => to.unwrap_or(last),
             (Some(_), Some(_)) => {
-                return wrong("invalid_value", "specify either `to` or `to_time`");
+                let detail = "specify either `to` or `to_time`";
+                return Err(ServiceError::problem("/to_time", "invalid_value", detail));
             }
             (None, Some(time)) => {
                 let after = Start {
                     sequence: None,
                     time: Some(time.plus_ms(1)),
                 };
-                match self.messaging().resolve_start(route, after).await?.first {
-                    next if next > from => (next - 1).min(last),
-                    _ => {
-                        return wrong(
-                            "out_of_range",
-                            "the first event was accepted after this time",
-                        );
-                    }
+                let first_after = self.messaging().resolve_start(route, after).await?.first;
+                if first_after <= from {
+                    let detail = "the first event was accepted after this time";
+                    return Err(ServiceError::problem("/to_time", "out_of_range", detail));
                 }
+                (first_after - 1).min(last)
             }
         };
+
         ServiceError::check_range("/to", to, from, last)?;
         Ok(SequenceRange {
             first: from,
@@ -492,14 +527,15 @@ impl Rollout<'_> {
         for stage in task.pipeline.iter_mut() {
             stage.name = stage.name.short(self.context.account());
         }
+
         for (id, part) in std::mem::take(&mut task.found.queues) {
-            let whole = task
-                .found
-                .queue(catalog.whole_queue(id).map_or(id, |it| it.id));
+            let whole_id = catalog.whole_queue(id).map_or(id, |queue| queue.id);
+            let whole = task.found.queue(whole_id);
             whole.recalled += part.recalled;
             whole.consumed += part.consumed;
             whole.sent += part.sent;
         }
+
         let queues = task.found.queues.iter().map(|(id, corrected)| {
             let queue = catalog.queue(*id);
             (queue.map(|queue| queue.name.clone()), *corrected)
@@ -510,4 +546,14 @@ impl Rollout<'_> {
             task,
         }
     }
+}
+
+/// Returns whether a version with timers handled events during a deployment.
+fn runs_timers(catalog: &Catalog, deployment: &Deployment) -> bool {
+    let running_trial = deployment
+        .canary
+        .as_ref()
+        .filter(|canary| canary.share_percent > 0);
+    has_timers(catalog, &deployment.pipeline)
+        || running_trial.is_some_and(|canary| has_timers(catalog, canary.stages()))
 }

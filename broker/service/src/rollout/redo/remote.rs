@@ -29,7 +29,9 @@ pub(super) struct Retractions {
 impl Retractions {
     /// Returns whether these wrong messages of an event were retracted.
     pub(super) fn has(&self, event: u64, wrong: &[(QueueId, u64)]) -> bool {
-        self.events.get(&event).is_some_and(|own| own == wrong)
+        self.events
+            .get(&event)
+            .is_some_and(|retracted| retracted == wrong)
     }
 
     /// Returns the unrecorded counts, followed by `more`.
@@ -73,12 +75,14 @@ impl Rollout<'_> {
                 Some((queue, sequence)) if !is_dry => {
                     self.retract_message(queue.name.as_str(), sequence).await
                 }
-                found => Ok(u64::from(found.is_some())),
+                waiting => Ok(u64::from(waiting.is_some())),
             }
         });
+
         let mut counts = BTreeMap::<QueueId, Corrected>::new();
         for ((queue, _), recalled) in wrong.iter().zip(join_all(recalled).await) {
-            let (counts, recalled) = (counts.entry(*queue).or_default(), recalled?);
+            let recalled = recalled?;
+            let counts = counts.entry(*queue).or_default();
             counts.recalled += recalled;
             counts.consumed += 1 - recalled;
         }

@@ -41,8 +41,13 @@ use crate::{Holder, Rollout, ServiceError};
 /// group wait while a step is applied.
 const EVENTS_MAX: u32 = 256;
 
-/// An event that the subscription's filter matched, with its recorded outputs and its text.
-type MatchedEvent = ((KeptEvent, EventOutputs), Bytes);
+/// An event that the subscription's filter matched.
+struct MatchedEvent {
+    retained: KeptEvent,
+    /// What the subscription delivered for it.
+    outputs: EventOutputs,
+    text: Bytes,
+}
 
 #[derive(Clone, Copy)]
 struct RedoId {
@@ -92,29 +97,22 @@ impl Rollout<'_> {
         size: &mut StepSize,
     ) -> Result<bool, ServiceError> {
         retractions.forget(task.next);
+
         // Another node may have stored the plugin just before it started the redo.
-        let has_plugins = |it: &Catalog| missing_plugin(it, task).is_none();
+        let has_plugins = |catalog: &Catalog| missing_plugin(catalog, task).is_none();
         let catalog = self.context.catalog_with(has_plugins).await?;
-        let mut routes = catalog.topics.values();
-        let route = routes.find(|route| route.topic.id == task.topic);
-        let found = route.and_then(|route| {
-            let mut all = route.subscriptions.values();
-            Some((route, all.find(|one| one.id == id.subscription)?))
-        });
-        let Some((route, current)) = found else {
+        let Some((route, current)) = find_subscription(&catalog, task, id.subscription) else {
             // The subscription was deleted, and its group will end the redo.
             return Ok(false);
         };
-        let failure = missing_plugin(&catalog, task).or_else(|| check_overtaken(current, task));
-        let redo_subscription =
-            || redo_subscription(&catalog, route, current, task).map_err(|it| obstacle(&it));
-        let subscription = match failure.map_or_else(redo_subscription, Err) {
+        let subscription = match subscription_to_run(&catalog, route, current, task) {
             Ok(subscription) => subscription,
             Err(failure) => {
                 self.fail_redo(id, failure).await?;
                 return Ok(false);
             }
         };
+
         let inputs = StepInputs {
             catalog: &catalog,
             route,
@@ -126,7 +124,10 @@ impl Rollout<'_> {
         if step.next == task.next && step.obstacle == task.obstacle {
             return Ok(false);
         }
-        let away = match self.retract(inputs, &mut step).await {
+
+        let new_counts = match self.retract(inputs, &mut step).await {
+            // A moving queue cannot be searched. Discard the plans, and record only why the redo
+            // waits.
             Err(error @ ServiceError::Refused(Refusal::QueueMoving(_))) => {
                 step = Step::new(inputs);
                 step.obstacle = Some(obstacle(&error));
@@ -135,26 +136,33 @@ impl Rollout<'_> {
                 }
                 Vec::new()
             }
-            away => away?,
+            result => result?,
         };
-        let has_located = step.wrong.all.iter().any(|it| it.waits_at.is_some());
-        let (settled, away) = (step.settled.clone(), retractions.with(away));
-        let redo = step.finish(inputs, away.clone());
-        let committed = self.context.commit(id.group, redo).await;
+
+        let has_located = step.wrong.all.iter().any(|wrong| wrong.waits_at.is_some());
+        let settled = step.settled.clone();
+        let remote_counts = retractions.with(new_counts);
+        let proposal = step.finish(inputs, remote_counts.clone());
+        let committed = self.context.commit(id.group, proposal).await;
+
+        // The retractions in other groups have happened even if the commit has failed.
         if !task.mode.is_dry() {
             let is_refused = matches!(committed, Ok(Err(_)));
-            retractions.note(settled, away, is_refused);
+            retractions.note(settled, remote_counts, is_refused);
         }
+
         match committed? {
-            Ok(now) if has_located && now.obstacle.is_none() => Ok(true),
-            Ok(now) => Ok(now.next > task.next || now.found != task.found),
+            // A step that has only marked messages for retraction is progress too.
+            Ok(updated) if has_located && updated.obstacle.is_none() => Ok(true),
+            Ok(updated) => Ok(updated.next > task.next || updated.found != task.found),
             // The catalog or the redo has changed. The next attempt reads both again.
             Err(Refusal::StalePlan(_)) => Ok(false),
             Err(refusal) => Err(refusal.into()),
         }
     }
 
-    /// Searches for the wrong messages of a step, and retracts those that this group cannot.
+    /// Searches for the wrong messages of a step, and retracts those in other groups. Returns the
+    /// counts of those, by queue.
     async fn retract(
         self,
         inputs: StepInputs<'_>,
@@ -171,10 +179,12 @@ impl Rollout<'_> {
         if inputs.task.mode.options().is_waiting_only {
             step.fail_unknown(inputs.subscription.id);
         }
+
         if !inputs.catalog.has(Feature::DeliveryRecord) {
-            let found = step.wrong.all.drain(..);
-            let found = found.map(|it| (it.message.queue, it.waits_at.map(|(_, at)| at)));
-            step.retracted.extend(found);
+            for wrong in step.wrong.all.drain(..) {
+                let sequence = wrong.waits_at.map(|(_, sequence)| sequence);
+                step.retracted.push((wrong.message.queue, sequence));
+            }
         }
         self.retract_remote(inputs.catalog, &step.retracted, inputs.task.mode.is_dry())
             .await
@@ -199,21 +209,27 @@ impl Rollout<'_> {
     ) -> Result<Step, ServiceError> {
         let task = inputs.task;
         let mut step = Step::new(inputs);
-        let is_full = self
+
+        let lack_of_storage = self
             .messaging()
             .storage_obstacle(&inputs.route.topic.name, true);
-        if let Some(obstacle) = is_full.filter(|_| !task.mode.is_dry()) {
+        if !task.mode.is_dry()
+            && let Some(obstacle) = lack_of_storage
+        {
             step.obstacle = Some(obstacle);
             return Ok(step);
         }
+
         let until = Instant::now() + StepSize::TIME_MAX;
         while step.can_continue(task) && Instant::now() < until {
-            let (first, began) = (step.next, Instant::now());
+            let first = step.next;
+            let began = Instant::now();
             let planned = self
                 .plan_page(inputs, size.items(EVENTS_MAX), &mut step)
                 .await;
-            let done = usize::try_from(step.next - first).unwrap_or(usize::MAX);
-            size.record(done.min(EVENTS_MAX as usize), began.elapsed());
+            let planned_count = usize::try_from(step.next - first).unwrap_or(usize::MAX);
+            size.record(planned_count.min(EVENTS_MAX as usize), began.elapsed());
+
             match planned {
                 Err(error @ ServiceError::Planning(_)) => {
                     step.obstacle = Some(obstacle(&error));
@@ -223,7 +239,7 @@ impl Rollout<'_> {
             }
 
             // A topic that is moving has no events in its new group yet.
-            if done == 0 {
+            if planned_count == 0 {
                 break;
             }
         }
@@ -237,34 +253,31 @@ impl Rollout<'_> {
         max: u32,
         step: &mut Step,
     ) -> Result<(), ServiceError> {
-        let StepInputs { route, task, .. } = inputs;
-        let left = u32::try_from(task.to + 1 - step.next).unwrap_or(u32::MAX);
-        let wanted = MadeWanted {
-            topic: task.topic,
-            subscription: inputs.subscription.id,
-            from: step.next,
-            limit: left.min(max),
-        };
-        let group = route.topic.group;
-        let made = self.context.read(group, Query::Made(wanted));
-        let MadeEvents { mut events, next } = made.await??;
-        // The page reaches past the end of the redo if the topic has dropped its first events.
-        events.retain(|(event, _)| event.sequence <= task.to);
-        let mut next = next.min(task.to + 1);
-        if cut(&mut events, |(event, _)| event.payload) {
-            next = events.last().map_or(next, |(event, _)| event.sequence + 1);
-        }
-        let places: Vec<PayloadRef> = events.iter().map(|(event, _)| event.payload).collect();
-        let bytes = response_bytes(places.iter().copied());
-        let holder = Holder::account(route.topic.name.account().unwrap_or_default());
-        let _charge = self.context.responses().take(holder, bytes).await?;
-        let texts = self.context.log().payloads(group, places).await?;
-        let taken: Vec<MatchedEvent> = events.into_iter().zip(texts).collect();
-        let at = |((event, _), _): &MatchedEvent| event.accepted_at;
-        for together in taken.chunk_by(|one, other| at(one) == at(other)) {
-            step.next = together[0].0.0.sequence;
-            if let Some(full_at) = self.plan_at_once(inputs, together, step).await? {
-                step.next = full_at;
+        let (events, next) = self.read_records(inputs, step.next, max).await?;
+
+        let topic = &inputs.route.topic;
+        let payloads: Vec<PayloadRef> = events.iter().map(|(event, _)| event.payload).collect();
+        let bytes = response_bytes(payloads.iter().copied());
+        let holder = Holder::account(topic.name.account().unwrap_or_default());
+        let _reservation = self.context.responses().take(holder, bytes).await?;
+        let texts = self.context.log().payloads(topic.group, payloads).await?;
+        let matched: Vec<_> = events
+            .into_iter()
+            .zip(texts)
+            .map(|((retained, outputs), text)| MatchedEvent {
+                retained,
+                outputs,
+                text,
+            })
+            .collect();
+
+        // A plugin call has one time of acceptance, so only events that share it form a batch.
+        for batch in
+            matched.chunk_by(|left, right| left.retained.accepted_at == right.retained.accepted_at)
+        {
+            step.next = batch[0].retained.sequence;
+            if let Some(first_unplanned) = self.plan_batch(inputs, batch, step).await? {
+                step.next = first_unplanned;
                 return Ok(());
             }
         }
@@ -272,65 +285,101 @@ impl Rollout<'_> {
         Ok(())
     }
 
-    /// Plans events that were accepted at one time. Returns the first event that did not fit.
-    async fn plan_at_once(
+    /// Reads what the subscription delivered for up to `max` events, beginning at `from`. Also
+    /// returns the sequence at which the next page begins.
+    async fn read_records(
         self,
         inputs: StepInputs<'_>,
-        taken: &[MatchedEvent],
+        from: u64,
+        max: u32,
+    ) -> Result<(Vec<(KeptEvent, EventOutputs)>, u64), ServiceError> {
+        let StepInputs { route, task, .. } = inputs;
+        let remaining = u32::try_from(task.to + 1 - from).unwrap_or(u32::MAX);
+        let query = Query::Made(MadeWanted {
+            topic: task.topic,
+            subscription: inputs.subscription.id,
+            from,
+            limit: remaining.min(max),
+        });
+        let MadeEvents { mut events, next } = self.context.read(route.topic.group, query).await??;
+
+        // The page reaches past the end of the redo if the topic has dropped its first events.
+        events.retain(|(event, _)| event.sequence <= task.to);
+        let mut next = next.min(task.to + 1);
+
+        let is_truncated = cut(&mut events, |(event, _)| event.payload);
+        if is_truncated && let Some((last, _)) = events.last() {
+            next = last.sequence + 1;
+        }
+        Ok((events, next))
+    }
+
+    /// Plans events that were accepted at one time. Returns the first event that did not fit.
+    async fn plan_batch(
+        self,
+        inputs: StepInputs<'_>,
+        batch: &[MatchedEvent],
         step: &mut Step,
     ) -> Result<Option<u64>, ServiceError> {
         let id = inputs.subscription.id;
-        let texts = taken.iter();
-        let texts = texts.map(|((event, _), text)| (event.sequence, text.clone()));
-        // An event that cannot be read stays as it is.
+        let mode = inputs.task.mode;
+
+        // An event that cannot be parsed stays as it is.
+        let texts = batch
+            .iter()
+            .map(|matched| (matched.retained.sequence, matched.text.clone()));
         let ParsedEvents {
             sequences, events, ..
         } = parse_events(texts, id);
-        let accepted_at = taken.first().map(|((event, _), _)| event.accepted_at);
         let events: Arc<[Event]> = events.into();
+
+        let accepted_at = batch.first().map(|matched| matched.retained.accepted_at);
         let scope = Scope::Redrive(Arc::clone(inputs.subscription));
         let accepted = Slice::from_events(&events, accepted_at);
         let plans = self
             .messaging()
             .replan(inputs.catalog, inputs.route, scope, accepted, None)
             .await?;
+
         let now = self.context.clock().now();
-        let (topic, name) = (&inputs.route.topic.name, &inputs.subscription.name);
-        let suffix = inputs.catalog.has(Feature::DeliveryRecord);
-        let suffix = suffix.then(|| format!("#{topic}/{name}/redo{}", inputs.task.id));
+        let suffix = id_suffix(inputs);
         let planned = sequences.into_iter().zip(plans).zip(&*events);
-        for (at, ((sequence, mut plan), event)) in planned.enumerate() {
+        for (index, ((sequence, mut plan), event)) in planned.enumerate() {
             step.since = step.since.max(plan.since);
             delay_until(inputs.catalog, id, &mut plan, event.deliver_at(), now);
-            let mut records = taken.iter().map(|(record, _)| record);
-            let record = records.find(|(kept, _)| kept.sequence == sequence);
-            let (kept, made) = record.expect("only events that were taken are planned");
-            let compared = compare(
-                kept,
-                made,
-                event,
-                &mut plan,
-                suffix.as_deref(),
-                inputs.task.mode,
-            );
-            let (event, bodies) = match to_replanned(sequence, plan, id) {
-                Some(planned) => planned,
-                None if at > 0 => return Ok(Some(sequence)),
+
+            let MatchedEvent {
+                retained, outputs, ..
+            } = batch
+                .iter()
+                .find(|matched| matched.retained.sequence == sequence)
+                .expect("only events that were taken are planned");
+            let compared = compare(retained, outputs, event, &mut plan, suffix.as_deref(), mode);
+
+            // A plan that is too large is tried again at the start of a batch. If it fails there,
+            // the event is parked.
+            let (replanned, bodies) = match to_replanned(sequence, plan, id) {
+                Some(converted) => converted,
+                None if index > 0 => return Ok(Some(sequence)),
                 None => {
                     let too_large = Rejection::PlansTooLarge;
-                    let (code, detail) = (too_large.code(), too_large.to_string());
-                    (parked_plan(sequence, id, code, detail), Vec::new())
+                    let parked = parked_plan(sequence, id, too_large.code(), too_large.to_string());
+                    (parked, Vec::new())
                 }
             };
+
             if let Some(compared) = &compared {
                 let difference = &compared.difference;
-                if !difference.is_change && difference.wrong.is_empty() && made.parked.is_none() {
+                let is_correct = !difference.is_change
+                    && difference.wrong.is_empty()
+                    && outputs.parked.is_none();
+                if is_correct {
                     continue;
                 }
                 check_account(inputs, compared)?;
                 step.note_wrong(inputs, compared);
             }
-            step.add(event, bodies, inputs.task.mode.is_dry());
+            step.add(replanned, bodies, mode.is_dry());
         }
         Ok(None)
     }
@@ -354,9 +403,9 @@ impl Step {
     /// Returns whether events remain, and the step can take more.
     fn can_continue(&self, task: &RedoTask) -> bool {
         // After an obstacle, a step takes only one page, so that the retry stays cheap.
-        let is_tried = task.obstacle.is_some() && self.next > task.next;
+        let has_retried = task.obstacle.is_some() && self.next > task.next;
         self.next <= task.to
-            && !is_tried
+            && !has_retried
             && self.events.len() < EVENTS_MAX as usize
             && self.bytes < limit::REQUEST_BYTES_MAX
     }
@@ -368,19 +417,30 @@ impl Step {
         if !inputs.catalog.has(Feature::DeliveryRecord) {
             return self.note_wrong_at_format_1(inputs, compared);
         }
-        let is_marked =
-            |it: &Message| it.detail.status == Status::Retracting && !inputs.task.mode.is_dry();
+
+        // An earlier step has marked some messages. Only the others have to be searched for.
+        let is_marked = |message: &Message| {
+            message.detail.status == Status::Retracting && !inputs.task.mode.is_dry()
+        };
         let name = &inputs.subscription.name;
-        self.wrong.add(Some(name), compared, |it| !is_marked(it));
-        let marked = compared.wrong().filter(|it| is_marked(it));
-        let marked: Vec<_> = marked.map(|it| (it.queue, it.sequence)).collect();
+        self.wrong
+            .add(Some(name), compared, |message| !is_marked(message));
+
+        let marked: Vec<_> = compared
+            .wrong()
+            .filter(|message| is_marked(message))
+            .map(|message| (message.queue, message.sequence))
+            .collect();
         if marked.is_empty() {
             return;
         }
+
         let event = compared.kept.sequence;
         if !inputs.retractions.has(event, &marked) {
-            let places = marked.iter().map(|(queue, at)| (*queue, Some(*at)));
-            self.retracted.extend(places);
+            let locations = marked
+                .iter()
+                .map(|(queue, sequence)| (*queue, Some(*sequence)));
+            self.retracted.extend(locations);
         }
         self.settled.push((event, marked));
     }
@@ -431,8 +491,12 @@ impl Step {
         self.events.push(event);
     }
 
+    /// Builds the command of the step. `away` counts the retractions in other groups.
     fn finish(self, inputs: StepInputs<'_>, away: Vec<(QueueId, Corrected)>) -> Proposal<Redo> {
-        let plans = self.events.iter().map(|it| (&it.deliveries, &it.parked));
+        let plans = self
+            .events
+            .iter()
+            .map(|event| (&event.deliveries, &event.parked));
         let details = inputs
             .catalog
             .has(Feature::DeliveryRecord)
@@ -440,6 +504,7 @@ impl Step {
                 config_digest: digest::of(inputs.task.pipeline.iter()),
                 located: self.wrong.located(),
             });
+
         let command = Redo {
             subscription: inputs.subscription.id,
             id: inputs.task.id,
@@ -457,6 +522,47 @@ impl Step {
         let payloads = self.payloads;
         Proposal { command, payloads }
     }
+}
+
+/// Finds the subscription of a redo, with the route of its topic.
+fn find_subscription<'c>(
+    catalog: &'c Catalog,
+    task: &RedoTask,
+    id: SubscriptionId,
+) -> Option<(&'c Arc<TopicRoute>, &'c Arc<Subscription>)> {
+    let route = catalog
+        .topics
+        .values()
+        .find(|route| route.topic.id == task.topic)?;
+    let subscription = route
+        .subscriptions
+        .values()
+        .find(|subscription| subscription.id == id)?;
+    Some((route, subscription))
+}
+
+/// Returns the subscription with the version of a redo, or else why the redo must fail.
+fn subscription_to_run(
+    catalog: &Catalog,
+    route: &TopicRoute,
+    current: &Arc<Subscription>,
+    task: &RedoTask,
+) -> Result<Arc<Subscription>, Obstacle> {
+    if let Some(failure) = missing_plugin(catalog, task).or_else(|| check_overtaken(current, task))
+    {
+        return Err(failure);
+    }
+    redo_subscription(catalog, route, current, task).map_err(|error| obstacle(&error))
+}
+
+/// Returns what this redo appends to a message's id to make it unique. `None` at format 1.
+fn id_suffix(inputs: StepInputs<'_>) -> Option<String> {
+    if !inputs.catalog.has(Feature::DeliveryRecord) {
+        return None;
+    }
+    let topic = &inputs.route.topic.name;
+    let name = &inputs.subscription.name;
+    Some(format!("#{topic}/{name}/redo{}", inputs.task.id))
 }
 
 /// Refuses an event with a wrong message in a queue of another account.

@@ -32,11 +32,14 @@ impl Reach {
             let mut pending = vec![entry];
             let mut visited = BTreeSet::new();
             while let Some(topic) = pending.pop() {
-                let route = catalog.topics.get(topic).filter(|_| visited.insert(topic));
-                for subscription in route
-                    .into_iter()
-                    .flat_map(|route| route.subscriptions.values())
-                {
+                let Some(route) = catalog.topics.get(topic) else {
+                    continue;
+                };
+                if !visited.insert(topic) {
+                    continue;
+                }
+
+                for subscription in route.subscriptions.values() {
                     let config = &subscription.settings.config;
                     let is_member = sides.members.contains_key(&subscription.id);
                     let mut onward =

@@ -372,9 +372,12 @@ fn flatten(
     let mut visited = BTreeSet::new();
 
     while let Some(name) = pending.pop() {
-        let Some(route) = route_mut(catalog, &name).filter(|_| visited.insert(name.clone())) else {
+        let Some(route) = route_mut(catalog, &name) else {
             continue;
         };
+        if !visited.insert(name.clone()) {
+            continue;
+        }
         if route.topic.is_dormant() {
             catalog.topics.remove(&name);
             continue;
@@ -384,7 +387,7 @@ fn flatten(
         topic.membership = None;
         topic.settings.config.admission_canary = None;
 
-        for (own_name, mut subscription) in std::mem::take(&mut route.subscriptions) {
+        for (subscription_name, mut subscription) in std::mem::take(&mut route.subscriptions) {
             if subscription.is_dormant() || name.account().unwrap_or_default() != account {
                 continue;
             }
@@ -401,9 +404,12 @@ fn flatten(
                 plain.settings.config.fuel_per_second = None;
             }
 
-            names.insert(subscription.id, MemberName::new(&name, Some(&own_name)));
+            names.insert(
+                subscription.id,
+                MemberName::new(&name, Some(&subscription_name)),
+            );
             pending.extend(onward_topics(&subscription).cloned());
-            route.subscriptions.insert(own_name, subscription);
+            route.subscriptions.insert(subscription_name, subscription);
         }
     }
 }

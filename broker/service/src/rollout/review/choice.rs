@@ -87,12 +87,11 @@ pub(super) fn for_deployment(subject: &Subject<'_>, member: &Member<'_>) -> Chos
         }
     }
 
+    // A stateful plugin has no fallback, but a file may ask for one everywhere.
+    if subject.sides.is_stateful(member.id) {
+        rollout.options.fallback = None;
+    }
     rollout.options = RolloutOptions {
-        // A stateful plugin has no fallback, but a file may ask for one everywhere.
-        fallback: rollout
-            .options
-            .fallback
-            .filter(|_| !subject.sides.is_stateful(member.id)),
         step_seconds_max: None,
         state: wish.state,
         adopt_timers: wish.adopt_timers,
@@ -218,7 +217,7 @@ pub(super) fn complete(wish: RolloutOptions, allows_canary: bool) -> RolloutOpti
 /// Returns a trial that is as cautious as each of those that members ask for, if any does.
 fn most_cautious(subject: &Subject<'_>, asking: &[&Member<'_>]) -> Option<ChosenRollout> {
     let mut trials = Vec::new();
-    for alike in asking.chunk_by(|one, next| one.wish.rollout == next.wish.rollout) {
+    for alike in asking.chunk_by(|left, right| left.wish.rollout == right.wish.rollout) {
         trials.push((alike[0], trial(subject, alike[0].wish.rollout.clone())));
     }
     trials.retain(|(_, rollout)| rollout.options.is_trial());
@@ -231,8 +230,8 @@ fn most_cautious(subject: &Subject<'_>, asking: &[&Member<'_>]) -> Option<Chosen
         .iter()
         .any(|(_, other)| other.options != first.options)
     {
-        let all = Vec::from_iter(trials.iter().map(|(_, rollout)| &rollout.options));
-        chosen.options = combine(&all, shares(&first.options)[0]);
+        let options = Vec::from_iter(trials.iter().map(|(_, rollout)| &rollout.options));
+        chosen.options = combine(&options, shares(&first.options)[0]);
         chosen.text = describe(&chosen.options);
     }
 
@@ -392,7 +391,9 @@ pub(super) fn warn(subject: &Subject<'_>, rollout: &ChosenRollout, remarks: &mut
     let hourly_minimum = guard
         .min_events
         .saturating_mul(TRIAL_EVENTS_MIN / MIN_EVENTS_DEFAULT);
-    let detail = if let Some(keys) = subject.tally.few_keys().filter(|_| options.steps.is_some()) {
+    let detail = if options.steps.is_some()
+        && let Some(keys) = subject.tally.few_keys()
+    {
         format!(
             "a step can miss all {} of the latest events, and never end",
             count(keys as u64, "partition key")

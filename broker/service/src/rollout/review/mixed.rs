@@ -28,14 +28,14 @@ impl Rollout<'_> {
             .iter()
             .filter_map(|name| sides.catalogs[0].topics.get(name))
         {
-            for follower in route.followers() {
-                if sides.members.contains_key(&follower.id)
-                    || onward_topics(follower).any(|topic| sides.entries.contains(topic))
+            for subscription in route.followers() {
+                if sides.members.contains_key(&subscription.id)
+                    || onward_topics(subscription).any(|topic| sides.entries.contains(topic))
                 {
                     cursors.insert(
-                        follower.id,
+                        subscription.id,
                         self.with(&context)
-                            .read_cursor(&route.topic, follower)
+                            .read_cursor(&route.topic, subscription)
                             .await?,
                     );
                 }
@@ -47,21 +47,23 @@ impl Rollout<'_> {
     async fn read_cursor(
         self,
         topic: &Topic,
-        follower: &Subscription,
+        subscription: &Subscription,
     ) -> Result<CursorFacts, ServiceError> {
         let messaging = self.messaging();
-        let status = messaging.cursor_of(topic.group, follower.id).await??;
+        let status = messaging.cursor_of(topic.group, subscription.id).await??;
         let timers = messaging
             .timers_of(
                 topic.group,
-                follower.id,
+                subscription.id,
                 TimerSelection::Summary(Timestamp(0)),
             )
             .await?;
         let lag = (status.last + 1).saturating_sub(status.cursor.next);
 
         let mut has_old_backlog = false;
-        if let Some(admission) = topic.history().last().filter(|_| lag > 0) {
+        if lag > 0
+            && let Some(admission) = topic.history().last()
+        {
             let page = messaging
                 .retained_page(topic, EventsWanted::Following(admission.revision), 1)
                 .await?;
@@ -73,7 +75,7 @@ impl Rollout<'_> {
 
         let progress = match &status.cursor.obstacle {
             Some(obstacle) if obstacle.plugin.is_some() => Progress::Stopped,
-            _ if follower.settings.config.paused => Progress::Paused,
+            _ if subscription.settings.config.paused => Progress::Paused,
             Some(_) => Progress::Blocked,
             None => Progress::Running,
         };
@@ -103,7 +105,9 @@ impl Rollout<'_> {
             let start = member
                 .subscription(Side::New)
                 .and_then(|config| config.start);
-            if let Some(start) = start.filter(|_| member.old.is_none()) {
+            if member.old.is_none()
+                && let Some(start) = start
+            {
                 let range = messaging.resolve_start(route, start).await?;
                 let events = count(
                     (range.last + 1).saturating_sub(range.first),
@@ -115,8 +119,10 @@ impl Rollout<'_> {
                 remarks.warn(member, RemarkCode::Replay, detail);
             }
 
-            let source = rewriters.iter().find(|source| source.feeds(&member.name));
-            let Some(source) = source.filter(|_| member.changes_version()) else {
+            if !member.changes_version() {
+                continue;
+            }
+            let Some(source) = rewriters.iter().find(|source| source.feeds(&member.name)) else {
                 continue;
             };
             let parked = messaging
@@ -180,17 +186,17 @@ pub(super) fn check(subject: &Subject<'_>, is_trial: bool, remarks: &mut Remarks
         let reader = subject.members.iter().find(|reader| {
             reader.name.subscription.is_some() && below.contains(&reader.name.topic)
         });
-        let own = subject.member(id);
-        let Some(member) = own.or(reader) else {
+        let as_member = subject.member(id);
+        let Some(member) = as_member.or(reader) else {
             continue;
         };
 
         let changed_parts = [
             source_of(name).is_some(),
-            own.is_some_and(Member::changes_version),
+            as_member.is_some_and(Member::changes_version),
             reader.is_some(),
         ];
-        let shares_path = changed_parts.map(usize::from).iter().sum::<usize>() > 1;
+        let shares_path = changed_parts.into_iter().filter(|changes| *changes).count() > 1;
         if shares_path && cursor.timers > 0 {
             let detail = format!(
                 "the pending timers of {} hold results of the old routing, which would go on \
@@ -201,8 +207,9 @@ pub(super) fn check(subject: &Subject<'_>, is_trial: bool, remarks: &mut Remarks
             remarks.object(subject, member, RemarkCode::Mixed, consent(member), detail);
         }
 
-        let exchanges_events = own.is_some_and(Member::changes_filter) && subject.members.len() > 1;
-        let shares_table = own.is_some_and(|own| replaces_shared_lookup(subject, own));
+        let exchanges_events =
+            as_member.is_some_and(Member::changes_filter) && subject.members.len() > 1;
+        let shares_table = as_member.is_some_and(|member| replaces_shared_lookup(subject, member));
         let is_entangled =
             shares_path || cursor.has_old_backlog || exchanges_events || shares_table;
         if hands_over(subject, member, id, is_entangled, remarks) {

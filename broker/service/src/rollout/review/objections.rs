@@ -90,12 +90,16 @@ fn check_failures(subject: &Subject<'_>, impact: &ChangeImpact, remarks: &mut Re
     for &id in ids {
         let rates = subject.tally.rates.get(&id).copied().unwrap_or_default();
         let failing_type = failing_types.get(&id);
+        if rates.changed == 0 && failing_type.is_none() {
+            continue;
+        }
+
         let name = subject
             .sides
             .members
             .get(&id)
             .or(subject.sides.names.get(&id));
-        let Some(name) = name.filter(|_| rates.changed > 0 || failing_type.is_some()) else {
+        let Some(name) = name else {
             continue;
         };
         let member = cause(subject, name);
@@ -115,10 +119,16 @@ fn check_failures(subject: &Subject<'_>, impact: &ChangeImpact, remarks: &mut Re
         let expects_failures = guard.failures_percent > Guard::default().failures_percent
             || (is_added && impact.unknown.has(UnknownReason::AfterAdmission));
 
-        let over_limit = exceeded(&guard, rates, &place).filter(|_| !is_added);
-        let whole_type = failing_type
-            .filter(|_| !expects_failures)
-            .map(|events| format!("all {events} events of one type would fail{place}"));
+        let over_limit = if is_added {
+            None
+        } else {
+            exceeded(&guard, rates, &place)
+        };
+        let whole_type = if expects_failures {
+            None
+        } else {
+            failing_type.map(|events| format!("all {events} events of one type would fail{place}"))
+        };
         match over_limit.or(whole_type) {
             Some(detail) if !member.wish.switch => {
                 let consent = consent(

@@ -16,7 +16,7 @@ use crate::{Rollout, ServiceError};
 /// The indexes of one redo, by the queue that messages were sent to and the one that has them now.
 #[derive(Debug, Default)]
 pub(super) struct Indexes {
-    all: BTreeMap<(QueueId, QueueId), Index>,
+    by_queues: BTreeMap<(QueueId, QueueId), Index>,
     /// The number of messages examined so far. It is limited, and so are the `bytes` read.
     messages: usize,
     bytes: u64,
@@ -32,8 +32,8 @@ struct Index {
 
 impl Index {
     fn sequences(&self, key: u64) -> impl Iterator<Item = u64> {
-        let found = self.keys.range((key, 0)..=(key, u64::MAX));
-        found.map(|(_, sequence)| *sequence)
+        let matches = self.keys.range((key, 0)..=(key, u64::MAX));
+        matches.map(|(_, sequence)| *sequence)
     }
 }
 
@@ -47,38 +47,58 @@ impl Rollout<'_> {
     ) -> Result<(), ServiceError> {
         let queue = search.queue;
         let config = &queue.settings.config;
-        let dead = config.dead_letter.as_ref();
-        let dead = dead.and_then(|rule| catalog.queues.get(&rule.queue));
-        if let Some(dead) = dead.filter(|_| queue.partitioning.index == 0) {
-            self.find_in(dead, search, indexes).await?;
+        let dead_letter_queue = config
+            .dead_letter
+            .as_ref()
+            .and_then(|rule| catalog.queues.get(&rule.queue));
+
+        // All partitions share the dead-letter queue, so it is searched only with the first.
+        if queue.partitioning.index == 0
+            && let Some(dead_letter_queue) = dead_letter_queue
+        {
+            self.find_in(dead_letter_queue, search, indexes).await?;
         }
-        if dead.is_some() || config.rewind_seconds > 0 {
+        if dead_letter_queue.is_some() || config.rewind_seconds > 0 {
             self.find_in(queue, search, indexes).await?;
         }
         Ok(())
     }
 
+    /// Looks up the messages that are still missing in the index of `queue`.
     async fn find_in(
         self,
         queue: &Queue,
         search: &mut QueueSearch<'_>,
         indexes: &mut Indexes,
     ) -> Result<(), ServiceError> {
-        if !search.wrong.iter().any(|wrong| wrong.is_lost()) {
+        if !search.wrong.iter().any(|wrong| wrong.needs_search()) {
             return Ok(());
         }
         let is_complete = self.extend_index(queue, search, indexes).await?;
-        let index = &indexes.all[&(search.queue.id, queue.id)];
-        let lost = search.wrong.iter().filter(|wrong| wrong.is_lost());
-        let keys: BTreeSet<u64> = lost.filter_map(|wrong| wrong.key).collect();
+        let index = &indexes.by_queues[&(search.queue.id, queue.id)];
+
+        // The index also has messages that were consumed since, so ask for their current states.
+        let missing = search.wrong.iter().filter(|wrong| wrong.needs_search());
+        let keys: BTreeSet<u64> = missing.filter_map(|wrong| wrong.search_key).collect();
         let candidates = keys.iter().flat_map(|key| index.sequences(*key)).collect();
         let states = self.entry_states(queue, candidates).await?;
-        let waits = |at: &u64| states.get(at).is_some_and(|it| *it != EntryState::Leased);
-        for wrong in search.wrong.iter_mut().filter(|wrong| wrong.is_lost()) {
-            let sequences = wrong.key.into_iter().flat_map(|key| index.sequences(key));
-            let mut places = sequences.filter(waits).map(|at| (queue.id, at));
-            wrong.waits_at = places.find(|place| search.claimed.insert(*place));
-            wrong.is_cut_off |= !is_complete;
+        let is_waiting = |sequence: &u64| {
+            states
+                .get(sequence)
+                .is_some_and(|state| *state != EntryState::Leased)
+        };
+
+        // Each message claims the first waiting entry with its key that is still unclaimed.
+        for wrong in search.wrong.iter_mut().filter(|wrong| wrong.needs_search()) {
+            let sequences = wrong
+                .search_key
+                .into_iter()
+                .flat_map(|key| index.sequences(key));
+            let mut locations = sequences
+                .filter(is_waiting)
+                .map(|sequence| (queue.id, sequence));
+            wrong.waits_at = locations.find(|location| search.claimed.insert(*location));
+            wrong.is_search_incomplete |= !is_complete;
         }
         Ok(())
     }
@@ -91,18 +111,24 @@ impl Rollout<'_> {
         search: &QueueSearch<'_>,
         indexes: &mut Indexes,
     ) -> Result<bool, ServiceError> {
-        let index = indexes.all.entry((search.queue.id, queue.id)).or_default();
+        let index = indexes
+            .by_queues
+            .entry((search.queue.id, queue.id))
+            .or_default();
+
         // Pages are in time order, so dead letters older than this page can be skipped for good.
         let accepted = search.wrong.iter().map(|wrong| wrong.times[0].0).min();
         let earliest = accepted.unwrap_or(0).saturating_sub(CLOCK_SKEW_MS);
         // A dead-letter queue may serve several queues that got the same event.
         let source = Some(search.queue.id).filter(|id| *id != queue.id);
+
         let mut is_at_end = false;
         while !is_at_end && indexes.messages < limit::REDO_SEARCH_MESSAGES_MAX {
             let page = self.entries(queue, States::ALL, index.last, limit::PAGE_ITEMS_MAX);
             let (group, mut entries) = page.await?;
             let last = entries.last().map_or(index.last, |entry| entry.sequence);
             let is_last_page = entries.len() < limit::PAGE_ITEMS_MAX as usize;
+
             entries.retain(|entry| {
                 entry
                     .dead_letter
@@ -110,17 +136,23 @@ impl Rollout<'_> {
                     .is_none_or(|letter| letter.dead_at.0 >= earliest)
             });
             let examined = entries.len();
-            entries.retain(|it| it.dead_letter.as_ref().map(|letter| letter.queue) == source);
-            let bytes: u64 = entries.iter().map(|it| u64::from(it.payload.len)).sum();
+            entries.retain(|entry| entry.dead_letter.as_ref().map(|letter| letter.queue) == source);
+
+            let bytes: u64 = entries
+                .iter()
+                .map(|entry| u64::from(entry.payload.len))
+                .sum();
             if indexes.bytes + bytes > limit::REDO_SEARCH_BYTES_MAX {
                 break;
             }
+
             while !entries.is_empty() {
                 let read = self.read_keys(group, search.subscription, &mut entries);
                 for (sequence, keys) in read.await? {
                     index.keys.extend(keys.map(|key| (key, sequence)));
                 }
             }
+
             index.last = last;
             indexes.messages += examined;
             indexes.bytes += bytes;

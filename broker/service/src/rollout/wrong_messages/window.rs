@@ -27,13 +27,14 @@ const WAITING: States = States {
     leased: false,
 };
 
+/// Returns whether a message has no recorded sequence, and has not been found yet.
 fn is_sought(wrong: &WrongMessage) -> bool {
-    wrong.message.sequence == 0 && wrong.is_lost()
+    wrong.message.sequence == 0 && wrong.needs_search()
 }
 
 impl QueueSearch<'_> {
-    fn sought(&self) -> usize {
-        self.wrong.iter().filter(|it| is_sought(it)).count()
+    fn sought_count(&self) -> usize {
+        self.wrong.iter().filter(|wrong| is_sought(wrong)).count()
     }
 }
 
@@ -46,20 +47,29 @@ impl Rollout<'_> {
     ) -> Result<(), ServiceError> {
         // The messages of the next events usually follow those of the last ones. Starting there
         // keeps the search from reading a burst of messages again for each of its pages.
-        let mut sought = usize::MAX;
-        while *last_found > 0 && (1..sought).contains(&search.sought()) {
-            sought = search.sought();
+        while *last_found > 0 && search.sought_count() > 0 {
+            let sought_before = search.sought_count();
             self.search_page(search, 0..=u64::MAX, *last_found, last_found)
                 .await?;
+            if search.sought_count() == sought_before {
+                break;
+            }
         }
-        let times = search.wrong.iter().filter(|it| is_sought(it));
-        let times = times.flat_map(|it| &it.times).map(|at| at.0).collect();
+
+        // Search for the rest around the times at which they may have been sent.
+        let sought = search.wrong.iter().filter(|wrong| is_sought(wrong));
+        let times = sought
+            .flat_map(|wrong| &wrong.times)
+            .map(|time| time.0)
+            .collect();
         for span in spans(times) {
-            let first = span.start().saturating_sub(CLOCK_SKEW_MS);
-            let start = first.saturating_sub(TRANSIT_MS);
-            let mut next = Some(self.before(search.queue, start).await?);
-            while let Some(after) = next.filter(|_| search.sought() > 0) {
-                let page = self.search_page(search, first..=*span.end(), after, last_found);
+            let earliest = span.start().saturating_sub(CLOCK_SKEW_MS);
+            let scan_from = earliest.saturating_sub(TRANSIT_MS);
+            let mut next = Some(self.sequence_before(search.queue, scan_from).await?);
+            while let Some(after) = next
+                && search.sought_count() > 0
+            {
+                let page = self.search_page(search, earliest..=*span.end(), after, last_found);
                 next = page.await?;
             }
         }
@@ -77,20 +87,27 @@ impl Rollout<'_> {
     ) -> Result<Option<u64>, ServiceError> {
         let page = self.entries(search.queue, WAITING, after, limit::PAGE_ITEMS_MAX);
         let (group, mut entries) = page.await?;
-        let next = entries.get(limit::PAGE_ITEMS_MAX as usize - 1);
-        let next = next.filter(|end| end.enqueued_at.0 <= times.end().saturating_add(TRANSIT_MS));
-        let next = next.map(|end| end.sequence);
-        entries.retain(|it| times.contains(&it.enqueued_at.0) && it.dead_letter.is_none());
-        while !entries.is_empty() && search.sought() > 0 {
+
+        // More may follow if the page is full, and does not end too long after `times`.
+        let scan_until = times.end().saturating_add(TRANSIT_MS);
+        let next = entries
+            .get(limit::PAGE_ITEMS_MAX as usize - 1)
+            .filter(|last| last.enqueued_at.0 <= scan_until)
+            .map(|last| last.sequence);
+
+        entries.retain(|entry| times.contains(&entry.enqueued_at.0) && entry.dead_letter.is_none());
+        while !entries.is_empty() && search.sought_count() > 0 {
             let read = self.read_keys(group, search.subscription, &mut entries);
             for (sequence, keys) in read.await? {
-                let place = (search.queue.id, sequence);
-                let mut sought = search.wrong.iter_mut().filter(|it| is_sought(it));
-                let wrong = sought.find(|it| it.key.is_some_and(|key| keys.contains(&key)));
-                if let Some(wrong) = wrong
-                    && search.claimed.insert(place)
+                let location = (search.queue.id, sequence);
+                let matching = search.wrong.iter_mut().find(|wrong| {
+                    is_sought(wrong) && wrong.search_key.is_some_and(|key| keys.contains(&key))
+                });
+                if let Some(wrong) = matching
+                    && search.claimed.insert(location)
                 {
-                    (wrong.waits_at, *last_found) = (Some(place), sequence);
+                    wrong.waits_at = Some(location);
+                    *last_found = sequence;
                 }
             }
         }
@@ -99,8 +116,9 @@ impl Rollout<'_> {
 
     /// Finds a sequence before all waiting messages that were enqueued at `at` or later, by binary
     /// search. Messages that were delayed in transit may be out of order.
-    async fn before(self, queue: &Queue, at: u64) -> Result<u64, ServiceError> {
-        let (mut low, mut high) = (0, SEQUENCE_MAX);
+    async fn sequence_before(self, queue: &Queue, at: u64) -> Result<u64, ServiceError> {
+        let mut low = 0;
+        let mut high = SEQUENCE_MAX;
         while low + 1 < high {
             let middle = low + (high - low) / 2;
             let (_, next) = self.entries(queue, WAITING, middle, 1).await?;
@@ -116,7 +134,7 @@ impl Rollout<'_> {
 /// Merges nearby times into ranges.
 fn spans(mut times: Vec<u64>) -> Vec<RangeInclusive<u64>> {
     times.sort_unstable();
-    let near = times.chunk_by(|one, next| next - one <= TRANSIT_MS);
+    let near = times.chunk_by(|earlier, later| later - earlier <= TRANSIT_MS);
     near.map(|span| span[0]..=span[span.len() - 1]).collect()
 }
 

@@ -8,6 +8,7 @@ use millrace_lane::StepSize;
 use millrace_model::messaging::decision::Status;
 use millrace_model::rollout::redo::{RedoMode, RedoOptions, RedoTask, RedoVersion};
 use millrace_model::{Catalog, Name};
+use tokio::time::Instant;
 
 use super::withdrawn::{redirected, redo_subscription};
 use super::{EVENTS_MAX, Step, StepInputs};
@@ -52,15 +53,18 @@ impl Rollout<'_> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
-        let done = self.last_redo(principal, names).await?.task;
+        let last_redo = self.last_redo(principal, names).await?.task;
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        let options = done.mode.options();
+
+        let options = last_redo.mode.options();
         let is_unknown = options.version == RedoVersion::Unknown;
-        if let Some(number) = redirected(subscription, &done).filter(|_| is_unknown) {
+        if is_unknown && let Some(number) = redirected(subscription, &last_redo) {
             let detail = format!("deployment {number} has changed the destinations since the redo");
             return Err(ServiceError::problem("", "deployment_ended", detail));
         }
+
+        // Plan the finished part of the redo again, as a dry run of the same version.
         let task = RedoTask {
             mode: RedoMode::Selective(RedoOptions {
                 is_dry: true,
@@ -70,10 +74,10 @@ impl Rollout<'_> {
                     .map_or(RedoVersion::Unknown, RedoVersion::Named),
                 ..options
             }),
-            next: done.from.max(after.saturating_add(1)),
-            to: done.next - 1,
+            next: last_redo.from.max(after.saturating_add(1)),
+            to: last_redo.next - 1,
             obstacle: None,
-            ..done
+            ..last_redo
         };
         let inputs = StepInputs {
             catalog: &catalog,
@@ -82,16 +86,16 @@ impl Rollout<'_> {
             task: &task,
             retractions: &Retractions::default(),
         };
-        let (mut step, until) = (
-            Step::new(inputs),
-            tokio::time::Instant::now() + StepSize::TIME_MAX,
-        );
+
+        let mut step = Step::new(inputs);
+        let until = Instant::now() + StepSize::TIME_MAX;
         while step.can_continue(&task) {
             self.plan_page(inputs, EVENTS_MAX / 4, &mut step).await?;
-            if tokio::time::Instant::now() >= until {
+            if Instant::now() >= until {
                 break;
             }
         }
+
         let mut search = inputs.retractions.search.lock().await;
         self.find_waiting(
             &catalog,
@@ -100,33 +104,40 @@ impl Rollout<'_> {
             &mut search,
         )
         .await?;
+
         let next = (step.next <= task.to).then(|| step.next - 1);
         let events = consumed(&catalog, &step.wrong.all, options);
         Ok(ConsumedPage { events, next })
     }
 }
 
+/// Groups the consumed messages by their events. `wrong` is in the order of the events.
 fn consumed(catalog: &Catalog, wrong: &[WrongMessage], options: RedoOptions) -> Vec<ConsumedEvent> {
-    let mut all = BTreeMap::<u64, ConsumedEvent>::new();
-    for of_event in wrong.chunk_by(|one, next| one.event == next.event) {
-        let is_uncorrected = of_event.iter().any(|it| it.message.is_current());
-        let listed = of_event.iter().filter(|it| {
-            if options.is_dry || options.is_waiting_only {
-                is_uncorrected && it.waits_at.is_none() && !it.is_unknown()
+    let mut events = BTreeMap::<u64, ConsumedEvent>::new();
+    for messages in wrong.chunk_by(|left, right| left.event == right.event) {
+        let is_uncorrected = messages.iter().any(|wrong| wrong.message.is_current());
+        for wrong in messages {
+            let is_consumed = if options.is_dry || options.is_waiting_only {
+                // Such a redo has recorded nothing for the event, so the search decides.
+                is_uncorrected && wrong.waits_at.is_none() && !wrong.is_unknown()
             } else {
-                it.message.detail.status == Status::Superseded
+                wrong.message.detail.status == Status::Superseded
+            };
+            if !is_consumed {
+                continue;
             }
-        });
-        for one in listed {
-            let event = all.entry(one.event).or_insert_with(|| ConsumedEvent {
-                sequence: one.event,
-                id: one.event_id.to_string(),
+
+            let event = events.entry(wrong.event).or_insert_with(|| ConsumedEvent {
+                sequence: wrong.event,
+                id: wrong.event_id.to_string(),
                 queues: Vec::new(),
             });
-            let queue = catalog.whole_queue(one.message.queue);
-            let queue = queue.filter(|it| !event.queues.contains(&it.name));
-            event.queues.extend(queue.map(|it| it.name.clone()));
+            if let Some(queue) = catalog.whole_queue(wrong.message.queue)
+                && !event.queues.contains(&queue.name)
+            {
+                event.queues.push(queue.name.clone());
+            }
         }
     }
-    all.into_values().collect()
+    events.into_values().collect()
 }

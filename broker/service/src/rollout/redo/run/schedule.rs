@@ -34,8 +34,8 @@ impl Rollout<'_> {
         group: GroupId,
         subscription: Option<SubscriptionId>,
     ) -> Vec<(SubscriptionId, RedoTask)> {
-        let found = self.context.log().look(group, Query::Redos(subscription));
-        let Ok(Answer::Redos(mut redos)) = found.await else {
+        let response = self.context.log().look(group, Query::Redos(subscription));
+        let Ok(Answer::Redos(mut redos)) = response.await else {
             return Vec::new();
         };
         redos.retain(|(_, redo)| redo.is_running());
@@ -58,12 +58,17 @@ impl Rollout<'_> {
         size: &mut StepSize,
         task: &Task,
     ) -> Option<bool> {
-        let (group, subscription) = (id.group, id.subscription);
+        let RedoId {
+            group,
+            subscription,
+            ..
+        } = id;
         if !self.context.leadership().groups.contains(&group) {
             return None;
         }
         let running = self.running_redos(group, Some(subscription)).await;
         let (_, redo) = running.iter().find(|(_, redo)| redo.id == id.number)?;
+
         let step = self.step_redo(id, redo, retractions, size);
         let stepped = match task.catch_panic(step).await {
             // These would recur at each attempt.
@@ -72,6 +77,7 @@ impl Rollout<'_> {
             }
             stepped => stepped,
         };
+
         Some(stepped.unwrap_or_else(|error| {
             tracing::debug!(%subscription, code = error.code(), %error, "redo step failed");
             false
@@ -81,11 +87,15 @@ impl Rollout<'_> {
 
 /// Starts a task for each redo that has none.
 async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
-    let (rollout, background) = (owned.part(), Background::default());
-    let (mut started, mut tasks) = (BTreeSet::new(), JoinSet::new());
+    let rollout = owned.part();
+    let background = Background::default();
+    let mut started = BTreeSet::new();
+    let mut tasks = JoinSet::new();
     // The uncounted results of redos whose topics are moving to another group.
     let mut pending = BTreeMap::new();
+
     loop {
+        // Collect the tasks that have ended.
         while let Some(ended) = tasks.try_join_next() {
             let (id, retractions): (RedoId, Retractions) =
                 ended.expect("the task of a redo catches its panics");
@@ -94,6 +104,7 @@ async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
                 pending.insert(id.subscription, (id.number, retractions));
             }
         }
+
         let groups: Vec<_> = rollout.context.leadership().data_groups().collect();
         for group in groups {
             for (subscription, redo) in rollout.running_redos(group, None).await {
@@ -106,9 +117,10 @@ async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
                     && let Some(tenant) = rollout.redo_tenant(subscription, &redo)
                 {
                     started.insert((subscription, redo.id));
-                    let before = pending.remove(&subscription);
-                    let before = before.filter(|(id, _)| *id == redo.id);
-                    let (_, retractions) = before.unwrap_or_default();
+                    let (_, retractions) = pending
+                        .remove(&subscription)
+                        .filter(|(number, _)| *number == redo.id)
+                        .unwrap_or_default();
                     tasks.spawn(run_one(
                         owned.clone(),
                         key,
@@ -120,6 +132,7 @@ async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
                 }
             }
         }
+
         if !task.pause(POLL_INTERVAL).await {
             break;
         }
@@ -127,6 +140,7 @@ async fn run_all(owned: OwnedPart<RolloutState>, task: Task) {
     tasks.join_all().await;
 }
 
+/// Advances a redo until it ends, another node leads its group, or this node stops.
 async fn run_one(
     owned: OwnedPart<RolloutState>,
     key: RedoId,
@@ -138,11 +152,13 @@ async fn run_one(
     let context = owned.part().context.isolated(READ_BYTES);
     let rollout = owned.part().with(&context);
     let mut size = StepSize::default();
+
     loop {
         let step = Box::pin(rollout.advance_redo(key, &mut retractions, &mut size, &task));
         let (Some(has_moved), mut pause) = background.run(tenant, step).await else {
             return (key, retractions);
         };
+
         background.skip_if_idle(&mut pause, rollout.messaging().traffic());
         tokio::select! {
             biased;

@@ -11,7 +11,7 @@ use millrace_model::rollout::redo::{RedoTask, RedoVersion};
 use super::obstacle;
 use crate::ServiceError;
 use crate::catalog::deployable::Deployable;
-use crate::catalog::phase::routing_of;
+use crate::catalog::phase::Phase;
 use crate::rollout::backtest::{check_exist, with_routing};
 
 /// Returns the subscription with the version of a redo. It has no filter, because the record
@@ -25,22 +25,25 @@ pub(super) fn redo_subscription(
     current: &Arc<Subscription>,
     task: &RedoTask,
 ) -> Result<Arc<Subscription>, ServiceError> {
-    let mut routing = routing_of(&current.settings.config, &task.pipeline);
-    if let RedoVersion::Named(number) = task.mode.options().version {
-        routing = Deployable::new(&route.topic, Some(current)).version(catalog, number)?;
+    let routing = if let RedoVersion::Named(number) = task.mode.options().version {
+        let routing = Deployable::new(&route.topic, Some(current)).version(catalog, number)?;
+        if let Some(to) = &routing.to {
+            check_exist(catalog, to)?;
+        }
         routing
-            .to
-            .iter()
-            .try_for_each(|to| check_exist(catalog, to))?;
-    }
-    let mut one = with_routing(current, routing);
-    let changed = Arc::make_mut(&mut one);
+    } else {
+        Phase::of(catalog, current).routing_for(&task.pipeline)
+    };
+
+    let mut subscription = with_routing(current, routing);
+    let settings = &mut Arc::make_mut(&mut subscription).settings;
     // Use a revision that no stored version has, so that nodes do not reuse the plugins that they
     // have prepared for the stored subscription.
-    changed.settings.version = Revision(0);
-    let config = &mut changed.settings.config;
-    (config.filter, config.unmatched, config.fuel_per_second) = (None, false, None);
-    Ok(one)
+    settings.version = Revision(0);
+    settings.config.filter = None;
+    settings.config.unmatched = false;
+    settings.config.fuel_per_second = None;
+    Ok(subscription)
 }
 
 /// Returns the failure of a redo whose plugin or lookup was deleted.
@@ -57,6 +60,7 @@ pub(super) fn check_overtaken(subscription: &Subscription, task: &RedoTask) -> O
     if task.mode.is_dry() {
         return None;
     }
+
     let detail = match rolled_back(&subscription.deployments, task) {
         Some(number) => format!(
             "deployment {number} of this version was rolled back: redo the events again to \
@@ -74,47 +78,60 @@ pub(super) fn check_overtaken(subscription: &Subscription, task: &RedoTask) -> O
 }
 
 /// If the redo's version was rolled back after the redo began, returns its deployment number.
-fn rolled_back(all: &[Deployment], task: &RedoTask) -> Option<u64> {
-    let is_withdrawn = |index: &usize| {
-        let (state, end) = Deployment::fate(all, *index);
-        state == State::RolledBack && end.is_some_and(|it| it.at > task.started_at)
-    };
-    // A trial of other destinations alone leaves these plugins in force when it ends.
-    let is_own = |it: &Deployment| {
-        *it.deployed() == *task.pipeline && (it.canary.is_none() || it.pipeline != task.pipeline)
-    };
-    let mut own = (0..all.len()).filter(|index| is_own(&all[*index]));
-    // A rollback can also undo several deployments at once.
-    let is_passed = |index: &usize| {
-        let last = &all[all.len() - 1];
-        let mut earlier = (0..=*index).filter_map(|it| Deployment::previous(all, it));
-        last.at > task.started_at
-            && last.canary.is_none()
-            && last.pipeline != task.pipeline
-            && earlier.any(|it| *it == *last.pipeline)
-    };
-    let newest = own.clone().next_back().filter(is_passed);
-    Some(all[own.rfind(is_withdrawn).or(newest)?].number)
+fn rolled_back(history: &[Deployment], task: &RedoTask) -> Option<u64> {
+    let mut of_version = (0..history.len()).filter(|index| deploys_version(&history[*index], task));
+    let newest = of_version.clone().next_back()?;
+
+    let ended_by_rollback = of_version.rfind(|index| {
+        let (state, end) = Deployment::fate(history, *index);
+        state == State::RolledBack && end.is_some_and(|end| end.at > task.started_at)
+    });
+    if let Some(index) = ended_by_rollback {
+        return Some(history[index].number);
+    }
+
+    // A rollback can also undo several deployments at once. The last deployment then restores
+    // plugins that ran before the redo's version.
+    let last = history.last()?;
+    let has_switched_away =
+        last.at > task.started_at && last.canary.is_none() && last.pipeline != task.pipeline;
+    let restores_earlier = (0..=newest)
+        .filter_map(|index| Deployment::previous(history, index))
+        .any(|stages| *stages == *last.pipeline);
+    (has_switched_away && restores_earlier).then_some(history[newest].number)
+}
+
+/// Returns whether a deployment introduced the plugins of a redo. A trial of other destinations
+/// alone did not: these plugins still run after it has been rolled back.
+fn deploys_version(deployment: &Deployment, task: &RedoTask) -> bool {
+    let tries_same_plugins = deployment.canary.is_some() && deployment.pipeline == task.pipeline;
+    *deployment.deployed() == *task.pipeline && !tries_same_plugins
 }
 
 /// Returns the number of the last deployment, if those since the redo began have changed the
 /// destinations of its version.
 pub(super) fn redirected(subscription: &Subscription, task: &RedoTask) -> Option<u64> {
-    let (all, now) = (&subscription.deployments, &subscription.settings.config);
-    let (earlier, later) = all.split_at(all.partition_point(|it| it.at <= task.started_at));
-    let number = later.last()?.number;
-    let mut then = now.clone();
-    then.set_pipeline(
-        earlier
-            .last()
-            .map(|it| it.pipeline.clone())
+    let history = &subscription.deployments;
+    let first_later = history.partition_point(|deployment| deployment.at <= task.started_at);
+    let (earlier, later) = history.split_at(first_later);
+    let last_number = later.last()?.number;
+
+    // Reconstruct the configuration from when the redo began.
+    let current = &subscription.settings.config;
+    let mut original = current.clone();
+    let at_start = earlier.last();
+    original.set_pipeline(
+        at_start
+            .map(|deployment| deployment.pipeline.clone())
             .unwrap_or_default(),
     );
-    then.canary = earlier.last().and_then(|it| it.canary.clone());
-    let moved = later.iter().find(|it| it.to.is_some());
-    if let Some(to) = moved.and_then(|it| it.previous_to.as_ref()) {
-        then.to = to.clone();
+    original.canary = at_start.and_then(|deployment| deployment.canary.clone());
+    if let Some(first_change) = later.iter().find(|deployment| deployment.to.is_some())
+        && let Some(to) = &first_change.previous_to
+    {
+        original.to = to.clone();
     }
-    let [then, now] = [&then, now].map(|it| routing_of(it, &task.pipeline).to);
-    (then != now).then_some(number)
+
+    let destinations = |config| Phase::of_config(config).routing_for(&task.pipeline).to;
+    (destinations(&original) != destinations(current)).then_some(last_number)
 }
