@@ -61,7 +61,7 @@ impl NamedResource for Silence {
 }
 
 impl Observe<'_> {
-    /// Tells when an alarm would have fired in the last hours, and stores nothing.
+    /// Computes when an alarm would have fired in the last hours, and stores nothing.
     ///
     /// # Errors
     /// What is wrong with the configuration, `other_account`, `default_account_only`, `forbidden`,
@@ -87,22 +87,29 @@ impl Observe<'_> {
         let view = View::new(self, config, now.saturating_sub(hours * 3_600), now);
         let catalog = self.context.log().catalog();
         let targets = Targets::seen(&catalog, self.context.account());
-        let (mut objects, mut episodes, most) = (0, Vec::new(), limit::ALARM_OBJECTS_MAX);
+
+        let episodes_max = limit::ALARM_OBJECTS_MAX;
+        let mut objects = 0;
+        let mut episodes = Vec::new();
         let mut is_partial = false;
         for object in view::watched(self, config, usize::MAX, &targets) {
             objects += 1;
-            if objects > limit::ALARM_CHECK_OBJECTS_MAX || episodes.len() >= most {
-                // The others are counted.
+
+            // Objects beyond the limits are only counted.
+            if objects > limit::ALARM_CHECK_OBJECTS_MAX || episodes.len() >= episodes_max {
                 is_partial = true;
                 continue;
             }
-            let line = view.line(&object);
-            let found = line.map(|line| rule::episodes(config, &line, now));
-            let found = found.into_iter().flatten();
-            episodes.extend(found.map(|episode| (object.name.clone(), episode)));
+
+            if let Some(line) = view.line(&object) {
+                for episode in rule::episodes(config, &line, now) {
+                    episodes.push((object.name.clone(), episode));
+                }
+            }
         }
-        is_partial |= episodes.len() > most;
-        episodes.truncate(most);
+
+        is_partial |= episodes.len() > episodes_max;
+        episodes.truncate(episodes_max);
         AlarmTrial {
             objects,
             episodes,
@@ -120,6 +127,7 @@ async fn validate(
     config: &mut AlarmConfig,
 ) -> Result<(), ServiceError> {
     ServiceError::check(config.problems())?;
+
     if config.object() == Some(Object::Link) {
         check_feature(
             &auth.context.full_catalog(),
@@ -132,16 +140,20 @@ async fn validate(
         let catalog = auth.context.full_catalog();
         check_feature(&catalog, Feature::Health, "an alarm on this series")?;
     }
+
     let account = auth.context.account();
-    if let Some(object) = config.object().filter(|_| config.is_on_broker())
+    if let Some(object) = config.object()
+        && config.is_on_broker()
         && !account.is_default()
     {
         return Err(Refusal::DefaultAccountOnly(object.word().to_owned()).into());
     }
+
     shorten(account, &mut config.matches)?;
     if let Some(except) = &mut config.except {
         shorten(account, except)?;
     }
+
     auth.authorize(principal, Action::Get, view::of(config))
         .await
 }

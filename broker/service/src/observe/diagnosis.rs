@@ -31,7 +31,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::catalog::Queue;
+use millrace_model::catalog::{Queue, Subscription, TopicRoute};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::jobs::cursor::Obstacle;
@@ -63,7 +63,7 @@ const SOURCES_MAX: usize = 20;
 /// What leads to a queue.
 #[derive(Clone, Copy)]
 struct Relations<'r> {
-    /// The queues whose dead letters it takes.
+    /// The queues whose dead letters it receives.
     sources: &'r [Name],
     /// Whether to search the catalog for the subscriptions that deliver to it.
     has_feeds: bool,
@@ -73,7 +73,7 @@ struct Relations<'r> {
 const NO_TIMERS: &str = "the version in force has no timers";
 
 impl Observe<'_> {
-    /// Says what there is to say of a queue, the worst first; always something.
+    /// Returns the findings for a queue, the worst first. There is always at least one.
     ///
     /// # Errors
     /// `queue_not_found`, `invalid_name`, `forbidden`, or an availability error. A group without a
@@ -85,28 +85,49 @@ impl Observe<'_> {
     ) -> Result<Vec<Finding>, ServiceError> {
         let queue = self.catalog().get::<Queue>(principal, name).await?;
         let mut findings = self.findings_for(Some(principal), &queue).await;
-        let links = self.failing_inbound(principal, &queue).await;
-        if !links.is_empty() {
-            findings.retain(|it| it.severity != Severity::Good);
-            findings.extend(links);
-            findings.sort_by_key(|it| (it.severity, it.code));
+
+        let link_failures = self.failing_inbound(principal, &queue).await;
+        if !link_failures.is_empty() {
+            findings.retain(|finding| finding.severity != Severity::Good);
+            findings.extend(link_failures);
+            findings.sort_by_key(|finding| (finding.severity, finding.code));
         }
-        let status = self.context.log().status();
-        let hold = cluster::hold(&status).filter(|_| queue.settings.config.push.is_some());
-        let groups = status.groups.iter();
-        let own = groups.filter(|group| queue.partitions().any(|it| it.group == group.id));
-        let leaders = BTreeSet::from_iter(own.filter_map(|it| it.leader));
-        let outer = symptoms::of_serving_disks(&status, &leaders).map(|(_, found)| found);
-        let outer = Vec::from_iter(outer.chain(hold));
-        if !outer.is_empty() {
-            findings.retain(|it| it.severity != Severity::Good);
-            findings.splice(..0, outer);
+
+        // A problem of the cluster comes first, since it may be the cause of the others.
+        let cluster_findings = self.cluster_findings_for(&queue);
+        if !cluster_findings.is_empty() {
+            findings.retain(|finding| finding.severity != Severity::Good);
+            findings.splice(..0, cluster_findings);
         }
         Ok(findings)
     }
 
-    /// The same for readers who are not known yet, as those of an alarm: without the names of the
-    /// queues, topics and subscriptions that lead to the queue.
+    /// The problems of the cluster that affect a queue: those of its leaders' disks, and a hold if
+    /// the queue pushes.
+    fn cluster_findings_for(self, queue: &Queue) -> Vec<Finding> {
+        let status = self.context.log().status();
+        let leaders: BTreeSet<_> = status
+            .groups
+            .iter()
+            .filter(|group| {
+                queue
+                    .partitions()
+                    .any(|partition| partition.group == group.id)
+            })
+            .filter_map(|group| group.leader)
+            .collect();
+
+        let mut findings: Vec<_> = symptoms::of_serving_disks(&status, &leaders)
+            .map(|(_, finding)| finding)
+            .collect();
+        if queue.settings.config.push.is_some() {
+            findings.extend(cluster::hold(&status));
+        }
+        findings
+    }
+
+    /// Diagnoses a queue for unknown readers, such as those of an alarm. The findings omit the
+    /// names of the queues, topics and subscriptions that lead to the queue.
     pub(crate) async fn diagnose_alone(self, name: &str) -> Result<Vec<Finding>, ServiceError> {
         let queue = self.catalog().get::<Queue>(Principal::BROKER, name).await?;
         Ok(self.findings_for(None, &queue).await)
@@ -122,6 +143,8 @@ impl Observe<'_> {
         self.findings_with(reader, queue, relations).await
     }
 
+    /// Collects the facts about a queue, and applies the rules to them. Without a `reader`, they
+    /// name no other resource.
     async fn findings_with(
         self,
         reader: Option<Principal>,
@@ -131,38 +154,45 @@ impl Observe<'_> {
         let catalog = self.context.log().catalog();
         let now = self.context.clock().now().0 / 1_000;
         let flow = Throughput::read(&*self.state.watch, StatsKey::Queue(queue.id), now);
-        let (mut counters, mut partitions) = (QueueCounters::default(), Vec::new());
+
+        let mut counters = QueueCounters::default();
+        let mut partitions = Vec::new();
         for index in 0..queue.partition_count() {
             let partition = queue.partition(index);
-            let Ok(Ok(own)) = self.catalog().count_partition(partition).await else {
+            let Ok(Ok(partition_counters)) = self.catalog().count_partition(partition).await else {
                 return vec![findings::no_leader(partition)];
             };
-            counters.add(&own);
-            partitions.push(own);
+            counters.add(&partition_counters);
+            partitions.push(partition_counters);
         }
+
+        // A dead-letter queue serves other queues or links. A sample shows which of them fill it.
         let mut links = catalog.links.values();
         let has_letters = !relations.sources.is_empty()
-            || links.any(|it| it.settings.config.dead_letter.as_ref() == Some(&queue.name));
+            || links.any(|link| link.settings.config.dead_letter.as_ref() == Some(&queue.name));
         let sample = self.sample_messages(queue, &partitions).await;
         let origins = self.letter_origins(&sample, counters.entries(), relations.sources);
-        let letters_of = reader.map_or_else(Vec::new, |reader| self.seen(reader, &origins));
-        let feeds = match reader.filter(|_| relations.has_feeds) {
-            Some(reader) => self.feeds(reader, &catalog, queue).await,
-            None => Vec::new(),
-        };
-        let stalled = match reader {
-            Some(reader) => self.stalled(reader, &feeds).await,
-            None => Vec::new(),
-        };
+
+        let mut letters_of = Vec::new();
+        let mut feeds = Vec::new();
+        let mut stalled = Vec::new();
+        if let Some(reader) = reader {
+            letters_of = self.visible_sources(reader, &origins);
+            if relations.has_feeds {
+                feeds = self.feeds(reader, &catalog, queue).await;
+            }
+            stalled = self.stalled_subscriptions(reader, &feeds).await;
+        }
+
         let refusing = feeds.iter().filter(|feed| feed.waits_for_queue);
         let jumped = feeds.iter().filter(|feed| {
-            let flow = Throughput::read(&*self.state.watch, StatsKey::Topic(feed.topic), now);
-            flow.has_jumped()
+            Throughput::read(&*self.state.watch, StatsKey::Topic(feed.topic), now).has_jumped()
         });
         let pushes = match queue.settings.config.push {
             Some(_) => self.push_history(queue.id).await.history,
             None => PushHistory::default(),
         };
+
         let facts = Facts {
             pushes,
             now: self.context.clock().now(),
@@ -183,137 +213,188 @@ impl Observe<'_> {
         facts.findings()
     }
 
-    /// The subscriptions of these feeds that have a backlog and an obstacle, as `TOPIC/NAME`; only
-    /// those that the caller may see.
-    async fn stalled(self, principal: Principal, feeds: &[Feed]) -> Vec<(String, Obstacle)> {
+    /// The stalled subscriptions of these feeds, each as `TOPIC/NAME` with the reason; only those
+    /// that the caller may see.
+    async fn stalled_subscriptions(
+        self,
+        principal: Principal,
+        feeds: &[Feed],
+    ) -> Vec<(String, Obstacle)> {
         let mut reads = Vec::new();
         for feed in feeds {
-            for name in feed.followers.iter().take(CURSORS_MAX - reads.len()) {
+            for name in feed.asynchronous.iter().take(CURSORS_MAX - reads.len()) {
                 reads.push(async move {
-                    if let Some(found) = self.obstacle(principal, &feed.name, name).await {
-                        return Some(found);
-                    }
-                    self.held_timers(principal, SubscriptionName::new(&feed.name, name.as_str()))
-                        .await
-                        .filter(|it| it.overdue > 0)?;
-                    let (code, detail) = ("timers_held".into(), NO_TIMERS.into());
-                    let obstacle = Obstacle {
-                        code,
-                        detail,
-                        plugin: None,
-                    };
-                    Some((format!("{}/{name}", feed.name), obstacle))
+                    let subscription = SubscriptionName::new(&feed.name, name.as_str());
+                    let reason = self.stall_reason(principal, subscription).await?;
+                    Some((format!("{}/{name}", feed.name), reason))
                 });
             }
         }
         join_all(reads).await.into_iter().flatten().collect()
     }
 
-    async fn obstacle(
+    /// Why a subscription is stalled: its cursor is blocked, or it cannot fire its overdue timers.
+    async fn stall_reason(
         self,
         principal: Principal,
-        topic: &str,
-        name: &Name,
-    ) -> Option<(String, Obstacle)> {
-        let subscription = SubscriptionName::new(topic, name.as_str());
-        let read = self.jobs().cursor(principal, subscription);
-        let CursorStatus { cursor, last } =
-            tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
-        let (lag, obstacle) = (cursor.lag(last), cursor.obstacle?);
-        if lag == 0 {
-            let read = self.jobs().timer_summary(principal, subscription);
-            let timers = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
-            (timers.overdue > 0).then_some(())?;
+        subscription: SubscriptionName<'_>,
+    ) -> Option<Obstacle> {
+        if let Some(reason) = self.block_reason(principal, subscription).await {
+            return Some(reason);
         }
-        Some((format!("{topic}/{name}"), obstacle))
+
+        let held = self.held_timers(principal, subscription).await?;
+        (held.overdue > 0).then(|| Obstacle {
+            code: "timers_held".into(),
+            detail: NO_TIMERS.into(),
+            plugin: None,
+        })
+    }
+
+    /// What blocks a subscription's cursor, provided that events or overdue timers are waiting.
+    async fn block_reason(
+        self,
+        principal: Principal,
+        subscription: SubscriptionName<'_>,
+    ) -> Option<Obstacle> {
+        let CursorStatus { cursor, last } =
+            read_in_time(self.jobs().cursor(principal, subscription)).await?;
+        let lag = cursor.lag(last);
+        let reason = cursor.obstacle?;
+        if lag > 0 {
+            return Some(reason);
+        }
+
+        let timers = read_in_time(self.jobs().timer_summary(principal, subscription)).await?;
+        (timers.overdue > 0).then_some(reason)
     }
 
     /// Summarizes a subscription's pending timers, if its current plugin cannot fire them.
     async fn held_timers(
         self,
         principal: Principal,
-        subscription: SubscriptionName<'_>,
+        names: SubscriptionName<'_>,
     ) -> Option<TimerPage> {
-        let SubscriptionName { topic, name } = subscription;
         let catalog = self.context.log().catalog();
-        let (_, own) = lookup::subscription(&catalog, topic, name).ok()?;
-        if timers::fires(&catalog, &own.settings.config) {
+        let (_, subscription) = lookup::subscription(&catalog, names.topic, names.name).ok()?;
+        if timers::fires(&catalog, &subscription.settings.config) {
             return None;
         }
-        let read = self.jobs().timer_summary(principal, subscription);
-        let page = tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()?;
-        (page.size.keys > 0).then_some(page)
+
+        let summary = read_in_time(self.jobs().timer_summary(principal, names)).await?;
+        (summary.size.keys > 0).then_some(summary)
     }
 
     /// Whether a queue has ever had messages that were not dead letters.
     fn has_had_other_messages(self, queue: &Queue) -> bool {
-        let stats = self.state.watch.now(StatsKey::Queue(queue.id));
-        let stats = stats.and_then(|it| QueueFigures::read(&it));
-        stats.is_some_and(|it| it.totals.sent + it.totals.delivered > 0)
+        let values = self.state.watch.now(StatsKey::Queue(queue.id));
+        let stats = values.and_then(|values| QueueFigures::read(&values));
+        stats.is_some_and(|stats| stats.totals.sent + stats.totals.delivered > 0)
     }
 
+    /// Whether a queue limits the leases per key, and has no message that a receive could take.
     /// See [`Facts::are_keys_full`].
     async fn are_keys_full(self, queue: &Queue) -> bool {
+        if queue.settings.config.max_leased_per_key.is_none() || queue.moving.is_some() {
+            return false;
+        }
+
         let log = self.context.log();
-        queue.settings.config.max_leased_per_key.is_some()
-            && queue.moving.is_none()
-            && matches!(
-                log.ready(queue.group, queue.id, Duration::ZERO).await,
-                Ok(Ok(false))
-            )
+        let can_receive = log.ready(queue.group, queue.id, Duration::ZERO).await;
+        matches!(can_receive, Ok(Ok(false)))
     }
 
-    /// The first of these queues that the caller may see.
-    fn seen(self, principal: Principal, queues: &[Name]) -> Vec<String> {
-        let may_see = |it: &&Name| self.auth().may_get(principal, Resource::Queue(it.as_str()));
-        let seen = queues.iter().filter(may_see).take(SOURCES_MAX);
-        seen.map(Name::to_string).collect()
+    /// The names of the first [`SOURCES_MAX`] of these queues that the caller may see.
+    fn visible_sources(self, principal: Principal, queues: &[Name]) -> Vec<String> {
+        queues
+            .iter()
+            .filter(|name| {
+                self.auth()
+                    .may_get(principal, Resource::Queue(name.as_str()))
+            })
+            .take(SOURCES_MAX)
+            .map(Name::to_string)
+            .collect()
     }
 
-    /// The topics that bring events here; only those that the caller may see.
+    /// The topics that deliver to a queue; only those that the caller may see.
     async fn feeds(self, principal: Principal, catalog: &Catalog, queue: &Queue) -> Vec<Feed> {
         let mut feeds = Vec::new();
         for (topic, route) in &catalog.topics {
-            let own = route.subscriptions.values().filter(|subscription| {
-                let mut to = subscription.settings.config.all_destinations();
-                to.any(|to| matches!(to, DestinationRef::Queue(name) if *name == queue.name))
-            });
-            let own: Vec<_> = own.collect();
-            let may_see =
-                self.auth()
-                    .authorize(principal, Action::Get, Resource::Topic(topic.as_str()));
-            if !own.is_empty() && may_see.await.is_ok() {
-                feeds.push(Feed {
-                    topic: route.topic.id,
-                    name: topic.to_string(),
-                    waits_for_queue: own
-                        .iter()
-                        .any(|it| !it.is_follower() && !it.settings.config.paused)
-                        && queue.partitions().all(|it| it.group == route.topic.group),
-                    followers: own
-                        .iter()
-                        .filter(|it| it.is_follower() && !it.settings.config.paused)
-                        .map(|it| it.name.clone())
-                        .collect(),
-                    subscriptions: own
-                        .iter()
-                        .map(|it| format!("{topic}/{}", it.name))
-                        .collect(),
-                });
+            let Some(feed) = Feed::new(topic, route, queue) else {
+                continue;
+            };
+
+            let resource = Resource::Topic(topic.as_str());
+            let access = self
+                .auth()
+                .authorize(principal, Action::Get, resource)
+                .await;
+            if access.is_ok() {
+                feeds.push(feed);
             }
         }
         feeds
     }
 }
 
-/// A topic that brings events to a queue.
+/// Awaits a read from a subscription's group. Returns `None` if it fails or takes too long.
+async fn read_in_time<T>(read: impl Future<Output = Result<T, ServiceError>>) -> Option<T> {
+    tokio::time::timeout(CURSOR_WAIT, read).await.ok()?.ok()
+}
+
+/// A topic that delivers events to a queue.
 struct Feed {
     topic: TopicId,
     name: String,
     /// Whether the topic refuses events that the queue refuses. One in another group does not.
     waits_for_queue: bool,
-    /// The subscriptions that bring them, as `TOPIC/NAME`.
+    /// The subscriptions that deliver to the queue, as `TOPIC/NAME`.
     subscriptions: Vec<String>,
-    /// The names of those that have a cursor, and are not paused.
-    followers: Vec<Name>,
+    /// The names of those that are asynchronous, and are not paused.
+    asynchronous: Vec<Name>,
+}
+
+impl Feed {
+    /// Returns `None` if no subscription of the topic delivers to the queue.
+    fn new(topic: &Name, route: &TopicRoute, queue: &Queue) -> Option<Self> {
+        let mut subscriptions = Vec::new();
+        let mut asynchronous = Vec::new();
+        let mut delivers_at_publish = false;
+        for subscription in route.subscriptions.values() {
+            if !delivers_to(subscription, queue) {
+                continue;
+            }
+            subscriptions.push(format!("{topic}/{}", subscription.name));
+
+            if subscription.settings.config.paused {
+                continue;
+            }
+            if subscription.is_follower() {
+                asynchronous.push(subscription.name.clone());
+            } else {
+                delivers_at_publish = true;
+            }
+        }
+        if subscriptions.is_empty() {
+            return None;
+        }
+
+        let waits_for_queue = delivers_at_publish
+            && queue
+                .partitions()
+                .all(|partition| partition.group == route.topic.group);
+        Some(Self {
+            topic: route.topic.id,
+            name: topic.to_string(),
+            waits_for_queue,
+            subscriptions,
+            asynchronous,
+        })
+    }
+}
+
+fn delivers_to(subscription: &Subscription, queue: &Queue) -> bool {
+    let mut destinations = subscription.settings.config.all_destinations();
+    destinations.any(|to| matches!(to, DestinationRef::Queue(name) if *name == queue.name))
 }

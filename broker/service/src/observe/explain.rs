@@ -11,31 +11,29 @@ use millrace_model::base::unknown::{UnknownReason, Unknowns};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::config::pipeline::{self, NO_PLUGIN, PluginBinding};
 use millrace_model::log::query::KeptEvent;
-use millrace_model::messaging::decision::{Status, Verdict};
-use millrace_model::observe::plugin_log::{LogPosition, LogQuery};
+use millrace_model::messaging::decision::Verdict;
+use millrace_model::observe::plugin_log::{LogLine, LogPosition, LogQuery};
 use millrace_model::{
     Decision, Decisions, Event, Name, Query, QueueId, Revision, SubscriptionId, Timestamp, TopicId,
     config::digest, limit,
 };
 
 use self::change::EventSides;
-use self::version::onward;
+use self::version::{destination_topic, named_routing};
 use crate::auth::access::Resource;
 use crate::base::lookup;
 use crate::limits::memory::Listed;
-use crate::observe::explanation::{
-    DeliveryState, DeliveryStatus, Explanation, SubscriptionDecision,
-};
+use crate::observe::explanation::{Explanation, SubscriptionDecision};
 use crate::{Observe, Principal, ServiceError};
 
-/// Most bytes of data that are read again for the reasons of filters. Further filters that refused
-/// the event are told without a reason.
+/// Most bytes of data that are read again to explain filters. Further filters that did not match
+/// the event are shown without a reason.
 const FILTERED_BYTES_MAX: usize = 64 << 20;
 
 /// How long before an event is accepted plugins may have run for it, in milliseconds.
 const PLANNED_BEFORE_MS: u64 = 60_000;
 
-/// Most lines of plugins that are told of an event.
+/// Most log lines of plugins that are shown for an event.
 const LINES_MAX: u32 = 100;
 
 /// Why a cursor is past an event that its subscription would have taken when it was published.
@@ -47,7 +45,8 @@ const FILTERED_BEHIND_PLUGIN: &str =
     "the filter did not match the output of an earlier plugin, which is not retained";
 
 impl Observe<'_> {
-    /// Shows one event that a topic keeps, with what became of it.
+    /// Returns a retained event of a topic, with each subscription's decision and the current state
+    /// of its messages.
     ///
     /// # Errors
     /// As [`crate::Messaging::topic_event`].
@@ -63,55 +62,58 @@ impl Observe<'_> {
             .await?;
         let catalog = self.context.log().catalog();
         let route = lookup::topic(&catalog, name)?;
-        let topic = route.topic.id;
         let decisions = self.recorded_decisions(route, sequence).await?;
         let published = event.items.first().map(|(_, stored)| stored.clone());
-        let to_come = self.jobs().subscriptions_before(route, sequence).await?;
+        let pending = self.jobs().subscriptions_before(route, sequence).await?;
+        let sides = self.event_sides(&catalog, route, sequence).await?;
+
         let mut explainer = Explainer {
             observe: self,
             catalog: &catalog,
             route,
             event: published.and_then(|stored| Event::from_json(stored).ok()),
             bytes_left: FILTERED_BYTES_MAX,
-            to_come,
-            sides: self
-                .event_sides(&catalog, route, sequence)
-                .await?
-                .after_redo(&decisions),
-            stops: vec![VisitedTopic {
-                id: topic,
+            pending,
+            sides: sides.after_redo(&decisions),
+            visited: vec![VisitedTopic {
+                id: route.topic.id,
                 name: Some(route.topic.name.clone()),
             }],
             redone_by: None,
             redo_digest: None,
             explained: Vec::new(),
         };
-        let change = explainer.sides.change(explainer.event.as_ref(), &decisions);
-        let change = change.filter(|(change, _)| self.auth().may_read_change(principal, change));
+
+        let change = explainer
+            .sides
+            .change(explainer.event.as_ref(), &decisions)
+            .filter(|(change, _)| self.auth().may_read_change(principal, change));
+        let is_redone = decisions
+            .iter()
+            .any(|record| record.corrected_at().is_some());
         let mut unknown = Unknowns::default();
+        let may_be_incomplete = decisions.iter().any(Decisions::may_be_cut);
         unknown.add(
             UnknownReason::IncompleteRecord,
-            u64::from(decisions.iter().any(Decisions::may_be_cut)),
+            u64::from(may_be_incomplete),
         );
-        let is_redone = decisions.iter().any(|part| part.corrected_at().is_some());
-        explainer.explain(decisions).await?;
+
+        explainer.explain_records(decisions).await?;
         explainer.add_log_lines(&event.items).await;
+
+        // Redact before the search, which then skips the queues that the caller may not see.
         let mut subscriptions = explainer.explained;
-        let decided = subscriptions.len();
+        let unredacted_count = subscriptions.len();
         self.redact_decisions(principal, name, &mut subscriptions);
-        unknown.add(
-            UnknownReason::Hidden,
-            (decided - subscriptions.len()) as u64,
-        );
+        let hidden_count = unredacted_count - subscriptions.len();
+        unknown.add(UnknownReason::Hidden, hidden_count as u64);
         self.find_messages(principal, &route.topic, &event.items, &mut subscriptions)
             .await;
-        let explained = subscriptions
-            .iter()
-            .map(SubscriptionDecision::bytes)
-            .sum::<usize>();
-        // All of it at once: an answer that waits for more room must not keep what it has.
+
+        // Reserve the whole response at once: one that waits for memory must not hold any.
+        let decision_bytes: usize = subscriptions.iter().map(SubscriptionDecision::bytes).sum();
+        let bytes = event.bytes + decision_bytes;
         drop(event.charge);
-        let bytes = event.bytes + explained;
         Ok(Explanation {
             event: Listed {
                 items: event.items,
@@ -126,6 +128,7 @@ impl Observe<'_> {
         })
     }
 
+    /// Reads the topic's records of an event: that of the publish, and then one for each redrive.
     async fn recorded_decisions(
         self,
         route: &TopicRoute,
@@ -149,30 +152,37 @@ impl Observe<'_> {
         self,
         principal: Principal,
         topic: &str,
-        all: &mut Vec<SubscriptionDecision>,
+        decisions: &mut Vec<SubscriptionDecision>,
     ) {
-        all.retain_mut(|decision| {
+        decisions.retain_mut(|decision| {
             let topic = decision.topic.as_ref().map_or(topic, Name::as_str);
             // A forgotten subscription may have had any name.
             let name = decision.name.as_ref().map_or("*", Name::as_str);
             let subscription = Resource::Subscription(topic, name);
+
             decision.log.retain(|(_, line)| {
                 self.auth()
                     .may_read_log(principal, subscription, &line.plugin)
             });
+
             // The names of destinations stay: the subscription shows them anyway.
-            for place in &mut decision.to {
-                let queue = place.queue.as_ref().map(|it| Resource::Queue(it.as_str()));
-                if queue.is_some_and(|queue| !self.auth().may_get(principal, queue)) {
-                    (place.sequence, place.state) = (None, None);
+            for delivery in &mut decision.to {
+                if let Some(queue) = &delivery.queue
+                    && !self
+                        .auth()
+                        .may_get(principal, Resource::Queue(queue.as_str()))
+                {
+                    delivery.sequence = None;
+                    delivery.state = None;
                 }
             }
+
             self.auth().may_get(principal, subscription)
         });
     }
 }
 
-/// Puts decisions into words.
+/// Converts the recorded decisions of one event to those of its explanation.
 struct Explainer<'a> {
     observe: Observe<'a>,
     catalog: &'a Catalog,
@@ -182,19 +192,20 @@ struct Explainer<'a> {
     event: Option<Event>,
     /// How much of [`FILTERED_BYTES_MAX`] is left.
     bytes_left: usize,
-    /// The subscriptions that run from events and have not come to this one.
-    to_come: BTreeSet<SubscriptionId>,
+    /// The asynchronous subscriptions that have not reached the event.
+    pending: BTreeSet<SubscriptionId>,
     sides: EventSides<'a>,
-    /// The topics that the event came to.
-    stops: Vec<VisitedTopic>,
-    /// The plugin version of the redo whose decisions are told of.
+    /// The topics that the event reached, beginning with that of the publish.
+    visited: Vec<VisitedTopic>,
+    /// If a redo wrote the record that is being explained: the plugin version that it ran.
     redone_by: Option<String>,
-    /// The digest of its configuration, if that was recorded.
+    /// The digest of that version's configuration, if it was recorded.
     redo_digest: Option<String>,
+    /// The result so far.
     explained: Vec<SubscriptionDecision>,
 }
 
-/// A topic that an event came to.
+/// A topic that an event reached.
 #[derive(Clone, Debug, PartialEq)]
 struct VisitedTopic {
     id: TopicId,
@@ -212,139 +223,181 @@ struct RecordedDecision {
 }
 
 impl Explainer<'_> {
-    /// Tells what was decided at the publish, and what a redrive from a parked list came to, which
-    /// counts in place of the subscription's first decision.
-    async fn explain(&mut self, all: Vec<Decisions>) -> Result<(), ServiceError> {
-        let redriven = all.iter().skip(1);
-        let redriven = redriven.filter_map(|later| Some(later.made.first()?.subscription));
-        let redriven: Vec<SubscriptionId> = redriven.collect();
-        for (at, decisions) in all.into_iter().enumerate() {
-            // If an event has more decisions, the subscriptions that took no part are not known.
-            // Nor are they after the redo of a change, which does not ask all of them.
-            let corrected_at = decisions.corrected_at();
-            let is_whole =
-                decisions.made.len() < limit::DECISIONS_KEPT_MAX && corrected_at.is_none();
-            let revision = corrected_at.unwrap_or(decisions.revision);
-            let mut made = by_subscription(&decisions);
-            let account = self.observe.context.account();
-            let mut redone_by = decisions.redone_by.iter().flat_map(|it| it.split('#'));
-            let label = redone_by.next().filter(|_| corrected_at.is_none());
-            self.redo_digest = redone_by.next().map(str::to_owned);
-            self.redone_by = label.map(|label| match label {
-                NO_PLUGIN => label.to_owned(),
-                _ => account.short(label).into_owned(),
-            });
-            if at > 0 {
-                self.explain_topics(revision, made, &|_| false).await?;
+    /// Explains the record of the publish, and then those of redrives from parked lists. A redrive
+    /// replaces the first decision of its subscription.
+    async fn explain_records(&mut self, records: Vec<Decisions>) -> Result<(), ServiceError> {
+        let redriven: Vec<SubscriptionId> = records
+            .iter()
+            .skip(1)
+            .filter_map(|redrive| Some(redrive.made.first()?.subscription))
+            .collect();
+
+        for (index, record) in records.into_iter().enumerate() {
+            let revision = record.corrected_at().unwrap_or(record.revision);
+            let mut decisions = by_subscription(&record);
+            self.read_redo(&record);
+
+            let is_redrive = index > 0;
+            if is_redrive {
+                self.explain_topics(revision, decisions, &|_| false).await?;
                 continue;
             }
-            made.retain(|id, _| !redriven.contains(id));
-            let is_reported = |id: &SubscriptionId| is_whole && !redriven.contains(id);
-            self.explain_topics(revision, made, &is_reported).await?;
+
+            // A missing decision means a filter only in a complete record. The record may have
+            // been cut at its limit, and the redo of a change does not run all subscriptions.
+            let is_complete =
+                record.made.len() < limit::DECISIONS_KEPT_MAX && record.corrected_at().is_none();
+            let reports_filtered = |id: &SubscriptionId| is_complete && !redriven.contains(id);
+            decisions.retain(|id, _| !redriven.contains(id));
+            self.explain_topics(revision, decisions, &reports_filtered)
+                .await?;
         }
         Ok(())
     }
 
-    /// Adds what plugins wrote about the event. Nodes that do not answer are left out: their lines
-    /// may be gone anyway.
+    /// Sets `redone_by` and `redo_digest` from a record, which stores them as `LABEL#DIGEST`.
+    fn read_redo(&mut self, record: &Decisions) {
+        let mut parts = record.redone_by.iter().flat_map(|text| text.split('#'));
+        let label = parts.next();
+        self.redo_digest = parts.next().map(str::to_owned);
+
+        self.redone_by = match label {
+            // The redo of a change is explained by the subscriptions of its revision.
+            _ if record.corrected_at().is_some() => None,
+            None => None,
+            Some(NO_PLUGIN) => Some(NO_PLUGIN.to_owned()),
+            Some(label) => Some(self.observe.context.account().short(label).into_owned()),
+        };
+    }
+
+    /// Adds what plugins logged about the event. Nodes that do not respond are left out: their
+    /// lines may be gone anyway.
     async fn add_log_lines(&mut self, event: &[(KeptEvent, Bytes)]) {
-        let (Some((kept, _)), Some(published)) = (event.first(), &self.event) else {
+        let (Some((retained, _)), Some(published)) = (event.first(), &self.event) else {
             return;
         };
-        if self.explained.iter().all(|one| one.plugin.is_none()) {
+        if self
+            .explained
+            .iter()
+            .all(|decision| decision.plugin.is_none())
+        {
             return;
         }
+
+        let earliest = Timestamp(retained.accepted_at.0.saturating_sub(PLANNED_BEFORE_MS));
         let query = LogQuery {
             event: Some(published.id.clone()),
-            after: Some(LogPosition::before(Timestamp(
-                kept.accepted_at.0.saturating_sub(PLANNED_BEFORE_MS),
-            ))),
+            after: Some(LogPosition::before(earliest)),
             limit: LINES_MAX,
             ..LogQuery::default()
         };
-        let found = self.observe.messaging().plugin_lines(query).await;
-        for (node, line) in found.lines {
-            let own = self.explained.iter_mut().find(|one| {
-                let topic = one.topic.as_ref().unwrap_or(&self.route.topic.name);
-                let names = one.name.as_ref().zip(line.subscription.as_ref());
-                names.is_some_and(|(name, (of, own))| topic.as_str() == of && name.as_str() == own)
-            });
-            if let Some(own) = own {
-                own.log.push((node, line));
+        let log = self.observe.messaging().plugin_lines(query).await;
+
+        let publish_topic = &self.route.topic.name;
+        for (node, line) in log.lines {
+            let mut decisions = self.explained.iter_mut();
+            let author = decisions.find(|decision| has_logged(decision, publish_topic, &line));
+            if let Some(decision) = author {
+                decision.log.push((node, line));
             }
         }
     }
 
-    /// Tells what the subscriptions of each topic decided, from topic to topic as the event went.
-    /// Of those that decided nothing, the filter refused the event; `reports_filtered` says whom to
-    /// name.
+    /// Explains the decisions of one record, following the event from topic to topic.
+    ///
+    /// A subscription without a decision has filtered the event out. It is shown if
+    /// `reports_filtered` says so.
     async fn explain_topics(
         &mut self,
         revision: Revision,
-        mut made: BTreeMap<SubscriptionId, Vec<RecordedDecision>>,
+        mut decisions: BTreeMap<SubscriptionId, Vec<RecordedDecision>>,
         reports_filtered: &(dyn Fn(&SubscriptionId) -> bool + Sync),
     ) -> Result<(), ServiceError> {
-        let mut at = 0;
-        while let Some(stop) = self.stops.get(at).cloned() {
-            at += 1;
-            let catalog = self.catalog;
-            let route = stop.name.as_ref().and_then(|name| catalog.topics.get(name));
-            let present = catalog.subscriptions_at(stop.id, route.map(|it| &**it), revision);
-            for stored in present.into_values() {
+        let catalog = self.catalog;
+
+        // The list of visited topics grows while it is walked.
+        let mut index = 0;
+        while let Some(topic) = self.visited.get(index).cloned() {
+            index += 1;
+            let route = topic
+                .name
+                .as_ref()
+                .and_then(|name| catalog.topics.get(name));
+            let subscriptions =
+                catalog.subscriptions_at(topic.id, route.map(|route| &**route), revision);
+
+            for stored in subscriptions.into_values() {
                 // A filter may have to read a megabyte of data.
                 tokio::task::yield_now().await;
-                let met = self.sides.resolve(stored, revision);
-                let subscription = met.as_deref().unwrap_or(stored);
-                let decided = made.remove(&subscription.id).unwrap_or_default();
-                if decided.is_empty() && met.is_some() && reports_filtered(&subscription.id) {
-                    let explained = self.filtered(&stop, subscription);
+
+                // During a change, the subscription may differ on the event's side, or be missing.
+                let on_event_side = self.sides.resolve(stored, revision);
+                let subscription = on_event_side.as_deref().unwrap_or(stored);
+                let recorded = decisions.remove(&subscription.id).unwrap_or_default();
+                if recorded.is_empty()
+                    && on_event_side.is_some()
+                    && reports_filtered(&subscription.id)
+                {
+                    let explained = self.explain_undecided(&topic, subscription);
                     self.explained.push(explained);
                 }
-                for one in decided {
-                    for topic in &one.decision.topics {
-                        let next = onward(catalog, subscription, *topic);
-                        if !self.stops.contains(&next) {
-                            self.stops.push(next);
+
+                for recorded in recorded {
+                    for id in &recorded.decision.topics {
+                        let next = destination_topic(catalog, subscription, *id);
+                        if !self.visited.contains(&next) {
+                            self.visited.push(next);
                         }
                     }
-                    self.decided(&stop, Some(subscription), one).await?;
+                    self.explain_decision(&topic, Some(subscription), recorded)
+                        .await?;
                 }
             }
         }
-        let first = self.stops[0].clone();
-        for one in made.into_values().flatten() {
-            self.decided(&first, None, one).await?;
+
+        // The remaining decisions are of subscriptions that the catalog has forgotten.
+        let publish_topic = self.visited[0].clone();
+        for recorded in decisions.into_values().flatten() {
+            self.explain_decision(&publish_topic, None, recorded)
+                .await?;
         }
         Ok(())
     }
 
-    /// A subscription whose filter did not take the event, or that has not run on it.
-    fn filtered(
+    /// Explains why a subscription has no decision: its filter did not match the event, or it has
+    /// not run on it.
+    fn explain_undecided(
         &mut self,
-        stop: &VisitedTopic,
+        topic: &VisitedTopic,
         subscription: &Subscription,
     ) -> SubscriptionDecision {
-        let is_to_come = self.to_come.contains(&subscription.id);
         let config = &subscription.settings.config;
+        let is_pending = self.pending.contains(&subscription.id);
+
         // A plugin may have changed the event on the way to another topic.
-        let is_behind_plugin = self.is_behind_plugin(stop);
-        let event = if is_behind_plugin || is_to_come {
+        let is_behind_plugin = self.is_behind_plugin(topic);
+        let event = if is_behind_plugin || is_pending {
             None
         } else {
             self.event.as_ref()
         };
-        let filter = event.map_or(config.filter.as_ref(), |it| config.filter_for(it));
+
+        // No reason is recorded, so run the filter again while the budget lasts.
+        let filter = event.map_or(config.filter.as_ref(), |event| config.filter_for(event));
         let mut has_matched = filter.is_none();
-        let reason = filter.zip(event).and_then(|(filter, event)| {
-            let bytes = event.data.bytes().len();
-            self.bytes_left = self.bytes_left.checked_sub(bytes)?;
-            let refusal = filter.refusal(event, subscription.absence(self.catalog.version));
-            has_matched = refusal.is_none();
-            refusal
-        });
-        let taken = config.unmatched && reason.is_none();
-        let reason = reason.or(taken.then(|| "another subscription takes the event".to_owned()));
-        let (outcome, reason) = if is_to_come {
+        let mut reason = None;
+        if let Some((filter, event)) = filter.zip(event)
+            && let Some(bytes_left) = self.bytes_left.checked_sub(event.data.bytes().len())
+        {
+            self.bytes_left = bytes_left;
+            reason = filter.refusal(event, subscription.absence(self.catalog.version));
+            has_matched = reason.is_none();
+        }
+        if config.unmatched && reason.is_none() {
+            reason = Some("another subscription takes the event".to_owned());
+        }
+
+        let (outcome, reason) = if is_pending {
             (Verdict::Waiting, reason)
         } else if has_matched && subscription.is_follower() {
             (Verdict::Skipped, Some(SKIPPED.to_owned()))
@@ -353,8 +406,9 @@ impl Explainer<'_> {
         } else {
             (Verdict::Filtered, reason)
         };
+
         SubscriptionDecision {
-            topic: self.elsewhere(stop),
+            topic: self.downstream_name(topic),
             name: Some(subscription.name.clone()),
             outcome,
             plugin: None,
@@ -368,135 +422,133 @@ impl Explainer<'_> {
         }
     }
 
-    /// Returns whether a plugin may have run between the topic of the publish and `stop`.
-    fn is_behind_plugin(&self, stop: &VisitedTopic) -> bool {
+    /// Returns whether a plugin may have run between the topic of the publish and `topic`.
+    fn is_behind_plugin(&self, topic: &VisitedTopic) -> bool {
         let with_plugin = self
             .explained
             .iter()
             .filter(|decision| decision.plugin.is_some());
         let mut outputs = with_plugin.flat_map(|decision| &decision.to);
-        stop.id != self.route.topic.id && outputs.any(|output| output.topic.is_some())
+        topic.id != self.route.topic.id && outputs.any(|output| output.topic.is_some())
     }
 
-    async fn decided(
+    /// Adds one recorded decision to the result. `subscription` is `None` if it is forgotten.
+    async fn explain_decision(
         &mut self,
-        stop: &VisitedTopic,
+        topic: &VisitedTopic,
         subscription: Option<&Subscription>,
         recorded: RecordedDecision,
     ) -> Result<(), ServiceError> {
-        let RecordedDecision {
-            decision: made,
-            entries,
-            parked,
-        } = recorded;
-        let named = subscription.and_then(|it| version::named(self.catalog, stop, it, &made));
-        let own = subscription.zip(named).map(|(then, routing)| {
-            let mut own = then.clone();
-            own.settings.config.set_routing(routing.clone());
-            own.settings.config.canary = None;
-            own
+        // If the decision names its version, use the subscription as that version has it.
+        let named = subscription
+            .and_then(|historic| named_routing(self.catalog, topic, historic, &recorded.decision));
+        let with_named_routing = subscription.zip(named).map(|(historic, routing)| {
+            let mut subscription = historic.clone();
+            subscription.settings.config.set_routing(routing.clone());
+            subscription.settings.config.canary = None;
+            subscription
         });
-        let subscription = own.as_ref().or(subscription);
-        let mut to = Vec::with_capacity(entries.len() + made.topics.len() + 1);
-        let messages = Vec::from_iter(made.messages(entries.into_iter()));
-        let replayed = Vec::from_iter(
-            messages
-                .iter()
-                .filter(|it| it.detail.status == Status::Replayed),
-        );
-        for &message in &messages {
-            let mut place = self
-                .entry(subscription, message.queue, message.sequence)
-                .await?;
-            let copies = replayed
-                .iter()
-                .filter(|it| (it.queue, it.detail.piece) == (message.queue, message.detail.piece));
-            place.records = copies.map(|it| **it).chain([message]).collect();
-            let is_absent = matches!(
-                place.state,
-                None | Some(DeliveryState::Gone | DeliveryState::Carried)
-            );
-            place.is_superseded = is_absent && !message.is_current();
-            // One that is gone may be a dead letter; the search decides.
-            if !place.is_superseded || place.state == Some(DeliveryState::Gone) {
-                to.push(place);
-            }
-        }
-        to.extend(made.topics.iter().map(|topic| DeliveryStatus {
-            topic: subscription.and_then(|one| onward(self.catalog, one, *topic).name),
-            ..DeliveryStatus::default()
-        }));
-        if let Some(sequence) = parked {
-            to.push(self.parked_place(made.subscription, sequence).await?);
-        }
-        let config = subscription.map(|one| &one.settings.config);
+        let subscription = with_named_routing.as_ref().or(subscription);
+
+        let to = self.delivery_statuses(subscription, &recorded).await?;
+
+        let config = subscription.map(|subscription| &subscription.settings.config);
         let stages = config.map(|config| match &self.event {
             Some(event) => config.stages_for(event),
             None => config.stages(),
         });
         let plugin = self.redone_by.clone().or(stages.map(pipeline::label));
+        let config_digest = if self.redone_by.is_some() {
+            self.redo_digest.clone()
+        } else if let Some(routing) = named {
+            digest::of(routing.stages.iter())
+        } else {
+            subscription.and_then(|historic| self.config_digest(topic, historic))
+        };
+
+        let decision = recorded.decision;
         self.explained.push(SubscriptionDecision {
-            topic: self.elsewhere(stop),
-            name: subscription.map(|one| one.name.clone()),
-            outcome: made.shown_outcome(),
+            topic: self.downstream_name(topic),
+            name: subscription.map(|subscription| subscription.name.clone()),
+            outcome: decision.shown_outcome(),
             plugin: plugin.filter(|label| label != NO_PLUGIN),
-            config_digest: match self.redone_by {
-                Some(_) => self.redo_digest.clone(),
-                None if let Some(routing) = named => digest::of(routing.stages.iter()),
-                None => subscription.and_then(|one| self.config_digest(stop, one)),
-            },
-            lookups: self.pins(stages),
-            fuel: u64::from(made.fuel) * Decision::FUEL_UNIT,
-            edited_bytes: made.edited.map_or(0, |edited| edited.bytes),
-            reason: made.reason.or(made.outcome.reason().map(str::to_owned)),
+            config_digest,
+            lookups: self.pinned_lookups(stages),
+            fuel: u64::from(decision.fuel) * Decision::FUEL_UNIT,
+            edited_bytes: decision.edited.map_or(0, |edited| edited.bytes),
+            reason: decision
+                .reason
+                .or(decision.outcome.reason().map(str::to_owned)),
             to,
             log: Vec::new(),
         });
         Ok(())
     }
 
-    /// The pins that decided. A redo records only a digest of its own.
-    fn pins(&self, stages: Option<&[PluginBinding]>) -> Vec<String> {
+    /// The lookup versions that the stages pinned. A redo records only a digest of its own.
+    fn pinned_lookups(&self, stages: Option<&[PluginBinding]>) -> Vec<String> {
         match self.redone_by {
             Some(_) => Vec::new(),
             None => pipeline::pin_labels(stages.unwrap_or_default()),
         }
     }
 
-    /// The digest of the configuration that handled the event. A former subscription lacks the
-    /// configurations of its plugins, so it comes from the deployment history.
-    fn config_digest(&self, stop: &VisitedTopic, then: &Subscription) -> Option<String> {
-        let route = self.catalog.topics.get(stop.name.as_ref()?)?;
-        let now = route.subscriptions.get(&then.name);
-        let now = now.filter(|now| now.id == then.id)?;
-        if let Some(stages) = self.sides.stages(then) {
+    /// The digest of the configuration that handled the event. An archived subscription lacks the
+    /// configurations of its plugins, so it comes from a change or the deployment history.
+    fn config_digest(&self, topic: &VisitedTopic, historic: &Subscription) -> Option<String> {
+        let route = self.catalog.topics.get(topic.name.as_ref()?)?;
+        let current = route.subscriptions.get(&historic.name)?;
+        if current.id != historic.id {
+            return None;
+        }
+
+        if let Some(stages) = self.sides.stages(historic) {
             return digest::of(stages.iter());
         }
-        let mut history = now.deployments.iter();
-        let deployment = history.rfind(|it| it.revision <= then.settings.version)?;
-        let (config, event) = (&then.settings.config, self.event.as_ref()?);
-        if std::ptr::eq(config.stages_for(event), config.stages()) {
-            return digest::of(deployment.pipeline.iter());
+
+        let mut history = current.deployments.iter();
+        let deployment =
+            history.rfind(|deployment| deployment.revision <= historic.settings.version)?;
+        let config = &historic.settings.config;
+        let took_canary = !std::ptr::eq(config.stages_for(self.event.as_ref()?), config.stages());
+        if took_canary {
+            digest::of(deployment.deployed())
+        } else {
+            digest::of(deployment.pipeline.iter())
         }
-        digest::of(deployment.deployed())
     }
 
-    /// The name of the stop, where that is not the topic of the publish.
-    fn elsewhere(&self, stop: &VisitedTopic) -> Option<Name> {
-        stop.name.clone().filter(|_| stop.id != self.route.topic.id)
+    /// The name of a topic, unless it is the topic of the publish.
+    fn downstream_name(&self, topic: &VisitedTopic) -> Option<Name> {
+        if topic.id == self.route.topic.id {
+            return None;
+        }
+        topic.name.clone()
     }
 }
 
-/// The decisions of each subscription: the event may have come to one more than once.
-fn by_subscription(decisions: &Decisions) -> BTreeMap<SubscriptionId, Vec<RecordedDecision>> {
-    let mut all = BTreeMap::<_, Vec<RecordedDecision>>::new();
-    for (made, entries, parked) in decisions.each() {
-        let own = all.entry(made.subscription).or_default();
-        own.push(RecordedDecision {
-            decision: made.clone(),
+/// Whether a log line comes from the subscription of a decision.
+fn has_logged(decision: &SubscriptionDecision, publish_topic: &Name, line: &LogLine) -> bool {
+    let (Some(name), Some((line_topic, line_name))) = (&decision.name, &line.subscription) else {
+        return false;
+    };
+    let topic = decision.topic.as_ref().unwrap_or(publish_topic);
+    topic.as_str() == line_topic && name.as_str() == line_name
+}
+
+/// Groups the decisions of a record by subscription. The event may have reached one several times.
+fn by_subscription(record: &Decisions) -> BTreeMap<SubscriptionId, Vec<RecordedDecision>> {
+    let mut grouped = BTreeMap::<_, Vec<RecordedDecision>>::new();
+    for (decision, entries, parked) in record.each() {
+        let recorded = RecordedDecision {
+            decision: decision.clone(),
             entries: entries.to_vec(),
             parked,
-        });
+        };
+        grouped
+            .entry(decision.subscription)
+            .or_default()
+            .push(recorded);
     }
-    all
+    grouped
 }

@@ -27,7 +27,8 @@ const SKEW_MS: u64 = 60_000;
 
 /// What identifies the message of one delivery in one queue.
 #[derive(Clone)]
-struct Trace {
+struct WantedMessage {
+    /// The queue to search.
     queue: Arc<Queue>,
     /// In a dead-letter queue: the source queue, and the message's sequence there if known.
     origin: Option<(Name, Option<u64>)>,
@@ -38,14 +39,18 @@ struct Trace {
     /// Whether the message has the event's own data: no plugin, envelope or earlier topic changed
     /// it.
     is_unedited: bool,
+    /// What the topic recorded of the delivery, and of its copies from before a replay.
     records: Vec<Message>,
     /// The messages that were found for other deliveries of the event, which look the same.
     claimed: Vec<(Name, u64)>,
 }
 
 impl Observe<'_> {
-    /// Sets `found` or `is_search_incomplete` for the deliveries that are gone or carried. After a
-    /// replay it sets both: the search ends at the first copy.
+    /// Searches for the messages of the deliveries that are gone or were carried to another group.
+    /// `event` is a page with the one event that is explained.
+    ///
+    /// Sets a delivery's `found` to its message, and `is_search_incomplete` if the result is
+    /// uncertain. After a replay it sets both: the search ends at the first copy.
     pub(super) async fn find_messages(
         self,
         principal: Principal,
@@ -53,45 +58,51 @@ impl Observe<'_> {
         event: &[(KeptEvent, Bytes)],
         decisions: &mut [SubscriptionDecision],
     ) {
-        let home = topic.left.is_empty().then_some(topic.group);
-        self.search_all(principal, home, event, decisions).await;
+        // Only a topic that has never moved still shares payloads with the queues of its group.
+        let payload_group = topic.left.is_empty().then_some(topic.group);
+        self.search_deliveries(principal, payload_group, event, decisions)
+            .await;
         decisions.iter_mut().for_each(drop_superseded);
-        let places = decisions.iter_mut().flat_map(|it| &mut it.to);
-        let by_content = places.filter(|it| it.found.is_some() && it.sequence.is_none());
-        let by_content = Vec::from_iter(by_content);
-        if !by_content.is_empty() && self.has_twin(principal, topic, event).await {
-            by_content
-                .into_iter()
-                .for_each(|it| it.is_search_incomplete = true);
+
+        // Without a recorded sequence, a match may be the message of an identical event.
+        let matched_by_content: Vec<_> = decisions
+            .iter_mut()
+            .flat_map(|decision| &mut decision.to)
+            .filter(|delivery| delivery.found.is_some() && delivery.sequence.is_none())
+            .collect();
+        if !matched_by_content.is_empty() && self.has_duplicate(principal, topic, event).await {
+            for delivery in matched_by_content {
+                delivery.is_search_incomplete = true;
+            }
         }
     }
 
     /// Whether the topic has another event with this id and data, whose messages look the same.
-    async fn has_twin(
+    async fn has_duplicate(
         self,
         principal: Principal,
         topic: &Topic,
         event: &[(KeptEvent, Bytes)],
     ) -> bool {
-        let read = |(kept, stored): &(KeptEvent, Bytes)| {
-            Some((kept.sequence, Event::from_stored(stored.clone()).ok()?))
-        };
-        let Some((sequence, event)) = event.first().and_then(read) else {
+        let Some((sequence, event)) = parse_first(event) else {
             return false;
         };
+
+        // Compare the newest event with this id, and then the newest one before this event.
         for before in [u64::MAX, sequence] {
-            let wanted = EventSelection::WithId {
+            let selection = EventSelection::WithId {
                 id: &event.id,
                 before,
             };
-            let found = self
+            let other = self
                 .messaging()
-                .topic_events(principal, topic.name.as_str(), wanted, 1);
-            let found = found
+                .topic_events(principal, topic.name.as_str(), selection, 1)
                 .await
                 .ok()
-                .and_then(|it| it.items.first().and_then(read));
-            if found.is_some_and(|(at, it)| at != sequence && it.data.bytes() == event.data.bytes())
+                .and_then(|page| parse_first(&page.items));
+            if let Some((other_sequence, other_event)) = other
+                && other_sequence != sequence
+                && other_event.data.bytes() == event.data.bytes()
             {
                 return true;
             }
@@ -99,76 +110,114 @@ impl Observe<'_> {
         false
     }
 
-    async fn search_all(
+    /// Runs one search for each delivery whose message may still exist somewhere.
+    async fn search_deliveries(
         self,
         principal: Principal,
-        home: Option<GroupId>,
+        payload_group: Option<GroupId>,
         event: &[(KeptEvent, Bytes)],
         decisions: &mut [SubscriptionDecision],
     ) {
-        let Some((kept, Ok(event))) = event
-            .first()
-            .map(|(kept, it)| (kept, Event::from_stored(it.clone()).map(Arc::new)))
-        else {
+        let Some((retained, stored)) = event.first() else {
             return;
         };
+        let Ok(event) = Event::from_stored(stored.clone()).map(Arc::new) else {
+            return;
+        };
+
         let catalog = self.context.log().catalog();
         let mut search = Search {
             observe: self,
             principal,
             queues_left: QUEUES_MAX,
-            end: Instant::now() + 4 * SCAN_TIME,
+            deadline: Instant::now() + 4 * SCAN_TIME,
         };
         let mut claimed = Vec::new();
+
         for decision in decisions {
             let is_unedited = decision.edited_bytes == 0 && decision.topic.is_none();
-            for place in &mut decision.to {
-                let Some(first) = place.queue.as_ref().and_then(|it| catalog.queues.get(it)) else {
+            for delivery in &mut decision.to {
+                let queue_name = delivery.queue.as_ref();
+                let Some(queue) = queue_name.and_then(|name| catalog.queues.get(name)) else {
                     continue;
                 };
-                let is_gone = place.state == Some(DeliveryState::Gone);
-                let is_carried = place.state == Some(DeliveryState::Carried);
+                let is_gone = delivery.state == Some(DeliveryState::Gone);
+                let is_carried = delivery.state == Some(DeliveryState::Carried);
+
                 // The queue may have had another dead-letter queue, of which no record remains.
-                place.is_search_incomplete = first.dead_letters_tracked_since() > kept.accepted_at
-                    && !place.is_superseded
+                delivery.is_search_incomplete = queue.dead_letters_tracked_since()
+                    > retained.accepted_at
+                    && !delivery.is_superseded
                     && (is_gone || is_carried);
-                let config = &first.settings.config;
-                let can_return =
+
+                // A message that is gone can reappear only as a dead letter, or by a rewind.
+                let config = &queue.settings.config;
+                let may_reappear =
                     is_gone && (config.dead_letter.is_some() || config.rewind_seconds > 0);
-                if !can_return && !is_carried {
+                if !may_reappear && !is_carried {
                     continue;
                 }
-                let has_stayed = first.left.is_empty() && !first.is_partitioned();
-                let home = home.filter(|_| is_unedited && can_return && has_stayed);
-                let own = Trace {
-                    queue: Arc::clone(first),
+
+                // A shared payload identifies the message without reading any event.
+                let is_in_one_group = queue.left.is_empty() && !queue.is_partitioned();
+                let payload = if is_unedited && may_reappear && is_in_one_group {
+                    payload_group.map(|group| (group, retained.payload))
+                } else {
+                    None
+                };
+
+                let wanted = WantedMessage {
+                    queue: Arc::clone(queue),
                     origin: None,
-                    accepted_at: kept.accepted_at,
-                    payload: home.map(|it| (it, kept.payload)),
+                    accepted_at: retained.accepted_at,
+                    payload,
                     event: Arc::clone(&event),
                     is_unedited,
-                    records: place.records.clone(),
+                    records: delivery.records.clone(),
                     claimed: claimed.clone(),
                 };
-                search
-                    .run(own.with_letters(&catalog, place.sequence), place)
-                    .await;
-                let found = place.found.as_ref().filter(|_| !place.is_superseded);
-                claimed.extend(found.map(|(queue, entry)| (queue.clone(), entry.sequence)));
+                let candidates = wanted.with_dead_letter_queues(&catalog, delivery.sequence);
+                search.run(candidates, delivery).await;
+
+                if !delivery.is_superseded {
+                    claimed.extend(found_location(delivery));
+                }
             }
         }
     }
 }
 
+/// Parses the first event of a page, and returns it with its sequence.
+fn parse_first(page: &[(KeptEvent, Bytes)]) -> Option<(u64, Event)> {
+    let (retained, stored) = page.first()?;
+    let event = Event::from_stored(stored.clone()).ok()?;
+    Some((retained.sequence, event))
+}
+
+/// The queue and the sequence at which a search has found the message of a delivery.
+fn found_location(delivery: &DeliveryStatus) -> Option<(Name, u64)> {
+    let (queue, entry) = delivery.found.as_ref()?;
+    Some((queue.clone(), entry.sequence))
+}
+
 /// Drops the copies from before a replay, unless they may still exist and are not shown already.
 fn drop_superseded(decision: &mut SubscriptionDecision) {
-    let found = |it: &DeliveryStatus| it.found.as_ref().map(|(q, it)| (q.clone(), it.sequence));
-    let current = decision.to.iter().filter(|it| !it.is_superseded);
-    let mut shown = BTreeSet::from_iter(
-        current.filter_map(|it| found(it).or(it.queue.clone().zip(it.sequence))),
-    );
-    decision.to.retain(|it| {
-        !it.is_superseded || found(it).map_or(it.is_search_incomplete, |it| shown.insert(it))
+    let mut shown = BTreeSet::new();
+    for delivery in &decision.to {
+        if !delivery.is_superseded {
+            let recorded_location = delivery.queue.clone().zip(delivery.sequence);
+            shown.extend(found_location(delivery).or(recorded_location));
+        }
+    }
+
+    decision.to.retain(|delivery| {
+        if !delivery.is_superseded {
+            return true;
+        }
+        match found_location(delivery) {
+            Some(location) => shown.insert(location),
+            None => delivery.is_search_incomplete,
+        }
     });
 }
 
@@ -177,129 +226,188 @@ struct Search<'a> {
     observe: Observe<'a>,
     principal: Principal,
     queues_left: u32,
-    end: Instant,
+    deadline: Instant,
 }
 
 impl Search<'_> {
-    /// Searches the queues of `traces` in order, until one has the message.
-    async fn run(&mut self, traces: Vec<Trace>, place: &mut DeliveryStatus) {
-        for trace in traces {
-            let (name, auth, end) = (trace.queue.name.clone(), self.observe.auth(), self.end);
-            let peek = auth.authorize(self.principal, Action::Peek, Resource::Queue(name.as_str()));
-            let may_search = self.queues_left > 0 && Instant::now() < end && peek.await.is_ok();
-            self.queues_left = self.queues_left.saturating_sub(1);
-            let messaging = self.observe.messaging();
-            let search = messaging.in_scan_lane(async move |it| trace.find(it, end).await);
-            match if may_search { search.await.ok() } else { None } {
-                Some(SearchResult {
-                    found: Some(entry), ..
-                }) => {
-                    place.found = Some((name.clone(), entry));
-                    place.is_search_incomplete = place.records.len() > 1;
-                    return;
-                }
-                Some(SearchResult {
-                    found: None,
-                    is_complete: true,
-                }) => {}
-                _ => place.is_search_incomplete = true,
+    /// Searches the queues of `candidates` in order until one has the message, and stores the
+    /// result in `delivery`.
+    async fn run(&mut self, candidates: Vec<WantedMessage>, delivery: &mut DeliveryStatus) {
+        for wanted in candidates {
+            let queue = wanted.queue.name.clone();
+            let Some(result) = self.search_queue(wanted).await else {
+                delivery.is_search_incomplete = true;
+                continue;
+            };
+
+            if let Some(entry) = result.entry {
+                delivery.found = Some((queue, entry));
+                // Several records mean a replay, whose other copies may exist too.
+                delivery.is_search_incomplete = delivery.records.len() > 1;
+                return;
+            }
+            if !result.is_complete {
+                delivery.is_search_incomplete = true;
             }
         }
     }
+
+    /// Searches one queue. Returns `None` if the limits are used up, the caller may not peek at
+    /// the queue, or the scan fails.
+    async fn search_queue(&mut self, wanted: WantedMessage) -> Option<SearchResult> {
+        let deadline = self.deadline;
+        if self.queues_left == 0 || Instant::now() >= deadline {
+            return None;
+        }
+        self.queues_left -= 1;
+
+        let resource = Resource::Queue(wanted.queue.name.as_str());
+        self.observe
+            .auth()
+            .authorize(self.principal, Action::Peek, resource)
+            .await
+            .ok()?;
+
+        self.observe
+            .messaging()
+            .in_scan_lane(async move |messaging| wanted.find(messaging, deadline).await)
+            .await
+            .ok()
+    }
 }
 
+/// The result of searching one queue.
 struct SearchResult {
-    found: Option<Peeked>,
+    entry: Option<Peeked>,
     /// Whether the whole queue was searched.
     is_complete: bool,
 }
 
-impl Trace {
-    /// The traces in the chain of dead-letter queues, and then this one.
-    fn with_letters(self, catalog: &Catalog, sequence: Option<u64>) -> Vec<Self> {
-        let letters = std::iter::successors(Some(self.clone()), |it| {
-            let next = &it.queue.settings.config.dead_letter.as_ref()?.queue;
-            let sequence = sequence.filter(|_| it.origin.is_none());
-            Some(Self {
-                queue: Arc::clone(catalog.queues.get(next)?),
-                origin: Some((it.queue.name.clone(), sequence)),
-                ..it.clone()
-            })
-        });
-        letters
-            .skip(1)
+impl WantedMessage {
+    /// Returns where to search, in order: along the chain of dead-letter queues, and then in the
+    /// queue itself. `sequence` is the message's sequence in that queue.
+    fn with_dead_letter_queues(self, catalog: &Catalog, sequence: Option<u64>) -> Vec<Self> {
+        // The sequence is known only in the first queue of the chain.
+        let first = self.as_dead_letter(catalog, sequence);
+        std::iter::successors(first, |previous| previous.as_dead_letter(catalog, None))
             .take(QUEUES_MAX as usize)
             .chain([self])
             .collect()
     }
 
-    /// Whether a stored event is this delivery. Ids can repeat, and a plugin can change everything
-    /// else, so the recorded hash of an edited event decides.
-    fn is_message(&self, stored: &Bytes) -> bool {
-        let Ok(found) = Event::from_stored(stored.clone()) else {
-            return false;
-        };
-        // Splits, replays and redos each append `#TOPIC/SUBSCRIPTION/PART` to the id.
-        let suffix = found.id.strip_prefix(&self.event.id);
-        let Some(suffix) =
-            suffix.filter(|it| it.is_empty() || (it.starts_with('#') && it.contains('/')))
-        else {
-            return false;
-        };
-        let content = output::content(&found);
-        let has_its_data = !self.is_unedited || found.data.bytes() == self.event.data.bytes();
-        self.records.iter().any(|Message { form, detail, .. }| {
-            let piece = format!("/{}", detail.piece);
-            let is_piece = detail.piece == 0 || suffix.split('#').any(|it| it.ends_with(&piece));
-            is_piece
-                && match *form {
-                    UNTOUCHED => found.source == self.event.source && has_its_data,
-                    hash if detail.is_format_1 => hash == output::byte_hash(stored),
-                    hash => hash == content,
-                }
+    /// Returns the same message in the dead-letter queue of its queue, if there is one.
+    fn as_dead_letter(&self, catalog: &Catalog, sequence: Option<u64>) -> Option<Self> {
+        let dead_letter_queue = &self.queue.settings.config.dead_letter.as_ref()?.queue;
+        Some(Self {
+            queue: Arc::clone(catalog.queues.get(dead_letter_queue)?),
+            origin: Some((self.queue.name.clone(), sequence)),
+            ..self.clone()
         })
     }
 
+    /// Scans the queue for the first entry that is this message.
     async fn find(
         &self,
         messaging: Messaging<'_>,
-        end: Instant,
+        deadline: Instant,
     ) -> Result<SearchResult, ServiceError> {
-        let payload = self
-            .payload
-            .filter(|(group, _)| *group == self.queue.group)
-            .map(|it| it.1);
-        let is_letter = |entry: &Peeked| {
-            let origin = entry.dead_letter.as_ref().zip(self.origin.as_ref());
-            origin.is_some_and(|(letter, (_, sequence))| *sequence == Some(letter.sequence))
+        // A payload reference is valid only within its group.
+        let payload = match self.payload {
+            Some((group, payload)) if group == self.queue.group => Some(payload),
+            _ => None,
         };
         let scan = QueueScan {
             queue: self.queue.name.as_str(),
             sequences: 0..=u64::MAX,
             from: None,
-            deadline: end.min(Instant::now() + 2 * SCAN_TIME),
-            selects: &|entry| {
-                entry.dead_letter.as_ref().map(|it| it.name.as_str())
-                    == self.origin.as_ref().map(|it| it.0.as_str())
-                    && !self
-                        .claimed
-                        .contains(&(self.queue.name.clone(), entry.sequence))
-                    && entry.enqueued_at.0 + SKEW_MS >= self.accepted_at.0
-                    && (is_letter(entry) || payload.is_none_or(|it| it == entry.payload))
-            },
+            deadline: deadline.min(Instant::now() + 2 * SCAN_TIME),
+            selects: &|entry| self.matches_metadata(entry, payload),
             reads_events: payload.is_none(),
         };
-        let mut found = None;
+
+        // Compare the content of a selected entry only if its metadata does not identify it.
+        let mut matched = None;
         let progress = messaging
             .scan_queue(&scan, &mut |entry, stored| {
-                found = Some(entry)
-                    .filter(|it| payload.is_some() || is_letter(it) || self.is_message(&stored));
-                stop_if(found.is_some())
+                let is_match = payload.is_some()
+                    || self.matches_origin_sequence(&entry)
+                    || self.matches_content(&stored);
+                matched = is_match.then_some(entry);
+                stop_if(is_match)
             })
             .await?;
+
         Ok(SearchResult {
-            found,
+            entry: matched,
             is_complete: progress.next.is_none(),
+        })
+    }
+
+    /// Whether an entry can be this message, judged without reading its event.
+    fn matches_metadata(&self, entry: &Peeked, payload: Option<PayloadRef>) -> bool {
+        let source = entry
+            .dead_letter
+            .as_ref()
+            .map(|letter| letter.name.as_str());
+        let wanted_source = self.origin.as_ref().map(|(queue, _)| queue.as_str());
+        if source != wanted_source {
+            return false;
+        }
+
+        let location = (self.queue.name.clone(), entry.sequence);
+        if self.claimed.contains(&location) {
+            return false;
+        }
+
+        // No message is older than its event.
+        if entry.enqueued_at.0 + SKEW_MS < self.accepted_at.0 {
+            return false;
+        }
+
+        self.matches_origin_sequence(entry)
+            || payload.is_none_or(|payload| payload == entry.payload)
+    }
+
+    /// Whether an entry is a dead letter that had this message's sequence in its source queue.
+    fn matches_origin_sequence(&self, entry: &Peeked) -> bool {
+        match (&entry.dead_letter, &self.origin) {
+            (Some(letter), Some((_, sequence))) => *sequence == Some(letter.sequence),
+            _ => false,
+        }
+    }
+
+    /// Whether a stored event is this message. Ids can repeat, and a plugin can change everything
+    /// else, so the recorded hash of an edited event decides.
+    fn matches_content(&self, stored: &Bytes) -> bool {
+        let Ok(candidate) = Event::from_stored(stored.clone()) else {
+            return false;
+        };
+
+        // Splits, replays and redos each append `#TOPIC/SUBSCRIPTION/PART` to the id.
+        let Some(suffix) = candidate.id.strip_prefix(&self.event.id) else {
+            return false;
+        };
+        let is_derived_id = suffix.starts_with('#') && suffix.contains('/');
+        if !suffix.is_empty() && !is_derived_id {
+            return false;
+        }
+
+        let content_hash = output::content(&candidate);
+        let has_expected_data =
+            !self.is_unedited || candidate.data.bytes() == self.event.data.bytes();
+        self.records.iter().any(|record| {
+            let ending = format!("/{}", record.detail.piece);
+            let is_same_piece =
+                record.detail.piece == 0 || suffix.split('#').any(|part| part.ends_with(&ending));
+            if !is_same_piece {
+                return false;
+            }
+
+            match record.form {
+                UNTOUCHED => candidate.source == self.event.source && has_expected_data,
+                hash if record.detail.is_format_1 => hash == output::byte_hash(stored),
+                hash => hash == content_hash,
+            }
         })
     }
 }

@@ -16,10 +16,10 @@ use crate::auth::access::{Action, Resource};
 use crate::{Observe, Principal, ServiceError};
 use subject::Subject;
 
-/// How long the past is when nobody says, in milliseconds.
+/// The default length of a history, in milliseconds.
 const SPAN_MS: u64 = 3_600_000;
 
-/// About so many points come when nobody says how far they are apart.
+/// The approximate number of points if the request has no step.
 const POINTS: u64 = 360;
 
 /// The forms of the names of objects with series.
@@ -27,16 +27,16 @@ const OBJECTS: &str = "`queue:NAME`, `topic:NAME`, `subscription:TOPIC/NAME`, \
                            `plugin:NAME@VERSION`, `link:NAME`, `group:NUMBER`, `node:NUMBER`, \
                        `user:NAME`, `queues` or `topics`";
 
-/// What is asked of the past.
+/// The parameters of a request for past stats.
 #[derive(Clone, Copy, Debug)]
 pub struct HistoryRequest<'r> {
     /// The objects, as in `queue:orders`, `node:1` or `queues`.
     pub objects: &'r [&'r str],
     /// The names of the series; all of them if there is none.
     pub series: &'r [&'r str],
-    /// Where the past begins; an hour before its end if nothing is said.
+    /// The start. Defaults to an hour before the end.
     pub from: Option<Timestamp>,
-    /// Where it ends; now if nothing is said.
+    /// The end. Defaults to now.
     pub until: Option<Timestamp>,
     /// Seconds between two points.
     pub step_seconds: Option<u64>,
@@ -45,7 +45,7 @@ pub struct HistoryRequest<'r> {
 /// A series with its values, `None` where nothing is known.
 pub type Line = (&'static str, Vec<Option<f64>>);
 
-/// What things have looked like.
+/// The past stats of some objects.
 #[derive(Debug)]
 pub struct History {
     /// The time of the first point.
@@ -56,7 +56,7 @@ pub struct History {
     pub objects: Vec<(String, Vec<Line>)>,
 }
 
-/// What a thing looks like now: each series with its value.
+/// The current stats of an object: each series with its value.
 pub type CurrentStats = Vec<(&'static str, f64)>;
 
 /// The stats of the resources whose groups this node leads.
@@ -69,7 +69,7 @@ pub struct LedStats<F> {
 }
 
 impl Observe<'_> {
-    /// Tells what things have looked like, as this node remembers it.
+    /// Returns past stats from this node's history.
     ///
     /// # Errors
     /// `too_many_objects`, `invalid_object`, `unknown_metric`, `invalid_range`, `forbidden`,
@@ -81,18 +81,26 @@ impl Observe<'_> {
     ) -> Result<History, ServiceError> {
         check_count(request.objects.len(), limit::HISTORY_OBJECTS_MAX, "object")?;
         let range = past_range(self.context.clock().now(), &request)?;
-        let (mut from, mut step, mut objects) = (range.from, range.step, Vec::new());
+
+        let mut from = range.from;
+        let mut step = range.step;
+        let mut objects = Vec::new();
         for name in request.objects {
             let subject = self.subject(principal, name).await?;
-            let (watch, object) = (Arc::clone(&self.state.watch), subject.object());
-            let past = tokio::task::spawn_blocking(move || subject.past(&*watch, range));
-            let past = past
+            let kind = subject.object();
+            let watch = Arc::clone(&self.state.watch);
+            let past = tokio::task::spawn_blocking(move || subject.past(&*watch, range))
                 .await
                 .map_err(|_| ServiceError::bug("reading the history panicked"))?;
-            let lines = with_figures!(object, F => lines::<F>(request.series, &past));
+
+            let lines = with_figures!(kind, F => lines::<F>(request.series, &past));
             objects.push(((*name).to_owned(), lines?));
-            (from, step) = (past.from, past.step);
+
+            // The history adjusts the range to the samples that it has.
+            from = past.from;
+            step = past.step;
         }
+
         Ok(History {
             from: Timestamp(from * 1_000),
             step_seconds: step,
@@ -100,8 +108,8 @@ impl Observe<'_> {
         })
     }
 
-    /// Tells what things look like at this moment, as this node knows them. An object that does not
-    /// exist is an error at the first look. Later it gives `None`: it was deleted in between.
+    /// Returns the current stats of objects, as this node knows them. A missing object is an error
+    /// if `is_first`. In a later read it gives `None`: it was deleted in between.
     ///
     /// # Errors
     /// `too_many_objects`, `invalid_object`, `forbidden`, `queue_not_found` and the like, or an
@@ -113,10 +121,11 @@ impl Observe<'_> {
         is_first: bool,
     ) -> Result<Vec<Option<CurrentStats>>, ServiceError> {
         check_count(objects.len(), limit::LIVE_OBJECTS_MAX, "watch")?;
-        let mut looks = Vec::with_capacity(objects.len());
+
+        let mut results = Vec::with_capacity(objects.len());
         for name in objects {
-            looks.push(match self.read_history(principal, name).await {
-                Ok(look) => Some(look),
+            results.push(match self.current_stats_of(principal, name).await {
+                Ok(stats) => Some(stats),
                 Err(ServiceError::Refused(
                     Refusal::QueueNotFound(_)
                     | Refusal::TopicNotFound(_)
@@ -127,28 +136,26 @@ impl Observe<'_> {
                 Err(error) => return Err(error),
             });
         }
-        Ok(looks)
+        Ok(results)
     }
 
-    async fn read_history(
+    async fn current_stats_of(
         self,
         principal: Principal,
         object: &str,
     ) -> Result<CurrentStats, ServiceError> {
         let subject = self.subject(principal, object).await?;
-        let (now, at) = (
-            subject.now(&*self.state.watch),
-            self.context.clock().now().0 / 1_000,
-        );
-        Ok(match (subject.object(), now) {
-            // Nobody has told of it yet.
-            (object, None) if object.is_told_of() => CurrentStats::new(),
-            (object, now) => with_figures!(object, F => values(&read::<F>(now), at)),
+        let latest = subject.now(&*self.state.watch);
+        let at = self.context.clock().now().0 / 1_000;
+        Ok(match (subject.object(), latest) {
+            // No node has reported it yet.
+            (kind, None) if kind.is_told_of() => CurrentStats::new(),
+            (kind, latest) => with_figures!(kind, F => values(&read::<F>(latest), at)),
         })
     }
 
-    /// The first figures of things that match, by name, and how many there are beyond `most`; only
-    /// those whose group this node leads, so that each thing is told by one node.
+    /// Returns the stats of the first `max` objects whose names match, and counts the others. Only
+    /// those whose group this node leads are included, so that one node reports each.
     ///
     /// # Errors
     /// `forbidden`.
@@ -156,29 +163,32 @@ impl Observe<'_> {
         self,
         principal: Principal,
         matches: &str,
-        most: usize,
+        max: usize,
     ) -> Result<LedStats<F>, ServiceError> {
         let kind = Object::of(F::KIND).ok_or_else(|| ServiceError::bug("unknown kind of stats"))?;
         self.auth()
             .authorize(principal, Action::Get, all_of(kind))
             .await?;
+
         let status = self.context.log().status();
-        let leads = |group| {
+        let leads = |id| {
             let mut groups = status.groups.iter();
-            groups.any(|it| it.id == group && it.leader == Some(status.node))
+            groups.any(|group| group.id == id && group.leader == Some(status.node))
         };
+
         let owned = self.overseen_by(principal);
         let observe = owned.part();
         let catalog = observe.context.log().catalog();
         let is_wanted = |name: &str| fits(matches, name) || fits(matches, Account::split(name).1);
-        let named = objects_of(observe, kind, &catalog);
-        let led = named.filter(|(name, group, _)| is_wanted(name) && leads(*group));
-        let led: Vec<_> = led.collect();
-        let omitted = led.len().saturating_sub(most);
-        let stats = led.into_iter().take(most).filter_map(|(name, _, thing)| {
-            let now = self.state.watch.now(thing);
-            // A node of which nobody has told yet need not be down.
-            let is_known = now.is_some() || !thing.object().is_told_of();
+        let led: Vec<_> = objects_of(observe, kind, &catalog)
+            .filter(|(name, group, _)| is_wanted(name) && leads(*group))
+            .collect();
+
+        let omitted = led.len().saturating_sub(max);
+        let stats = led.into_iter().take(max).filter_map(|(name, _, key)| {
+            let now = self.state.watch.now(key);
+            // A node that has not been reported yet need not be down.
+            let is_known = now.is_some() || !key.object().is_told_of();
             is_known.then(|| (name.into_owned(), read(now)))
         });
         Ok(LedStats {
@@ -187,40 +197,49 @@ impl Observe<'_> {
         })
     }
 
-    /// What a name like `queue:orders` or `queues` stands for, for whoever may see it.
+    /// Resolves a name like `queue:orders` or `queues`, if the caller may see it.
     async fn subject(self, principal: Principal, object: &str) -> Result<Subject, ServiceError> {
-        let thing = self.stats_key(principal, object).await?;
-        // The broker's own sums count all accounts.
+        let key = self.stats_key(principal, object).await?;
+
+        // The broker's own sums cover all accounts. Other callers get the sum of their account.
         let sees_all = || {
             self.context.account().is_default()
                 && (self.context.full_catalog().accounts.is_empty()
                     || self.auth().may_get(principal, Resource::Cluster))
         };
-        if !matches!(thing, StatsKey::Queues | StatsKey::Topics) || sees_all() {
-            return Ok(Subject { thing, parts: None });
+        if !matches!(key, StatsKey::Queues | StatsKey::Topics) || sees_all() {
+            return Ok(Subject { key, parts: None });
         }
+
         let catalog = self.context.log().catalog();
-        let queues = catalog.queues.values().map(|it| StatsKey::Queue(it.id));
+        let queues = catalog
+            .queues
+            .values()
+            .map(|queue| StatsKey::Queue(queue.id));
         let topics = catalog
             .topics
             .values()
-            .map(|it| StatsKey::Topic(it.topic.id));
-        let most = limit::ACCOUNT_SUMS_MAX;
-        let parts: Vec<_> = match thing {
-            StatsKey::Queues => queues.take(most + 1).collect(),
-            _ => topics.take(most + 1).collect(),
+            .map(|route| StatsKey::Topic(route.topic.id));
+        let max = limit::ACCOUNT_SUMS_MAX;
+        let parts: Vec<_> = match key {
+            StatsKey::Queues => queues.take(max + 1).collect(),
+            _ => topics.take(max + 1).collect(),
         };
-        if parts.len() > most {
-            let detail = format!("the account has more than {most} {object}: select some by name");
+
+        if parts.len() > max {
+            let detail = format!("the account has more than {max} {object}: select some by name");
             return Err(invalid_object(detail));
         }
-        let parts = Some(parts);
-        Ok(Subject { thing, parts })
+        Ok(Subject {
+            key,
+            parts: Some(parts),
+        })
     }
 
-    /// The thing of a name like `queue:orders`, for whoever may see it.
+    /// Authorizes a name like `queue:orders`, and returns the key of its stats.
     async fn stats_key(self, principal: Principal, object: &str) -> Result<StatsKey, ServiceError> {
         let authorize = |resource| self.auth().authorize(principal, Action::Get, resource);
+
         match object.split_once(':').unwrap_or((object, "")) {
             ("queues", "") => {
                 authorize(Resource::Queue("*")).await?;
@@ -244,12 +263,10 @@ impl Observe<'_> {
                 let subscription = self.context.subscription(topic, name).await?;
                 Ok(StatsKey::Subscription(subscription.id))
             }
-            ("link", name) => Ok(StatsKey::Link(
-                self.catalog()
-                    .get::<Link>(principal, name)
-                    .await?
-                    .id(self.context.account()),
-            )),
+            ("link", name) => {
+                let link = self.catalog().get::<Link>(principal, name).await?;
+                Ok(StatsKey::Link(link.id(self.context.account())))
+            }
             ("user", name) => {
                 self.catalog().get::<User>(principal, name).await?;
                 Ok(StatsKey::user(&self.context.account().full(name)))
@@ -257,6 +274,7 @@ impl Observe<'_> {
             ("plugin", path) if !path.is_empty() => {
                 let (name, version) = path.split_once('@').unwrap_or((path, ""));
                 authorize(Resource::Plugin(name)).await?;
+
                 let is_known = |catalog: &Catalog| {
                     Name::new(name).is_ok_and(|name| catalog.plugin(&name, version).is_some())
                 };
@@ -272,10 +290,13 @@ impl Observe<'_> {
                 } else {
                     Object::Node
                 };
+
                 let catalog = self.context.log().catalog();
-                let found = objects_of(self, kind, &catalog).find(|(name, ..)| name == number);
                 let missing = || invalid_object(format!("the cluster has no {object:?}"));
-                Ok(found.ok_or_else(missing)?.2)
+                let (_, _, key) = objects_of(self, kind, &catalog)
+                    .find(|(name, ..)| name == number)
+                    .ok_or_else(missing)?;
+                Ok(key)
             }
             _ => Err(invalid_object(format!("{object:?} must be {OBJECTS}"))),
         }
@@ -286,26 +307,29 @@ fn invalid_object(detail: String) -> ServiceError {
     ServiceError::problem("object", "invalid_object", detail)
 }
 
-/// The time that is wanted.
+/// Validates the times and the step of a request, and fills in their defaults.
 fn past_range(now: Timestamp, request: &HistoryRequest<'_>) -> Result<Range, ServiceError> {
     let until = request.until.unwrap_or(now);
     let from = request
         .from
         .unwrap_or(Timestamp(until.0.saturating_sub(SPAN_MS)));
+
     let invalid = |detail: String| Err(ServiceError::problem("from", "invalid_range", detail));
     if from >= until {
         return invalid(format!("`from` ({from}) must be before `to` ({until})"));
     }
+
     let seconds = until.since(from) / 1_000;
-    let most = limit::HISTORY_POINTS_MAX;
+    let max = limit::HISTORY_POINTS_MAX;
     let step = request.step_seconds.unwrap_or(seconds / POINTS).max(1);
-    if seconds / step > most {
-        let least = seconds.div_ceil(most);
+    if seconds / step > max {
+        let least = seconds.div_ceil(max);
         return invalid(format!(
-            "{} points exceed the limit of {most}: use a `step` of at least {least} seconds",
+            "{} points exceed the limit of {max}: use a `step` of at least {least} seconds",
             seconds / step
         ));
     }
+
     Ok(Range {
         from: from.0.div_ceil(1_000),
         until: until.0 / 1_000,
@@ -313,11 +337,11 @@ fn past_range(now: Timestamp, request: &HistoryRequest<'_>) -> Result<Range, Ser
     })
 }
 
-fn check_count(count: usize, most: usize, parameter: &str) -> Result<(), ServiceError> {
-    if (1..=most).contains(&count) {
+fn check_count(count: usize, max: usize, parameter: &str) -> Result<(), ServiceError> {
+    if (1..=max).contains(&count) {
         return Ok(());
     }
-    let detail = format!("name 1 to {most} objects, not {count}");
+    let detail = format!("name 1 to {max} objects, not {count}");
     Err(ServiceError::problem(parameter, "too_many_objects", detail))
 }
 
@@ -340,36 +364,42 @@ fn objects_of<'a>(
     kind: Object,
     catalog: &'a Catalog,
 ) -> Box<dyn Iterator<Item = (Cow<'a, str>, GroupId, StatsKey)> + 'a> {
-    let (account, topics) = (observe.context.account(), catalog.topics.iter());
-    let of_cluster = |name: String, thing| (Cow::from(name), GroupId::CATALOG, thing);
+    let account = observe.context.account();
+    let topics = catalog.topics.iter();
+    // The leader of the catalog reports the objects that have no group.
+    let of_cluster = |name: String, key| (Cow::from(name), GroupId::CATALOG, key);
+
     match kind {
         Object::Queue => {
             let queues = catalog.queues.iter();
-            Box::new(
-                queues.map(|(name, it)| (name.as_str().into(), it.group, StatsKey::Queue(it.id))),
-            )
+            Box::new(queues.map(|(name, queue)| {
+                (name.as_str().into(), queue.group, StatsKey::Queue(queue.id))
+            }))
         }
         Object::Topic => Box::new(topics.map(|(name, route)| {
             let topic = &route.topic;
             (name.as_str().into(), topic.group, StatsKey::Topic(topic.id))
         })),
         Object::Subscription => Box::new(topics.flat_map(|(topic, route)| {
-            route.subscriptions.iter().map(move |(name, it)| {
+            route.subscriptions.iter().map(move |(name, subscription)| {
                 let name = format!("{topic}/{name}").into();
-                (name, route.topic.group, StatsKey::Subscription(it.id))
+                (
+                    name,
+                    route.topic.group,
+                    StatsKey::Subscription(subscription.id),
+                )
             })
         })),
         Object::Plugin => Box::new(catalog.plugins.keys().map(move |(name, version)| {
             let name = format!("{name}@{version}");
-            let thing = StatsKey::plugin(&account.full(&name));
-            of_cluster(name, thing)
+            let key = StatsKey::plugin(&account.full(&name));
+            of_cluster(name, key)
         })),
-        Object::Link => Box::new(
-            catalog
-                .links
-                .values()
-                .map(move |it| of_cluster(it.name.to_string(), StatsKey::Link(it.id(account)))),
-        ),
+        Object::Link => {
+            Box::new(catalog.links.values().map(move |link| {
+                of_cluster(link.name.to_string(), StatsKey::Link(link.id(account)))
+            }))
+        }
         Object::User => Box::new(catalog.users.keys().map(move |name| {
             of_cluster(
                 name.to_string(),
@@ -397,8 +427,8 @@ fn named<F: Figures>() -> impl Iterator<Item = &'static Metric<F>> {
     F::TABLE.iter().filter(|series| !series.name.is_empty())
 }
 
-fn values<F: Figures>(figures: &F, at: u64) -> CurrentStats {
-    let values = named::<F>().map(|series| (series.name, series.value(figures, at)));
+fn values<F: Figures>(stats: &F, at: u64) -> CurrentStats {
+    let values = named::<F>().map(|series| (series.name, series.value(stats, at)));
     values.collect()
 }
 
@@ -411,9 +441,11 @@ fn lines<F: Figures>(wanted: &[&str], past: &TimeSeries) -> Result<Vec<Line>, Se
             .map(|name| find::<F>(name))
             .collect::<Result<_, _>>()?,
     };
+
     let points = past.points.iter();
     let points = points.map(|point| point.as_ref().and_then(|point| F::read(point)));
     let points: Vec<_> = points.collect();
+
     let line = |series: &'static Metric<F>| {
         let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
         let value = |(point, at): (&Option<F>, u64)| Some(series.value(point.as_ref()?, at));

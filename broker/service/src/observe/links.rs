@@ -45,6 +45,7 @@ impl Observe<'_> {
         Ok(self.count_links(principal, links).await)
     }
 
+    /// The counters of `links`, in the same order. The caller has authorized them.
     pub(super) async fn count_links(
         self,
         principal: Principal,
@@ -53,16 +54,22 @@ impl Observe<'_> {
         if links.is_empty() {
             return Vec::new();
         }
+
+        // A link runs on one node. Ignore a node that still runs an older version of it.
         let nodes = self.state.reports.links().await;
-        let counted = links.iter().map(|link| {
+        let counts = links.iter().map(|link| {
             let id = link.id(self.context.account());
-            let mut activities = nodes.values().flatten().filter_map(|it| it.get(&id));
-            let activity = activities.find(|it| it.running == Some(link.settings.version));
+            let activity = nodes
+                .values()
+                .flatten()
+                .filter_map(|activities| activities.get(&id))
+                .find(|activity| activity.running == Some(link.settings.version));
             self.count_link(principal, link, id, activity)
         });
-        join_all(counted).await
+        join_all(counts).await
     }
 
+    /// Combines a link's stats, the `activity` of the node that runs it, and what the groups store.
     async fn count_link(
         self,
         principal: Principal,
@@ -70,27 +77,31 @@ impl Observe<'_> {
         id: u64,
         activity: Option<&Activity>,
     ) -> LinkCounters {
-        let (config, now) = (&link.settings.config, self.context.clock().now());
-        let figures = self.state.watch.now(StatsKey::Link(id));
-        let figures = figures
-            .and_then(|it| LinkFigures::read(&it))
+        let config = &link.settings.config;
+        let now = self.context.clock().now();
+        let values = self.state.watch.now(StatsKey::Link(id));
+        let stats = values
+            .and_then(|values| LinkFigures::read(&values))
             .unwrap_or_default();
-        let notes = activity
-            .into_iter()
-            .flat_map(|it| [&it.last_dead_letter, &it.backlog_error]);
+
         let mut counters = LinkCounters {
-            lag: activity.and_then(|it| it.backlog),
-            transferred: figures.transferred,
-            dead_lettered: figures.dead_lettered,
-            lost: figures.lost,
-            incidents: notes.flatten().cloned().collect(),
-            error: activity.and_then(|it| it.error.clone()),
+            transferred: stats.transferred,
+            dead_lettered: stats.dead_lettered,
+            lost: stats.lost,
             ..LinkCounters::default()
         };
+        if let Some(activity) = activity {
+            counters.lag = activity.backlog;
+            counters.error.clone_from(&activity.error);
+            counters.incidents.extend(activity.last_dead_letter.clone());
+            counters.incidents.extend(activity.backlog_error.clone());
+        }
+
         if let Err(error) = self.count_outbound(link, &mut counters).await {
             counters.error.get_or_insert_with(|| count_error(&error));
         }
         self.count_stored(link, id, &mut counters).await;
+
         counters
             .incidents
             .extend(expiry_warning(link, self.context.account(), now));
@@ -101,8 +112,9 @@ impl Observe<'_> {
                 .incidents
                 .insert(0, Cause::with_advice("on_hold", advice));
         }
-        if figures.oldest > 0 && counters.lag != Some(0) {
-            counters.lag_seconds = (now.0 / 1_000).saturating_sub(figures.oldest);
+
+        if stats.oldest > 0 && counters.lag != Some(0) {
+            counters.lag_seconds = (now.0 / 1_000).saturating_sub(stats.oldest);
         }
         counters.state = match activity {
             _ if config.paused => LinkState::Paused,
@@ -110,6 +122,8 @@ impl Observe<'_> {
             Some(_) => LinkState::Running,
             None => LinkState::Starting,
         };
+
+        // A cause can quote an event, which only those may see who may peek at the local end.
         let local = match &config.local {
             Destination::Queue(name) => Resource::Queue(name.as_str()),
             Destination::Topic(name) => Resource::Topic(name.as_str()),
@@ -118,7 +132,9 @@ impl Observe<'_> {
             .auth()
             .may_do(principal, AccessRequest::new(Action::Peek, local));
         let causes = counters.error.iter_mut().chain(&mut counters.incidents);
-        causes.for_each(|it| it.reveal(may_peek));
+        for cause in causes {
+            cause.reveal(may_peek);
+        }
         counters
     }
 
@@ -126,10 +142,11 @@ impl Observe<'_> {
     async fn count_stored(self, link: &Link, id: u64, counters: &mut LinkCounters) {
         let config = &link.settings.config;
         let inbound = (config.direction == Direction::Inbound).then(|| config.local.as_ref());
-        let dead = config.dead_letter.as_ref().map(DestinationRef::Queue);
+        let dead_letter_queue = config.dead_letter.as_ref().map(DestinationRef::Queue);
+
         for (to, count) in [
             (inbound, &mut counters.transferred),
-            (dead, &mut counters.dead_lettered),
+            (dead_letter_queue, &mut counters.dead_lettered),
         ] {
             let Some(to) = to else { continue };
             if let Ok(Ok(stored)) = timeout(COUNT_WAIT, self.messaging().count_stored(id, to)).await
@@ -149,44 +166,42 @@ impl Observe<'_> {
         let Some((subscription, buffer)) = catalog.link_parts(link) else {
             return Ok(());
         };
+
         // In this order, an event that passes from the topic to the buffer cannot be missed.
-        let CursorStatus { cursor, last } = self
-            .messaging()
-            .cursor_of(
-                catalog.placement.subscription(subscription.id),
-                subscription.id,
-            )
-            .await??;
+        let group = catalog.placement.subscription(subscription.id);
+        let CursorStatus { cursor, last } =
+            self.messaging().cursor_of(group, subscription.id).await??;
         counters.lag = Some(cursor.lag(last) + self.catalog().count(buffer).await??.entries());
+
         let Record { progress, tally } = self.messaging().link_progress(buffer).await?;
+        let missed = cursor.missed;
+        let lost = progress.lost;
         counters.transferred = counters.transferred.max(tally.transferred);
-        let (missed, lost) = (cursor.missed, progress.lost);
         counters.lost = missed + lost + tally.skipped;
         counters.error = counters.error.take().or_else(|| cursor_error(&cursor));
-        let mut add = |code, at, detail: Advice| {
-            counters.incidents.push(Cause {
-                since: (at > 0).then_some(Timestamp(at)),
-                ..Cause::with_advice(code, detail)
-            });
-        };
-        let key = StatsKey::Subscription(subscription.id);
-        let figures = self.state.watch.now(key);
-        if let Some(parked @ 1..) = figures
-            .and_then(|it| SubscriptionFigures::read(&it))
-            .map(|it| it.parked_events)
-        {
+
+        let incidents = &mut counters.incidents;
+        let values = self
+            .state
+            .watch
+            .now(StatsKey::Subscription(subscription.id));
+        let stats = values.and_then(|values| SubscriptionFigures::read(&values));
+        let parked = stats.map_or(0, |stats| stats.parked_events);
+        if parked > 0 {
             let detail = format!(
                 "subscription {} has {parked} parked events",
                 subscription.name
             );
-            add("parked", 0, detail.into());
+            incidents.push(incident("parked", 0, detail.into()));
         }
+
         if missed > 0 {
             let detail = format!(
                 "the topic dropped {missed} events before the link read them: raise its retention"
             );
-            add("retention", 0, detail.into());
+            incidents.push(incident("retention", 0, detail.into()));
         }
+
         if lost > 0
             && let Destination::Topic(local) = &link.settings.config.local
         {
@@ -205,19 +220,21 @@ impl Observe<'_> {
                 "the target lost {lost} events that it had: it was restored or replaced. {}",
                 advice.text
             );
-            add("target_restored", progress.lost_at, advice);
+            incidents.push(incident("target_restored", progress.lost_at, advice));
         }
-        add_notes(&progress, &tally, add);
+
+        add_skips_and_restore(&progress, &tally, incidents);
         Ok(())
     }
 }
 
 /// What stops the subscription of a link. A full buffer is only a symptom.
 pub(super) fn cursor_error(cursor: &Cursor) -> Option<Cause> {
-    let obstacle = cursor
-        .obstacle
-        .as_ref()
-        .filter(|it| it.code != "queue_full" && !is_advisory(it))?;
+    let obstacle = cursor.obstacle.as_ref()?;
+    if obstacle.code == "queue_full" || is_advisory(obstacle) {
+        return None;
+    }
+
     Some(match &obstacle.plugin {
         Some(plugin) => {
             let detail = format!("plugin {plugin} fails on an event");
@@ -238,51 +255,69 @@ fn count_error(error: &ServiceError) -> Cause {
     cause
 }
 
-fn add_notes(progress: &Progress, tally: &Tally, mut add: impl FnMut(&'static str, u64, Advice)) {
+/// Builds an incident that began at `since_ms`, or at an unknown time if that is 0.
+fn incident(code: &'static str, since_ms: u64, advice: Advice) -> Cause {
+    Cause {
+        since: (since_ms > 0).then_some(Timestamp(since_ms)),
+        ..Cause::with_advice(code, advice)
+    }
+}
+
+/// Adds the incidents for events that had too many hops, and for a restore of this cluster.
+fn add_skips_and_restore(progress: &Progress, tally: &Tally, incidents: &mut Vec<Cause>) {
     if tally.skipped > 0 {
         let detail = format!(
             "{} events had passed too many links to be sent, the last with sequence {}: set \
                  `dead_letter` to keep such events",
             tally.skipped, tally.last_skipped
         );
-        add("too_many_hops", 0, detail.into());
+        incidents.push(incident("too_many_hops", 0, detail.into()));
     }
     if progress.restored_at > 0 {
         let detail = "this cluster was restored: events that were waiting at the time of the \
                           backup may have reached the target twice";
-        add("source_restored", progress.restored_at, detail.into());
+        incidents.push(incident(
+            "source_restored",
+            progress.restored_at,
+            detail.into(),
+        ));
     }
 }
 
 /// What to do about the events that a target has lost.
 fn replay_advice(
-    own: Account,
+    request_account: Account,
     link: &Link,
     tally: &Tally,
     lost: u64,
     first_retained: u64,
 ) -> Advice {
-    let missing = tally.missing().filter(|it| *it.end() >= first_retained);
-    let is_partial = first_retained > 1
-        && tally.missing_from <= first_retained
-        && (tally.missing_to + 1).saturating_sub(first_retained) < lost;
-    let Some((range, parts)) = missing.zip(link.parts()) else {
+    let retained_missing = tally
+        .missing()
+        .filter(|range| *range.end() >= first_retained);
+    let Some((range, parts)) = retained_missing.zip(link.parts()) else {
         return match tally.replayed_to {
             1.. if tally.missing().is_none() => "A replay has sent those that the topic retained",
             _ => "The topic no longer retains them",
         }
         .into();
     };
-    let (from, to) = (first_retained.max(*range.start()), range.end());
+
+    let from = first_retained.max(*range.start());
+    let to = range.end();
     let (account, topic) = Account::split(parts.topic.as_str());
     let replay = CliCommand::new("subscription replay")
         .operands(&[topic, parts.subscription.as_str()])
         .options(&format!("--from {from} --to {to}"))
-        .account(account.unwrap_or(own));
+        .account(account.unwrap_or(request_account));
+
     let warning = match tally.has_surplus {
         0 => "",
         _ => ". The range also has events that the target has or has rejected, which come twice",
     };
+    let is_partial = first_retained > 1
+        && tally.missing_from <= first_retained
+        && (tally.missing_to + 1).saturating_sub(first_retained) < lost;
     let template = if is_partial {
         format!("The topic no longer retains those before event {from}. Send the others with {{}}")
     } else {
@@ -291,9 +326,13 @@ fn replay_advice(
     Advice::new(&template, [replay]).followed_by(warning)
 }
 
-fn expiry_warning(link: &Link, own: Account, now: Timestamp) -> Option<Cause> {
+/// Warns of credentials that have expired, or expire within [`EXPIRY_WARNING_MS`].
+fn expiry_warning(link: &Link, request_account: Account, now: Timestamp) -> Option<Cause> {
     let at = link.settings.config.remote.credentials_expire_at?;
-    let verb = if at > now { "expire" } else { "expired" };
+    if at.since(now) > EXPIRY_WARNING_MS {
+        return None;
+    }
+
     let (account, name) = Account::split(link.name.as_str());
     let source = match link.settings.config.remote.kind {
         RemoteKind::Millrace => "--remote-token-file FILE",
@@ -302,8 +341,10 @@ fn expiry_warning(link: &Link, own: Account, now: Timestamp) -> Option<Cause> {
     let update = CliCommand::new("link update")
         .operands(&[name])
         .options(source)
-        .account(account.unwrap_or(own));
+        .account(account.unwrap_or(request_account));
+
+    let verb = if at > now { "expire" } else { "expired" };
     let template = format!("the credentials {verb} at {at}: set new ones with {{}}");
     let advice = Advice::new(&template, [update]);
-    (at.since(now) <= EXPIRY_WARNING_MS).then(|| Cause::with_advice("credentials_expiring", advice))
+    Some(Cause::with_advice("credentials_expiring", advice))
 }

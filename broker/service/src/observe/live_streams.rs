@@ -6,14 +6,14 @@ use millrace_model::limit;
 
 use crate::{Observe, Principal, ServiceError};
 
-/// Most streams of one user: others find room, whatever somebody does.
+/// Most streams of one user, so that no user can exhaust the node's limit.
 const OF_A_USER_MAX: usize = limit::LIVE_STREAMS_MAX / 2;
 
 /// One entry for each open stream: the user's name, or `None` for a caller who is no user.
 #[derive(Debug, Default)]
 pub(crate) struct LiveStreams(Mutex<Vec<Option<String>>>);
 
-/// The place of a client that looks again and again, given back when it is dropped.
+/// The permission to keep one stream open, until it is dropped.
 #[derive(Debug)]
 pub struct LiveStreamPermit {
     streams: Arc<LiveStreams>,
@@ -29,15 +29,15 @@ impl LiveStreams {
 
 impl Drop for LiveStreamPermit {
     fn drop(&mut self) {
-        let mut all = self.streams.lock();
-        if let Some(own) = all.iter().position(|who| *who == self.who) {
-            all.swap_remove(own);
+        let mut owners = self.streams.lock();
+        if let Some(index) = owners.iter().position(|who| *who == self.who) {
+            owners.swap_remove(index);
         }
     }
 }
 
 impl Observe<'_> {
-    /// Takes a place for one more stream of figures or tasks.
+    /// Takes a permit for one more stream of stats or tasks.
     ///
     /// # Errors
     /// `too_many_streams`.
@@ -45,16 +45,20 @@ impl Observe<'_> {
         let me = self.auth().me(principal);
         let user = me.user.map(|user| user.name.full(me.account).to_string());
         let who = user.or_else(|| me.subject.map(|subject| subject.name.clone()));
+
         let streams = Arc::clone(&self.state.live_streams);
-        let mut all = streams.lock();
-        let own = all.iter().filter(|it| **it == who).count();
-        if all.len() >= limit::LIVE_STREAMS_MAX || (who.is_some() && own >= OF_A_USER_MAX) {
+        let mut owners = streams.lock();
+        let caller_streams = owners.iter().filter(|owner| **owner == who).count();
+        if owners.len() >= limit::LIVE_STREAMS_MAX
+            || (who.is_some() && caller_streams >= OF_A_USER_MAX)
+        {
             let detail = "the limit of open stats and task streams is reached, for this node or \
                           for the user: try another node";
             return Err(ServiceError::problem("", "too_many_streams", detail));
         }
-        all.push(who.clone());
-        drop(all);
+
+        owners.push(who.clone());
+        drop(owners);
         Ok(LiveStreamPermit { streams, who })
     }
 }

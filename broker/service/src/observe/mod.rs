@@ -77,6 +77,7 @@ impl ObserveState {
             watch,
             cluster,
         } = sources;
+
         Arc::new(Self {
             auth: Arc::clone(auth),
             messaging: Arc::clone(messaging),

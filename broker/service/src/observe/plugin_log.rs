@@ -37,8 +37,8 @@ pub struct LogRequest<'a> {
 }
 
 impl Observe<'_> {
-    /// Reads what a plugin version wrote, as far as the nodes still have it. A request that follows
-    /// waits for a line while the node runs and the client is there.
+    /// Reads the log lines of a plugin version that the nodes still have. A request that follows
+    /// waits for a line, until the node stops or the client has `left`.
     ///
     /// # Errors
     /// `plugin_not_found`, `invalid_version`, `overloaded`, or an availability error.
@@ -54,19 +54,22 @@ impl Observe<'_> {
         self.auth()
             .authorize(principal, Action::Get, plugin)
             .await?;
-        // While the catalog has no leader, logs are wanted more than ever.
+
+        // Ask the catalog's leader only for an unknown version: logs matter most in an outage.
         if self.context.log().catalog().plugin(name, version).is_none() {
             self.catalog()
                 .plugin_version(principal, name, version)
                 .await?;
         }
-        // Lines may tell of events of any subscription that uses the plugin.
-        let any = |named: Option<&str>| named.unwrap_or("*").to_owned();
-        let (topic, subscription) = (any(request.topic), any(request.subscription));
-        let resource = Resource::Subscription(&topic, &subscription);
+
+        // Lines may quote events of any subscription that uses the plugin.
+        let topic = request.topic.unwrap_or("*");
+        let subscription = request.subscription.unwrap_or("*");
+        let resource = Resource::Subscription(topic, subscription);
         self.auth()
             .authorize(principal, Action::Get, resource)
             .await?;
+
         let query = LogQuery {
             plugin: Some(format!("{name}@{version}")),
             topic: request.topic.map(str::to_owned),
@@ -79,8 +82,12 @@ impl Observe<'_> {
         if !request.follows {
             return Ok(self.readable(principal, self.messaging().plugin_lines(query).await));
         }
-        let _place = self.state.log_followers.try_acquire();
-        let _place = _place.map_err(|_| Unavailable::Overloaded)?;
+
+        let _permit = self
+            .state
+            .log_followers
+            .try_acquire()
+            .map_err(|_| Unavailable::Overloaded)?;
         let followed = tokio::select! {
             lines = self.follow(query.clone()) => Some(lines),
             () = self.context.stopped() => None,
@@ -91,6 +98,7 @@ impl Observe<'_> {
             Some(lines) => lines,
             None => self.messaging().plugin_lines(query).await,
         };
+
         // The rights may have ended during the wait.
         self.auth()
             .authorize(principal, Action::Get, plugin)
@@ -102,23 +110,23 @@ impl Observe<'_> {
     }
 
     /// Omits the lines of links whose events `principal` may not see, since a line can quote one.
-    fn readable(self, principal: Principal, mut found: PluginLines) -> PluginLines {
-        found.lines.retain(|(_, line)| {
+    fn readable(self, principal: Principal, mut page: PluginLines) -> PluginLines {
+        page.lines.retain(|(_, line)| {
             let names = line.subscription.as_ref();
             names.is_none_or(|(topic, name)| self.auth().may_read_link_log(principal, topic, name))
         });
-        found
+        page
     }
 
-    /// Asks again and again until there is a line, or it took long enough.
+    /// Polls until there is a line, for [`FOLLOW_MAX`] at most.
     async fn follow(self, mut query: LogQuery) -> PluginLines {
         let until = Instant::now() + FOLLOW_MAX;
         loop {
-            let found = self.messaging().plugin_lines(query.clone()).await;
-            if !found.lines.is_empty() || Instant::now() >= until {
-                return found;
+            let page = self.messaging().plugin_lines(query.clone()).await;
+            if !page.lines.is_empty() || Instant::now() >= until {
+                return page;
             }
-            query.after = Some(found.next);
+            query.after = Some(page.next);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -38,7 +38,7 @@ impl Observe<'_> {
         let nodes = self.state.reports.push_attempts(queue).await;
         let missing = nodes
             .iter()
-            .filter(|(_, it)| it.is_none())
+            .filter(|(_, attempts)| attempts.is_none())
             .map(|(node, _)| *node)
             .collect();
         MergedPushHistory {

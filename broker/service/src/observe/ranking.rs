@@ -38,39 +38,49 @@ impl Ranking<'_> {
         self.sort.unwrap_or("name").trim_start_matches('-')
     }
 
+    /// Whether a name is within the span, and contains the text.
     fn includes(&self, span: Span<'_>, name: &str) -> bool {
         let text = self.contains.as_bytes();
         let mut parts = name.as_bytes().windows(text.len().max(1));
         name.starts_with(span.prefix)
             && name > span.after
-            && (text.is_empty() || parts.any(|it| it.eq_ignore_ascii_case(text)))
+            && (text.is_empty() || parts.any(|part| part.eq_ignore_ascii_case(text)))
     }
 
-    /// The first of `all`, which come in the order of their names. Without `sort`, one more than
-    /// the limit is returned if the list continues.
+    /// Returns the first matching `resources` in the requested order. They must come in the order
+    /// of their names. Without `sort`, one more than the limit is returned if the list continues.
     fn select<'c, T>(
         &self,
         span: Span<'_>,
-        all: impl Iterator<Item = (&'c Name, &'c T)>,
+        resources: impl Iterator<Item = (&'c Name, &'c T)>,
         value: impl Fn(&T) -> i128,
     ) -> Vec<&'c T> {
-        let all = all.filter(|(name, _)| self.includes(span, name.as_str()));
-        let (all, limit) = (all.map(|(_, it)| it), span.limit as usize);
+        let limit = span.limit as usize;
+        let matching = resources
+            .filter(|(name, _)| self.includes(span, name.as_str()))
+            .map(|(_, resource)| resource);
         let Some(sort) = self.sort else {
-            return all.take(limit + 1).collect();
+            return matching.take(limit + 1).collect();
         };
-        let rank = |(place, it): (usize, &'c T)| match sort {
-            "-name" => ((0, usize::MAX - place), it),
-            _ if sort.starts_with('-') => ((value(it), place), it),
-            _ => ((-value(it), place), it),
-        };
-        let mut ranked: Vec<_> = all.enumerate().map(rank).collect();
+
+        // The smallest rank comes first. The position by name breaks ties.
+        let mut ranked = Vec::new();
+        for (position, resource) in matching.enumerate() {
+            let rank = match sort {
+                "-name" => (0, usize::MAX - position),
+                _ if sort.starts_with('-') => (value(resource), position),
+                _ => (-value(resource), position),
+            };
+            ranked.push((rank, resource));
+        }
+
+        // Sort only the part that is returned.
         if ranked.len() > limit {
-            ranked.select_nth_unstable_by_key(limit, |it| it.0);
+            ranked.select_nth_unstable_by_key(limit, |(rank, _)| *rank);
             ranked.truncate(limit);
         }
-        ranked.sort_unstable_by_key(|it| it.0);
-        ranked.into_iter().map(|(_, it)| it).collect()
+        ranked.sort_unstable_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, resource)| resource).collect()
     }
 }
 
@@ -85,34 +95,32 @@ impl Observe<'_> {
         span: Span<'_>,
         ranking: Ranking<'_>,
     ) -> Result<Vec<Arc<Queue>>, ServiceError> {
-        let inputs = self.ranking_inputs(principal, span, ranking, |it| Resource::Queue(it));
-        let ((catalog, survey), key) = (inputs.await?, ranking.key());
-        let value = |queue: &Arc<Queue>| {
-            let row = survey.queues.get(&queue.id);
-            row.map_or(0, |row| match (key, row.now.state) {
-                ("ready", state) => state.ready.into(),
-                ("leased", state) => state.leased.into(),
-                ("delayed", state) => state.delayed.into(),
-                ("bytes", state) => state.bytes.into(),
-                ("oldest", state) if state.oldest > 0 => (u64::MAX - state.oldest).into(),
-                ("change", _) => row.change,
-                _ => 0,
-            })
-        };
+        let (catalog, survey) = self
+            .ranking_inputs(principal, span, ranking, |name| Resource::Queue(name))
+            .await?;
+        let key = ranking.key();
+        let value = |queue: &Arc<Queue>| queue_value(&survey, queue, key);
         if key == "name" {
-            let found = ranking.select(span, catalog.queues.iter(), value);
-            return Ok(found.into_iter().cloned().collect());
+            let selected = ranking.select(span, catalog.queues.iter(), value);
+            return Ok(selected.into_iter().cloned().collect());
         }
+
         // Most queues of a large account have the value 0, and only the first of those can be
         // shown.
-        let used = survey.queues.values().filter(|it| value(&it.queue) != 0);
-        let used = used.filter_map(|it| catalog.queues.get_key_value(&it.queue.name));
-        let others = catalog.queues.iter();
-        let others =
-            others.filter(|(name, it)| ranking.includes(span, name.as_str()) && value(it) == 0);
-        let candidates = BTreeMap::from_iter(used.chain(others.take(span.limit as usize)));
-        let found = ranking.select(span, candidates.into_iter(), value);
-        Ok(found.into_iter().cloned().collect())
+        let nonzero = survey
+            .queues
+            .values()
+            .filter(|row| value(&row.queue) != 0)
+            .filter_map(|row| catalog.queues.get_key_value(&row.queue.name));
+        let first_zero = catalog
+            .queues
+            .iter()
+            .filter(|(name, queue)| ranking.includes(span, name.as_str()) && value(queue) == 0)
+            .take(span.limit as usize);
+        let candidates = BTreeMap::from_iter(nonzero.chain(first_zero));
+
+        let selected = ranking.select(span, candidates.into_iter(), value);
+        Ok(selected.into_iter().cloned().collect())
     }
 
     /// Lists topics in the order of `ranking`.
@@ -125,13 +133,16 @@ impl Observe<'_> {
         span: Span<'_>,
         ranking: Ranking<'_>,
     ) -> Result<Vec<Arc<Topic>>, ServiceError> {
-        let inputs = self.ranking_inputs(principal, span, ranking, |it| Resource::Topic(it));
-        let ((catalog, survey), key) = (inputs.await?, ranking.key());
+        let (catalog, survey) = self
+            .ranking_inputs(principal, span, ranking, |name| Resource::Topic(name))
+            .await?;
+        let key = ranking.key();
+
         let listed = catalog
             .topics
             .iter()
             .filter(|(_, route)| !span.hides_topic(route));
-        let found = ranking.select(span, listed, |route| {
+        let selected = ranking.select(span, listed, |route| {
             i128::from(match (key, survey.topics.get(&route.topic.id)) {
                 ("subscriptions", _) => route.subscriptions.len() as u64,
                 ("rate", Some(row)) => row.recent,
@@ -141,9 +152,14 @@ impl Observe<'_> {
                 _ => 0,
             })
         });
-        Ok(found.into_iter().map(|it| Arc::clone(&it.topic)).collect())
+        Ok(selected
+            .into_iter()
+            .map(|route| Arc::clone(&route.topic))
+            .collect())
     }
 
+    /// Authorizes a list, and returns the catalog and the stats. Those are empty for an order by
+    /// name.
     async fn ranking_inputs(
         self,
         principal: Principal,
@@ -159,15 +175,36 @@ impl Observe<'_> {
                 "a sorted list has only one page: raise `limit`, or narrow it with `contains`";
             return Err(ServiceError::problem("after", "invalid_parameter", detail));
         }
+
         let catalog = self.context.fresh().await?;
         if ranking.key() == "name" {
             return Ok((catalog, Arc::default()));
         }
+
         // The order reveals the stats.
-        let all = format!("{}*", span.prefix);
+        let pattern = format!("{}*", span.prefix);
         self.auth()
-            .authorize(principal, Action::Get, resource(&all))
+            .authorize(principal, Action::Get, resource(&pattern))
             .await?;
         Ok((catalog, self.survey().await?))
+    }
+}
+
+/// The number by which a queue is sorted for `key`.
+fn queue_value(survey: &Survey, queue: &Queue, key: &str) -> i128 {
+    let Some(row) = survey.queues.get(&queue.id) else {
+        return 0;
+    };
+
+    let state = row.now.state;
+    match key {
+        "ready" => state.ready.into(),
+        "leased" => state.leased.into(),
+        "delayed" => state.delayed.into(),
+        "bytes" => state.bytes.into(),
+        // An earlier time is a greater age.
+        "oldest" if state.oldest > 0 => (u64::MAX - state.oldest).into(),
+        "change" => row.change,
+        _ => 0,
     }
 }

@@ -29,15 +29,16 @@ use crate::observe::alarms::Shares;
 use receivers::Receivers;
 use topics::Topics;
 
-/// How often all nodes are asked.
+/// How often all nodes are polled.
 const EVERY: Duration = Duration::from_secs(5);
 
 impl Observe<'_> {
-    /// Asks all nodes again and again how they do, and writes that to `board`. Never ends.
+    /// Polls all nodes for their reports, and writes the aggregated stats to `board`. Never ends.
     pub async fn run_reports(self, board: Arc<Board>) {
         let mut links = links::Links::new(self.context.clock().now());
         let mut users = keys::UserStats::restore(self);
         let mut aggregator = Aggregator::new(board);
+
         loop {
             let reports = self.state.reports.reports().await;
             aggregator.health = self.context.log().status().health;
@@ -46,6 +47,7 @@ impl Observe<'_> {
                 .topics
                 .set_early_drops(&drops, &self.context.log().catalog());
             aggregator.timers.update(self).await;
+
             let groups: Vec<_> = self.groups().collect();
             let at = self.context.clock().now().0 / 1_000;
             aggregator.add(
@@ -55,10 +57,12 @@ impl Observe<'_> {
                 &self.context.log().catalog(),
                 &*self.state.watch,
             );
+
             let losing = std::mem::take(&mut aggregator.losing);
             self.state.plugin_runs.add(at, &aggregator.recent, losing);
             links.collect(self, &mut aggregator.writer).await;
             users.collect(self, &mut aggregator.writer).await;
+
             tokio::join!(tokio::time::sleep(EVERY), self.update_early_drops());
         }
     }
@@ -78,26 +82,26 @@ impl Observe<'_> {
     }
 }
 
-/// What is known of all nodes together.
+/// Combines the reports of all nodes into stats.
 struct Aggregator {
     writer: BoardWriter,
     health: Health,
-    /// What each node told last.
+    /// The last report of each node.
     last_reports: BTreeMap<u64, Report>,
     subscriptions: BTreeMap<SubscriptionId, SubscriptionFigures>,
     plugins: BTreeMap<String, PluginFigures>,
-    /// What plugins did between the last two looks.
+    /// What plugins did between the last two polls.
     recent: BTreeMap<String, PluginFigures>,
     /// The subscriptions that dropped or rejected events meanwhile.
     losing: BTreeSet<SubscriptionId>,
     timers: timers::TimerCounts,
     receivers: Receivers,
     topics: Topics,
-    /// The revision of the catalog at which deleted things were last forgotten.
+    /// The revision of the catalog at which deleted resources were last forgotten.
     revision: Option<Revision>,
-    /// How much alarms look at, as of that revision.
+    /// How much of their capacity the alarms use, as of that revision.
     alarm_fill: u64,
-    /// The groups on the board.
+    /// The groups whose stats have been written.
     groups: Vec<GroupId>,
 }
 
@@ -120,7 +124,7 @@ impl Aggregator {
         }
     }
 
-    /// Takes in what the nodes tell at a time, in seconds since 1970; `None` of one that is silent.
+    /// Adds one round of reports, taken `at` seconds since 1970. A silent node has `None`.
     fn add(
         &mut self,
         at: u64,
@@ -132,6 +136,7 @@ impl Aggregator {
         if self.revision.is_none() {
             self.restore(catalog, watch);
         }
+
         self.write_nodes(&reports, watch);
         let reports: Vec<_> = reports
             .into_iter()
@@ -140,6 +145,7 @@ impl Aggregator {
         if self.revision != Some(catalog.revision) {
             self.alarm_fill = Shares::new(catalog).fill();
         }
+
         self.write_groups(&reports, groups, watch);
         self.note_parked(&reports, catalog);
         self.count(reports, catalog, at);
@@ -147,158 +153,174 @@ impl Aggregator {
             self.revision = Some(catalog.revision);
             self.forget(catalog);
         }
-        for (id, figures) in &self.subscriptions {
-            let timers::TimerCount {
-                pending: timers,
-                overdue: timers_overdue,
-            } = self.timers.of(*id);
-            let figures = SubscriptionFigures {
-                lag: figures.lag + timers_overdue,
-                timers,
-                timers_overdue,
-                ..*figures
+
+        for (id, stats) in &self.subscriptions {
+            let timers = self.timers.of(*id);
+            let stats = SubscriptionFigures {
+                lag: stats.lag + timers.overdue,
+                timers: timers.pending,
+                timers_overdue: timers.overdue,
+                ..*stats
             };
-            self.writer
-                .write(StatsKey::Subscription(*id), Some(&figures));
+            self.writer.write(StatsKey::Subscription(*id), Some(&stats));
         }
-        for (name, figures) in &self.plugins {
-            self.writer.write(StatsKey::plugin(name), Some(figures));
+
+        for (name, stats) in &self.plugins {
+            self.writer.write(StatsKey::plugin(name), Some(stats));
         }
         self.receivers.write(at, watch, &mut self.writer);
         self.topics.write(&mut self.writer);
     }
 
-    /// Goes on from what this node knew before it started.
+    /// Continues the counters from the history that this node had before it started.
     fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for id in subscriptions(catalog) {
-            if let Some(known) = last(watch, StatsKey::Subscription(id)) {
-                self.subscriptions.insert(id, known);
+            if let Some(stats) = last(watch, StatsKey::Subscription(id)) {
+                self.subscriptions.insert(id, stats);
             }
         }
         for name in plugins(catalog) {
-            if let Some(known) = last(watch, StatsKey::plugin(&name)) {
-                self.plugins.insert(name, known);
+            if let Some(stats) = last(watch, StatsKey::plugin(&name)) {
+                self.plugins.insert(name, stats);
             }
         }
         self.receivers.restore(catalog, watch);
         self.topics.restore(catalog, watch);
     }
 
-    /// A silent node is down, and otherwise as it was.
+    /// Writes the stats of the members, and removes those of nodes that have left.
     fn write_nodes(&mut self, reports: &BTreeMap<u64, Option<Report>>, watch: &dyn Watch) {
-        let members: BTreeSet<_> = reports.keys().copied().collect();
-        let gone: Vec<_> = self.last_reports.keys().copied().collect();
-        for node in gone.into_iter().filter(|node| !members.contains(node)) {
-            self.last_reports.remove(&node);
-            self.writer.write::<NodeFigures>(StatsKey::Node(node), None);
+        let former_members: Vec<_> = self.last_reports.keys().copied().collect();
+        for node in former_members {
+            if !reports.contains_key(&node) {
+                self.last_reports.remove(&node);
+                self.writer.write::<NodeFigures>(StatsKey::Node(node), None);
+            }
         }
+
         for (node, report) in reports {
-            let thing = StatsKey::Node(*node);
-            let mut figures = match report {
-                Some(report) => lately(report, self.last_reports.get(node)),
+            let key = StatsKey::Node(*node);
+            let previous = self.last_reports.get(node);
+            let mut stats = match report {
+                Some(report) => node_stats(report, previous),
+                // A silent node keeps its last stats. It may be cut off from this node only.
                 None => NodeFigures {
-                    // It may be cut off from this node only.
                     up: self.health.has_reported(*node).into(),
                     ready: 0,
-                    ..self
-                        .last_reports
-                        .get(node)
+                    ..previous
                         .map(|report| report.node)
-                        .or_else(|| last(watch, thing))
+                        .or_else(|| last(watch, key))
                         .unwrap_or_default()
                 },
             };
-            figures.sick = self.health.sickness(*node).is_some().into();
-            self.writer.write(thing, Some(&figures));
+            stats.sick = self.health.sickness(*node).is_some().into();
+            self.writer.write(key, Some(&stats));
         }
     }
 
-    /// A group without a leader is otherwise as it was.
+    /// Writes the stats of each group from its leader's report. Without one, the last stats stay.
     fn write_groups(&mut self, reports: &[(u64, Report)], groups: &[GroupId], watch: &dyn Watch) {
         for group in std::mem::replace(&mut self.groups, groups.to_vec()) {
             if !groups.contains(&group) {
                 self.writer.remove(StatsKey::Group(group));
             }
         }
+
         for group in groups {
-            let thing = StatsKey::Group(*group);
+            let key = StatsKey::Group(*group);
             let mut reports = reports.iter();
-            let reported =
-                reports.find_map(|(node, it)| led(*group, it, self.last_reports.get(node)));
-            let mut figures = reported.unwrap_or_else(|| GroupFigures {
+            let reported = reports.find_map(|(node, report)| {
+                group_stats(*group, report, self.last_reports.get(node))
+            });
+            let mut stats = reported.unwrap_or_else(|| GroupFigures {
                 has_leader: 0,
-                ..now(watch, thing)
-                    .or_else(|| last(watch, thing))
+                ..now(watch, key)
+                    .or_else(|| last(watch, key))
                     .unwrap_or_default()
             });
             if *group == GroupId::CATALOG {
-                figures.alarm_fill = self.alarm_fill;
+                stats.alarm_fill = self.alarm_fill;
             }
-            self.writer.write(thing, Some(&figures));
+            self.writer.write(key, Some(&stats));
         }
     }
 
-    /// The parked lists and cursors of groups that have no leader stay as they were.
+    /// Takes the parked events and lags from the reports. Those of groups without a leader stay as
+    /// they were.
     fn note_parked(&mut self, reports: &[(u64, Report)], catalog: &Catalog) {
         let led = reports.iter().flat_map(|(_, report)| &report.groups);
         let led: BTreeSet<_> = led.map(|(group, _)| *group).collect();
-        for (id, figures) in &mut self.subscriptions {
+        for (id, stats) in &mut self.subscriptions {
             if led.contains(&catalog.placement.subscription(*id)) {
-                (figures.parked_events, figures.lag) = (0, 0);
+                stats.parked_events = 0;
+                stats.lag = 0;
             }
         }
+
         for (id, lag, missed) in reports.iter().flat_map(|(_, report)| &report.followers) {
-            let figures = self.subscriptions.entry(*id).or_default();
-            (figures.lag, figures.missed) = (*lag, *missed);
+            let stats = self.subscriptions.entry(*id).or_default();
+            stats.lag = *lag;
+            stats.missed = *missed;
         }
+
         for (id, count) in reports.iter().flat_map(|(_, report)| &report.parked) {
             self.subscriptions.entry(*id).or_default().parked_events = *count;
         }
     }
 
-    /// Adds what the nodes have counted since they were heard last. What a node had counted before
-    /// this one first heard of it is not known to be new.
+    /// Adds what each node has counted since its previous report.
     fn count(&mut self, reports: Vec<(u64, Report)>, catalog: &Catalog, at: u64) {
         self.receivers.begin_round();
-        let mut called = BTreeMap::<String, PluginFigures>::new();
+        let mut plugin_increments = BTreeMap::<String, PluginFigures>::new();
+
         for (node, report) in reports {
-            let known = self.last_reports.get(&node).unwrap_or(&report);
-            let before = (known.started_at == report.started_at).then_some(known);
-            for (id, now) in &report.receivers {
-                let before = before.and_then(|it| it.receivers.get(id));
-                let id = catalog.whole_queue(*id).map_or(*id, |it| it.id);
-                self.receivers.add_report(id, *now, before.copied(), at);
+            // A node's first report is its own baseline, since its counts may be old. After a
+            // restart there is no baseline: the node counts from 0.
+            let previous = self.last_reports.get(&node).unwrap_or(&report);
+            let baseline = (previous.started_at == report.started_at).then_some(previous);
+
+            for (id, counts) in &report.receivers {
+                let before = baseline.and_then(|baseline| baseline.receivers.get(id));
+                let id = catalog.whole_queue(*id).map_or(*id, |queue| queue.id);
+                self.receivers.add_report(id, *counts, before.copied(), at);
             }
-            for (id, now) in &report.counts.subscriptions {
-                let before = before.and_then(|it| it.counts.subscriptions.get(id));
-                let more = now.since(&before.copied().unwrap_or_default());
-                self.losing
-                    .extend((more.dropped + more.rejected > 0).then_some(*id));
+
+            for (id, counts) in &report.counts.subscriptions {
+                let before = baseline.and_then(|baseline| baseline.counts.subscriptions.get(id));
+                let increment = counts.since(&before.copied().unwrap_or_default());
+                if increment.dropped + increment.rejected > 0 {
+                    self.losing.insert(*id);
+                }
                 let sum = self.subscriptions.entry(*id).or_default();
-                *sum = sum.with(more);
+                *sum = sum.with(increment);
             }
-            for (id, now) in &report.counts.topics {
-                let before = before.and_then(|it| it.counts.topics.get(id));
-                let more = now.since(&before.copied().unwrap_or_default());
-                self.topics.add_report(*id, more);
+
+            for (id, counts) in &report.counts.topics {
+                let before = baseline.and_then(|baseline| baseline.counts.topics.get(id));
+                let increment = counts.since(&before.copied().unwrap_or_default());
+                self.topics.add_report(*id, increment);
             }
-            for (name, now) in &report.counts.plugins {
-                let before = before.and_then(|it| it.counts.plugins.get(name));
-                let more = now.since(&before.copied().unwrap_or_default());
-                let sum = called.entry(name.clone()).or_default();
-                *sum = sum.with(more);
+
+            for (name, counts) in &report.counts.plugins {
+                let before = baseline.and_then(|baseline| baseline.counts.plugins.get(name));
+                let increment = counts.since(&before.copied().unwrap_or_default());
+                let sum = plugin_increments.entry(name.clone()).or_default();
+                *sum = sum.with(increment);
             }
+
             self.last_reports.insert(node, report);
         }
-        for name in called.keys() {
+
+        // Idle plugins are updated too, so that their ratios return to 0.
+        for name in plugin_increments.keys() {
             self.plugins.entry(name.clone()).or_default();
         }
-        for (name, figures) in &mut self.plugins {
-            let more = called.get(name).copied().unwrap_or_default();
-            let earlier = self.recent.get(name).copied().unwrap_or_default();
-            *figures = with_shares(*figures, more, earlier);
+        for (name, stats) in &mut self.plugins {
+            let increment = plugin_increments.get(name).copied().unwrap_or_default();
+            let previous_increment = self.recent.get(name).copied().unwrap_or_default();
+            *stats = with_shares(*stats, increment, previous_increment);
         }
-        self.recent = called;
+        self.recent = plugin_increments;
     }
 
     /// Forgets what is not in the catalog any more.
@@ -312,6 +334,7 @@ impl Aggregator {
             }
             is_live
         });
+
         let live: BTreeSet<_> = plugins(catalog).collect();
         self.plugins.retain(|name, _| {
             let is_live = live.contains(name);
@@ -320,6 +343,7 @@ impl Aggregator {
             }
             is_live
         });
+
         self.receivers.forget(catalog, writer);
         self.topics.forget(catalog, writer);
     }
@@ -327,7 +351,12 @@ impl Aggregator {
 
 fn subscriptions(catalog: &Catalog) -> impl Iterator<Item = SubscriptionId> {
     let routes = catalog.topics.values();
-    routes.flat_map(|route| route.subscriptions.values().map(|it| it.id))
+    routes.flat_map(|route| {
+        route
+            .subscriptions
+            .values()
+            .map(|subscription| subscription.id)
+    })
 }
 
 fn plugins(catalog: &Catalog) -> impl Iterator<Item = String> {
@@ -335,14 +364,14 @@ fn plugins(catalog: &Catalog) -> impl Iterator<Item = String> {
     versions.map(|(name, version)| format!("{name}@{version}"))
 }
 
-/// The last figures of a thing that this node remembers.
-fn last<F: Figures>(watch: &dyn Watch, thing: StatsKey) -> Option<F> {
-    F::read(&watch.last(thing)?)
+/// The last stats of an object in this node's history.
+fn last<F: Figures>(watch: &dyn Watch, key: StatsKey) -> Option<F> {
+    F::read(&watch.last(key)?)
 }
 
-/// The present figures of a thing.
-fn now<F: Figures>(watch: &dyn Watch, thing: StatsKey) -> Option<F> {
-    F::read(&watch.now(thing)?)
+/// The current stats of an object.
+fn now<F: Figures>(watch: &dyn Watch, key: StatsKey) -> Option<F> {
+    F::read(&watch.now(key)?)
 }
 
 /// A part of something, in millionths.
@@ -351,12 +380,15 @@ fn share(part: u64, whole: u64) -> u64 {
     u64::try_from(share).unwrap_or(u64::MAX)
 }
 
-/// What a node tells of itself, with what it did since it told `before`.
-fn lately(report: &Report, before: Option<&Report>) -> NodeFigures {
-    let known = before.filter(|before| before.started_at == report.started_at);
-    let (ms, before) = known.map_or((0, report.usage), |before| {
-        (report.at.since(before.at), before.usage)
-    });
+/// The stats of a node from its report, with its usage since the `previous` one.
+fn node_stats(report: &Report, previous: Option<&Report>) -> NodeFigures {
+    let (ms, before) = match previous {
+        Some(previous) if previous.started_at == report.started_at => {
+            (report.at.since(previous.at), previous.usage)
+        }
+        _ => (0, report.usage),
+    };
+
     let now = report.usage;
     let cpu_micros = now.cpu_micros.saturating_sub(before.cpu_micros);
     NodeFigures {
@@ -366,32 +398,35 @@ fn lately(report: &Report, before: Option<&Report>) -> NodeFigures {
     }
 }
 
-/// The report of a node about a group, with what happened since `before`; `None` if the node does
-/// not lead the group.
-fn led(group: GroupId, report: &Report, before: Option<&Report>) -> Option<GroupFigures> {
-    let (_, figures) = report.groups.iter().find(|(id, _)| *id == group)?;
-    let known = before.filter(|before| before.started_at == report.started_at);
-    let commits = |of: &Report| of.commits.get(&group).copied().unwrap_or_default();
+/// The stats of a group from a node's report, with the commit time since the `previous` one.
+/// Returns `None` if the node does not lead the group.
+fn group_stats(group: GroupId, report: &Report, previous: Option<&Report>) -> Option<GroupFigures> {
+    let (_, stats) = report.groups.iter().find(|(id, _)| *id == group)?;
+    let baseline = previous.filter(|previous| previous.started_at == report.started_at);
+    let commits = |report: &Report| report.commits.get(&group).copied().unwrap_or_default();
     Some(GroupFigures {
-        commit_micros: commits(report).mean_since(commits(known.unwrap_or(report))),
-        ..*figures
+        commit_micros: commits(report).mean_since(commits(baseline.unwrap_or(report))),
+        ..*stats
     })
 }
 
-/// What a plugin did up to now, with its ratios over the last two intervals: a sample is taken at
-/// every other look, and must miss nothing.
+/// Adds an increment to a plugin's totals. The ratios cover the last two increments: a sample is
+/// taken at every other poll, and must miss nothing.
 fn with_shares(
-    before: PluginFigures,
-    more: PluginFigures,
-    earlier: PluginFigures,
+    totals: PluginFigures,
+    increment: PluginFigures,
+    previous_increment: PluginFigures,
 ) -> PluginFigures {
-    let last = more.with(earlier);
+    let recent = increment.with(previous_increment);
     // Counts are read while they grow: a part may be ahead of the whole.
     let ratio = |part, whole| share(part, whole).min(1_000_000);
     PluginFigures {
-        failure_ratio: ratio(last.failures, last.events),
-        fuel_ratio: ratio(last.fuel / last.calls.max(1), limit::PLUGIN_CALL_FUEL_MAX),
-        ..before.with(more)
+        failure_ratio: ratio(recent.failures, recent.events),
+        fuel_ratio: ratio(
+            recent.fuel / recent.calls.max(1),
+            limit::PLUGIN_CALL_FUEL_MAX,
+        ),
+        ..totals.with(increment)
     }
 }
 

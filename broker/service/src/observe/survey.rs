@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::catalog::Queue;
+use millrace_model::catalog::{Queue, TopicRoute};
 use millrace_model::observe::board::{StatsKey, is_blank};
 use millrace_model::observe::metric::{Figures, QueueFigures, SubscriptionFigures, TopicFigures};
 use millrace_model::watch::Range;
@@ -82,23 +82,27 @@ pub(super) struct SubscriptionRow {
 impl Observe<'_> {
     /// The survey of the caller's account. That of a large account can be up to 30 s old.
     pub(super) async fn survey(self) -> Result<Arc<Survey>, ServiceError> {
-        let mut kept = self.state.surveys.lock().await;
-        let (account, start) = (self.context.account(), Instant::now());
-        kept.retain(|_, (until, _)| *until > start);
-        if let Some((_, survey)) = kept.get(&account) {
+        let mut cache = self.state.surveys.lock().await;
+        let account = self.context.account();
+        let start = Instant::now();
+        cache.retain(|_, (until, _)| *until > start);
+        if let Some((_, survey)) = cache.get(&account) {
             return Ok(Arc::clone(survey));
         }
-        let (catalog, watch) = (self.context.log().catalog(), Arc::clone(&self.state.watch));
+
+        let catalog = self.context.log().catalog();
+        let watch = Arc::clone(&self.state.watch);
         let now = self.context.clock().now().0 / 1_000;
-        let (count, taking) = (catalog.queues.len() + catalog.topics.len(), move || {
-            Arc::new(Survey::take(&catalog, &*watch, now))
-        });
-        let survey = tokio::task::spawn_blocking(taking).await;
-        let survey = survey.map_err(|_| ServiceError::bug("the survey panicked"))?;
+        let resource_count = catalog.queues.len() + catalog.topics.len();
+        let survey =
+            tokio::task::spawn_blocking(move || Arc::new(Survey::take(&catalog, &*watch, now)))
+                .await
+                .map_err(|_| ServiceError::bug("the survey panicked"))?;
+
         // A small survey is slow only on a busy machine.
-        if start.elapsed() > CHEAP && count > 1_000 {
+        if start.elapsed() > CHEAP && resource_count > 1_000 {
             let until = Instant::now() + (start.elapsed() * REUSE_FACTOR).min(REUSE_MAX);
-            kept.insert(account, (until, Arc::clone(&survey)));
+            cache.insert(account, (until, Arc::clone(&survey)));
         }
         Ok(survey)
     }
@@ -112,47 +116,65 @@ impl Survey {
                 let sources = survey.letter_sources.entry(rule.queue.clone());
                 sources.or_default().push(queue.name.clone());
             }
-            let row = QueueRow::read(queue, watch, now);
-            survey.queues.extend(row.map(|it| (queue.id, it)));
+            if let Some(row) = QueueRow::read(queue, watch, now) {
+                survey.queues.insert(queue.id, row);
+            }
         }
+
         for link in catalog.links.values() {
             if let Some(queue) = &link.settings.config.dead_letter {
                 survey.letter_sources.entry(queue.clone()).or_default();
             }
         }
+
         for (topic, route) in &catalog.topics {
-            let mut row = TopicRow::default();
-            let figures = recent::<TopicFigures>(watch, StatsKey::Topic(route.topic.id), now);
-            if let Some(Interval { before, now }) = figures {
-                (row.published, row.retained) = (now.state.published, now.state.retained);
-                row.recent = row.published.saturating_sub(before.state.published);
-                row.refused = now.arrivals.refused.saturating_sub(before.arrivals.refused);
-                row.name = (row.refused > 0).then(|| topic.clone());
-            }
-            for one in route.subscriptions.values() {
-                let figures = watch.now(StatsKey::Subscription(one.id));
-                let figures = figures.and_then(|it| SubscriptionFigures::read(&it));
-                let counts = figures.map(|it| (it.parked_events, it.lag, it.timers));
-                let (parked, lag, pending) = counts.unwrap_or_default();
-                let holds_timers = pending > 0 && !timers::fires(catalog, &one.settings.config);
-                let is_paused = one.settings.config.paused;
-                row.parked += parked;
-                if is_paused || parked > 0 || lag > 0 || holds_timers {
-                    let (topic, name) = (topic.clone(), one.name.clone());
-                    survey.subscriptions.push(SubscriptionRow {
-                        topic,
-                        name,
-                        parked,
-                        lag,
-                        holds_timers,
-                    });
-                }
-            }
-            if row.published + row.parked + row.refused > 0 {
-                survey.topics.insert(route.topic.id, row);
-            }
+            survey.add_topic(catalog, topic, route, watch, now);
         }
         survey
+    }
+
+    /// Adds a topic if it was ever used, and those of its subscriptions that may need attention.
+    fn add_topic(
+        &mut self,
+        catalog: &Catalog,
+        topic: &Name,
+        route: &TopicRoute,
+        watch: &dyn Watch,
+        now: u64,
+    ) {
+        let mut row = TopicRow::default();
+        let interval = recent::<TopicFigures>(watch, StatsKey::Topic(route.topic.id), now);
+        if let Some(Interval { before, now }) = interval {
+            row.published = now.state.published;
+            row.retained = now.state.retained;
+            row.recent = row.published.saturating_sub(before.state.published);
+            row.refused = now.arrivals.refused.saturating_sub(before.arrivals.refused);
+            row.name = (row.refused > 0).then(|| topic.clone());
+        }
+
+        for subscription in route.subscriptions.values() {
+            let stats = watch
+                .now(StatsKey::Subscription(subscription.id))
+                .and_then(|values| SubscriptionFigures::read(&values))
+                .unwrap_or_default();
+            row.parked += stats.parked_events;
+
+            let config = &subscription.settings.config;
+            let holds_timers = stats.timers > 0 && !timers::fires(catalog, config);
+            if config.paused || stats.parked_events > 0 || stats.lag > 0 || holds_timers {
+                self.subscriptions.push(SubscriptionRow {
+                    topic: topic.clone(),
+                    name: subscription.name.clone(),
+                    parked: stats.parked_events,
+                    lag: stats.lag,
+                    holds_timers,
+                });
+            }
+        }
+
+        if row.published + row.parked + row.refused > 0 {
+            self.topics.insert(route.topic.id, row);
+        }
     }
 }
 
@@ -160,7 +182,8 @@ impl QueueRow {
     fn read(queue: &Arc<Queue>, watch: &dyn Watch, now: u64) -> Option<Self> {
         let Interval { before, now } =
             recent::<QueueFigures>(watch, StatsKey::Queue(queue.id), now)?;
-        let (first, last) = (before.totals, now.totals);
+        let first = before.totals;
+        let last = now.totals;
         Some(Self {
             queue: Arc::clone(queue),
             now,
@@ -183,35 +206,31 @@ pub(super) struct Interval<F> {
 }
 
 /// The stats of a resource [`RECENT`] seconds ago, and now; `None` if it was never used.
-fn recent<F: Figures>(watch: &dyn Watch, thing: StatsKey, now: u64) -> Option<Interval<F>> {
-    within(watch, thing, now, RECENT)
+fn recent<F: Figures>(watch: &dyn Watch, key: StatsKey, now: u64) -> Option<Interval<F>> {
+    within(watch, key, now, RECENT)
 }
 
 /// The same for any number of seconds, or as many as the history has.
 pub(super) fn within<F: Figures>(
     watch: &dyn Watch,
-    thing: StatsKey,
+    key: StatsKey,
     now: u64,
     seconds: u64,
 ) -> Option<Interval<F>> {
-    let last = watch.now(thing).filter(|it| !is_blank(it))?;
+    let last = watch.now(key).filter(|values| !is_blank(values))?;
     let range = Range {
         from: now.saturating_sub(seconds),
         until: now,
         step: 10,
     };
-    if watch.was_unused(thing, range.from) {
+    if watch.was_unused(key, range.from) {
         return Some(Interval {
             before: F::default(),
             now: F::read(&last)?,
         });
     }
-    let first = watch
-        .glance(thing, range)
-        .points
-        .into_iter()
-        .flatten()
-        .next();
+
+    let first = watch.glance(key, range).points.into_iter().flatten().next();
     Some(Interval {
         before: F::read(first.as_ref().unwrap_or(&last))?,
         now: F::read(&last)?,

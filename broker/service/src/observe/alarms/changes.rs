@@ -47,11 +47,15 @@ impl<'c> Changes<'c> {
     ) {
         match (verdict, fired) {
             (Verdict::Fires(value), Some(fired)) => {
-                let every = self.config.repeat_seconds.map(|every| every * 1_000);
+                // A notification is due if none was sent yet, or if it is time to repeat it.
+                let repeat_ms = self.config.repeat_seconds.map(|seconds| seconds * 1_000);
                 let is_due = match fired.told_at {
-                    Some(told_at) => every.is_some_and(|it| told_at.plus_ms(it) <= self.at),
+                    Some(notified_at) => {
+                        repeat_ms.is_some_and(|ms| notified_at.plus_ms(ms) <= self.at)
+                    }
                     None => true,
                 };
+
                 if is_due && !is_silenced() {
                     self.fire(name, fired.since, value, true);
                 } else {
@@ -65,6 +69,7 @@ impl<'c> Changes<'c> {
             (Verdict::Rests(value) | Verdict::Pending(value), Some(fired)) => {
                 self.clear(name, fired, number(value));
             }
+            // Without a value, the state stays as it is.
             (Verdict::Unknown, Some(fired)) => {
                 self.firing.insert(name.to_owned(), fired.clone());
             }

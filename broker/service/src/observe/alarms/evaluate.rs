@@ -24,13 +24,13 @@ use crate::context::part::OwnedPart;
 use crate::observe::ObserveState;
 use crate::{Leadership, Observe, Principal, ServiceError, Supervisor, Task};
 
-/// How often the node looks whether a period has ended.
+/// How often the node checks whether a period has ended.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The sample at the end of a period is there so long after, in seconds.
+/// The sample at the end of a period is available this many seconds later.
 const GRACE: u64 = 2;
 
-/// A sample may come so late, in seconds.
+/// A sample may be this many seconds late.
 const LATE_MAX: u64 = 60;
 
 /// How long the diagnosis of a queue may take.
@@ -40,23 +40,27 @@ const DIAGNOSIS_MAX: Duration = Duration::from_secs(2);
 const SILENCE_KEPT_MS: u64 = 86_400_000;
 
 async fn run(observe: OwnedPart<ObserveState>, task: Task) {
-    let (observe, metrics) = (observe.part(), &observe.part().state.metrics);
+    let observe = observe.part();
+    let metrics = &observe.state.metrics;
+
     // For each alarm, the version and the end of the period that were evaluated last.
-    let mut done = BTreeMap::<Name, (Revision, u64)>::new();
+    let mut evaluated = BTreeMap::<Name, (Revision, u64)>::new();
     while task.pause(POLL_INTERVAL).await {
         let catalog = observe.context.log().catalog();
-        done.retain(|name, _| catalog.alarms.contains_key(name));
+        evaluated.retain(|name, _| catalog.alarms.contains_key(name));
+
         let shares = observe.alarm_shares();
         for alarm in catalog.alarms.values() {
-            let most = shares.of(&alarm.name);
-            if !is_idle(alarm, most, &catalog) {
+            let objects_max = shares.of(&alarm.name);
+            if !is_idle(alarm, objects_max, &catalog) {
                 observe
-                    .evaluate_if_due(alarm, most, &catalog, &mut done)
+                    .evaluate_if_due(alarm, objects_max, &catalog, &mut evaluated)
                     .await;
             }
         }
+
         observe.delete_expired_silences(&catalog).await;
-        metrics.set_alarms_firing(count(&observe.context.log().catalog()));
+        metrics.set_alarms_firing(count_firing(&observe.context.log().catalog()));
     }
     metrics.set_alarms_firing([0; 3]);
 }
@@ -71,60 +75,70 @@ impl Observe<'_> {
     async fn evaluate_if_due(
         self,
         alarm: &Arc<Alarm>,
-        most: usize,
+        objects_max: usize,
         catalog: &Arc<Catalog>,
-        done: &mut BTreeMap<Name, (Revision, u64)>,
+        evaluated: &mut BTreeMap<Name, (Revision, u64)>,
     ) {
         let end = last_period(
             alarm.settings.config.period_seconds,
             self.context.clock().now(),
         );
-        let mark = (alarm.settings.version, end);
-        if done.get(&alarm.name) == Some(&mark) {
+        let evaluation = (alarm.settings.version, end);
+        if evaluated.get(&alarm.name) == Some(&evaluation) {
             return;
         }
-        match self.evaluate_and_record(alarm, most, catalog, end).await {
-            Ok(true) => drop(done.insert(alarm.name.clone(), mark)),
-            // Tried again in a second: the sample is late, or there is no majority.
+
+        match self
+            .evaluate_and_record(alarm, objects_max, catalog, end)
+            .await
+        {
+            Ok(true) => drop(evaluated.insert(alarm.name.clone(), evaluation)),
+            // Retried in a second: the sample is late, or there is no majority.
             Ok(false) | Err(ServiceError::Unavailable(_)) => {}
             Err(denied) => {
-                let (alarm, code) = (&alarm.name, denied.code());
+                let alarm = &alarm.name;
+                let code = denied.code();
                 tracing::warn!(%alarm, code, %denied, "cannot record the state of an alarm");
             }
         }
     }
 
-    /// Notes what an alarm says of the period that ends at `end`; false if this node does not know
-    /// enough of it yet, and may soon.
+    /// Evaluates an alarm for the period that ends at `end`, and commits any change of its state.
+    /// Returns false if the period must be evaluated again.
     async fn evaluate_and_record(
         self,
         alarm: &Arc<Alarm>,
-        most: usize,
+        objects_max: usize,
         catalog: &Arc<Catalog>,
         end: u64,
     ) -> Result<bool, ServiceError> {
         let is_on_queues = alarm.settings.config.object() == Some(Object::Queue);
         let metric = alarm.settings.config.metric.clone();
         let account = alarm.name.account().unwrap_or_default();
-        let (owned, alarm, catalog) = (self.owned(), Arc::clone(alarm), Arc::clone(catalog));
-        // Many queues take a moment.
-        let evaluation =
-            tokio::task::spawn_blocking(move || owned.part().evaluate(&alarm, most, &catalog, end));
-        let Some(mut note) = evaluation
-            .await
-            .map_err(|_| ServiceError::bug("an alarm evaluation panicked"))?
-        else {
-            // What is not known long after the end of a period will never be.
+
+        // With many queues this takes a moment, so it runs on a blocking thread.
+        let owned = self.owned();
+        let alarm = Arc::clone(alarm);
+        let catalog = Arc::clone(catalog);
+        let evaluation = tokio::task::spawn_blocking(move || {
+            owned.part().evaluate(&alarm, objects_max, &catalog, end)
+        })
+        .await
+        .map_err(|_| ServiceError::bug("an alarm evaluation panicked"))?;
+        let Some(mut note) = evaluation else {
+            // Give up on a sample that is still missing long after the end of the period.
             return Ok(self.context.clock().now().0 / 1_000 > end + LATE_MAX);
         };
         if note.news.is_empty() {
             return Ok(true);
         }
+
         if is_on_queues {
             self.diagnose_all(account, &mut note).await;
         } else {
             self.name_causes(&metric, account, &mut note);
         }
+
         let proposal = Proposal::bare(Command::from(CatalogCommand::NoteAlarm(note)));
         let read = |outcome| matches!(outcome, Outcome::AlarmNoted(_)).then_some(());
         let noted = self.context.commit_any(GroupId::CATALOG, proposal, read);
@@ -149,9 +163,9 @@ impl Observe<'_> {
         let firing = note
             .news
             .iter_mut()
-            .filter(|news| news.kind == NewsKind::Firing);
+            .filter(|transition| transition.kind == NewsKind::Firing);
         for object in firing
-            .flat_map(|news| &mut news.objects)
+            .flat_map(|transition| &mut transition.objects)
             .take(limit::ALARM_DIAGNOSES_MAX)
         {
             object.diagnosis = cause(&object.name);
@@ -166,55 +180,64 @@ impl Observe<'_> {
             self.context.within(account)
         };
         let observe = self.with(&context);
-        let told = note.news.iter_mut();
-        let told = told.filter(|news| news.kind == NewsKind::Firing && !news.silenced);
-        let queues = told.flat_map(|news| &mut news.objects);
-        let asked = queues.take(limit::ALARM_DIAGNOSES_MAX).map(|seen| async {
-            let diagnosis = observe.diagnose_alone(&seen.name);
+
+        let queues = note
+            .news
+            .iter_mut()
+            .filter(|transition| transition.kind == NewsKind::Firing && !transition.silenced)
+            .flat_map(|transition| &mut transition.objects)
+            .take(limit::ALARM_DIAGNOSES_MAX);
+        let diagnoses = queues.map(|queue| async {
+            let diagnosis = observe.diagnose_alone(&queue.name);
             let findings = tokio::time::timeout(DIAGNOSIS_MAX, diagnosis).await;
-            // A queue that is gone, or says nothing in time, fires all the same.
-            let first = findings
-                .ok()
-                .and_then(Result::ok)
-                .and_then(|it| it.into_iter().next());
-            seen.diagnosis = first.map(|finding| finding.text);
+
+            // The alarm fires even if the queue is gone, or its diagnosis takes too long.
+            let worst = match findings {
+                Ok(Ok(findings)) => findings.into_iter().next(),
+                _ => None,
+            };
+            queue.diagnosis = worst.map(|finding| finding.text);
         });
-        join_all(asked).await;
+        join_all(diagnoses).await;
     }
 
-    /// The verdict of an alarm on the period that ends at `end`, if this node knows it.
+    /// Evaluates an alarm for the period that ends at `end`. Returns `None` if this node lacks the
+    /// sample of that time.
     fn evaluate(
         self,
         alarm: &Alarm,
-        most: usize,
+        objects_max: usize,
         catalog: &Catalog,
         end: u64,
     ) -> Option<AlarmEvaluation> {
         let config = &alarm.settings.config;
         let at = Timestamp(end * 1_000);
-        let standing = catalog.standing.get(&alarm.name);
+        let status = catalog.standing.get(&alarm.name);
         let AlarmStatus { firing, last } =
-            standing.map_or_else(Default::default, |it| (**it).clone());
+            status.map_or_else(Default::default, |status| (**status).clone());
         let mut changes = Changes::new(config, at, &firing);
-        let mut before = firing;
+        let mut fired_before = firing;
+
         if config.enabled {
             let view = View::at(self, config, end);
             if !view.knows(end) {
                 return None;
             }
             let targets = Targets::of(alarm.name.account().unwrap_or_default(), catalog);
-            for object in view::watched(self, config, most, &targets) {
-                let fired = before.remove(&object.name);
+            for object in view::watched(self, config, objects_max, &targets) {
+                let fired = fired_before.remove(&object.name);
                 let verdict = view.verdict(&object, end, fired.is_some());
                 changes.note(&object.name, fired.as_ref(), verdict, || {
                     catalog.silence_of(&alarm.name, &object.name, at).is_some()
                 });
             }
         }
-        // What is gone, or not watched any more, fires no more.
-        for (name, fired) in &before {
+
+        // An object that is gone, or no longer watched, stops firing.
+        for (name, fired) in &fired_before {
             changes.clear(name, fired, fired.value.clone());
         }
+
         let (firing, news) = changes.news();
         Some(AlarmEvaluation {
             alarm: alarm.name.clone(),
@@ -230,39 +253,42 @@ impl Observe<'_> {
     async fn delete_expired_silences(self, catalog: &Catalog) {
         let now = self.context.clock().now();
         let silences = catalog.silences.values();
-        for silence in silences.filter(|it| it.settings.config.to.plus_ms(SILENCE_KEPT_MS) < now) {
+        for silence in
+            silences.filter(|silence| silence.settings.config.to.plus_ms(SILENCE_KEPT_MS) < now)
+        {
             let command = CatalogCommand::DeleteSilence {
                 name: silence.name.clone(),
                 expect: Expect::Version(silence.settings.version),
             };
             if let Err(denied) = self.auth().delete(Principal::BROKER, command).await {
-                let (silence, code) = (&silence.name, denied.code());
+                let silence = &silence.name;
+                let code = denied.code();
                 tracing::debug!(%silence, code, "cannot delete an expired silence yet");
             }
         }
     }
 }
 
-/// The end of the last period of which everything should be known, in seconds since 1970.
+/// The end of the last period whose samples should be complete, in seconds since 1970.
 pub(super) fn last_period(seconds: u64, now: Timestamp) -> u64 {
     (now.0 / 1_000).saturating_sub(GRACE) / seconds * seconds
 }
 
-/// Whether an alarm has nothing to say: nobody has changed it, and its account has none of the
-/// things that it watches. So accounts that nobody uses cost nothing.
-fn is_idle(alarm: &Alarm, most: usize, catalog: &Catalog) -> bool {
+/// Whether an alarm needs no evaluation: it is an unchanged built-in one, and its account has none
+/// of the resources that it watches. So unused accounts cost nothing.
+fn is_idle(alarm: &Alarm, objects_max: usize, catalog: &Catalog) -> bool {
     let is_shipped = alarm.settings.version == Revision(0);
-    is_shipped && most == 0 && !catalog.standing.contains_key(&alarm.name)
+    is_shipped && objects_max == 0 && !catalog.standing.contains_key(&alarm.name)
 }
 
 /// For how many objects the alarms of the default account fire, by severity. Operators watch this
 /// metric, and critical alarms of other accounts must not wake them.
-fn count(catalog: &Catalog) -> [i64; 3] {
+fn count_firing(catalog: &Catalog) -> [i64; 3] {
     let mut counts = [0; 3];
-    let standing = catalog.standing.iter();
-    for (name, standing) in standing.filter(|(name, _)| name.account().is_none()) {
+    let statuses = catalog.standing.iter();
+    for (name, status) in statuses.filter(|(name, _)| name.account().is_none()) {
         if let Some(alarm) = catalog.alarms.get(name) {
-            let count = i64::try_from(standing.firing.len()).unwrap_or(i64::MAX);
+            let count = i64::try_from(status.firing.len()).unwrap_or(i64::MAX);
             counts[alarm.settings.config.severity as usize] += count;
         }
     }

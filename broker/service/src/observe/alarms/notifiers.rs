@@ -97,23 +97,28 @@ impl Observe<'_> {
         Ok(ended.unwrap_or_else(|_| late()))
     }
 
-    /// Whether this node reaches no majority of the nodes: then the number of the last entry of the
-    /// catalog that it knows. Nodes that lost the majority together have the same.
+    /// If this node reaches no majority, returns the number of the last catalog entry that it has
+    /// applied. Nodes that lost the majority together have the same number.
     #[must_use]
     pub fn without_majority(self) -> Option<u64> {
         let status = self.context.log().status();
-        let group = status.groups.iter().find(|it| it.id == GroupId::CATALOG);
-        let lost = group.filter(|it| it.leader.is_none() && !status.is_removed);
-        lost.map(|group| group.applied)
+        let group = status
+            .groups
+            .iter()
+            .find(|group| group.id == GroupId::CATALOG)?;
+        (group.leader.is_none() && !status.is_removed).then_some(group.applied)
     }
 
-    /// The notifiers that hear of an emergency, as this node knows them.
+    /// The names of the notifiers with `emergency`, from this node's catalog.
     #[must_use]
     pub fn emergency_notifiers(self) -> Vec<Name> {
         let catalog = self.context.log().catalog();
-        let all = catalog.notifiers.values();
-        let all = all.filter(|notifier| notifier.settings.config.emergency);
-        all.map(|notifier| notifier.name.clone()).collect()
+        catalog
+            .notifiers
+            .values()
+            .filter(|notifier| notifier.settings.config.emergency)
+            .map(|notifier| notifier.name.clone())
+            .collect()
     }
 
     /// The notifiers whose heartbeat is due, each with the number of the beat. Empty unless this
@@ -153,10 +158,10 @@ impl Observe<'_> {
         self.jobs().announce(to, event, options).await
     }
 
-    /// Notes that a notifier was told of a record, or why it is told no more.
+    /// Records that a notification has reached a notifier, or the `failure` that ends its retries.
     ///
     /// # Errors
-    /// An availability error: then the notifier is told again.
+    /// An availability error: then the notification is sent again.
     pub async fn end_notification(
         self,
         record: u64,

@@ -67,6 +67,7 @@ pub(super) fn verdict(rule: &AlarmConfig, line: &Line, end: u64, is_firing: bool
     let Some(value) = value(rule, line, end, periods.seconds) else {
         return Verdict::Unknown;
     };
+
     if is_firing {
         let clear = rule.clear_threshold.as_ref().unwrap_or(&rule.threshold);
         return if holds(value, clear) {
@@ -75,16 +76,20 @@ pub(super) fn verdict(rule: &AlarmConfig, line: &Line, end: u64, is_firing: bool
             Verdict::Rests(value)
         };
     }
-    let mut earlier = (1..periods.consecutive).map(|ago| {
+    if !holds(value, &rule.threshold) {
+        return Verdict::Rests(value);
+    }
+
+    // The alarm fires once the comparison has held for enough consecutive periods.
+    let held_before = (1..periods.consecutive).all(|ago| {
         let end = end.saturating_sub(ago * periods.seconds);
-        self::value(rule, line, end, periods.seconds)
+        let earlier = self::value(rule, line, end, periods.seconds);
+        earlier.is_some_and(|earlier| holds(earlier, &rule.threshold))
     });
-    match holds(value, &rule.threshold) {
-        false => Verdict::Rests(value),
-        true if earlier.all(|it| it.is_some_and(|it| holds(it, &rule.threshold))) => {
-            Verdict::Fires(value)
-        }
-        true => Verdict::Pending(value),
+    if held_before {
+        Verdict::Fires(value)
+    } else {
+        Verdict::Pending(value)
     }
 }
 
@@ -94,17 +99,20 @@ pub(super) fn episodes(rule: &AlarmConfig, line: &Line, now: u64) -> Vec<Episode
         seconds,
         consecutive,
     } = Periods::of(rule, line);
-    let mut found: Vec<Episode> = Vec::new();
+
+    let mut episodes: Vec<Episode> = Vec::new();
     let begin = line.from.next_multiple_of(seconds) + seconds * consecutive;
     for end in (begin..=now).step_by(usize::try_from(seconds).unwrap_or(usize::MAX)) {
-        let present = found.last_mut().filter(|it| it.until.is_none());
-        match (verdict(rule, line, end, present.is_some()), present) {
+        let ongoing = episodes
+            .last_mut()
+            .filter(|episode| episode.until.is_none());
+        match (verdict(rule, line, end, ongoing.is_some()), ongoing) {
             (Verdict::Fires(value), Some(episode))
                 if rule.comparison.holds(value, episode.peak) =>
             {
                 episode.peak = value;
             }
-            (Verdict::Fires(peak), None) => found.push(Episode {
+            (Verdict::Fires(peak), None) => episodes.push(Episode {
                 from: end,
                 until: None,
                 peak,
@@ -113,7 +121,7 @@ pub(super) fn episodes(rule: &AlarmConfig, line: &Line, now: u64) -> Vec<Episode
             _ => {}
         }
     }
-    found
+    episodes
 }
 
 /// The value of the period that ends at `end`, and is so many seconds long.

@@ -3,70 +3,78 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 
-use millrace_model::catalog::Alarm;
 use millrace_model::{Account, Catalog, Name, Revision, limit};
 
 use super::targets::count;
 use crate::Observe;
 
-/// How many objects each alarm may look at. An alarm is charged for all things of its kind, because
-/// it has to go through them. Alarms are served in name order, and later ones get what is left.
+/// How many objects each alarm may evaluate. An alarm is charged for all objects of its kind,
+/// because it has to go through them. Alarms are served in name order, and later ones get what is
+/// left.
 ///
-/// Accounts have equal parts, and what one does not need is for the others: so none takes the
-/// alarms of another one away.
+/// Accounts have equal parts, and what one does not need goes to the others. So no account can
+/// crowd out the alarms of another.
 ///
-/// Alarms that nobody has made or changed, since every account has them, come last: they tell
-/// nobody. So they take nothing away from the others, and very many queues alone are no fault.
+/// Unchanged built-in alarms come last, since they send no notifications. So they take nothing
+/// away from custom alarms, and very many queues alone are no fault.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
-    own: BTreeMap<Name, usize>,
+    by_alarm: BTreeMap<Name, usize>,
     /// Accounts with alarms that leave objects out.
-    cut: BTreeSet<Option<Account>>,
-    /// Number of objects that the alarms which somebody has made or changed would look at.
-    relied_on: usize,
+    partial_accounts: BTreeSet<Option<Account>>,
+    /// The number of objects that the custom alarms would evaluate.
+    custom_demand: usize,
 }
 
-/// An alarm by its full name, whether somebody has made or changed it, and how many objects it
-/// would look at.
+/// An alarm by its full name, whether it is custom (created or changed by a user), and how many
+/// objects it would evaluate.
 type Demand<'t> = (&'t Name, bool, usize);
 
 impl Shares {
     /// The shares of the alarms of a catalog, that of all accounts.
     pub(crate) fn new(catalog: &Catalog) -> Self {
-        let looks = |alarm: &Alarm| {
-            let object = alarm.settings.config.object()?;
-            count(catalog, alarm.name.account(), object)
-        };
-        let alarms = catalog.alarms.values();
-        let alarms = alarms.filter(|alarm| alarm.settings.config.enabled);
-        let alarms = alarms.filter_map(|alarm| {
-            let is_own = alarm.settings.version > Revision(0);
-            Some((&alarm.name, is_own, looks(alarm)?))
-        });
-        Self::within(limit::ALARM_LOOKS_MAX, &alarms.collect::<Vec<_>>())
+        let mut demands = Vec::new();
+        for alarm in catalog.alarms.values() {
+            let config = &alarm.settings.config;
+            if config.enabled
+                && let Some(kind) = config.object()
+                && let Some(objects) = count(catalog, alarm.name.account(), kind)
+            {
+                let is_custom = alarm.settings.version > Revision(0);
+                demands.push((&alarm.name, is_custom, objects));
+            }
+        }
+        Self::within(limit::ALARM_LOOKS_MAX, &demands)
     }
 
-    /// What is left of `most` for each alarm.
-    fn within(most: usize, alarms: &[Demand<'_>]) -> Self {
-        let (mut shares, mut left) = (Self::default(), most);
-        for is_own in [true, false] {
-            let mut accounts = BTreeMap::<_, Vec<_>>::new();
-            for alarm in alarms.iter().filter(|(_, own, _)| *own == is_own) {
-                accounts.entry(alarm.0.account()).or_default().push(alarm);
+    /// Divides a capacity of `max` objects among the alarms.
+    fn within(max: usize, alarms: &[Demand<'_>]) -> Self {
+        let mut shares = Self::default();
+        let mut left = max;
+        for serves_custom in [true, false] {
+            let mut by_account = BTreeMap::<_, Vec<_>>::new();
+            for demand @ (name, is_custom, _) in alarms {
+                if *is_custom == serves_custom {
+                    by_account.entry(name.account()).or_default().push(demand);
+                }
             }
-            let wanted = |alarms: &[&Demand<'_>]| alarms.iter().map(|(.., all)| all).sum::<usize>();
-            let mut accounts: Vec<_> = accounts
-                .into_iter()
-                .map(|(account, alarms)| (wanted(&alarms), account, alarms))
-                .collect();
-            // Whoever needs least comes first, and leaves the rest of its part to the others.
+
+            // The account that needs least comes first, and leaves the rest of its part to others.
+            let mut accounts = Vec::new();
+            for (account, demands) in by_account {
+                let wanted: usize = demands.iter().map(|(.., objects)| objects).sum();
+                accounts.push((wanted, account, demands));
+            }
             accounts.sort_by_key(|(wanted, ..)| *wanted);
+
             let count = accounts.len();
-            for (place, (wanted, account, alarms)) in accounts.into_iter().enumerate() {
-                let part = left / (count - place);
+            for (index, (wanted, account, demands)) in accounts.into_iter().enumerate() {
+                let part = left / (count - index);
                 left -= part.min(wanted);
-                shares.give(part, account, &alarms);
-                shares.relied_on += if is_own { wanted } else { 0 };
+                shares.give(part, account, &demands);
+                if serves_custom {
+                    shares.custom_demand += wanted;
+                }
             }
         }
         shares
@@ -74,44 +82,44 @@ impl Shares {
 
     /// Gives the alarms of an account their shares of its part.
     fn give(&mut self, mut part: usize, account: Option<Account>, alarms: &[&Demand<'_>]) {
-        for (alarm, _, all) in alarms {
-            let share = part.min(*all);
+        for (alarm, _, wanted) in alarms {
+            let share = part.min(*wanted);
             part -= share;
-            self.own.insert((*alarm).clone(), share);
-            if share < *all {
-                self.cut.insert(account);
+            self.by_alarm.insert((*alarm).clone(), share);
+            if share < *wanted {
+                self.partial_accounts.insert(account);
             }
         }
     }
 
-    /// How many objects an alarm may look at.
+    /// How many objects an alarm may evaluate.
     pub(super) fn of(&self, alarm: &Name) -> usize {
-        self.own.get(alarm).copied().unwrap_or(usize::MAX)
+        self.by_alarm.get(alarm).copied().unwrap_or(usize::MAX)
     }
 
-    /// The objects of the alarms that somebody relies on, in millionths of the limit. Above a
-    /// million, these alarms leave objects out.
+    /// The objects of the custom alarms, in millionths of the limit. Above a million, these alarms
+    /// leave objects out.
     pub(crate) fn fill(&self) -> u64 {
-        self.relied_on as u64 * 1_000_000 / limit::ALARM_LOOKS_MAX as u64
+        self.custom_demand as u64 * 1_000_000 / limit::ALARM_LOOKS_MAX as u64
     }
 
     /// Whether any alarm of an account leaves objects out.
     pub(super) fn is_partial(&self, account: Account) -> bool {
         let account = Some(account).filter(|account| !account.is_default());
-        self.cut.contains(&account)
+        self.partial_accounts.contains(&account)
     }
 }
 
 impl Observe<'_> {
-    /// How much each alarm may look at.
+    /// How many objects each alarm may evaluate. Cached for each revision of the catalog.
     pub(crate) fn alarm_shares(self) -> Arc<Shares> {
         let whole = self.context.full_catalog();
-        let known = self.state.alarm_shares.lock();
-        let mut known = known.unwrap_or_else(PoisonError::into_inner);
-        if known.0 != Some(whole.revision) {
-            *known = (Some(whole.revision), Arc::new(Shares::new(&whole)));
+        let cached = self.state.alarm_shares.lock();
+        let mut cached = cached.unwrap_or_else(PoisonError::into_inner);
+        if cached.0 != Some(whole.revision) {
+            *cached = (Some(whole.revision), Arc::new(Shares::new(&whole)));
         }
-        Arc::clone(&known.1)
+        Arc::clone(&cached.1)
     }
 }
 
@@ -140,7 +148,7 @@ mod tests {
         let [a, b, c] = named(["a", "b", "c"]);
         let shares = Shares::within(100, &[(&a, false, 90), (&b, true, 40), (&c, false, 40)]);
         assert_eq!([&a, &b, &c].map(|name| shares.of(name)), [60, 40, 0]);
-        assert_eq!(shares.relied_on, 40);
+        assert_eq!(shares.custom_demand, 40);
     }
 
     #[test]

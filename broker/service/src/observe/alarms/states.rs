@@ -15,16 +15,16 @@ use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::{Observe, Principal, ServiceError};
 
-/// How an alarm stands for an object.
+/// The state of an alarm for one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlarmState {
-    /// All is well.
+    /// The comparison does not hold.
     Ok,
-    /// The comparison holds, and not for long enough yet.
+    /// The comparison holds, but not for long enough yet.
     Pending,
     /// The alarm fires.
     Firing,
-    /// It fires, and nobody is told.
+    /// It fires, but no notification is sent.
     Silenced,
 }
 
@@ -35,72 +35,74 @@ pub struct AlarmView {
     pub alarm: Arc<Alarm>,
     /// The name of the object.
     pub object: String,
-    /// How it stands.
+    /// The alarm's state for the object.
     pub state: AlarmState,
-    /// Since when the alarm fires, and when somebody was told.
+    /// Since when the alarm fires, and when the last notification was sent.
     pub fired: Option<Fired>,
-    /// The value of the last period, if it was looked at and is known.
+    /// The value of the last period, if it was evaluated and is known.
     pub value: Option<f64>,
 }
 
-/// Which states are wanted.
+/// Selects alarm states.
 #[derive(Clone, Copy, Debug)]
 pub struct AlarmStatesQuery<'w> {
     /// Only those of this alarm.
     pub alarm: Option<&'w str>,
-    /// Only these; all but [`AlarmState::Ok`] if nothing is said.
+    /// Only those in this state. Defaults to all but [`AlarmState::Ok`].
     pub state: Option<AlarmState>,
-    /// Only those behind this alarm and object.
+    /// Only those after this alarm and object.
     pub after: Option<(&'w str, &'w str)>,
-    /// Most states.
+    /// The maximum number of states.
     pub limit: usize,
 }
 
-/// How alarms stand.
+/// A page of alarm states.
 #[derive(Debug)]
 pub struct AlarmStates {
-    /// The states by alarm and object, one more than wanted if there is one.
+    /// The states by alarm and object, with one more than the limit if the list continues.
     pub states: Vec<AlarmView>,
     /// Whether alarms leave objects out, since there are too many.
     pub is_partial: bool,
 }
 
-/// The first states of one alarm that are wanted: all of them may be a million.
+/// Collects the first selected states of one alarm, by object name. There may be a million in all.
 struct Page<'p> {
     state: Option<AlarmState>,
-    /// Only those of objects behind this one.
+    /// Only those of objects after this one.
     after: &'p str,
     limit: usize,
-    /// Whether somebody may see the object of this name.
-    is_seen: &'p dyn Fn(&str) -> bool,
-    found: BTreeMap<String, AlarmView>,
+    /// Whether the caller may see the object of this name.
+    is_visible: &'p dyn Fn(&str) -> bool,
+    states: BTreeMap<String, AlarmView>,
 }
 
 impl Page<'_> {
     fn add(&mut self, view: AlarmView) {
-        let is_wanted = match self.state {
+        let is_selected = match self.state {
             Some(state) => view.state == state,
             None => view.state != AlarmState::Ok,
         };
-        let is_full = self.found.len() == self.limit;
-        let mut names = self.found.keys();
-        let is_behind = is_full && names.next_back().is_some_and(|last| *last < view.object);
-        if !is_wanted || *view.object <= *self.after || is_behind {
+        let is_full = self.states.len() == self.limit;
+        let mut names = self.states.keys();
+        let is_past_end = is_full && names.next_back().is_some_and(|last| *last < view.object);
+        if !is_selected || *view.object <= *self.after || is_past_end {
             return;
         }
-        // Last: it takes longest.
-        if !(self.is_seen)(&view.object) {
+
+        // This check comes last, because it takes longest.
+        if !(self.is_visible)(&view.object) {
             return;
         }
-        self.found.insert(view.object.clone(), view);
-        if self.found.len() > self.limit {
-            self.found.pop_last();
+
+        self.states.insert(view.object.clone(), view);
+        if self.states.len() > self.limit {
+            self.states.pop_last();
         }
     }
 }
 
 impl Observe<'_> {
-    /// Tells how alarms stand for the objects that `principal` may see.
+    /// Returns the states of alarms for the objects that `principal` may see.
     ///
     /// # Errors
     /// `forbidden`, `alarm_not_found`, `invalid_name`, or an availability error.
@@ -113,75 +115,100 @@ impl Observe<'_> {
         self.auth()
             .authorize(principal, Action::Get, resource)
             .await?;
-        let own = self.context.fresh().await?;
+
+        let catalog = self.context.fresh().await?;
         let mut alarms: Vec<_> = match wanted.alarm {
             Some(name) => {
-                let found = own.alarms.get(name).cloned();
+                let alarm = catalog.alarms.get(name).cloned();
                 let missing = || lookup::missing("alarm", name, Refusal::AlarmNotFound);
-                vec![found.ok_or_else(missing)?]
+                vec![alarm.ok_or_else(missing)?]
             }
-            None => own.alarms.values().cloned().collect(),
+            None => catalog.alarms.values().cloned().collect(),
         };
-        let (first, object) = wanted.after.unwrap_or_default();
-        alarms.retain(|alarm| alarm.name.as_str() >= first);
-        let (first, object) = (first.to_owned(), object.to_owned());
-        let (state, limit) = (wanted.state, wanted.limit + 1);
+        let (after_alarm, after_object) = wanted.after.unwrap_or_default();
+        alarms.retain(|alarm| alarm.name.as_str() >= after_alarm);
+
+        // With many queues this takes a moment, so it runs on a blocking thread.
+        let after_alarm = after_alarm.to_owned();
+        let after_object = after_object.to_owned();
+        let state = wanted.state;
+        let limit = wanted.limit + 1;
         let _turn = self.state.alarm_checks.acquire().await;
         let owned = self.overseen_by(principal);
-        // Many queues take a moment.
-        let looking = tokio::task::spawn_blocking(move || {
-            let observe = owned.part();
-            let account = observe.context.account();
-            let (shares, catalog) = (observe.alarm_shares(), observe.context.log().catalog());
-            let states = alarms.iter().flat_map(|alarm| {
-                let is_first = alarm.name.as_str() == first;
-                let config = &alarm.settings.config;
-                let sees_all = observe.auth().may_get(principal, view::of(config));
-                let sees = |name: &str| {
-                    observe
-                        .auth()
-                        .may_get(principal, view::called(config, name))
-                };
-                let mut page = Page {
-                    state,
-                    after: if is_first { &object } else { "" },
-                    limit,
-                    is_seen: &|name| sees_all || sees(name),
-                    found: BTreeMap::new(),
-                };
-                let most = shares.of(&alarm.name.full(account));
-                observe.add_states(alarm, most, &catalog, &mut page);
-                page.found.into_values()
-            });
-            AlarmStates {
-                states: states.take(limit).collect(),
-                is_partial: shares.is_partial(account),
-            }
+        let reading = tokio::task::spawn_blocking(move || {
+            let after = (after_alarm.as_str(), after_object.as_str());
+            owned
+                .part()
+                .collect_states(principal, &alarms, state, after, limit)
         });
-        let states = looking.await;
-        states.map_err(|_| ServiceError::bug("reading alarm states panicked"))
+        reading
+            .await
+            .map_err(|_| ServiceError::bug("reading alarm states panicked"))
+    }
+
+    /// Returns the first `limit` states of `alarms` that follow an alarm and object.
+    fn collect_states(
+        self,
+        principal: Principal,
+        alarms: &[Arc<Alarm>],
+        state: Option<AlarmState>,
+        (after_alarm, after_object): (&str, &str),
+        limit: usize,
+    ) -> AlarmStates {
+        let account = self.context.account();
+        let shares = self.alarm_shares();
+        let catalog = self.context.log().catalog();
+
+        let states = alarms.iter().flat_map(|alarm| {
+            let config = &alarm.settings.config;
+            let sees_all = self.auth().may_get(principal, view::of(config));
+            let sees = |name: &str| self.auth().may_get(principal, view::called(config, name));
+            let continues_alarm = alarm.name.as_str() == after_alarm;
+            let mut page = Page {
+                state,
+                after: if continues_alarm { after_object } else { "" },
+                limit,
+                is_visible: &|name| sees_all || sees(name),
+                states: BTreeMap::new(),
+            };
+
+            let objects_max = shares.of(&alarm.name.full(account));
+            self.add_states(alarm, objects_max, &catalog, &mut page);
+            page.states.into_values()
+        });
+        AlarmStates {
+            states: states.take(limit).collect(),
+            is_partial: shares.is_partial(account),
+        }
     }
 
     /// Adds the states of an alarm to a page.
-    fn add_states(self, alarm: &Arc<Alarm>, most: usize, catalog: &Catalog, page: &mut Page<'_>) {
+    fn add_states(
+        self,
+        alarm: &Arc<Alarm>,
+        objects_max: usize,
+        catalog: &Catalog,
+        page: &mut Page<'_>,
+    ) {
         let config = &alarm.settings.config;
         self.add_firing(alarm, catalog, page);
-        // Without further periods, whatever holds fires.
-        let is_known = match page.state {
+
+        // An alarm that fires after a single period is never pending.
+        let selects_only_firing = match page.state {
             Some(AlarmState::Firing | AlarmState::Silenced) => true,
             Some(AlarmState::Ok) => false,
             Some(AlarmState::Pending) | None => config.consecutive == 1,
         };
-        if config.enabled && !is_known {
-            self.add_quiet(alarm, most, catalog, page);
+        if config.enabled && !selects_only_firing {
+            self.add_quiet(alarm, objects_max, catalog, page);
         }
     }
 
     /// Adds the objects for which an alarm fires.
     fn add_firing(self, alarm: &Arc<Alarm>, catalog: &Catalog, page: &mut Page<'_>) {
         let now = self.context.clock().now();
-        let standing = catalog.standing.get(&alarm.name);
-        let firing = standing.into_iter().flat_map(|standing| &standing.firing);
+        let status = catalog.standing.get(&alarm.name);
+        let firing = status.into_iter().flat_map(|status| &status.firing);
         let states = firing.map(|(object, fired)| AlarmView {
             alarm: Arc::clone(alarm),
             object: object.clone(),
@@ -196,15 +223,22 @@ impl Observe<'_> {
     }
 
     /// Adds the objects for which an alarm does not fire.
-    fn add_quiet(self, alarm: &Arc<Alarm>, most: usize, catalog: &Catalog, page: &mut Page<'_>) {
+    fn add_quiet(
+        self,
+        alarm: &Arc<Alarm>,
+        objects_max: usize,
+        catalog: &Catalog,
+        page: &mut Page<'_>,
+    ) {
         let config = &alarm.settings.config;
         let end = last_period(config.period_seconds, self.context.clock().now());
         let view = View::at(self, config, end);
-        let standing = catalog.standing.get(&alarm.name);
-        let fires = |name: &str| standing.is_some_and(|it| it.firing.contains_key(name));
+        let status = catalog.standing.get(&alarm.name);
+        let fires = |name: &str| status.is_some_and(|status| status.firing.contains_key(name));
         let targets = Targets::seen(catalog, self.context.account());
-        let objects = view::watched(self, config, most, &targets);
-        let states = objects.filter(|it| !fires(&it.name)).map(|object| {
+        let objects = view::watched(self, config, objects_max, &targets);
+
+        for object in objects.filter(|object| !fires(&object.name)) {
             let (state, value) = match view.verdict(&object, end, false) {
                 Verdict::Fires(value) | Verdict::Pending(value) => {
                     (AlarmState::Pending, Some(value))
@@ -212,18 +246,17 @@ impl Observe<'_> {
                 Verdict::Rests(value) => (AlarmState::Ok, Some(value)),
                 Verdict::Unknown => (AlarmState::Ok, None),
             };
-            AlarmView {
+            page.add(AlarmView {
                 alarm: Arc::clone(alarm),
                 object: object.name,
                 state,
                 fired: None,
                 value,
-            }
-        });
-        states.for_each(|state| page.add(state));
+            });
+        }
     }
 
-    /// Tells what alarms have said, the newest first: records with a smaller number than `before`.
+    /// Returns the entries of the alarm log with a smaller number than `before`, the newest first.
     /// Objects that `principal` may not see are counted, but not named.
     ///
     /// # Errors
@@ -239,25 +272,34 @@ impl Observe<'_> {
         self.auth()
             .authorize(principal, Action::Get, resource)
             .await?;
+
         let catalog = self.context.fresh().await?;
-        let records = catalog.alarm_log.range(..before.unwrap_or(u64::MAX));
-        let records = records.rev().map(|(_, record)| record);
-        let records = records.filter(|it| alarm.is_none_or(|alarm| it.alarm.as_str() == alarm));
-        let records = records.take(limit);
-        Ok(records.map(|it| self.shown(principal, it)).collect())
+        let entries = catalog
+            .alarm_log
+            .range(..before.unwrap_or(u64::MAX))
+            .rev()
+            .map(|(_, entry)| entry)
+            .filter(|entry| alarm.is_none_or(|alarm| entry.alarm.as_str() == alarm))
+            .take(limit);
+        Ok(entries
+            .map(|entry| self.redact_log_entry(principal, entry))
+            .collect())
     }
 
-    /// A record without the objects that `principal` may not see.
-    fn shown(self, principal: Principal, record: &Arc<Record>) -> Arc<Record> {
-        let rule = &record.rule;
+    /// Returns an entry of the alarm log without the objects that `principal` may not see.
+    fn redact_log_entry(self, principal: Principal, entry: &Arc<Record>) -> Arc<Record> {
+        let rule = &entry.rule;
         if self.auth().may_get(principal, view::of(rule)) {
-            return Arc::clone(record);
+            return Arc::clone(entry);
         }
-        let mut shown = Record::clone(record);
-        let (news, all) = (&mut shown.news, record.news.objects.len());
-        let is_seen = |name: &str| self.auth().may_get(principal, view::called(rule, name));
-        news.objects.retain(|seen| is_seen(&seen.name));
-        news.more += (all - news.objects.len()) as u64;
-        Arc::new(shown)
+
+        let mut redacted = Record::clone(entry);
+        let transition = &mut redacted.news;
+        transition.objects.retain(|object| {
+            self.auth()
+                .may_get(principal, view::called(rule, &object.name))
+        });
+        transition.more += (entry.news.objects.len() - transition.objects.len()) as u64;
+        Arc::new(redacted)
     }
 }

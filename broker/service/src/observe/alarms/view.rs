@@ -1,5 +1,7 @@
 //! Selects the objects that an alarm watches, and reads their time series.
 
+use std::collections::BTreeSet;
+
 use millrace_model::observe::alarm::{AlarmConfig, Missing, SAMPLE_SECONDS, Statistic};
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{Figures, Metric, Object as Kind};
@@ -15,7 +17,7 @@ use crate::auth::access::Resource;
 pub(super) struct Object {
     pub(super) name: String,
     /// `None` if the alarm names it and it does not exist.
-    thing: Option<StatsKey>,
+    key: Option<StatsKey>,
 }
 
 /// The resource that a user must be allowed to see to have this alarm.
@@ -48,32 +50,34 @@ fn topics_of(names: &str) -> &str {
     }
 }
 
-/// What an alarm watches, by name, among the first `most` things of its kind. One after the other:
-/// there may be a million.
+/// The objects that an alarm watches, by name, among the first `max` of their kind. They come
+/// lazily, since there may be a million.
 pub(super) fn watched<'w>(
     observe: Observe<'w>,
     config: &'w AlarmConfig,
-    most: usize,
+    max: usize,
     targets: &'w Targets<'w>,
 ) -> Box<dyn Iterator<Item = Object> + 'w> {
     let objects = match config.object() {
         Some(Kind::Queue) => {
-            let is_whole = config.dead_letter_queues || config.only().is_some();
-            let left_out = (!is_whole).then(|| targets.dead_letter_queues());
-            let mut left_out = left_out.unwrap_or_default();
+            let mut left_out = BTreeSet::new();
+            if !config.dead_letter_queues && config.only().is_none() {
+                left_out = targets.dead_letter_queues();
+            }
             if config.metric == "queue.unattended_seconds" {
                 // Their consumers get nothing, however many there are.
                 left_out.extend(targets.paused_queues());
             }
-            let queues = targets.queues().take(most);
+
+            let queues = targets.queues().take(max);
             let queues = queues.filter(move |(name, _)| !left_out.contains(name));
             watched_objects(config, queues)
         }
-        Some(Kind::Link) => watched_objects(config, targets.links().take(most)),
-        Some(Kind::User) => watched_objects(config, targets.users().take(most)),
-        Some(Kind::Topic) => watched_objects(config, targets.topics().take(most)),
-        Some(Kind::Subscription) => watched_objects(config, targets.subscriptions().take(most)),
-        Some(Kind::Plugin) => watched_objects(config, targets.plugins().take(most)),
+        Some(Kind::Link) => watched_objects(config, targets.links().take(max)),
+        Some(Kind::User) => watched_objects(config, targets.users().take(max)),
+        Some(Kind::Topic) => watched_objects(config, targets.topics().take(max)),
+        Some(Kind::Subscription) => watched_objects(config, targets.subscriptions().take(max)),
+        Some(Kind::Plugin) => watched_objects(config, targets.plugins().take(max)),
         Some(Kind::Group) => {
             let groups = observe.groups();
             watched_objects(
@@ -87,65 +91,68 @@ pub(super) fn watched<'w>(
         }
         None => return Box::new(std::iter::empty()),
     };
+
     let mut objects = objects.peekable();
-    // An older broker may have known things of a kind that this one does not.
+    // An alarm on one name also watches an object that is missing, so that `missing` applies.
     match config.only() {
         Some(name) if config.watches(name) && objects.peek().is_none() => {
             Box::new(std::iter::once(Object {
                 name: name.to_owned(),
-                thing: None,
+                key: None,
             }))
         }
         _ => Box::new(objects),
     }
 }
 
-/// The things that an alarm watches.
+/// Selects the candidates whose names the alarm watches.
 fn watched_objects<'w, N: AsRef<str> + 'w>(
     config: &'w AlarmConfig,
-    all: impl Iterator<Item = (N, StatsKey)> + 'w,
+    candidates: impl Iterator<Item = (N, StatsKey)> + 'w,
 ) -> Box<dyn Iterator<Item = Object> + 'w> {
-    let own = all.filter(move |(name, _)| config.watches(name.as_ref()));
-    Box::new(own.map(|(name, thing)| Object {
+    let matching = candidates.filter(move |(name, _)| config.watches(name.as_ref()));
+    Box::new(matching.map(|(name, key)| Object {
         name: name.as_ref().to_owned(),
-        thing: Some(thing),
+        key: Some(key),
     }))
 }
 
-/// The past as an alarm sees it.
+/// The part of the history that an alarm reads.
 pub(super) struct View<'v> {
     observe: Observe<'v>,
     config: &'v AlarmConfig,
     range: Range,
-    /// When this node knew anything: whatever has no figures then had not begun.
+    /// The times at which this node has samples. An object without stats then was still unused.
     known: Line,
 }
 
 impl<'v> View<'v> {
-    /// What can be seen between two times, in seconds since 1970.
+    /// A view of the history between two times, in seconds since 1970.
     pub(super) fn new(
         observe: Observe<'v>,
         config: &'v AlarmConfig,
         from: u64,
         until: u64,
     ) -> Self {
-        let is_whole = matches!(
+        let needs_only_period_ends = matches!(
             config.statistic(),
             Statistic::Last | Statistic::Sum | Statistic::Rate
         );
-        let step = if is_whole {
+        let step = if needs_only_period_ends {
             config.period_seconds
         } else {
             SAMPLE_SECONDS
         };
         let range = Range { from, until, step };
+
         let past = observe.state.watch.glance(StatsKey::Queues, range);
         let values = past.points.iter();
         let known = Line {
             from: past.from,
             step: past.step,
-            values: values.map(|it| it.as_ref().map(|_| 0.0)).collect(),
+            values: values.map(|point| point.as_ref().map(|_| 0.0)).collect(),
         };
+
         Self {
             observe,
             config,
@@ -154,13 +161,13 @@ impl<'v> View<'v> {
         }
     }
 
-    /// What can be seen at the end of a period.
+    /// The view that the evaluation of the period which ends at `end` needs.
     pub(super) fn at(observe: Observe<'v>, config: &'v AlarmConfig, end: u64) -> Self {
         let span = config.period_seconds * (config.consecutive + 1);
         Self::new(observe, config, end.saturating_sub(span), end)
     }
 
-    /// Whether this node knows what was at a time.
+    /// Whether this node has a sample for a time.
     pub(super) fn knows(&self, at: u64) -> bool {
         self.known.at(at).is_some()
     }
@@ -181,14 +188,14 @@ impl<'v> View<'v> {
 
     /// The series of an object; `None` if the object does not exist.
     pub(super) fn line(&self, object: &Object) -> Option<Line> {
-        let thing = object.thing?;
-        let past = self.observe.state.watch.glance(thing, self.range);
+        let key = object.key?;
+        let past = self.observe.state.watch.glance(key, self.range);
         let (_, name) = self.config.series();
-        let kind = thing.object();
+        let kind = key.object();
         Some(with_figures!(kind, F => self.values::<F>(kind, F::series(name), &past)))
     }
 
-    /// The values of a series. One that this broker does not have any more says nothing.
+    /// The values of a series. They are all unknown if this broker no longer has the series.
     fn values<F: Figures>(
         &self,
         kind: Kind,
@@ -198,9 +205,9 @@ impl<'v> View<'v> {
         let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
         let value = |(point, at): (&Option<Vec<u64>>, u64)| {
             self.known.at(at)?;
-            let figures = point.as_ref().and_then(|point| F::read(point));
-            let figures = figures.or_else(|| (!kind.is_told_of()).then(F::default));
-            Some(series?.value(&figures?, at))
+            let stats = point.as_ref().and_then(|point| F::read(point));
+            let stats = stats.or_else(|| (!kind.is_told_of()).then(F::default));
+            Some(series?.value(&stats?, at))
         };
         Line {
             from: past.from,

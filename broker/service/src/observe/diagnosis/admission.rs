@@ -1,10 +1,10 @@
 //! The finding for subscriptions that carry events past a topic's redaction: admission does not run
 //! for events from other topics.
 
-use millrace_model::catalog::Topic;
+use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::config::plugin::World;
 use millrace_model::config::subscription::{DestinationRef, SubscriptionConfig};
-use millrace_model::observe::finding::{Cause, Evidence, Severity};
+use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::{Catalog, Name};
 
@@ -18,34 +18,49 @@ const FIX: &str = "End this subscription with the same stages, or give its own t
 
 impl Observe<'_> {
     pub(super) fn examine_admissions(self, scope: Scope<'_>) -> ExaminedFindings {
-        let may_get = |resource| self.auth().may_get(scope.principal, resource);
-        let routes = scope.catalog.topics.values();
-        let all = routes.flat_map(|it| it.subscriptions.values().map(move |one| (&it.topic, one)));
-        let mut found = all.filter_map(|(source, one)| {
-            let mut topics = bypassed(scope.catalog, source, &one.settings.config);
-            topics.retain(|it| may_get(Resource::Topic(it.as_str())));
-            let own = Resource::Subscription(source.name.as_str(), one.name.as_str());
-            if topics.is_empty() || !may_get(own) {
-                return None;
+        let mut findings = Vec::new();
+        for route in scope.catalog.topics.values() {
+            for subscription in route.subscriptions.values() {
+                findings.extend(self.bypassed_admission(scope, &route.topic, subscription));
             }
-            let names = Vec::from_iter(topics.iter().map(ToString::to_string));
-            let text = format!(
-                "Its events skip the admission of topic {}, and keep what that would remove.",
-                names.join(" and ")
-            );
-            let evidence = Evidence {
-                names,
-                ..Evidence::default()
-            };
-            let found = finding(Cause::AdmissionBypassed, Severity::Warn, text, evidence);
-            let name = format!("{}/{}", source.name, one.name);
-            Some(
-                found
-                    .with(FIX.to_owned())
-                    .about(Object::Subscription, &name),
-            )
-        });
-        (found.by_ref().take(EXAMINED_MAX).collect(), found.count())
+        }
+
+        let omitted = findings.len().saturating_sub(EXAMINED_MAX);
+        findings.truncate(EXAMINED_MAX);
+        (findings, omitted)
+    }
+
+    /// Reports a subscription whose events skip the admission of a topic that it delivers to.
+    fn bypassed_admission(
+        self,
+        scope: Scope<'_>,
+        source: &Topic,
+        subscription: &Subscription,
+    ) -> Option<ResourceFinding> {
+        let may_get = |resource| self.auth().may_get(scope.principal, resource);
+        let mut topics = bypassed(scope.catalog, source, &subscription.settings.config);
+        topics.retain(|topic| may_get(Resource::Topic(topic.as_str())));
+        let resource = Resource::Subscription(source.name.as_str(), subscription.name.as_str());
+        if topics.is_empty() || !may_get(resource) {
+            return None;
+        }
+
+        let names = Vec::from_iter(topics.iter().map(ToString::to_string));
+        let text = format!(
+            "Its events skip the admission of topic {}, and keep what that would remove.",
+            names.join(" and ")
+        );
+        let evidence = Evidence {
+            names,
+            ..Evidence::default()
+        };
+        let bypass = finding(Cause::AdmissionBypassed, Severity::Warn, text, evidence);
+        let path = format!("{}/{}", source.name, subscription.name);
+        Some(
+            bypass
+                .with(FIX.to_owned())
+                .about(Object::Subscription, &path),
+        )
     }
 }
 
@@ -59,16 +74,19 @@ fn bypassed<'c>(
         DestinationRef::Topic(name) => catalog.topics.get(name),
         DestinationRef::Queue(_) => None,
     });
+
+    // Nothing is skipped if the subscription or the source topic runs the same stages.
     let skipped = topics.filter(|route| {
         let stages = route.topic.settings.config.stages();
         let mut plugins = stages
             .iter()
-            .filter_map(|it| catalog.plugin(&it.name, &it.version));
-        plugins.any(|it| it.description.world == World::Transform)
+            .filter_map(|stage| catalog.plugin(&stage.name, &stage.version));
+        plugins.any(|plugin| plugin.description.world == World::Transform)
             && !config.stages().ends_with(stages)
             && source.settings.config.stages() != stages
     });
-    let mut names = Vec::from_iter(skipped.map(|it| &it.topic.name));
+
+    let mut names = Vec::from_iter(skipped.map(|route| &route.topic.name));
     names.sort();
     names.dedup();
     names

@@ -18,13 +18,13 @@ const INTENDED: [(&str, Cause); 3] = [
 ];
 
 impl Observe<'_> {
-    /// Leaves out alarms that only repeat a `known` finding.
+    /// Reports the firing alarms, except those that only repeat one of the `earlier` findings.
     pub(super) async fn firing_alarms(
         self,
         principal: Principal,
-        known: &[ResourceFinding],
+        earlier: &[ResourceFinding],
     ) -> ExaminedFindings {
-        let wanted = AlarmStatesQuery {
+        let query = AlarmStatesQuery {
             alarm: None,
             state: Some(AlarmState::Firing),
             after: None,
@@ -32,48 +32,58 @@ impl Observe<'_> {
         };
         // A user who may not see alarms still gets the other findings.
         let Ok(Ok(firing)) =
-            tokio::time::timeout(WAIT_MAX, self.alarm_states(principal, wanted)).await
+            tokio::time::timeout(WAIT_MAX, self.alarm_states(principal, query)).await
         else {
             return ExaminedFindings::default();
         };
-        let is_known = |new: &ResourceFinding| {
-            known.iter().any(|it| {
-                let is_group = it.finding.code == Cause::NoLeader
-                    && it.finding.evidence.names.contains(&new.name);
-                it.kind == new.kind
-                    && (it.name == new.name || is_group)
-                    && it.finding.severity <= new.finding.severity
-            })
-        };
-        let is_intended = |state: &&AlarmView| {
-            INTENDED.iter().any(|(alarm, cause)| {
-                state.alarm.name.as_str() == *alarm
-                    && known
-                        .iter()
-                        .any(|it| it.finding.code == *cause && it.name == state.object)
-            })
-        };
-        let found = firing
+
+        let mut findings: Vec<_> = firing
             .states
             .iter()
-            .filter(|it| !is_intended(it))
-            .filter_map(|it| fired(it, self.context.account()));
-        let mut found = Vec::from_iter(found.filter(|it| !is_known(it)));
-        found.sort_by_key(|it| it.finding.severity);
-        let rest = found.split_off(found.len().min(EXAMINED_MAX));
+            .filter(|state| !is_intended(state, earlier))
+            .filter_map(|state| alarm_finding(state, self.context.account()))
+            .filter(|alarm| !is_covered(alarm, earlier))
+            .collect();
+        findings.sort_by_key(|alarm| alarm.finding.severity);
+
         // Avoid counting a queue or subscription twice: most are already in `unexamined`.
-        let is_counted = |it: &&ResourceFinding| ["queue", "subscription"].contains(&it.kind);
-        (found, rest.iter().filter(|it| !is_counted(it)).count())
+        let omitted = findings.split_off(findings.len().min(EXAMINED_MAX));
+        let unexamined = omitted
+            .iter()
+            .filter(|alarm| !["queue", "subscription"].contains(&alarm.kind))
+            .count();
+        (findings, unexamined)
     }
 }
 
-fn fired(state: &AlarmView, account: Account) -> Option<ResourceFinding> {
-    let (alarm, config, name) = (
-        &state.alarm.name,
-        &state.alarm.settings.config,
-        &state.object,
-    );
+/// Whether an earlier finding says that a setting asks for what the alarm reports.
+fn is_intended(state: &AlarmView, earlier: &[ResourceFinding]) -> bool {
+    INTENDED.iter().any(|(alarm, cause)| {
+        state.alarm.name.as_str() == *alarm
+            && earlier
+                .iter()
+                .any(|other| other.finding.code == *cause && other.name == state.object)
+    })
+}
+
+/// Whether an earlier finding concerns the same resource, and is at least as severe.
+fn is_covered(alarm: &ResourceFinding, earlier: &[ResourceFinding]) -> bool {
+    earlier.iter().any(|other| {
+        // One finding names all groups without a leader.
+        let names_group = other.finding.code == Cause::NoLeader
+            && other.finding.evidence.names.contains(&alarm.name);
+        other.kind == alarm.kind
+            && (other.name == alarm.name || names_group)
+            && other.finding.severity <= alarm.finding.severity
+    })
+}
+
+fn alarm_finding(state: &AlarmView, account: Account) -> Option<ResourceFinding> {
+    let alarm = &state.alarm.name;
+    let config = &state.alarm.settings.config;
+    let name = &state.object;
     let kind = config.object()?;
+
     let severity = match config.severity {
         alarm::Severity::Critical => Severity::Bad,
         alarm::Severity::Warning => Severity::Warn,
@@ -88,9 +98,10 @@ fn fired(state: &AlarmView, account: Account) -> Option<ResourceFinding> {
         names: vec![alarm.to_string()],
         ..Evidence::default()
     };
-    let mut found = finding(Cause::AlarmFires, severity, text, evidence);
+
+    let mut firing = finding(Cause::AlarmFires, severity, text, evidence);
     if !config.note.is_empty() {
-        found = found.with(config.note.advice(account, name));
+        firing = firing.with(config.note.advice(account, name));
     }
-    Some(found.about(kind, name))
+    Some(firing.about(kind, name))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::observe::finding::{Diagnosis, Finding, ResourceFinding, Severity, Summary};
+use millrace_model::observe::finding::{Diagnosis, ResourceFinding, Severity, Summary};
 use millrace_model::observe::metric::Object;
 use millrace_model::{Catalog, GroupId, limit};
 
@@ -54,16 +54,19 @@ impl Observe<'_> {
             (Action::List, Resource::Queue(""))
         };
         auth.authorize(principal, action, resource).await?;
+
         let status = self.state.cluster.cluster_status().await;
-        let leaderless = status.groups.iter().filter(|it| it.leader.is_none());
-        let leaderless: BTreeSet<_> = leaderless.map(|it| it.id).collect();
+        let leaderless = status.groups.iter().filter(|group| group.leader.is_none());
+        let leaderless: BTreeSet<_> = leaderless.map(|group| group.id).collect();
         let has_catalog = !leaderless.contains(&GroupId::CATALOG);
         if has_catalog {
             // This node's copy will do if the leader has just been lost.
             let fresh = tokio::time::timeout(WAIT_MAX, self.context.fresh());
             let _ = tokio::join!(fresh, self.update_early_drops());
         }
-        let (catalog, survey) = (self.context.log().catalog(), self.survey().await?);
+
+        let catalog = self.context.log().catalog();
+        let survey = self.survey().await?;
         let scope = Scope {
             principal,
             catalog: &catalog,
@@ -71,13 +74,38 @@ impl Observe<'_> {
             leaderless: &leaderless,
             now: self.context.clock().now().0 / 1_000,
         };
+
         let mut findings = self.examine_cluster(&status, sees_cluster);
         if sees_cluster {
             let placement = self.examine_placement(scope, &findings).await;
             findings.extend(placement);
         }
         findings.extend(self.account_full());
-        let parts = tokio::join!(
+
+        let (resource_findings, mut unexamined) = self.examine_resources(scope).await;
+        findings.extend(resource_findings);
+
+        // Plugins and alarms come last, so that they do not repeat other findings.
+        findings.extend(self.failing_plugins(scope, &findings));
+        if has_catalog {
+            let (alarm_findings, skipped) = self.firing_alarms(principal, &findings).await;
+            findings.extend(alarm_findings);
+            unexamined += skipped;
+        }
+
+        findings.sort_by_key(|entry| (entry.finding.severity, entry.finding.code));
+        Ok(Diagnosis {
+            findings,
+            unexamined: unexamined as u64,
+            partial: !self.sees_all_resources(principal),
+            summary: self.summary(scope),
+        })
+    }
+
+    /// Runs the examinations of the account's resources. Those that wait for groups run
+    /// concurrently.
+    async fn examine_resources(self, scope: Scope<'_>) -> ExaminedFindings {
+        let awaited = tokio::join!(
             self.examine_queues(scope),
             self.examine_subscriptions(scope),
             self.examine_links(scope),
@@ -85,8 +113,7 @@ impl Observe<'_> {
             self.examine_lookups(scope),
             self.examine_requests(scope),
         );
-        let mut unexamined = 0;
-        for (found, left) in <[ExaminedFindings; 6]>::from(parts).into_iter().chain([
+        let immediate = [
             self.examine_topics(scope),
             self.examine_early_drops(scope),
             self.examine_webhooks(scope),
@@ -95,23 +122,18 @@ impl Observe<'_> {
             self.examine_selects(scope),
             self.examine_changes(scope),
             self.examine_keys(scope),
-        ]) {
-            findings.extend(found);
-            unexamined += left;
+        ];
+
+        let mut findings = Vec::new();
+        let mut unexamined = 0;
+        for (new_findings, skipped) in <[ExaminedFindings; 6]>::from(awaited)
+            .into_iter()
+            .chain(immediate)
+        {
+            findings.extend(new_findings);
+            unexamined += skipped;
         }
-        findings.extend(self.failing_plugins(scope, &findings));
-        if has_catalog {
-            let (found, left) = self.firing_alarms(principal, &findings).await;
-            findings.extend(found);
-            unexamined += left;
-        }
-        findings.sort_by_key(|it| (it.finding.severity, it.finding.code));
-        Ok(Diagnosis {
-            findings,
-            unexamined: unexamined as u64,
-            partial: !self.sees_all_resources(principal),
-            summary: self.summary(scope),
-        })
+        (findings, unexamined)
     }
 
     fn sees_all_resources(self, principal: Principal) -> bool {
@@ -140,63 +162,88 @@ impl Observe<'_> {
         rows.collect()
     }
 
+    /// Examines the queues that are most likely in trouble, concurrently.
     async fn examine_queues(self, scope: Scope<'_>) -> ExaminedFindings {
-        let rows = self.visible_queues(scope).into_iter();
-        let rows = rows.filter(|row| !scope.leaderless.contains(&row.queue.group));
-        let mut suspects: Vec<_> = rows
-            .filter_map(|row| Some(((suspicion(row, scope)?, &row.queue.name), row)))
+        let mut suspects: Vec<_> = self
+            .visible_queues(scope)
+            .into_iter()
+            .filter(|row| !scope.leaderless.contains(&row.queue.group))
+            .filter_map(|row| Some((suspicion(row, scope)?, row)))
             .collect();
-        suspects.sort_unstable_by_key(|it| it.0);
-        let (count, mut traced) = (suspects.len(), 0);
-        let examined = suspects.into_iter().take(EXAMINED_MAX).map(|(_, row)| {
-            let is_traced = row.now.state.fill >= FULL && traced < TRACED_MAX;
-            traced += usize::from(is_traced);
-            async move {
-                // A survey can be older than the catalog.
-                let Some(queue) = scope.catalog.queues.get(&row.queue.name) else {
-                    return Some(Vec::new());
-                };
-                let sources = scope.survey.letter_sources.get(&queue.name);
-                let relations = Relations {
-                    sources: sources.map_or(&[], Vec::as_slice),
-                    has_feeds: is_traced,
-                };
-                let found = self.findings_with(Some(scope.principal), queue, relations);
-                let found = tokio::time::timeout(WAIT_MAX, found).await.ok()?;
-                let found = found.into_iter().filter(|it| it.severity <= Severity::Warn);
-                let about = |it: Finding| it.about(Object::Queue, queue.name.as_str());
-                Some(found.map(about).collect())
+        suspects.sort_unstable_by_key(|&(suspicion, row)| (suspicion, &row.queue.name));
+
+        let mut examinations = Vec::new();
+        let mut traced = 0;
+        for (_, row) in suspects.iter().take(EXAMINED_MAX) {
+            let has_feeds = row.now.state.fill >= FULL && traced < TRACED_MAX;
+            if has_feeds {
+                traced += 1;
             }
-        });
-        let examined = Vec::from_iter(
-            join_all(Vec::from_iter(examined))
-                .await
-                .into_iter()
-                .flatten(),
-        );
-        let left = count - examined.len();
-        (examined.into_iter().flatten().collect(), left)
+            examinations.push(self.examine_queue(scope, row, has_feeds));
+        }
+
+        let mut findings = Vec::new();
+        let mut unexamined = suspects.len();
+        for queue_findings in join_all(examinations).await.into_iter().flatten() {
+            findings.extend(queue_findings);
+            unexamined -= 1;
+        }
+        (findings, unexamined)
     }
 
+    /// Returns the warnings and worse findings for one queue, or `None` if that takes too long.
+    async fn examine_queue(
+        self,
+        scope: Scope<'_>,
+        row: &QueueRow,
+        has_feeds: bool,
+    ) -> Option<Vec<ResourceFinding>> {
+        // A survey can be older than the catalog.
+        let Some(queue) = scope.catalog.queues.get(&row.queue.name) else {
+            return Some(Vec::new());
+        };
+
+        let sources = scope.survey.letter_sources.get(&queue.name);
+        let relations = Relations {
+            sources: sources.map_or(&[], Vec::as_slice),
+            has_feeds,
+        };
+        let diagnosis = self.findings_with(Some(scope.principal), queue, relations);
+        let findings = tokio::time::timeout(WAIT_MAX, diagnosis).await.ok()?;
+
+        let serious = findings
+            .into_iter()
+            .filter(|finding| finding.severity <= Severity::Warn)
+            .map(|finding| finding.about(Object::Queue, queue.name.as_str()));
+        Some(serious.collect())
+    }
+
+    /// Counts dead letters and parked events, and finds the queue with the oldest ready message.
     fn summary(self, scope: Scope<'_>) -> Summary {
-        let (mut summary, mut oldest) = (Summary::default(), None);
+        let mut summary = Summary::default();
+        let mut oldest = None;
         for row in self.visible_queues(scope) {
-            let (state, name) = (row.now.state, &row.queue.name);
+            let state = row.now.state;
+            let name = &row.queue.name;
             if state.ready == 0 {
                 continue;
             }
             if scope.survey.letter_sources.contains_key(name) {
                 summary.dead_letters += state.ready;
                 summary.dead_letter_queues += 1;
-            } else if state.oldest > 0 && oldest.is_none_or(|it| (state.oldest, name) < it) {
+            } else if state.oldest > 0 && oldest.is_none_or(|oldest| (state.oldest, name) < oldest)
+            {
                 oldest = Some((state.oldest, name));
             }
         }
         summary.oldest_queue = oldest.map(|(_, name)| name.to_string());
         summary.oldest_seconds = oldest.map(|(at, _)| scope.now.saturating_sub(at));
+
         for row in self.visible_subscriptions(scope) {
             summary.parked += row.parked;
-            summary.parked_subscriptions += u64::from(row.parked > 0);
+            if row.parked > 0 {
+                summary.parked_subscriptions += 1;
+            }
         }
         summary
     }
@@ -217,7 +264,9 @@ struct Suspicion {
 
 /// For a queue whose stats suggest a finding: a key that sorts the likely worst first.
 fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<Suspicion> {
-    let (state, totals, receivers) = (row.now.state, row.now.totals, row.now.receivers);
+    let state = row.now.state;
+    let totals = row.now.totals;
+    let receivers = row.now.receivers;
     let is_push = row.queue.settings.config.push.is_some();
     let is_paused = row.queue.settings.config.paused;
     let has_letters = scope.survey.letter_sources.contains_key(&row.queue.name);
@@ -226,11 +275,14 @@ fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<Suspicion> {
         0 => 0,
         oldest => scope.now.saturating_sub(oldest),
     };
+
     let is_stuck = row.recent.acked == 0 && totals.received > totals.acked;
     let is_unattended = age >= WAITED_MIN && state.leased == 0 && row.recent.received == 0;
     // A queue with recent acks can still have a failing message that is being retried.
     let may_be_failing =
         state.delayed > 0 && totals.redelivered > 0 || has_entries && row.recent.redelivered > 0;
+
+    // The first condition that holds gives the level.
     let levels = [
         receivers.push_fails > 0,
         state.fill >= FULL,

@@ -15,28 +15,36 @@ use crate::Observe;
 
 impl Observe<'_> {
     fn node_stats(self, node: u64) -> NodeFigures {
-        let stats = self.state.watch.now(StatsKey::Node(node));
-        stats
-            .and_then(|it| NodeFigures::read(&it))
+        let values = self.state.watch.now(StatsKey::Node(node));
+        values
+            .and_then(|values| NodeFigures::read(&values))
             .unwrap_or_default()
     }
 
-    /// A caller who may not read the cluster learns only what stops their own resources.
+    /// Examines the groups and nodes. A caller who may not read the cluster (`sees_all` is false)
+    /// learns only what stops their own resources.
     pub(super) fn examine_cluster(self, status: &Status, sees_all: bool) -> Vec<ResourceFinding> {
-        let mut all = Vec::from_iter(leaderless(status));
-        all.extend(hold(status).map(|it| it.about(Object::Group, "0")));
+        let mut findings = Vec::from_iter(leaderless(status));
+        if let Some(on_hold) = hold(status) {
+            findings.push(on_hold.about(Object::Group, "0"));
+        }
+
         if !sees_all {
-            let leaders = BTreeSet::from_iter(status.groups.iter().filter_map(|it| it.leader));
-            let disks = symptoms::of_serving_disks(status, &leaders);
-            all.extend(disks.map(|(node, found)| found.about(Object::Node, &node.to_string())));
-            return all;
+            let leaders =
+                BTreeSet::from_iter(status.groups.iter().filter_map(|group| group.leader));
+            for (node, disk_finding) in symptoms::of_serving_disks(status, &leaders) {
+                findings.push(disk_finding.about(Object::Node, &node.to_string()));
+            }
+            return findings;
         }
-        for (group, why) in &status.halted {
-            let (text, evidence) = (why.clone(), Evidence::default());
-            let halted = finding(Cause::GroupHalted, Severity::Bad, text, evidence);
-            all.push(halted.about(Object::Group, &group.to_string()));
+
+        for (group, reason) in &status.halted {
+            let text = reason.clone();
+            let halted = finding(Cause::GroupHalted, Severity::Bad, text, Evidence::default());
+            findings.push(halted.about(Object::Group, &group.to_string()));
         }
-        all.extend(symptoms::of_all_nodes(status));
+
+        findings.extend(symptoms::of_all_nodes(status));
         for node in status.health.nodes() {
             let facts = NodeFacts {
                 node,
@@ -44,30 +52,20 @@ impl Observe<'_> {
                 stats: self.node_stats(node),
                 now: self.context.clock().now().0 / 1_000,
             };
-            let about = |it: Finding| it.about(Object::Node, &node.to_string());
-            all.extend(facts.findings().map(about));
+            for node_finding in facts.findings() {
+                findings.push(node_finding.about(Object::Node, &node.to_string()));
+            }
         }
-        all
+        findings
     }
-}
 
-pub(super) fn hold(status: &Status) -> Option<Finding> {
-    let text =
-        "the cluster is on hold: nothing expires, and pushes, schedules, timers and links wait";
-    let held = finding(
-        Cause::OnHold,
-        Severity::Warn,
-        text.to_owned(),
-        Evidence::default(),
-    );
-    let fix = Advice::new("Run {} to resume.", [CliCommand::new("cluster end-hold")]);
-    status.is_held.then(|| held.with(fix))
-}
-
-impl Observe<'_> {
+    /// Reports that the account has reached its storage limit.
     pub(super) fn account_full(self) -> Option<ResourceFinding> {
-        let refusal = self.messaging().check_storage().err();
-        let refusal = refusal.filter(|it| it.code() == "account_full")?;
+        let refusal = self.messaging().check_storage().err()?;
+        if refusal.code() != "account_full" {
+            return None;
+        }
+
         let name = self.context.account().to_string();
         let text = format!("account {name} refuses new events: {refusal}");
         let fix = "Consume or purge queues, reduce topic retention, or ask an operator to raise \
@@ -82,11 +80,34 @@ impl Observe<'_> {
     }
 }
 
+/// Reports that the cluster is on hold.
+pub(super) fn hold(status: &Status) -> Option<Finding> {
+    if !status.is_held {
+        return None;
+    }
+
+    let text =
+        "the cluster is on hold: nothing expires, and pushes, schedules, timers and links wait";
+    let on_hold = finding(
+        Cause::OnHold,
+        Severity::Warn,
+        text.to_owned(),
+        Evidence::default(),
+    );
+    let fix = Advice::new("Run {} to resume.", [CliCommand::new("cluster end-hold")]);
+    Some(on_hold.with(fix))
+}
+
+/// Reports all groups without a leader in one finding. A halted group has a finding of its own.
 fn leaderless(status: &Status) -> Option<ResourceFinding> {
-    let groups = status.groups.iter().filter(|it| it.leader.is_none());
-    let groups = groups.filter(|it| !status.halted.contains_key(&it.id));
-    let names = Vec::from_iter(groups.map(|it| it.id.to_string()));
+    let names: Vec<String> = status
+        .groups
+        .iter()
+        .filter(|group| group.leader.is_none() && !status.halted.contains_key(&group.id))
+        .map(|group| group.id.to_string())
+        .collect();
     let first = names.first()?.clone();
+
     let text = match names.len() {
         1 => format!("group {first} has no leader: its topics and queues are unavailable"),
         _ => format!(
@@ -100,6 +121,6 @@ fn leaderless(status: &Status) -> Option<ResourceFinding> {
         names,
         ..Evidence::default()
     };
-    let found = finding(Cause::NoLeader, Severity::Bad, text, evidence);
-    Some(found.with(fix).about(Object::Group, &first))
+    let no_leader = finding(Cause::NoLeader, Severity::Bad, text, evidence);
+    Some(no_leader.with(fix).about(Object::Group, &first))
 }

@@ -19,20 +19,33 @@ const TEXT: &str = "The filter's `exists: false` does not match events without a
 impl Observe<'_> {
     pub(super) fn examine_filters(self, scope: Scope<'_>) -> ExaminedFindings {
         let mut suspects = scope.catalog.topics.iter().flat_map(|(topic, route)| {
-            let all = route.subscriptions.values().map(move |it| (topic, it));
-            all.filter(|(topic, it)| {
-                let resource = Resource::Subscription(topic.as_str(), it.name.as_str());
-                it.may_have_become_strict(scope.catalog.version)
+            let subscriptions = route
+                .subscriptions
+                .values()
+                .map(move |subscription| (topic, subscription));
+            subscriptions.filter(|(topic, subscription)| {
+                let resource = Resource::Subscription(topic.as_str(), subscription.name.as_str());
+                subscription.may_have_become_strict(scope.catalog.version)
                     && self.auth().may_get(scope.principal, resource)
             })
         });
-        let found = suspects.by_ref().take(NAMED_MAX).map(|(topic, it)| {
-            let (cause, text) = (Cause::FilterMayHaveChanged, TEXT.to_owned());
-            let fix = self.absence_advice(scope.catalog, topic, it);
-            let found = finding(cause, Severity::Info, text, Evidence::default()).with(fix);
-            found.about(Object::Subscription, &format!("{topic}/{}", it.name))
-        });
-        (found.collect(), suspects.count())
+
+        let findings = suspects
+            .by_ref()
+            .take(NAMED_MAX)
+            .map(|(topic, subscription)| {
+                let fix = self.absence_advice(scope.catalog, topic, subscription);
+                let path = format!("{topic}/{}", subscription.name);
+                finding(
+                    Cause::FilterMayHaveChanged,
+                    Severity::Info,
+                    TEXT.to_owned(),
+                    Evidence::default(),
+                )
+                .with(fix)
+                .about(Object::Subscription, &path)
+            });
+        (findings.collect(), suspects.count())
     }
 
     fn absence_advice(

@@ -18,14 +18,17 @@ use super::throughput::{Throughput, number};
 /// After messages have waited this many seconds, the queue counts as having no consumer.
 pub(super) const WAITED_MIN: u64 = 45;
 
-/// Whoever lets messages wait so long is behind, in seconds; shorter waves are usual.
+/// Consumers are behind if messages wait this many seconds; shorter waves are usual.
 pub(super) const BEHIND_MIN: u64 = 10;
 
-/// Slower changes are not worth a word, in messages a second.
+/// Slower changes are not reported, in messages a second.
 const GROWTH_MIN: f64 = 0.5;
 
-/// A queue is nearly full from this share on, and its bytes are full from the second.
-const FULL: (f64, f64) = (0.8, 0.98);
+/// A queue is nearly full from this share of a limit on.
+const NEARLY_FULL: f64 = 0.8;
+
+/// The size of the next event is unknown, so a byte limit counts as reached at this share.
+const BYTES_FULL: f64 = 0.98;
 
 const MAKE_SPACE: &str = "Consume messages, or raise `max_entries` or `max_bytes` of the queue.";
 
@@ -57,7 +60,7 @@ pub(super) struct Facts<'q> {
     pub(super) now: Timestamp,
 }
 
-/// The finding of a queue whose group cannot be asked.
+/// The finding of a queue whose group is unavailable.
 pub(super) fn no_leader(queue: &Queue) -> Finding {
     let group = queue.group;
     let text = format!(
@@ -78,20 +81,9 @@ impl Facts<'_> {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let delivery = match &self.queue.settings.config.push {
             Some(push) => self.push_findings(push),
-            None => {
-                let backlog = match self.flow_control() {
-                    Some(found) => [Some(found), None, None],
-                    None => [
-                        self.blocked_keys().or_else(|| self.receivers()),
-                        self.leased_limit().or_else(|| self.holding()),
-                        self.growing(),
-                    ],
-                };
-                let all = backlog.into_iter().chain([self.again(), self.poison()]);
-                all.flatten().collect()
-            }
+            None => self.consumer_findings(),
         };
-        let all = [
+        let general = [
             self.full_partition().or_else(|| self.capacity()),
             self.letters(),
             self.dying(),
@@ -100,12 +92,31 @@ impl Facts<'_> {
             self.jumped(),
             self.moving(),
         ];
-        let mut found: Vec<_> = all.into_iter().flatten().chain(delivery).collect();
-        found.sort_by_key(|finding| (finding.severity, finding.code));
-        if found.is_empty() {
-            found.push(self.calm());
+
+        let mut findings: Vec<_> = general.into_iter().flatten().chain(delivery).collect();
+        findings.sort_by_key(|finding| (finding.severity, finding.code));
+        if findings.is_empty() {
+            findings.push(self.calm());
         }
-        found
+        findings
+    }
+
+    /// The findings about the consumers of a queue that does not push.
+    fn consumer_findings(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+
+        // If a setting holds messages back, the consumers are not to blame for the backlog.
+        if let Some(limited) = self.flow_control() {
+            findings.push(limited);
+        } else {
+            findings.extend(self.blocked_keys().or_else(|| self.receivers()));
+            findings.extend(self.leased_limit().or_else(|| self.holding()));
+            findings.extend(self.growing());
+        }
+
+        findings.extend(self.again());
+        findings.extend(self.poison());
+        findings
     }
 
     /// Builds `millrace queue VERB` for a queue, which may belong to another account.
@@ -124,71 +135,74 @@ impl Facts<'_> {
 
     /// A partition has only its share of the limits, so it can be full while the queue is not.
     fn full_partition(&self) -> Option<Finding> {
-        let (config, count) = (&self.queue.settings.config, self.partitions.len() as u64);
-        let reaches = |has: u64, most: Option<u64>, share: f64| {
-            most.is_some_and(|it| number(has) >= share * number(it.div_ceil(count)))
+        let count = self.partitions.len() as u64;
+        if count <= 1 {
+            return None;
+        }
+
+        let config = &self.queue.settings.config;
+        let reaches = |used: u64, queue_max: Option<u64>, share: f64| {
+            queue_max.is_some_and(|max| number(used) >= share * number(max.div_ceil(count)))
         };
-        let is_full = |it: &QueueCounters| {
-            reaches(it.entries(), config.max_entries, 1.0)
-                || reaches(it.bytes, config.max_bytes, FULL.1)
-        };
-        let index = self
-            .partitions
-            .iter()
-            .position(is_full)
-            .filter(|_| count > 1)?;
+        let index = self.partitions.iter().position(|partition| {
+            reaches(partition.entries(), config.max_entries, 1.0)
+                || reaches(partition.bytes, config.max_bytes, BYTES_FULL)
+        })?;
+
         let text = format!("Partition {index} is full: it has 1/{count} of the queue's limits.");
         Some(finding(Cause::Full, Severity::Bad, text, Evidence::default()).with(MAKE_SPACE))
     }
 
+    /// Reports a queue that is full or nearly full, and what then happens to new events.
     fn capacity(&self) -> Option<Finding> {
         let config = &self.queue.settings.config;
-        let share = |has: u64, most: Option<u64>| most.map_or(0.0, |it| number(has) / number(it));
-        let entries = share(self.counters.entries(), config.max_entries);
-        let ratio = entries.max(share(self.counters.bytes, config.max_bytes));
+        let share = |used: u64, max: Option<u64>| max.map_or(0.0, |max| number(used) / number(max));
+        let entries_share = share(self.counters.entries(), config.max_entries);
+        let bytes_share = share(self.counters.bytes, config.max_bytes);
+        let ratio = entries_share.max(bytes_share);
+        if ratio < NEARLY_FULL {
+            return None;
+        }
+
         let mut evidence = Evidence {
             ratio: Some(ratio),
             ..Evidence::default()
         };
-        let drops = config.overflow == Overflow::DropOldest;
-        let percent = (ratio * 100.0).floor();
-        // The size of the next event is unknown, so a byte limit counts as reached a little early.
-        let is_full = entries >= 1.0 || share(self.counters.bytes, config.max_bytes) >= FULL.1;
-        let (code, severity, text) = match ratio {
-            ratio if ratio < FULL.0 => return None,
-            _ if !is_full => (
-                Cause::NearlyFull,
-                Severity::Warn,
-                format!("The queue is {percent} % full."),
-            ),
-            _ if drops => {
-                let text = "The queue is full: each new event deletes the oldest message.";
-                (Cause::DropsOldest, Severity::Warn, text.to_owned())
-            }
-            _ if let Some(target) = self.overflow_target() => {
-                let text = format!(
-                    "The queue is full: new deliveries go to its dead-letter queue {target}, and \
-                     sends are refused."
-                );
-                evidence.names = vec![target.to_string()];
-                (Cause::Overflows, Severity::Warn, text)
-            }
-            _ => {
-                evidence.names.clone_from(&self.refusing);
-                let topics = match self.refusing.join(", ") {
-                    names if names.is_empty() && entries > 1.0 && !self.has_letters => {
-                        " It is over its limit, which does not stop topics in other groups, or the \
-                         rest of a split body."
-                            .to_owned()
-                    }
-                    names if names.is_empty() => names,
-                    names => format!(" These topics deliver to it and refuse events too: {names}."),
-                };
-                let text = format!("The queue is full and refuses new events.{topics}");
-                (Cause::Full, Severity::Bad, text)
-            }
+        let is_full = entries_share >= 1.0 || bytes_share >= BYTES_FULL;
+        let (code, severity, text) = if !is_full {
+            let percent = (ratio * 100.0).floor();
+            let text = format!("The queue is {percent} % full.");
+            (Cause::NearlyFull, Severity::Warn, text)
+        } else if config.overflow == Overflow::DropOldest {
+            let text = "The queue is full: each new event deletes the oldest message.";
+            (Cause::DropsOldest, Severity::Warn, text.to_owned())
+        } else if let Some(target) = self.overflow_target() {
+            evidence.names = vec![target.to_string()];
+            let text = format!(
+                "The queue is full: new deliveries go to its dead-letter queue {target}, and \
+                 sends are refused."
+            );
+            (Cause::Overflows, Severity::Warn, text)
+        } else {
+            evidence.names.clone_from(&self.refusing);
+            (Cause::Full, Severity::Bad, self.refusal_text(entries_share))
         };
         Some(finding(code, severity, text, evidence).with(MAKE_SPACE))
+    }
+
+    /// Describes a full queue that refuses events.
+    fn refusal_text(&self, entries_share: f64) -> String {
+        let names = self.refusing.join(", ");
+        let topics = if !names.is_empty() {
+            format!(" These topics deliver to it and refuse events too: {names}.")
+        } else if entries_share > 1.0 && !self.has_letters {
+            " It is over its limit, which does not stop topics in other groups, or the rest of a \
+             split body."
+                .to_owned()
+        } else {
+            String::new()
+        };
+        format!("The queue is full and refuses new events.{topics}")
     }
 
     fn overflow_target(&self) -> Option<&Name> {
@@ -205,14 +219,18 @@ impl Facts<'_> {
             && !self.has_letters
     }
 
-    /// Nobody takes what is ready.
+    /// Reports that no consumer receives the ready messages.
     fn receivers(&self) -> Option<Finding> {
         if !self.is_unattended() {
             return None;
         }
-        let (ready, age, idle) = (self.counters.ready, self.age(), self.flow.idle_seconds());
+
+        let ready = self.counters.ready;
+        let age = self.age();
         // The samples can reach back before the queue's creation.
-        let idle = idle.min(self.now.since(self.queue.settings.created_at) / 1_000);
+        let lifetime = self.now.since(self.queue.settings.created_at) / 1_000;
+        let idle = self.flow.idle_seconds().min(lifetime);
+
         let evidence = Evidence {
             seconds: Some(age),
             ..counted(ready)
@@ -232,21 +250,25 @@ impl Facts<'_> {
 
     fn leased_limit(&self) -> Option<Finding> {
         let leased = self.counters.leased;
+        if leased < limit::QUEUE_LEASED_MAX {
+            return None;
+        }
+
         let text = format!(
             "{} leased, which is the limit: no more can be received.",
             are(leased)
         );
-        let evidence = counted(leased);
-        let found = finding(Cause::LeasedLimit, Severity::Bad, text, evidence);
         let fix = "Consumers must ack or nack the messages that they hold.";
-        (leased >= limit::QUEUE_LEASED_MAX).then(|| found.with(fix))
+        Some(finding(Cause::LeasedLimit, Severity::Bad, text, counted(leased)).with(fix))
     }
 
+    /// Reports the dead letters that wait in this queue.
     fn letters(&self) -> Option<Finding> {
         let ready = self.counters.ready;
         if !self.has_letters || ready == 0 {
             return None;
         }
+
         let from = match self.letters_of.join(" or ") {
             names if names.is_empty() => names,
             names => format!(" from {names}"),
@@ -259,6 +281,7 @@ impl Facts<'_> {
         } else {
             format!("Unhandled: {}{from}.", letters(ready))
         };
+
         let evidence = Evidence {
             names: self.letters_of.clone(),
             ..counted(ready)
@@ -273,10 +296,15 @@ impl Facts<'_> {
         Some(finding(Cause::DeadLetters, Severity::Warn, text, evidence).with(fix))
     }
 
+    /// Reports the messages of this queue that have recently become dead letters.
     fn dying(&self) -> Option<Finding> {
-        let (lately, seconds) = self.flow.recent().filter(|(it, _)| it.dead_lettered > 0)?;
+        let (recent, seconds) = self
+            .flow
+            .recent()
+            .filter(|(recent, _)| recent.dead_lettered > 0)?;
         let rule = self.queue.settings.config.dead_letter.as_ref()?;
-        let count = lately.dead_lettered;
+        let count = recent.dead_lettered;
+
         let text = format!("{} within {}.", became(count), time(seconds));
         let evidence = Evidence {
             seconds: Some(seconds),
@@ -290,12 +318,14 @@ impl Facts<'_> {
         Some(finding(Cause::DeadLettersGrow, Severity::Warn, text, evidence).with(fix))
     }
 
+    /// Reports a backlog that grows although consumers receive.
     fn growing(&self) -> Option<Finding> {
         let growth = self.flow.growth();
-        let (lately, _) = self.flow.recent()?;
-        if growth <= GROWTH_MIN || self.age() < BEHIND_MIN || lately.received == 0 {
+        let (recent, _) = self.flow.recent()?;
+        if growth <= GROWTH_MIN || self.age() < BEHIND_MIN || recent.received == 0 {
             return None;
         }
+
         let text = format!(
             "Messages arrive faster than they are acked: the queue grows by {growth:.1} per \
              second."
@@ -304,15 +334,18 @@ impl Facts<'_> {
             per_second: Some(growth),
             ..Evidence::default()
         };
-        let found = finding(Cause::ReceiversSlower, Severity::Warn, text, evidence);
-        Some(found.with(match self.queue.settings.config.flow_control() {
-            Some(_) => "Run more consumers, or raise the queue's limit on leased messages.",
-            None => "Run more consumers, or let each receive more messages at once.",
-        }))
+        let too_slow = finding(Cause::ReceiversSlower, Severity::Warn, text, evidence);
+        Some(
+            too_slow.with(match self.queue.settings.config.flow_control() {
+                Some(_) => "Run more consumers, or raise the queue's limit on leased messages.",
+                None => "Run more consumers, or let each receive more messages at once.",
+            }),
+        )
     }
 
     fn stalled(&self) -> Option<Finding> {
         let ((first, obstacle), others) = self.stalled.split_first()?;
+
         let others = match others.len() {
             0 => String::new(),
             count => format!(" Other subscriptions that are held up: {count}."),
@@ -323,13 +356,14 @@ impl Facts<'_> {
             names: self.stalled.iter().map(|(name, _)| name.clone()).collect(),
             ..Evidence::default()
         };
-        let found = finding(Cause::FeedStalled, Severity::Warn, text, evidence);
+        let stalled = finding(Cause::FeedStalled, Severity::Warn, text, evidence);
+
         let names = Vec::from_iter(first.splitn(2, '/'));
         let cursor = CliCommand::new("subscription cursor")
             .account(self.account)
             .separated_operands(&names);
         let fix = Advice::new("{} shows the backlog and the obstacle.", [cursor]);
-        Some(found.with(fix))
+        Some(stalled.with(fix))
     }
 
     fn jumped(&self) -> Option<Finding> {
@@ -346,7 +380,8 @@ impl Facts<'_> {
 
     fn moving(&self) -> Option<Finding> {
         let moving = self.queue.moving?;
-        let (from, to) = (moving.from, moving.to);
+        let from = moving.from;
+        let to = moving.to;
         let text =
             format!("The queue is moving from group {from} to group {to}. It remains usable.");
         let evidence = Evidence {
@@ -356,18 +391,21 @@ impl Facts<'_> {
         Some(finding(Cause::Moving, Severity::Info, text, evidence))
     }
 
-    /// Nothing is wrong.
+    /// Describes a queue for which no other rule has a finding.
     fn calm(&self) -> Finding {
-        let (entries, growth) = (self.counters.entries(), self.flow.growth());
+        let entries = self.counters.entries();
+        let growth = self.flow.growth();
         let mut evidence = counted(entries);
         if entries == 0 {
             let text = "The queue is empty.".to_owned();
             return finding(Cause::Empty, Severity::Good, text, evidence);
         }
+
         if self.counters.delayed == entries {
             let text = format!("{} delayed until later.", are(entries));
             return finding(Cause::AllDelayed, Severity::Info, text, evidence);
         }
+
         if growth < -GROWTH_MIN {
             #[expect(
                 clippy::cast_possible_truncation,
@@ -375,10 +413,12 @@ impl Facts<'_> {
                 reason = "a time"
             )]
             let seconds = (number(entries) / -growth) as u64;
-            (evidence.seconds, evidence.per_second) = (Some(seconds), Some(growth));
+            evidence.seconds = Some(seconds);
+            evidence.per_second = Some(growth);
             let text = format!("The queue will be empty in about {}.", time(seconds));
             return finding(Cause::Drains, Severity::Good, text, evidence);
         }
+
         evidence.seconds = Some(self.age());
         if growth > GROWTH_MIN && self.age() >= BEHIND_MIN {
             evidence.per_second = Some(growth);
@@ -388,6 +428,7 @@ impl Facts<'_> {
             );
             return finding(Cause::Grows, Severity::Info, text, evidence);
         }
+
         let text = format!("{} in the queue, and the backlog is steady.", are(entries));
         finding(Cause::Steady, Severity::Good, text, evidence)
     }

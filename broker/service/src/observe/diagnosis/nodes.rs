@@ -42,11 +42,22 @@ impl NodeFacts<'_> {
         findings.into_iter().flatten()
     }
 
+    /// Warns of a disk that is nearly full. A full one has a finding of its own.
     fn disk_low(&self) -> Option<Finding> {
-        if self.status.health.node(self.node).has(Condition::FullDisk) {
+        let node = self.node;
+        if self.status.health.node(node).has(Condition::FullDisk) {
             return None;
         }
-        let (node, free) = (self.node, 1.0 - number(self.stats.disk_used) / 1e6);
+        let used_max = if self.status.health.is_short_of_space(node) {
+            SHORT_DISK_USED_MAX
+        } else {
+            DISK_USED_MAX
+        };
+        if !(used_max..NodeFigures::DISK_FULL).contains(&self.stats.disk_used) {
+            return None;
+        }
+
+        let free = 1.0 - number(self.stats.disk_used) / 1e6;
         let text = format!("{:.1} % of the disk of node {node} is free", free * 100.0);
         let fix = Advice::new(
             "Events are refused once the disk is full. {} shows what grows.",
@@ -56,29 +67,25 @@ impl NodeFacts<'_> {
             ratio: Some(free),
             ..Evidence::default()
         };
-        let found = finding(Cause::DiskLow, Severity::Warn, text, evidence);
-        let is_short = self.status.health.is_short_of_space(node);
-        let used_max = if is_short {
-            SHORT_DISK_USED_MAX
-        } else {
-            DISK_USED_MAX
-        };
-        (used_max..NodeFigures::DISK_FULL)
-            .contains(&self.stats.disk_used)
-            .then(|| found.with(fix))
+        Some(finding(Cause::DiskLow, Severity::Warn, text, evidence).with(fix))
     }
 
     fn clock(&self) -> Option<Finding> {
-        let (node, own) = (self.node, self.status.node);
         let seconds = self.stats.clock_offset / 1_000_000;
-        let text = format!("the clocks of node {node} and node {own} differ by {seconds} s");
+        if seconds <= CLOCK_OFFSET_MAX {
+            return None;
+        }
+
+        let node = self.node;
+        let local = self.status.node;
+        let text = format!("the clocks of node {node} and node {local} differ by {seconds} s");
         let fix = "Synchronize both clocks with NTP: signed requests and delays depend on them.";
-        let found = finding(Cause::ClockOffset, Severity::Warn, text, lasting(seconds));
-        (seconds > CLOCK_OFFSET_MAX).then(|| found.with(fix))
+        Some(finding(Cause::ClockOffset, Severity::Warn, text, lasting(seconds)).with(fix))
     }
 
     fn certificate(&self) -> Option<Finding> {
-        let (node, ends) = (self.node, self.stats.certificate_ends);
+        let node = self.node;
+        let ends = self.stats.certificate_ends;
         let left = ends.saturating_sub(self.now);
         let (severity, when) = match left {
             _ if ends == 0 => return None,
@@ -91,20 +98,29 @@ impl NodeFacts<'_> {
             ),
             _ => return None,
         };
+
         let text = format!("a certificate of node {node} {when}");
         let fix = "Replace it; the broker reloads the file without a restart.";
         Some(finding(Cause::CertificateEnds, severity, text, lasting(left)).with(fix))
     }
 
-    /// Only this node knows whether its binary could use a newer format.
+    /// Reports that a setting keeps the local node at an older format. Only that node knows
+    /// whether its binary could use a newer one.
     fn held(&self) -> Option<Finding> {
-        let own = self.status.nodes.iter().find(|it| it.node == self.node)?;
-        let (most, newest) = (own.range?.1, FormatVersion::MAX);
-        if self.node != self.status.node || most >= newest || self.status.nodes.len() == 1 {
+        let member = self
+            .status
+            .nodes
+            .iter()
+            .find(|member| member.node == self.node)?;
+        let (_, allowed) = member.range?;
+        let newest = FormatVersion::MAX;
+        if self.node != self.status.node || allowed >= newest || self.status.nodes.len() == 1 {
             return None;
         }
+
         let mut clauses = vec![format!(
-            "`--format-version-max` keeps node {} at format {most}, although it supports {newest}",
+            "`--format-version-max` keeps node {} at format {allowed}, although it supports \
+             {newest}",
             self.node
         )];
         for peer in self
@@ -117,22 +133,26 @@ impl NodeFacts<'_> {
                 clauses.push(format!("node {} stops at format {format}", peer.node));
             }
         }
+
         let text = clauses.join("; ");
         let fix = "Once all nodes run this version and no downgrade is planned, restart each \
                    without that setting.";
         Some(finding(Cause::FormatHeld, Severity::Info, text, Evidence::default()).with(fix))
     }
 
+    /// Reports that other nodes support a newer format than this one.
     fn older(&self) -> Option<Finding> {
-        let known = || {
-            self.status
-                .nodes
-                .iter()
-                .filter_map(|it| Some((it.node, it.range?.1)))
-        };
-        let newest = known().map(|(_, format)| format).max()?;
-        let (node, own) = known().find(|(node, own)| *node == self.node && *own < newest)?;
-        let text = format!("node {node} supports formats up to {own}, others up to {newest}");
+        let formats = self
+            .status
+            .nodes
+            .iter()
+            .filter_map(|member| Some((member.node, member.range?.1)));
+        let newest = formats.clone().map(|(_, format)| format).max()?;
+        let (node, format) = formats
+            .clone()
+            .find(|(node, format)| *node == self.node && *format < newest)?;
+
+        let text = format!("node {node} supports formats up to {format}, others up to {newest}");
         let fix = "Upgrade it: the cluster uses a new format only when all nodes support it.";
         Some(
             finding(

@@ -17,30 +17,34 @@ const ADVICE: [&str; 4] = [
 ];
 
 impl Observe<'_> {
-    /// `known` are the findings for groups and nodes. A plan would wait for the nodes that they
-    /// miss, only to repeat them.
+    /// Reports the warnings of the placement plan. `earlier` are the findings for groups and nodes:
+    /// a plan would wait for the nodes that they miss, only to repeat them.
     pub(super) async fn examine_placement(
         self,
         scope: Scope<'_>,
-        known: &[ResourceFinding],
+        earlier: &[ResourceFinding],
     ) -> Vec<ResourceFinding> {
-        let is_missing = |it: &ResourceFinding| {
-            use Cause::{GroupHalted, NoLeader, NodeAway};
-            matches!(it.finding.code, NodeAway | NoLeader | GroupHalted)
-        };
-        if known.iter().any(is_missing) || !scope.catalog.has(Feature::Layout) {
+        let has_outage = earlier.iter().any(|other| {
+            matches!(
+                other.finding.code,
+                Cause::NodeAway | Cause::NoLeader | Cause::GroupHalted
+            )
+        });
+        if has_outage || !scope.catalog.has(Feature::Layout) {
             return Vec::new();
         }
+
         let plan = tokio::time::timeout(WAIT_MAX, self.state.cluster.plan(None)).await;
         let Ok(Ok(plan)) = plan else {
             return Vec::new();
         };
+
         let findings = plan.warnings.into_iter().filter_map(|warning| {
             let code = match warning.as_str() {
-                it if it.starts_with("too few replicas") => Cause::TooFewReplicas,
+                text if text.starts_with("too few replicas") => Cause::TooFewReplicas,
                 // The others are about what balancing would do.
                 _ if plan.balancing.is_none() => return None,
-                it if ADVICE.iter().any(|part| it.contains(part)) => return None,
+                text if ADVICE.iter().any(|part| text.contains(part)) => return None,
                 _ => Cause::Placement,
             };
             let evidence = Evidence {

@@ -21,46 +21,50 @@ const FAILURE_RATIO_MIN: f64 = 0.05;
 const NAMED_MAX: usize = 5;
 
 impl Observe<'_> {
-    /// Leaves out a plugin whose failures a `known` finding accounts for.
+    /// Reports the plugins that fail often, except those that an `earlier` finding accounts for.
     pub(super) fn failing_plugins(
         self,
         scope: Scope<'_>,
-        known: &[ResourceFinding],
+        earlier: &[ResourceFinding],
     ) -> Vec<ResourceFinding> {
         let runs = self.state.plugin_runs.sum();
-        let failing = scope
-            .catalog
-            .plugins
-            .keys()
-            .filter_map(|(plugin, version)| {
-                let name = format!("{plugin}@{version}");
-                let full = self.context.account().full(&name);
-                let &(events, failures) = runs.plugins.get(&*full)?;
-                let events = events.max(failures).max(1);
-                if number(failures) / number(events) < FAILURE_RATIO_MIN
-                    || !self
-                        .auth()
-                        .may_get(scope.principal, Resource::Plugin(plugin.as_str()))
-                {
-                    return None;
-                }
-                let losing =
-                    self.losing_subscriptions(scope, &runs.losing, plugin.as_str(), version);
-                let mut named = known.iter().flat_map(|it| &it.finding.evidence.names);
-                if losing.is_empty() && named.any(|it| *it == name || *it == full) {
-                    return None;
-                }
-                let fix = Advice::new(
-                    "{} shows its log, and `explain` the error for one event.",
-                    [self.command("plugin logs", &[&name])],
-                );
-                Some(
-                    failure(failures, events, losing)
-                        .with(fix)
-                        .about(Object::Plugin, &name),
-                )
-            });
-        failing.take(EXAMINED_MAX).collect()
+        let mut findings = Vec::new();
+        for (plugin, version) in scope.catalog.plugins.keys() {
+            let label = format!("{plugin}@{version}");
+            let full_label = self.context.account().full(&label);
+            let Some(&(events, failures)) = runs.plugins.get(&*full_label) else {
+                continue;
+            };
+
+            let events = events.max(failures).max(1);
+            if number(failures) / number(events) < FAILURE_RATIO_MIN
+                || !self
+                    .auth()
+                    .may_get(scope.principal, Resource::Plugin(plugin.as_str()))
+            {
+                continue;
+            }
+
+            // No earlier finding covers the events that are skipped or rejected.
+            let losing = self.losing_subscriptions(scope, &runs.losing, plugin.as_str(), version);
+            let mut named = earlier
+                .iter()
+                .flat_map(|other| &other.finding.evidence.names);
+            if losing.is_empty() && named.any(|name| *name == label || *name == full_label) {
+                continue;
+            }
+
+            let fix = Advice::new(
+                "{} shows its log, and `explain` the error for one event.",
+                [self.command("plugin logs", &[&label])],
+            );
+            let failing = failure(failures, events, losing).with(fix);
+            findings.push(failing.about(Object::Plugin, &label));
+            if findings.len() == EXAMINED_MAX {
+                break;
+            }
+        }
+        findings
     }
 
     /// The first of the subscriptions `ids` that skip or reject an event on which this plugin
@@ -72,25 +76,25 @@ impl Observe<'_> {
         plugin: &str,
         version: &str,
     ) -> Vec<String> {
-        let all = scope.catalog.topics.iter().flat_map(|(topic, route)| {
+        let subscriptions = scope.catalog.topics.iter().flat_map(|(topic, route)| {
             route
                 .subscriptions
                 .values()
-                .map(move |it| (topic.as_str(), it))
+                .map(move |subscription| (topic.as_str(), subscription))
         });
-        let losing = all.filter(|(topic, one)| {
-            let config = &one.settings.config;
-            let resource = Resource::Subscription(topic, one.name.as_str());
-            ids.contains(&one.id)
+        let losing = subscriptions.filter(|(topic, subscription)| {
+            let config = &subscription.settings.config;
+            let resource = Resource::Subscription(topic, subscription.name.as_str());
+            ids.contains(&subscription.id)
                 && matches!(config.on_failure, OnFailure::Skip | OnFailure::Reject)
                 && config
                     .all_plugins()
-                    .any(|it| it.name.as_str() == plugin && it.version == version)
+                    .any(|stage| stage.name.as_str() == plugin && stage.version == version)
                 && self.auth().may_get(scope.principal, resource)
         });
         losing
             .take(NAMED_MAX)
-            .map(|(topic, it)| format!("{topic}/{}", it.name))
+            .map(|(topic, subscription)| format!("{topic}/{}", subscription.name))
             .collect()
     }
 }

@@ -88,6 +88,7 @@ impl Observe<'_> {
     ) -> Result<Vec<(QueueId, ResourceFinding)>, ServiceError> {
         let topic = &route.topic;
         let messaging = self.messaging();
+
         // A later write may be the fix, so only the events since then count.
         let stored = change
             .short_names()
@@ -95,6 +96,7 @@ impl Observe<'_> {
         let last_write = stored
             .map(|member| member.version)
             .fold(change.latest.revision, Ord::max);
+
         let promoted = messaging
             .retained_page(topic, EventsWanted::Following(last_write), 1)
             .await?;
@@ -121,19 +123,20 @@ impl Observe<'_> {
 
         let mut findings = Vec::new();
         for (id, count) in &before.queues {
+            // A silence is long if the queue's earlier rate would have brought it enough events.
             let is_long = |silence: u64| count * silence >= MISSED_EVENTS_MIN * before.latest[id];
             let had_stopped = is_long(before.events - before.latest[id]);
             let has_stopped = *count >= OUTAGE_EVENTS_MIN
                 && !had_stopped
                 && !after.queues.contains_key(id)
                 && is_long(after.events);
-            let Some(queue) = scope
-                .catalog
-                .queue(*id)
-                .filter(|_| has_stopped && watched.contains(id))
-            else {
+            if !has_stopped || !watched.contains(id) {
+                continue;
+            }
+            let Some(queue) = scope.catalog.queue(*id) else {
                 continue;
             };
+
             let may_get = |resource| self.auth().may_get(scope.principal, resource);
             if !may_get(Resource::Queue(queue.name.as_str()))
                 || !may_get(Resource::Topic(topic.name.as_str()))
@@ -153,9 +156,9 @@ impl Observe<'_> {
                 names: vec![topic.name.to_string()],
                 ..Evidence::default()
             };
-            let found = finding(Cause::DeliveriesStopped, Severity::Warn, text, evidence)
+            let stopped = finding(Cause::DeliveriesStopped, Severity::Warn, text, evidence)
                 .with(self.repair_advice(change));
-            findings.push((*id, found.about(Object::Queue, queue.name.as_str())));
+            findings.push((*id, stopped.about(Object::Queue, queue.name.as_str())));
         }
         Ok(findings)
     }

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use millrace_model::jobs::cursor::Obstacle;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::Object;
-use millrace_model::{Advice, CliCommand};
+use millrace_model::{Advice, CliCommand, GroupId, SubscriptionId};
 
 use super::NO_TIMERS;
 use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope, WAIT_MAX};
@@ -16,10 +16,11 @@ use crate::base::lookup;
 use crate::observe::survey::SubscriptionRow;
 use crate::{Observe, ParkedSelection, SubscriptionName};
 
-/// Obstacles under which a subscription still makes progress.
+/// The codes of the block reasons under which a subscription still makes progress.
 const SLOWING: [&str; 3] = ["plugin_overloaded", "plugin_slow", "overloaded"];
 
 impl Observe<'_> {
+    /// The survey's rows of the subscriptions that the caller may see.
     pub(super) fn visible_subscriptions<'s>(self, scope: Scope<'s>) -> Vec<&'s SubscriptionRow> {
         let rows = scope.survey.subscriptions.iter().filter(|row| {
             let resource = Resource::Subscription(row.topic.as_str(), row.name.as_str());
@@ -28,89 +29,122 @@ impl Observe<'_> {
         rows.collect()
     }
 
+    /// Examines the subscriptions with the most waiting events, concurrently.
     pub(super) async fn examine_subscriptions(self, scope: Scope<'_>) -> ExaminedFindings {
         let mut rows = self.visible_subscriptions(scope);
-        rows.sort_by_key(|it| Reverse(it.parked + it.lag));
-        let examined = rows.iter().take(EXAMINED_MAX).map(|row| async move {
-            let found = tokio::time::timeout(WAIT_MAX, self.examine_subscription(scope, row));
-            let name = format!("{}/{}", row.topic, row.name);
-            let found = found.await.ok()?.into_iter();
-            Some(Vec::from_iter(
-                found.map(|it| it.about(Object::Subscription, &name)),
-            ))
-        });
-        let examined = Vec::from_iter(
-            join_all(Vec::from_iter(examined))
-                .await
-                .into_iter()
-                .flatten(),
-        );
-        let left = rows.len() - examined.len();
-        (examined.into_iter().flatten().collect(), left)
+        rows.sort_by_key(|row| Reverse(row.parked + row.lag));
+
+        let mut examinations = Vec::new();
+        for row in rows.iter().take(EXAMINED_MAX) {
+            examinations.push(async move {
+                tokio::time::timeout(WAIT_MAX, self.examine_subscription(scope, row)).await
+            });
+        }
+        let results = join_all(examinations).await;
+
+        // A subscription that timed out counts as not examined.
+        let mut findings = Vec::new();
+        let mut unexamined = rows.len();
+        for (row, result) in rows.iter().zip(results) {
+            let Ok(subscription_findings) = result else {
+                continue;
+            };
+            unexamined -= 1;
+
+            let path = format!("{}/{}", row.topic, row.name);
+            for finding in subscription_findings {
+                findings.push(finding.about(Object::Subscription, &path));
+            }
+        }
+        (findings, unexamined)
     }
 
+    /// Reports a subscription's pause or block, its held timers, and its parked events.
     async fn examine_subscription(self, scope: Scope<'_>, row: &SubscriptionRow) -> Vec<Finding> {
-        let (topic, name) = (row.topic.as_str(), row.name.as_str());
-        let found = lookup::subscription(scope.catalog, topic, name).ok();
-        let Some((route, own)) = found.filter(|it| !scope.leaderless.contains(&it.0.topic.group))
-        else {
+        let topic = row.topic.as_str();
+        let name = row.name.as_str();
+        let Ok((route, subscription)) = lookup::subscription(scope.catalog, topic, name) else {
             return Vec::new();
         };
-        let (mut all, path) = (Vec::new(), format!("{topic}/{name}"));
-        // The findings of its link cover a pause or a block.
-        let is_link = own.owner.is_some();
-        let is_paused = own.settings.config.paused && !is_link;
+        let group = route.topic.group;
+        if scope.leaderless.contains(&group) {
+            return Vec::new();
+        }
+
+        let names = SubscriptionName::new(topic, name);
+        let mut findings = Vec::new();
+
+        // If a link owns the subscription, the link's findings cover a pause or a block.
+        let is_link = subscription.owner.is_some();
+        let is_paused = subscription.settings.config.paused && !is_link;
         if is_paused {
             let resume = self.command("subscription resume", &[topic, name]);
-            all.push(paused(row.parked + row.lag, resume));
+            findings.push(paused(row.parked + row.lag, resume));
         } else if row.lag > 0
             && !is_link
-            && let Some((_, obstacle)) = self.obstacle(scope.principal, topic, &row.name).await
+            && let Some(reason) = self.block_reason(scope.principal, names).await
         {
             let cursor = self.command("subscription cursor", &[topic, name]);
             let fix = Advice::new("{} shows the backlog.", [cursor]);
-            all.push(held_up(&obstacle, row.lag).with(fix));
+            findings.push(slowed_or_blocked(&reason, row.lag).with(fix));
         }
+
         if row.holds_timers
             && !is_paused
-            && let Some(held) = self
-                .held_timers(scope.principal, SubscriptionName::new(topic, name))
-                .await
+            && let Some(held) = self.held_timers(scope.principal, names).await
         {
-            let reset = self.command("plugin state reset", &[&path]);
-            all.push(timers_held(held.size.keys, reset));
+            let reset = self.command("plugin state reset", &[&format!("{topic}/{name}")]);
+            findings.push(timers_held(held.size.keys, reset));
         }
-        if row.parked == 0 {
-            return all;
+
+        if row.parked > 0 {
+            let parked = self.examine_parked(row, group, subscription.id, is_paused);
+            findings.extend(parked.await);
         }
-        let any = ParkedSelection::default();
-        let first = self
+        findings
+    }
+
+    /// Reports the parked events of a subscription, with the error code of the first one.
+    async fn examine_parked(
+        self,
+        row: &SubscriptionRow,
+        group: GroupId,
+        subscription: SubscriptionId,
+        is_paused: bool,
+    ) -> Option<Finding> {
+        let any_event = ParkedSelection::default();
+        let page = self
             .messaging()
-            .find_parked(route.topic.group, own.id, &any, 1)
+            .find_parked(group, subscription, &any_event, 1)
             .await;
-        // The detail can quote the event, and so needs `peek`.
-        let (code, plugin) = match first.map(|mut it| it.found.pop()) {
-            Ok(None) => return all,
-            Ok(Some(first)) => (Some(first.code), first.plugin),
+
+        // The detail is left out: it can quote the event, and so needs `peek`.
+        let (code, plugin) = match page {
+            Ok(mut page) => {
+                let first = page.found.pop()?;
+                (Some(first.code), first.plugin)
+            }
             Err(_) => (None, None),
         };
-        // A pause parks events too. Failures from before it come first.
-        if is_paused && code.as_deref().is_none_or(|it| it == "paused") {
-            return all;
+
+        // A pause parks events too. Failures from before it come first in the list.
+        if is_paused && code.as_deref().is_none_or(|code| code == "paused") {
+            return None;
         }
-        let why = code
-            .as_ref()
-            .map(|it| format!(" The first has the code {it}."));
-        let text = format!("Parked events: {}.{}", row.parked, why.unwrap_or_default());
+
+        let reason = match &code {
+            Some(code) => format!(" The first has the code {code}."),
+            None => String::new(),
+        };
+        let text = format!("Parked events: {}.{reason}", row.parked);
         let evidence = Evidence {
             cause: code,
             names: Vec::from_iter(plugin),
             ..counted(row.parked)
         };
-        let list = self.command("parked list", &[&path]);
+        let list = self.command("parked list", &[&format!("{}/{}", row.topic, row.name)]);
         let fix = Advice::new("{} shows why. Fix the cause, then redrive them.", [list]);
-        all.push(finding(Cause::Parked, Severity::Warn, text, evidence).with(fix));
-        all
+        Some(finding(Cause::Parked, Severity::Warn, text, evidence).with(fix))
     }
 
     /// Builds a command for resources of the request's account.
@@ -124,26 +158,27 @@ impl Observe<'_> {
 /// A pause is deliberate, so it is only a note.
 fn paused(waiting: u64, resume: CliCommand) -> Finding {
     let text = format!("The subscription is paused. Events that wait: {waiting}.");
-    let found = finding(
+    let note = finding(
         Cause::SubscriptionPaused,
         Severity::Info,
         text,
         counted(waiting),
     );
-    found.with(Advice::new("Run {}.", [resume]))
+    note.with(Advice::new("Run {}.", [resume]))
 }
 
-fn held_up(obstacle: &Obstacle, lag: u64) -> Finding {
+fn slowed_or_blocked(reason: &Obstacle, lag: u64) -> Finding {
     let Obstacle {
         code,
         detail,
         plugin,
-    } = obstacle;
+    } = reason;
     let (cause, severity, state) = if SLOWING.contains(&code.as_str()) {
         (Cause::SubscriptionSlowed, Severity::Warn, "slowed")
     } else {
         (Cause::SubscriptionBlocked, Severity::Bad, "blocked")
     };
+
     let text = format!("The subscription is {state} ({code}): {detail}. Events that wait: {lag}.");
     let evidence = Evidence {
         cause: Some(detail.clone()),

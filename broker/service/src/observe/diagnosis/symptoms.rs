@@ -58,23 +58,27 @@ pub(super) fn of_serving_disks(
 
 fn to_finding(status: &Status, node: u64, symptom: &Symptom) -> Option<Finding> {
     let (code, severity) = classify(symptom)?;
-    let evidence = Evidence {
+    let mut evidence = Evidence {
         names: vec![node.to_string()],
         cause: Some(symptom.text.clone()),
-        seconds: symptom.amount.filter(|_| code == Cause::DiskStalled),
-        messages: symptom.amount.filter(|_| code == Cause::MemberBehind),
         ..Evidence::default()
     };
+    match code {
+        Cause::DiskStalled => evidence.seconds = symptom.amount,
+        Cause::MemberBehind => evidence.messages = symptom.amount,
+        _ => {}
+    }
 
-    let found = finding(code, severity, symptom.text.clone(), evidence);
+    let node_finding = finding(code, severity, symptom.text.clone(), evidence);
     Some(match fix(status, node, symptom.condition) {
-        Some(advice) => found.with(advice),
-        None => found,
+        Some(advice) => node_finding.with(advice),
+        None => node_finding,
     })
 }
 
 fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
     use Condition as C;
+
     Some(match symptom.condition {
         C::Silent => (Cause::NodeAway, Severity::Bad),
         C::RolledBack => (Cause::NodeRolledBack, Severity::Bad),

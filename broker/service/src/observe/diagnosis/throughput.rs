@@ -42,19 +42,19 @@ pub(super) struct Point {
 pub(super) struct Throughput(Vec<Point>);
 
 impl Throughput {
-    pub(super) fn read(watch: &dyn Watch, thing: StatsKey, now: u64) -> Self {
+    pub(super) fn read(watch: &dyn Watch, key: StatsKey, now: u64) -> Self {
         let range = Range {
             from: now.saturating_sub(SPAN),
             until: now,
             step: 10,
         };
-        let past = watch.past(thing, range);
+        let past = watch.past(key, range);
         let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
         let points = past.points.into_iter().zip(times);
-        let points = points.chain([(watch.now(thing), now)]);
+        let points = points.chain([(watch.now(key), now)]);
         Self(
             points
-                .filter_map(|(figures, at)| point(thing, &figures?, at))
+                .filter_map(|(values, at)| point(key, &values?, at))
                 .collect(),
         )
     }
@@ -73,7 +73,11 @@ impl Throughput {
 
     /// The dead letters since a time in seconds since 1970, as far as the totals reach back.
     pub(super) fn dead_lettered_since(&self, at: u64) -> u64 {
-        let first = self.0.iter().rfind(|it| it.at < at).or(self.0.first());
+        let first = self
+            .0
+            .iter()
+            .rfind(|sample| sample.at < at)
+            .or(self.0.first());
         let both = first.zip(self.0.last());
         both.map_or(0, |(first, last)| {
             last.dead_lettered.saturating_sub(first.dead_lettered)
@@ -87,7 +91,7 @@ impl Throughput {
         })
     }
 
-    /// For how many seconds nobody has received anything, as far as is known.
+    /// For how many seconds no message has been received, as far as is known.
     pub(super) fn idle_seconds(&self) -> u64 {
         let Some(last) = self.0.last() else { return 0 };
         let same = self.0.iter().rev();
@@ -98,7 +102,7 @@ impl Throughput {
     /// Seconds since the last earlier sample without ready messages; `None` if there is none.
     pub(super) fn ready_seconds(&self) -> Option<u64> {
         let (last, earlier) = self.0.split_last()?;
-        let drained = earlier.iter().rfind(|it| it.is_drained)?;
+        let drained = earlier.iter().rfind(|sample| sample.is_drained)?;
         Some(last.at.saturating_sub(drained.at))
     }
 
@@ -146,9 +150,9 @@ fn between(first: &Point, last: &Point) -> Option<(Point, u64)> {
     Some((point, seconds))
 }
 
-fn point(thing: StatsKey, figures: &[u64], at: u64) -> Option<Point> {
-    if let StatsKey::Topic(_) | StatsKey::Topics = thing {
-        let came = TopicFigures::read(figures)?.state.published;
+fn point(key: StatsKey, values: &[u64], at: u64) -> Option<Point> {
+    if let StatsKey::Topic(_) | StatsKey::Topics = key {
+        let came = TopicFigures::read(values)?.state.published;
         return Some(Point {
             at,
             came,
@@ -160,7 +164,7 @@ fn point(thing: StatsKey, figures: &[u64], at: u64) -> Option<Point> {
         totals,
         receivers,
         ..
-    } = QueueFigures::read(figures)?;
+    } = QueueFigures::read(values)?;
     Some(Point {
         at,
         came: totals.entered(),

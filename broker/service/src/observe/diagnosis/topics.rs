@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 
 use millrace_model::catalog::TopicRoute;
 use millrace_model::config::subscription::OnFailure;
-use millrace_model::observe::finding::{Cause, Evidence, Severity};
+use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
 
 use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
 use super::findings::{counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
-use crate::observe::survey::RECENT;
+use crate::observe::survey::{RECENT, TopicRow};
 
 /// Fewer refusals are a producer's occasional mistake.
 const REFUSED_MIN: u64 = 5;
@@ -21,41 +21,70 @@ const NAMED_MAX: usize = 5;
 
 impl Observe<'_> {
     pub(super) fn examine_topics(self, scope: Scope<'_>) -> ExaminedFindings {
-        let refusing = scope
-            .survey
-            .topics
-            .values()
-            .filter(|it| it.refused >= it.recent.max(REFUSED_MIN));
-        let refusing =
-            refusing.filter_map(|row| Some((row, scope.catalog.topics.get(row.name.as_ref()?)?)));
-        // The findings for webhooks say more.
-        let refusing = refusing
-            .filter(|(row, route)| row.recent > 0 || route.topic.settings.config.webhook.is_none());
-        let mut refusing = Vec::from_iter(refusing.filter(|(_, route)| {
-            self.auth()
+        let mut refusing = Vec::new();
+        for row in scope.survey.topics.values() {
+            if row.refused < row.recent.max(REFUSED_MIN) {
+                continue;
+            }
+            let Some(route) = row
+                .name
+                .as_ref()
+                .and_then(|name| scope.catalog.topics.get(name))
+            else {
+                continue;
+            };
+
+            // A webhook that accepts nothing has a more specific finding.
+            if row.recent == 0 && route.topic.settings.config.webhook.is_some() {
+                continue;
+            }
+            if self
+                .auth()
                 .may_get(scope.principal, Resource::Topic(route.topic.name.as_str()))
-        }));
+            {
+                refusing.push((row, route));
+            }
+        }
         refusing.sort_by_key(|(row, route)| (Reverse(row.refused), &route.topic.name));
-        let found = refusing.iter().take(EXAMINED_MAX).map(|(row, route)| {
-            let (name, all) = (&route.topic.name, row.refused + row.recent);
-            let text = format!(
-                "topic {name} refused {} of its last {all} events",
-                row.refused
-            );
-            let names = self.refusing_settings(scope, route);
-            let fix = match names.join(", ") {
-                list if list.is_empty() => "Producers get the error code.".to_owned(),
-                list => format!("Producers get the error code. Check {list}."),
-            };
-            let evidence = Evidence {
-                seconds: Some(RECENT),
-                names,
-                ..counted(row.refused)
-            };
-            let found = finding(Cause::PublishesRefused, Severity::Warn, text, evidence);
-            found.with(fix).about(Object::Topic, name.as_str())
-        });
-        (found.collect(), refusing.len().saturating_sub(EXAMINED_MAX))
+
+        let findings = refusing
+            .iter()
+            .take(EXAMINED_MAX)
+            .map(|(row, route)| self.refused_publishes(scope, row, route));
+        (
+            findings.collect(),
+            refusing.len().saturating_sub(EXAMINED_MAX),
+        )
+    }
+
+    /// Reports a topic that has refused many of its recent events.
+    fn refused_publishes(
+        self,
+        scope: Scope<'_>,
+        row: &TopicRow,
+        route: &TopicRoute,
+    ) -> ResourceFinding {
+        let name = &route.topic.name;
+        let total = row.refused + row.recent;
+        let text = format!(
+            "topic {name} refused {} of its last {total} events",
+            row.refused
+        );
+
+        let names = self.refusing_settings(scope, route);
+        let fix = if names.is_empty() {
+            "Producers get the error code.".to_owned()
+        } else {
+            format!("Producers get the error code. Check {}.", names.join(", "))
+        };
+
+        let evidence = Evidence {
+            seconds: Some(RECENT),
+            names,
+            ..counted(row.refused)
+        };
+        let refusals = finding(Cause::PublishesRefused, Severity::Warn, text, evidence);
+        refusals.with(fix).about(Object::Topic, name.as_str())
     }
 
     pub(super) fn examine_early_drops(self, scope: Scope<'_>) -> ExaminedFindings {
@@ -88,26 +117,36 @@ impl Observe<'_> {
 
     /// The settings by which a topic can refuse events.
     fn refusing_settings(self, scope: Scope<'_>, route: &TopicRoute) -> Vec<String> {
-        let (topic, config) = (route.topic.name.as_str(), &route.topic.settings.config);
-        let own = [
+        let topic = route.topic.name.as_str();
+        let config = &route.topic.settings.config;
+        let topic_settings = [
             (config.admission.is_some(), "admission"),
             (config.schema.is_some(), "schema"),
             (config.webhook.is_some(), "webhook"),
         ];
-        let own = own
+        let of_topic = topic_settings
             .into_iter()
-            .filter(|it| it.0)
-            .map(|(_, it)| format!("`{it}` of {topic}"));
-        let others = route.subscriptions.values().filter_map(|one| {
-            let (name, config) = (one.name.as_str(), &one.settings.config);
-            let limit = config.fuel_per_second.map(|_| "fuel_per_second");
-            let setting =
-                limit.or((config.on_failure == OnFailure::Reject).then_some("on_failure"))?;
-            let is_seen = self
+            .filter(|(is_set, _)| *is_set)
+            .map(|(_, setting)| format!("`{setting}` of {topic}"));
+
+        // Only a subscription that runs at publish time can refuse a publish.
+        let of_subscriptions = route.subscriptions.values().filter_map(|subscription| {
+            let name = subscription.name.as_str();
+            let config = &subscription.settings.config;
+            let setting = if config.fuel_per_second.is_some() {
+                "fuel_per_second"
+            } else if config.on_failure == OnFailure::Reject {
+                "on_failure"
+            } else {
+                return None;
+            };
+
+            let is_visible = self
                 .auth()
                 .may_get(scope.principal, Resource::Subscription(topic, name));
-            (is_seen && !one.is_follower()).then(|| format!("`{setting}` of {topic}/{name}"))
+            (is_visible && !subscription.is_follower())
+                .then(|| format!("`{setting}` of {topic}/{name}"))
         });
-        own.chain(others).take(NAMED_MAX).collect()
+        of_topic.chain(of_subscriptions).take(NAMED_MAX).collect()
     }
 }

@@ -21,39 +21,50 @@ const PERIODS: [u64; 3] = [3_600, 600, RECENT];
 
 impl Observe<'_> {
     pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> ExaminedFindings {
-        let (auth, keys) = (self.auth(), self.auth().sealing_keys());
-        let mut found = scope.catalog.topics.values().filter_map(|route| {
-            let (topic, name) = (&route.topic, route.topic.name.as_str());
+        let sealing_keys = self.auth().sealing_keys();
+        let mut findings = scope.catalog.topics.values().filter_map(|route| {
+            let topic = &route.topic;
+            let name = topic.name.as_str();
             let webhook = topic.settings.config.webhook.as_ref()?;
-            auth.may_get(scope.principal, Resource::Topic(name))
-                .then_some(())?;
-            let found = match webhook.usable_secrets(&keys) {
+            if !self.auth().may_get(scope.principal, Resource::Topic(name)) {
+                return None;
+            }
+
+            let finding = match webhook.usable_secrets(&sealing_keys) {
                 0 => closed(name),
                 _ => self
                     .refused_deliveries(topic, scope.now)
                     .or_else(|| short_window(topic))?,
             };
-            Some(found.about(Object::Topic, name))
+            Some(finding.about(Object::Topic, name))
         });
-        (found.by_ref().take(EXAMINED_MAX).collect(), found.count())
+
+        let shown = findings.by_ref().take(EXAMINED_MAX).collect();
+        (shown, findings.count())
     }
 
+    /// Reports a webhook that has only refused deliveries in one of the [`PERIODS`].
     fn refused_deliveries(self, topic: &Topic, now: u64) -> Option<Finding> {
-        let (watch, key) = (&*self.state.watch, StatsKey::Topic(topic.id));
+        let watch = &*self.state.watch;
+        let key = StatsKey::Topic(topic.id);
         let (seconds, refused) = PERIODS.into_iter().find_map(|seconds| {
             let Interval {
                 before: mut first,
                 now: last,
             } = within::<TopicFigures>(watch, key, now, seconds)?;
+
             // The history has no baseline for what came before the node's first sample.
             if topic.settings.created_at.0 / 1_000 + seconds >= now {
                 first = TopicFigures::default();
             }
+
             let refused = last.arrivals.refused.saturating_sub(first.arrivals.refused);
             let has_accepted = last.state.published > first.state.published;
             (refused >= REFUSED_MIN && !has_accepted).then_some((seconds, refused))
         })?;
-        let (name, minutes) = (&topic.name, seconds / 60);
+
+        let name = &topic.name;
+        let minutes = seconds / 60;
         let text = format!(
             "topic {name} refused {refused} webhook deliveries within {minutes} min, and accepted \
              none"
@@ -64,8 +75,7 @@ impl Observe<'_> {
         };
         let fix = "The nodes' logs and `millrace_webhooks_refused_total` have the error code. For \
                    `invalid_signature`, compare the secret and the scheme with the sender's.";
-        let found = finding(Cause::WebhookRefused, Severity::Warn, text, evidence);
-        Some(found.with(fix))
+        Some(finding(Cause::WebhookRefused, Severity::Warn, text, evidence).with(fix))
     }
 }
 
@@ -80,7 +90,8 @@ fn closed(name: &str) -> Finding {
 }
 
 fn short_window(topic: &Topic) -> Option<Finding> {
-    let (name, config) = (topic.name.as_str(), &topic.settings.config);
+    let name = topic.name.as_str();
+    let config = &topic.settings.config;
     let retries = config.webhook.as_ref()?.scheme.retry_seconds()?;
     let window = config.deduplication_seconds;
     if window >= retries {

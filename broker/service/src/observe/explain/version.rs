@@ -7,48 +7,62 @@ use millrace_model::{Decision, Name, QueueId, TopicId};
 
 use super::VisitedTopic;
 
-/// The version that a decision names, because it does not follow from the share of the event.
-/// `then` is the subscription at that time.
-pub(super) fn named<'c>(
+/// The routing of the version that a decision names. It names one if the version does not follow
+/// from the event's share. `historic` is the subscription at that time.
+pub(super) fn named_routing<'c>(
     catalog: &'c Catalog,
-    stop: &VisitedTopic,
-    then: &Subscription,
-    made: &Decision,
+    visited: &VisitedTopic,
+    historic: &Subscription,
+    decision: &Decision,
 ) -> Option<&'c Routing> {
-    let route = catalog.topics.get(stop.name.as_ref()?)?;
-    let now = route.subscriptions.get(&then.name)?;
-    let version = now.versions.get(made.version()?);
-    version.filter(|_| now.id == then.id).map(|it| &it.routing)
+    let route = catalog.topics.get(visited.name.as_ref()?)?;
+    let current = route.subscriptions.get(&historic.name)?;
+    if current.id != historic.id {
+        return None;
+    }
+
+    let version = current.versions.get(decision.version()?)?;
+    Some(&version.routing)
 }
 
-/// The topic `id` that a subscription leads to.
-pub(super) fn onward(catalog: &Catalog, subscription: &Subscription, id: TopicId) -> VisitedTopic {
-    let to = subscription.settings.config.all_destinations();
-    let mut names = to.filter_map(|to| match to {
+/// Finds the name of the topic `id` among the destinations of a subscription.
+pub(super) fn destination_topic(
+    catalog: &Catalog,
+    subscription: &Subscription,
+    id: TopicId,
+) -> VisitedTopic {
+    let destinations = subscription.settings.config.all_destinations();
+    let mut names = destinations.filter_map(|to| match to {
         DestinationRef::Topic(name) => Some(name),
         DestinationRef::Queue(_) => None,
     });
-    let is_it = |name: &&Name| {
+
+    let has_id = |name: &Name| {
         catalog
             .topics
-            .get(*name)
-            .is_some_and(|it| it.topic.id == id)
+            .get(name)
+            .is_some_and(|route| route.topic.id == id)
     };
-    let name = names.find(is_it).cloned();
+    let name = names.find(|name| has_id(name)).cloned();
     VisitedTopic { id, name }
 }
 
-/// The name of the queue `id` that a subscription leads to. One that was deleted since is known if
-/// the subscription had no other.
-pub(super) fn queue(catalog: &Catalog, subscription: &Subscription, id: QueueId) -> Option<Name> {
-    let to = subscription.settings.config.all_destinations();
-    let names = to.filter_map(|to| match to {
+/// Finds the name of the queue `id` among the destinations of a subscription. A queue that was
+/// deleted since is known only if the subscription had no other.
+pub(super) fn destination_queue(
+    catalog: &Catalog,
+    subscription: &Subscription,
+    id: QueueId,
+) -> Option<Name> {
+    let destinations = subscription.settings.config.all_destinations();
+    let names = destinations.filter_map(|to| match to {
         DestinationRef::Queue(name) => Some(name),
         DestinationRef::Topic(_) => None,
     });
     let names: Vec<&Name> = names.collect();
-    let is_it = |name: &&&Name| catalog.queues.get(**name).is_some_and(|it| it.id == id);
-    match (names.iter().find(is_it), &names[..]) {
+
+    let has_id = |name: &Name| catalog.queues.get(name).is_some_and(|queue| queue.id == id);
+    match (names.iter().find(|name| has_id(name)), &names[..]) {
         (Some(name), _) | (None, [name]) => Some((*name).clone()),
         _ => None,
     }

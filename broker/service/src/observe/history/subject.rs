@@ -5,32 +5,33 @@ use millrace_model::observe::metric::{Figures, Object};
 use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{Watch, with_figures};
 
-/// What is asked about.
+/// The object whose stats are read.
 pub(super) struct Subject {
-    pub(super) thing: StatsKey,
-    /// The queues or topics of one account, to be summed: `thing` alone would cover all accounts.
+    pub(super) key: StatsKey,
+    /// The queues or topics of one account, to be summed: `key` alone would cover all accounts.
     pub(super) parts: Option<Vec<StatsKey>>,
 }
 
 impl Subject {
     pub(super) fn object(&self) -> Object {
-        self.thing.object()
+        self.key.object()
     }
 
     pub(super) fn now(&self, watch: &dyn Watch) -> Option<Vec<u64>> {
         match &self.parts {
-            None => watch.now(self.thing),
+            None => watch.now(self.key),
             Some(parts) => Some(self.sum(parts.iter().filter_map(|part| watch.now(*part)))),
         }
     }
 
-    /// The past. Many parts take a moment.
+    /// Reads the history. With many parts this takes a moment.
     pub(super) fn past(&self, watch: &dyn Watch, range: Range) -> TimeSeries {
         let Some(parts) = &self.parts else {
-            return watch.past(self.thing, range);
+            return watch.past(self.key, range);
         };
-        // The node knows something of an account whenever it knows anything.
-        let mut past = watch.glance(self.thing, range);
+
+        // The broker's own sum gives the times at which this node has samples.
+        let mut past = watch.glance(self.key, range);
         let pasts = parts.iter().map(|part| watch.glance(*part, range));
         let pasts: Vec<_> = pasts.collect();
         let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1).max(1));
@@ -42,11 +43,11 @@ impl Subject {
         past
     }
 
-    fn sum(&self, all: impl Iterator<Item: AsRef<[u64]>>) -> Vec<u64> {
+    fn sum(&self, parts: impl Iterator<Item: AsRef<[u64]>>) -> Vec<u64> {
         with_figures!(self.object(), F => {
-            let all = all.filter_map(|one| F::read(one.as_ref()));
+            let parts = parts.filter_map(|part| F::read(part.as_ref()));
             let mut values = vec![0; F::COUNT];
-            all.fold(F::default(), F::with).write(&mut values);
+            parts.fold(F::default(), F::with).write(&mut values);
             values
         })
     }

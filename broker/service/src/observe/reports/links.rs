@@ -41,7 +41,8 @@ impl Links {
     }
 
     pub(super) async fn collect(&mut self, observe: Observe<'_>, writer: &mut BoardWriter) {
-        let (catalog, watch) = (observe.context.full_catalog(), &*observe.state.watch);
+        let catalog = observe.context.full_catalog();
+        let watch = &*observe.state.watch;
         let nodes = if catalog.links.is_empty() {
             BTreeMap::new()
         } else {
@@ -49,41 +50,48 @@ impl Links {
         };
         let at = observe.context.clock().now().0 / 1_000;
         let deadline = Instant::now() + CURSORS_MAX;
+
         let mut previous = std::mem::take(&mut self.known);
         for link in catalog.links.values() {
             let id = link.id(Account::DEFAULT);
-            let mut known = previous.remove(&id).unwrap_or_else(|| LinkTracker {
+            let mut tracker = previous.remove(&id).unwrap_or_else(|| LinkTracker {
                 figures: last(watch, StatsKey::Link(id)).unwrap_or_default(),
                 ..LinkTracker::default()
             });
+
             let mut running = None;
             for (node, activity) in nodes
                 .iter()
-                .filter_map(|(node, all)| Some((*node, all.as_ref()?.get(&id)?)))
+                .filter_map(|(node, activities)| Some((*node, activities.as_ref()?.get(&id)?)))
             {
-                known.count(node, activity, self.started_at);
+                tracker.count(node, activity, self.started_at);
                 running = running.or(activity.running.and(Some(activity)));
             }
-            known.set_state(link, running.unwrap_or(&Activity::default()));
-            known.set_outbound_state(link, &catalog, watch, at);
+            tracker.set_state(link, running.unwrap_or(&Activity::default()));
+            tracker.set_outbound_state(link, &catalog, watch, at);
+
+            // If a cursor stands still without an error of the link, ask what blocks it.
             let is_stalled =
-                known.moved.is_some_and(|(_, since)| since < at) && !link.settings.config.paused;
+                tracker.moved.is_some_and(|(_, since)| since < at) && !link.settings.config.paused;
             if is_stalled
-                && known.figures.failing == 0
+                && tracker.figures.failing == 0
                 && let Some((subscription, _)) = catalog.link_parts(link)
             {
                 let group = catalog.placement.subscription(subscription.id);
                 let read = observe.messaging().cursor_of(group, subscription.id);
                 if let Ok(Ok(Ok(CursorStatus { cursor, .. }))) = timeout_at(deadline, read).await {
-                    known.figures.failing = cursor_error(&cursor).is_some().into();
+                    tracker.figures.failing = cursor_error(&cursor).is_some().into();
                 }
             }
-            writer.write(StatsKey::Link(id), Some(&known.figures));
-            self.known.insert(id, known);
+
+            writer.write(StatsKey::Link(id), Some(&tracker.figures));
+            self.known.insert(id, tracker);
         }
-        previous
-            .into_keys()
-            .for_each(|id| writer.remove(StatsKey::Link(id)));
+
+        // The remaining trackers are of deleted links.
+        for id in previous.into_keys() {
+            writer.remove(StatsKey::Link(id));
+        }
     }
 }
 
@@ -103,11 +111,12 @@ impl LinkTracker {
     fn set_state(&mut self, link: &Link, activity: &Activity) {
         self.figures.failing = activity.error.is_some().into();
         self.figures.lag = activity.backlog.unwrap_or(0);
+
         // An on-demand link leaves messages at their source on purpose.
-        self.figures.oldest = activity
-            .sent_at
-            .filter(|_| !link.settings.config.on_demand)
-            .map_or(0, |it| it.0 / 1_000);
+        self.figures.oldest = match activity.sent_at {
+            Some(sent_at) if !link.settings.config.on_demand => sent_at.0 / 1_000,
+            _ => 0,
+        };
     }
 
     fn set_outbound_state(&mut self, link: &Link, catalog: &Catalog, watch: &dyn Watch, at: u64) {
@@ -119,16 +128,21 @@ impl LinkTracker {
         let buffer = now::<QueueFigures>(watch, StatsKey::Queue(buffer.id))
             .unwrap_or_default()
             .state;
+
+        // Remember since when a cursor with a backlog has processed nothing.
         let processed = cursor.delivered + cursor.filtered + cursor.dropped;
         self.moved
             .take_if(|(before, _)| *before != processed || cursor.lag == 0);
         let (_, moved_at) = *self.moved.get_or_insert((processed, at));
-        let lost = self.nodes.values().map(|it| it.lost).max().unwrap_or(0);
+
+        let lost = self.nodes.values().map(|node| node.lost).max().unwrap_or(0);
         // An alarm on the total would miss a loss that precedes the first sample.
         if lost + cursor.missed > self.figures.lost {
-            (self.figures.lost, self.figures.loss_until) = (lost + cursor.missed, at + 3_600);
+            self.figures.lost = lost + cursor.missed;
+            self.figures.loss_until = at + 3_600;
         }
         self.figures.lost_recently = (at < self.figures.loss_until).into();
+
         self.figures.lag = cursor.lag + buffer.ready + buffer.delayed;
         self.figures.oldest = if buffer.oldest == 0 && cursor.lag > 0 {
             moved_at

@@ -1,4 +1,4 @@
-//! What plugins did in the last minute, for the diagnosis. The history cannot tell: it has no
+//! What plugins did in the last minute, for the diagnosis. The history cannot serve: it has no
 //! sample from before a plugin's first run.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,15 +29,16 @@ impl RecentRuns {
         plugins: &BTreeMap<String, PluginFigures>,
         mut losing: BTreeSet<SubscriptionId>,
     ) {
-        if plugins.values().all(|it| it.failures == 0) {
+        if plugins.values().all(|stats| stats.failures == 0) {
             losing.clear();
         }
         let called = plugins
             .iter()
-            .filter(|(_, it)| it.events > 0 || it.failures > 0);
+            .filter(|(_, stats)| stats.events > 0 || stats.failures > 0);
         let plugins = called
-            .map(|(name, it)| (name.clone(), (it.events, it.failures)))
+            .map(|(name, stats)| (name.clone(), (stats.events, stats.failures)))
             .collect();
+
         let mut rounds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         rounds.retain(|(then, _)| then + RECENT > at);
         rounds.push_back((at, Runs { plugins, losing }));
@@ -48,8 +49,9 @@ impl RecentRuns {
         for (_, round) in &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
             sum.losing.extend(&round.losing);
             for (name, (events, failures)) in &round.plugins {
-                let own = sum.plugins.entry(name.clone()).or_default();
-                *own = (own.0 + events, own.1 + failures);
+                let (total_events, total_failures) = sum.plugins.entry(name.clone()).or_default();
+                *total_events += events;
+                *total_failures += failures;
             }
         }
         sum

@@ -9,25 +9,25 @@ use millrace_model::{Catalog, QueueId, Watch};
 
 use super::{last, now, share};
 
-/// The length of a window, in seconds. "Lately" covers the current window and the previous one.
-const TURN: u64 = 300;
+/// The length of a window, in seconds. Recent counts cover the current window and the previous one.
+const WINDOW_SECONDS: u64 = 300;
 
-/// Fewer messages that were received again are no sign of anything.
+/// Fewer recent redeliveries count as none.
 const AGAIN_MIN: u64 = 10;
 
-/// Those who receive from the queues that are in use.
+/// The consumers' stats of the queues that are in use.
 #[derive(Default)]
 pub(super) struct Receivers(BTreeMap<QueueId, QueueReceivers>);
 
 #[derive(Default)]
 struct QueueReceivers {
-    figures: ReceiverFigures,
-    /// What the queue had counted at the last turn but one, and at the last one.
-    turns: Option<[Turn; 2]>,
+    stats: ReceiverFigures,
+    /// The queue's totals at the start of the previous window, and of the current one.
+    windows: Option<[WindowStart; 2]>,
 }
 
 #[derive(Clone, Copy)]
-struct Turn {
+struct WindowStart {
     /// In seconds since 1970.
     at: u64,
     received: u64,
@@ -35,24 +35,25 @@ struct Turn {
 }
 
 impl Receivers {
-    /// Goes on from what this node knew before it started.
+    /// Continues the counters from the history that this node had before it started.
     pub(super) fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for queue in catalog.queues.values() {
-            let known = last::<QueueFigures>(watch, StatsKey::Queue(queue.id));
-            let receivers = known.unwrap_or_default().receivers;
+            let last_stats = last::<QueueFigures>(watch, StatsKey::Queue(queue.id));
+            let receivers = last_stats.unwrap_or_default().receivers;
             if receivers.receives > 0 {
-                self.0.entry(queue.id).or_default().figures = receivers.past();
+                self.0.entry(queue.id).or_default().stats = receivers.past();
             }
         }
     }
 
-    /// Resets the momentary figures before a new round of reports.
+    /// Resets the gauges before a new round of reports.
     pub(super) fn begin_round(&mut self) {
-        let known = self.0.values_mut();
-        known.for_each(|known| known.figures = known.figures.past());
+        for receivers in self.0.values_mut() {
+            receivers.stats = receivers.stats.past();
+        }
     }
 
-    /// Takes in what a node tells of a queue, which had told `before`.
+    /// Adds a node's report on a queue. `before` is the node's previous one.
     pub(super) fn add_report(
         &mut self,
         queue: QueueId,
@@ -60,22 +61,22 @@ impl Receivers {
         before: Option<ReceiverFigures>,
         at: u64,
     ) {
-        let known = self.0.entry(queue).or_default();
-        known.figures = known.figures.with(reported.news(before, at));
+        let receivers = self.0.entry(queue).or_default();
+        receivers.stats = receivers.stats.with(reported.news(before, at));
     }
 
-    /// Writes all of it down.
+    /// Updates each queue's share of redeliveries, and writes its stats.
     pub(super) fn write(&mut self, at: u64, watch: &dyn Watch, writer: &mut BoardWriter) {
-        for (queue, known) in &mut self.0 {
-            let thing = StatsKey::Queue(*queue);
-            let figures = now::<QueueFigures>(watch, thing).unwrap_or_default();
-            known.figures.again = known.again(at, &figures.totals);
-            let receivers = known.figures;
+        for (queue, receivers) in &mut self.0 {
+            let key = StatsKey::Queue(*queue);
+            let queue_stats = now::<QueueFigures>(watch, key).unwrap_or_default();
+            receivers.stats.again = receivers.again(at, &queue_stats.totals);
+
             let reported = QueueFigures {
-                receivers,
+                receivers: receivers.stats,
                 ..QueueFigures::default()
             };
-            writer.write(thing, Some(&reported));
+            writer.write(key, Some(&reported));
         }
     }
 
@@ -92,23 +93,24 @@ impl Receivers {
 }
 
 impl QueueReceivers {
-    /// Which part of the messages that were received lately had been received before, in
-    /// millionths.
+    /// The share of the recently received messages that had been received before, in millionths.
     fn again(&mut self, at: u64, totals: &QueueTotals) -> u64 {
-        let now = Turn {
+        let now = WindowStart {
             at,
             received: totals.received,
             redelivered: totals.redelivered,
         };
-        let turns = self.turns.get_or_insert([now; 2]);
-        if at >= turns[1].at + TURN {
-            *turns = [turns[1], now];
+        let [previous, current] = self.windows.get_or_insert([now; 2]);
+        if at >= current.at + WINDOW_SECONDS {
+            *previous = *current;
+            *current = now;
         }
-        let again = now.redelivered.saturating_sub(turns[0].redelivered);
+
+        let again = now.redelivered.saturating_sub(previous.redelivered);
         if again < AGAIN_MIN {
             0
         } else {
-            share(again, now.received.saturating_sub(turns[0].received))
+            share(again, now.received.saturating_sub(previous.received))
         }
     }
 }

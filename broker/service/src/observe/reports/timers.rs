@@ -36,23 +36,25 @@ impl TimerCounts {
     /// Reads the counts. Subscriptions whose group does not respond keep theirs.
     pub(super) async fn update(&mut self, observe: Observe<'_>) {
         let catalog = observe.context.full_catalog();
+
         // A stateless version can have timers left from an earlier one: check after each change.
         let reads_all = self.complete_at != Some(catalog.revision);
         let mut groups = BTreeMap::new();
         for route in catalog.topics.values() {
-            for follower in route.followers() {
-                let config = &follower.settings.config;
+            for subscription in route.followers() {
+                let config = &subscription.settings.config;
                 let tried = config.canary.iter().map(Canary::stages);
                 let mut versions = tried.chain([config.stages()]);
                 if reads_all
-                    || self.counts.contains_key(&follower.id)
+                    || self.counts.contains_key(&subscription.id)
                     || versions.any(|stages| is_stateful(&catalog, stages))
                 {
-                    groups.insert(follower.id, route.topic.group);
+                    groups.insert(subscription.id, route.topic.group);
                 }
             }
         }
         self.counts.retain(|id, _| groups.contains_key(id));
+
         let mut unread = groups.len();
         let reads = groups.into_iter().map(move |(id, group)| async move {
             let read = observe.messaging().summarize_timers(group, id);
@@ -65,17 +67,15 @@ impl TimerCounts {
                 unread -= 1;
                 match page.size.keys {
                     0 => self.counts.remove(&id),
-                    pending => self.counts.insert(
-                        id,
-                        TimerCount {
-                            pending,
-                            overdue: page.overdue,
-                        },
-                    ),
+                    pending => {
+                        let overdue = page.overdue;
+                        self.counts.insert(id, TimerCount { pending, overdue })
+                    }
                 };
             }
         };
         let _ = tokio::time::timeout(READING_MAX, reading).await;
+
         if unread == 0 {
             self.complete_at = Some(catalog.revision);
         }

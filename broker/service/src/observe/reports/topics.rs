@@ -9,25 +9,25 @@ use millrace_model::{Catalog, Name, TopicId, Watch};
 use super::early_drops::DroppedEvents;
 use super::last;
 
-/// The topics of which there is something to tell.
+/// The counts of the topics that have any.
 #[derive(Default)]
 pub(super) struct Topics(BTreeMap<TopicId, ArrivalFigures>);
 
 impl Topics {
-    /// Goes on from what this node knew before it started.
+    /// Continues the counters from the history that this node had before it started.
     pub(super) fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for id in catalog.topics.values().map(|route| route.topic.id) {
-            let known = last::<TopicFigures>(watch, StatsKey::Topic(id));
-            self.add_report(id, known.unwrap_or_default().arrivals);
+            let last_stats = last::<TopicFigures>(watch, StatsKey::Topic(id));
+            self.add_report(id, last_stats.unwrap_or_default().arrivals);
         }
     }
 
-    /// Adds what a node has counted of a topic since it was heard last.
-    pub(super) fn add_report(&mut self, topic: TopicId, more: ArrivalFigures) {
-        // Nodes go on to tell of topics that are gone.
-        if more != ArrivalFigures::default() {
+    /// Adds what a node has counted of a topic since its previous report.
+    pub(super) fn add_report(&mut self, topic: TopicId, increment: ArrivalFigures) {
+        // Nodes keep reporting deleted topics, which must not get an entry again.
+        if increment != ArrivalFigures::default() {
             let sum = self.0.entry(topic).or_default();
-            *sum = sum.with(more);
+            *sum = sum.with(increment);
         }
     }
 
@@ -36,8 +36,8 @@ impl Topics {
         drops: &BTreeMap<Name, DroppedEvents>,
         catalog: &Catalog,
     ) {
-        for figures in self.0.values_mut() {
-            figures.dropped_early = 0;
+        for stats in self.0.values_mut() {
+            stats.dropped_early = 0;
         }
         for (name, dropped) in drops {
             if let Some(route) = catalog.topics.get(name) {
@@ -46,7 +46,7 @@ impl Topics {
         }
     }
 
-    /// Writes all of it down.
+    /// Writes the stats of all topics.
     pub(super) fn write(&self, writer: &mut BoardWriter) {
         for (topic, arrivals) in &self.0 {
             let reported = TopicFigures {
@@ -59,7 +59,11 @@ impl Topics {
 
     /// Forgets topics that are not in the catalog any more.
     pub(super) fn forget(&mut self, catalog: &Catalog, writer: &mut BoardWriter) {
-        let live: BTreeSet<_> = catalog.topics.values().map(|it| it.topic.id).collect();
+        let live: BTreeSet<_> = catalog
+            .topics
+            .values()
+            .map(|route| route.topic.id)
+            .collect();
         self.0.retain(|topic, _| {
             let is_live = live.contains(topic);
             if !is_live {

@@ -39,11 +39,12 @@ impl Facts<'_> {
     }
 
     pub(super) fn poison(&self) -> Option<Finding> {
-        let message = self.most_received;
-        let (sequence, times) = (message.sequence, message.receives);
+        let sequence = self.most_received.sequence;
+        let times = self.most_received.receives;
         if times < RECEIVES_MIN {
             return None;
         }
+
         let config = &self.queue.settings.config;
         let text = match config.transactions {
             Some(_) => {
@@ -51,6 +52,7 @@ impl Facts<'_> {
             }
             None => format!("Message {sequence} was received {times} times and never acked."),
         };
+
         let template = if config.transactions.is_some() {
             "Inspect it with {}, and commit it or roll it back."
         } else if config.dead_letter.is_some() || self.has_letters {
@@ -60,7 +62,7 @@ impl Facts<'_> {
         };
         let only_this = format!("--after {} --limit 1", sequence.saturating_sub(1));
         let peek = self.command("peek", &self.queue.name).options(&only_this);
-        let found = finding(Cause::Poison, Severity::Warn, text, counted(times.into()));
-        Some(found.with(Advice::new(template, [peek])))
+        let poison = finding(Cause::Poison, Severity::Warn, text, counted(times.into()));
+        Some(poison.with(Advice::new(template, [peek])))
     }
 }

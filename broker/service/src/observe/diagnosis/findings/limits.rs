@@ -52,27 +52,31 @@ impl Facts<'_> {
 
     fn limited(&self) -> Option<Finding> {
         let config = &self.queue.settings.config;
-        let (ready, leased) = (self.counters.ready, self.counters.leased);
-        let is_reached = |most: &u32| ready > 0 && leased >= u64::from(*most);
-        let (code, setting, why) = match config.max_leased.filter(is_reached) {
-            Some(most) => (
-                Cause::QueueLimited,
-                "max_leased",
-                format!("the queue has reached its limit of {most} leased"),
-            ),
-            None => {
-                let most = config.max_leased_per_key.filter(is_reached);
-                let most = most.filter(|_| self.are_keys_full)?;
-                let why = format!("each of their keys has reached the limit of {most} leased");
-                (Cause::KeysLimited, "max_leased_per_key", why)
-            }
+        let ready = self.counters.ready;
+        let is_reached = |max: u32| ready > 0 && self.counters.leased >= u64::from(max);
+        let (code, setting, why) = if let Some(max) = config.max_leased
+            && is_reached(max)
+        {
+            let why = format!("the queue has reached its limit of {max} leased");
+            (Cause::QueueLimited, "max_leased", why)
+        } else if let Some(max) = config.max_leased_per_key
+            && is_reached(max)
+            && self.are_keys_full
+        {
+            let why = format!("each of their keys has reached the limit of {max} leased");
+            (Cause::KeysLimited, "max_leased_per_key", why)
+        } else {
+            return None;
         };
-        let (age, idle) = (self.age(), self.flow.idle_seconds());
+
+        let age = self.age();
+        let idle = self.flow.idle_seconds();
         let severity = if age >= WAITED_MIN {
             Severity::Warn
         } else {
             Severity::Info
         };
+
         let fix = if age.min(idle) >= WAITED_MIN {
             format!(
                 "None was received for {}. Check whether the consumers hang. If their work is \
@@ -87,11 +91,12 @@ impl Facts<'_> {
             (QueueKind::Fifo, _) => {
                 format!("{fix} Messages behind a leased one with the same key wait in any case.")
             }
-            (_, Some(most)) if is_queue_limit => {
-                format!("{fix} Each key also has `max_leased_per_key`, which is {most}.")
+            (_, Some(max)) if is_queue_limit => {
+                format!("{fix} Each key also has `max_leased_per_key`, which is {max}.")
             }
             _ => fix,
         };
+
         let text = format!("{} waiting, because {why}.", are(ready));
         let evidence = Evidence {
             seconds: Some(age),

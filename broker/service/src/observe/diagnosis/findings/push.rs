@@ -19,6 +19,8 @@ impl Facts<'_> {
         if push.paused {
             return Vec::from_iter(self.paused());
         }
+
+        // An outage makes all other findings pointless.
         let fix = self.push_advice(push);
         if let Some(outage) = self
             .outage(push)
@@ -32,25 +34,26 @@ impl Facts<'_> {
             };
             return vec![outage.with(fix)];
         }
-        let retries = self.again().map(|it| {
-            let percent = (it.evidence.ratio.unwrap_or_default() * 100.0).round();
+
+        let retries = self.again().map(|retries| {
+            let percent = (retries.evidence.ratio.unwrap_or_default() * 100.0).round();
             let text = format!(
                 "{percent} % of recent pushes were retries.{}",
                 self.last_failure()
             );
-            finding(Cause::PushRetries, Severity::Warn, text, it.evidence).with(fix)
+            finding(Cause::PushRetries, Severity::Warn, text, retries.evidence).with(fix)
         });
-        let poison = self.poison().map(|it| Finding {
+        let poison = self.poison().map(|poison| Finding {
             text: format!(
                 "Message {} was pushed {} times without success.{}",
                 self.most_received.sequence,
                 self.most_received.receives,
                 self.last_failure()
             ),
-            ..it
+            ..poison
         });
-        let slow = self.growing().map(|found| {
-            found.with(if self.is_endpoint_busy() {
+        let slow = self.growing().map(|growing| {
+            growing.with(if self.is_endpoint_busy() {
                 "The endpoint responds with 429 or 503, so the broker sends fewer requests at once \
                  than `push.max_in_flight`. Raise the endpoint's capacity, or use the format `batch`."
             } else {
@@ -90,14 +93,20 @@ impl Facts<'_> {
         })
     }
 
+    /// Reports the messages that wait while push delivery is paused.
     fn paused(&self) -> Option<Finding> {
         let ready = self.counters.entries();
+        if ready == 0 {
+            return None;
+        }
+
         let is_gone = self.pushes.failing_since.is_some()
             && self
                 .pushes
                 .failures
                 .front()
-                .is_some_and(|it| it.status == Some(410));
+                .is_some_and(|failure| failure.status == Some(410));
+
         let why = if is_gone {
             ", because the endpoint responded with 410 Gone"
         } else {
@@ -108,36 +117,45 @@ impl Facts<'_> {
             seconds: Some(self.age()),
             ..counted(ready)
         };
-        let found = finding(Cause::PushPaused, Severity::Warn, text, evidence);
-        (ready > 0).then(|| {
-            found.with(Advice::new(
-                "Resume it with {}.",
-                [self.command("resume", &self.queue.name)],
-            ))
-        })
+        let resume = self.command("resume", &self.queue.name);
+        let fix = Advice::new("Resume it with {}.", [resume]);
+        Some(finding(Cause::PushPaused, Severity::Warn, text, evidence).with(fix))
     }
 
+    /// Reports that all pushes fail, unless the recent failures have a harmless explanation.
     fn outage(&self, push: &Push) -> Option<Finding> {
-        let (since, last) = (self.pushes.failing_since?, self.pushes.failures.front()?);
-        let streak = || self.pushes.failures.iter().filter(|it| it.at >= since);
-        let sequence = |it: &PushAttempt| it.message.map(|(sequence, _)| sequence);
-        let is_one_message = streak().all(|it| {
-            sequence(it) == sequence(last) && matches!(it.status, Some(400 | 413 | 415 | 422 | 500))
+        let since = self.pushes.failing_since?;
+        let last = self.pushes.failures.front()?;
+        let failures = self.pushes.failures.iter();
+        let streak: Vec<_> = failures.filter(|failure| failure.at >= since).collect();
+        let are_few = streak.len() < OUTAGE_FAILURES_MIN;
+
+        // An endpoint that has worked may only refuse one message, or have failed briefly.
+        let sequence = |attempt: &PushAttempt| attempt.message.map(|(sequence, _)| sequence);
+        let is_one_message = streak.iter().all(|failure| {
+            sequence(failure) == sequence(last)
+                && matches!(failure.status, Some(400 | 413 | 415 | 422 | 500))
         });
-        let is_brief =
-            streak().count() < OUTAGE_FAILURES_MIN && self.now.since(since) < WAITED_MIN * 1_000;
-        let may_work = !self.pushes.successes.is_empty() && (is_one_message || is_brief);
-        let is_rejection = |attempt: &PushAttempt| {
-            let status = attempt.status;
-            status.is_some_and(|status| push.reject_statuses.contains(&status))
-        };
-        let has_rejected_few = streak().count() < OUTAGE_FAILURES_MIN && streak().all(is_rejection);
-        let entries = self.counters.entries();
-        // After an update, such as of the URL, an empty queue has had no occasion to succeed.
-        let is_outdated = entries == 0 && last.at < self.queue.settings.updated_at;
-        if may_work || has_rejected_few || is_outdated {
+        let is_brief = are_few && self.now.since(since) < WAITED_MIN * 1_000;
+        if !self.pushes.successes.is_empty() && (is_one_message || is_brief) {
             return None;
         }
+
+        let are_rejections = streak.iter().all(|failure| {
+            failure
+                .status
+                .is_some_and(|status| push.reject_statuses.contains(&status))
+        });
+        if are_few && are_rejections {
+            return None;
+        }
+
+        // After an update, such as of the URL, an empty queue has had no occasion to succeed.
+        let entries = self.counters.entries();
+        if entries == 0 && last.at < self.queue.settings.updated_at {
+            return None;
+        }
+
         let letters = match self.flow.dead_lettered_since(since.0 / 1_000) {
             0 => String::new(),
             count => format!(" {}.", became(count)),
@@ -158,11 +176,19 @@ impl Facts<'_> {
     fn outage_without_attempts(&self) -> Option<Finding> {
         let entries = self.counters.entries();
         let accepts_others = !self.pushes.successes.is_empty()
-            || self.flow.recent().is_some_and(|(it, _)| it.left > 0);
-        let all_rest = self.most_received.receives > 0
+            || self
+                .flow
+                .recent()
+                .is_some_and(|(recent, _)| recent.left > 0);
+        let all_await_retry = self.most_received.receives > 0
             && !accepts_others
             && entries > 0
             && entries == self.counters.delayed;
+
+        if !all_await_retry && !self.is_unattended() {
+            return None;
+        }
+
         let text = format!(
             "The endpoint accepts no messages: {} waiting for a retry.{}",
             are(entries),
@@ -172,28 +198,32 @@ impl Facts<'_> {
             cause: self.pushes.failures.front().map(cause),
             ..counted(entries)
         };
-        (all_rest || self.is_unattended())
-            .then(|| finding(Cause::PushFails, Severity::Bad, text, evidence))
+
+        Some(finding(Cause::PushFails, Severity::Bad, text, evidence))
     }
 
     /// After a restart, an empty queue has only its totals. An update may have fixed the endpoint.
     fn never_succeeded(&self) -> Option<Finding> {
-        let (totals, settings) = (self.flow.totals(), &self.queue.settings);
+        let totals = self.flow.totals();
+        let settings = &self.queue.settings;
         let is_unchanged = settings.updated_at == settings.created_at;
+        let has_only_failed = totals.acked == 0 && totals.dead_lettered > 0 && totals.received > 0;
+        if !has_only_failed || !is_unchanged || !self.pushes.successes.is_empty() {
+            return None;
+        }
+
         let text = format!(
             "No push has ever succeeded: {}.",
             became(totals.dead_lettered)
         );
-        let found = finding(Cause::PushFails, Severity::Bad, text, counted(0));
-        let has_only_failed = totals.acked == 0 && totals.dead_lettered > 0 && totals.received > 0;
-        (has_only_failed && is_unchanged && self.pushes.successes.is_empty()).then_some(found)
+        Some(finding(Cause::PushFails, Severity::Bad, text, counted(0)))
     }
 
     fn last_failure(&self) -> String {
         self.pushes
             .failures
             .front()
-            .map(|it| format!(" Last failure: {}.", cause(it)))
+            .map(|failure| format!(" Last failure: {}.", cause(failure)))
             .unwrap_or_default()
     }
 }
@@ -202,6 +232,6 @@ impl Facts<'_> {
 fn cause(attempt: &PushAttempt) -> String {
     attempt.status.map_or_else(
         || attempt.text.clone(),
-        |it| format!("the endpoint responded with status {it}"),
+        |status| format!("the endpoint responded with status {status}"),
     )
 }

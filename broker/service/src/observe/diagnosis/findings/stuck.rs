@@ -9,8 +9,13 @@ use super::{Facts, WAITED_MIN, are, counted, finding, time};
 impl Facts<'_> {
     /// A short retention or time to live keeps the queue small and its messages young.
     pub(super) fn expiring(&self) -> Option<Finding> {
-        let (lately, seconds) = self.flow.recent().filter(|(it, _)| it.expired > it.acked)?;
-        let (expired, acked) = (lately.expired, lately.acked);
+        let (recent, seconds) = self.flow.recent()?;
+        let expired = recent.expired;
+        let acked = recent.acked;
+        if expired <= acked {
+            return None;
+        }
+
         let text = format!(
             "Messages expire before they are consumed: {expired} expired within {}, and {acked} \
              were acked.",
@@ -31,8 +36,12 @@ impl Facts<'_> {
         let is_polled = self
             .flow
             .since(WAITED_MIN)
-            .is_some_and(|(it, _)| it.polls > 0);
+            .is_some_and(|(recent, _)| recent.polls > 0);
         let is_fifo = self.queue.settings.config.kind == QueueKind::Fifo;
+        if !is_fifo || !is_polled || self.counters.delayed == 0 || !self.is_unattended() {
+            return None;
+        }
+
         let text = format!(
             "{} waiting behind earlier messages with the same key, which are delayed.",
             are(self.counters.ready)
@@ -41,19 +50,18 @@ impl Facts<'_> {
             "Inspect the delayed messages with {}, or shorten `retry_seconds`.",
             [self.command("peek", &self.queue.name)],
         );
-        let found = finding(
-            Cause::KeysBlocked,
-            Severity::Warn,
-            text,
-            counted(self.counters.ready),
-        );
-        (is_fifo && is_polled && self.counters.delayed > 0 && self.is_unattended())
-            .then(|| found.with(fix))
+        let evidence = counted(self.counters.ready);
+        Some(finding(Cause::KeysBlocked, Severity::Warn, text, evidence).with(fix))
     }
 
     /// Consumers hold messages, and take no further ones although these have waited long.
     pub(super) fn holding(&self) -> Option<Finding> {
-        let (leased, idle) = (self.counters.leased, self.flow.idle_seconds());
+        let leased = self.counters.leased;
+        let idle = self.flow.idle_seconds();
+        if leased == 0 || self.has_letters || self.age().min(idle) < WAITED_MIN {
+            return None;
+        }
+
         let text = format!(
             "{} leased and {} ready, but none was received for {}.",
             are(leased),
@@ -65,18 +73,21 @@ impl Facts<'_> {
             ..counted(leased)
         };
         let fix = "Check whether the consumers hang. If their work is just slow, run more of them.";
-        let found = finding(Cause::ReceiversStalled, Severity::Warn, text, evidence);
-        (leased > 0 && !self.has_letters && self.age().min(idle) >= WAITED_MIN)
-            .then(|| found.with(fix))
+        Some(finding(Cause::ReceiversStalled, Severity::Warn, text, evidence).with(fix))
     }
 
     /// Pushes wait for responses, and a long timeout has not yet made them fail.
     pub(super) fn unanswered(&self) -> Option<Finding> {
-        let (leased, idle) = (self.counters.leased, self.flow.idle_seconds());
+        let leased = self.counters.leased;
+        let idle = self.flow.idle_seconds();
         let has_ended_any = self
             .flow
             .since(WAITED_MIN)
-            .is_none_or(|(it, _)| it.left > 0);
+            .is_none_or(|(recent, _)| recent.left > 0);
+        if leased == 0 || idle < WAITED_MIN || has_ended_any {
+            return None;
+        }
+
         let cause = format!("no response for {}", time(idle));
         let text = format!(
             "The endpoint has sent {cause}: {} being pushed.",
@@ -86,7 +97,6 @@ impl Facts<'_> {
             cause: Some(cause),
             ..counted(self.counters.entries())
         };
-        (leased > 0 && idle >= WAITED_MIN && !has_ended_any)
-            .then(|| finding(Cause::PushFails, Severity::Bad, text, evidence))
+        Some(finding(Cause::PushFails, Severity::Bad, text, evidence))
     }
 }
