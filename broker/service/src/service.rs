@@ -232,7 +232,8 @@ impl Service {
 }
 
 fn new_context(ports: &Ports, clock: Clock, entropy: Entropy, limits: Limits) -> Context {
-    let (log, router) = (Arc::clone(&ports.log), Arc::clone(&ports.router));
+    let log = Arc::clone(&ports.log);
+    let router = Arc::clone(&ports.router);
     let admission = Admission::new(limits.requests, limits.request_bytes);
     let responses = MemoryBudget::new(limits.answer_bytes);
     let shipped = ports.shipped;
@@ -241,8 +242,10 @@ fn new_context(ports: &Ports, clock: Clock, entropy: Entropy, limits: Limits) ->
 
 impl Parts {
     fn new(ports: Ports, auth: AuthState, registry: &mut Registry) -> Self {
-        let (reports, watch) = (&ports.reports, &ports.watch);
+        let reports = &ports.reports;
+        let watch = &ports.watch;
         let metrics = Arc::new(Metrics::new(registry));
+
         let auth = Arc::new(auth);
         let messaging = MessagingState::new(&auth, &metrics, reports, watch);
         let catalog = CatalogState::new(&auth, &messaging, reports, &ports.admin);
@@ -260,6 +263,7 @@ impl Parts {
             watch,
             cluster: &ports.admin,
         };
+
         Self {
             observe: ObserveState::new(&auth, &messaging, &catalog, &jobs, &metrics, sources),
             admin: AdminState::new(&auth, &ports.admin),

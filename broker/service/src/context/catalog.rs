@@ -40,13 +40,17 @@ impl Context {
 
     /// Returns the queue of this name, from [`Self::catalog_with`].
     pub(crate) async fn queue(&self, name: &str) -> Result<Arc<Queue>, ServiceError> {
-        let catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+        let catalog = self
+            .catalog_with(|catalog| catalog.queues.contains_key(name))
+            .await?;
         lookup::queue(&catalog, name).cloned()
     }
 
     /// Returns the topic of this name, from [`Self::catalog_with`].
     pub(crate) async fn topic(&self, name: &str) -> Result<Arc<Topic>, ServiceError> {
-        let catalog = self.catalog_with(|it| it.topics.contains_key(name)).await?;
+        let catalog = self
+            .catalog_with(|catalog| catalog.topics.contains_key(name))
+            .await?;
         Ok(Arc::clone(&lookup::topic(&catalog, name)?.topic))
     }
 
@@ -56,8 +60,8 @@ impl Context {
         topic: &str,
         name: &str,
     ) -> Result<Arc<Subscription>, ServiceError> {
-        let is_there = |it: &Catalog| lookup::subscription(it, topic, name).is_ok();
-        let catalog = self.catalog_with(is_there).await?;
+        let exists = |catalog: &Catalog| lookup::subscription(catalog, topic, name).is_ok();
+        let catalog = self.catalog_with(exists).await?;
         Ok(Arc::clone(lookup::subscription(&catalog, topic, name)?.1))
     }
 

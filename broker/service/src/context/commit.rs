@@ -65,6 +65,9 @@ impl Context {
             let bounded = self.bounded_elsewhere(group, &addressed, is_repair);
             (self.relay_of(group, addressed, &bounded), bounded)
         };
+
+        // Bounded queues in other groups need their free capacity in the command. A repair keeps
+        // others away from them until its deliveries have arrived.
         let _guards = if is_repair && !bounded.is_empty() {
             Box::pin(self.lock_for_repair(&bounded)).await
         } else {
@@ -73,14 +76,17 @@ impl Context {
         if !bounded.is_empty() {
             proposal.command = Box::pin(self.with_vacancies(&bounded, proposal.command)).await?;
         }
+
         let committing = self.log().commit(group, check_readable(proposal)?);
         let result = match committing.await? {
             Outcome::Refused(refusal) => return Ok(Err(refusal)),
             outcome => read(outcome),
         };
+
         if let Some(relay) = relay {
             self.log().relayed(group, relay).await?;
         }
+
         let result = result
             .ok_or_else(|| ServiceError::bug("a command returned an outcome of the wrong type"));
         result.map(Ok)
@@ -108,7 +114,7 @@ fn is_repair(command: &Command) -> bool {
         | Command::CorrectEvents(_)
         | Command::RedriveStep(_)
         | Command::RedriveSelected(_) => true,
-        Command::Keyed(it) => it.command.as_deref().is_some_and(is_repair),
+        Command::Keyed(keyed) => keyed.command.as_deref().is_some_and(is_repair),
         _ => false,
     }
 }

@@ -51,41 +51,50 @@ impl Context {
                 )
             };
         }
+
         let transferred = |events: &Transferred| match events {
-            Transferred::Publish(it) => planned!(it, event => event),
+            Transferred::Publish(publish) => planned!(publish, event => event),
             Transferred::Send(_) => Addressed::new(),
         };
+
         match command {
-            Command::Publish(it) => planned!(it, event => event),
-            Command::Transfer(it) => transferred(&it.events),
+            Command::Publish(publish) => planned!(publish, event => event),
+            Command::Transfer(transfer) => transferred(&transfer.events),
             Command::SplitPart(part) => transferred(&part.events),
-            Command::Pull(it) => transferred(&it.events),
-            Command::Conclude(it) => planned!(it, concluded => concluded.event),
-            Command::RedriveParked(it) => planned!(it, event => event),
-            Command::Advance(it) => planned!(it, event => event),
+            Command::Pull(pull) => transferred(&pull.events),
+            Command::Conclude(end) => planned!(end, concluded => concluded.event),
+            Command::RedriveParked(redrive) => planned!(redrive, event => event),
+            Command::Advance(advance) => planned!(advance, event => event),
             Command::CorrectEvents(command) => planned!(command, event => event),
-            Command::Redo(it) => planned!(it, event => event),
-            Command::Redrive(it)
-            | Command::RedriveSelected(RedriveSelected { redrive: it, .. })
-            | Command::RedriveStep(RedriveStep { redrive: it, .. }) => {
-                let catalog = self.full_catalog();
-                let is_partitioned = it
-                    .to
-                    .is_some_and(|id| catalog.placement.partitions.contains_key(&id));
-                it.to
-                    .zip(it.group.or(is_partitioned.then_some(home)))
-                    .map(|(queue, group)| Address {
-                        queue,
-                        group,
-                        has_partition: false,
-                    })
-                    .into_iter()
-                    .collect()
+            Command::Redo(redo) => planned!(redo, event => event),
+            Command::Redrive(redrive)
+            | Command::RedriveSelected(RedriveSelected { redrive, .. })
+            | Command::RedriveStep(RedriveStep { redrive, .. }) => {
+                let Some(queue) = redrive.to else {
+                    return Addressed::new();
+                };
+
+                // Even in `home`, a partitioned queue may pass messages on to another group.
+                let is_partitioned = self
+                    .full_catalog()
+                    .placement
+                    .partitions
+                    .contains_key(&queue);
+                let group = match redrive.group {
+                    Some(group) => group,
+                    None if is_partitioned => home,
+                    None => return Addressed::new(),
+                };
+                Addressed::from([Address {
+                    queue,
+                    group,
+                    has_partition: false,
+                }])
             }
-            Command::Keyed(it) => {
-                let inner = it.command.as_deref();
-                inner.map(|it| self.addressed(home, it)).unwrap_or_default()
-            }
+            Command::Keyed(keyed) => match keyed.command.as_deref() {
+                Some(inner) => self.addressed(home, inner),
+                None => Addressed::new(),
+            },
             _ => Addressed::new(),
         }
     }
@@ -101,14 +110,19 @@ impl Context {
         if addressed.is_empty() {
             return None;
         }
+
         let catalog = self.full_catalog();
         let queues = addressed.into_iter().filter_map(|address| {
             let queue = catalog.queue(address.queue)?;
-            let may_pass = queue.partitioning.raised_from.is_some()
+            let is_bounded = || bounded.iter().any(|queue| queue.id == address.queue);
+            if !is_ordered(queue) && !is_bounded() {
+                return None;
+            }
+
+            let may_pass_on = queue.partitioning.raised_from.is_some()
                 || (queue.is_partitioned() && !address.has_partition);
-            let is_direct = queue.moving.is_none() && queue.group == address.group && !may_pass;
-            (is_ordered(queue) || bounded.iter().any(|it| it.id == address.queue))
-                .then_some((queue, is_direct))
+            let is_direct = queue.moving.is_none() && queue.group == address.group && !may_pass_on;
+            Some((queue, is_direct))
         });
         relay(home, queues)
     }
@@ -139,6 +153,7 @@ impl Context {
         .await
     }
 
+    /// Waits until the ordered ones of `queues` have the deliveries that `topic` has sent so far.
     async fn await_earlier(
         &self,
         topic: &Topic,
@@ -147,6 +162,7 @@ impl Context {
         if self.log().data_groups().len() == 1 {
             return Ok(());
         }
+
         // The deliveries wait in the group that the topic was in at the time.
         for home in topic.left.iter().copied().chain([topic.group]) {
             let relay = {
@@ -155,8 +171,8 @@ impl Context {
                 let has_stayed = |queue: &Queue| {
                     queue.moving.is_none() && queue.left.is_empty() && !queue.is_partitioned()
                 };
-                let fifo = queues.into_iter().filter(|it| is_ordered(it));
-                relay(home, fifo.map(|it| (it, has_stayed(it))))
+                let fifo = queues.into_iter().filter(|queue| is_ordered(queue));
+                relay(home, fifo.map(|queue| (queue, has_stayed(queue))))
             };
             if let Some(relay) = relay {
                 self.log().relayed(home, relay).await?;
@@ -173,7 +189,8 @@ fn is_ordered(queue: &Queue) -> bool {
 
 /// Builds the relay for `queues`, each of which comes with whether it is reached directly.
 fn relay<'t>(home: GroupId, queues: impl Iterator<Item = (&'t Arc<Queue>, bool)>) -> Option<Relay> {
-    let (mut direct, mut forwarded) = (Vec::new(), Vec::new());
+    let mut direct = Vec::new();
+    let mut forwarded = Vec::new();
     for (queue, is_direct) in queues {
         if !is_direct {
             forwarded.push(Arc::clone(queue));

@@ -99,7 +99,10 @@ impl Context {
             group: queue.group,
             scope: KeyScope::Queue(queue.id),
             once: self.once(key, queue.settings.config.deduplication_seconds),
-            old_group: queue.moving.filter(|it| it.leaves).map(|it| it.from),
+            old_group: queue
+                .moving
+                .filter(|moving| moving.leaves)
+                .map(|moving| moving.from),
         }
     }
 
@@ -113,7 +116,11 @@ impl Context {
     }
 
     fn once(&self, key: Option<IdempotencyKey>, seconds: u64) -> Option<EventDeduplication> {
-        let key = key.filter(|_| seconds > 0 && self.full_catalog().has(Feature::KeyedRequests))?;
+        let key = key?;
+        if seconds == 0 || !self.full_catalog().has(Feature::KeyedRequests) {
+            return None;
+        }
+
         Some(EventDeduplication {
             key: key.digests(),
             window_ms: seconds * 1_000,
@@ -131,6 +138,8 @@ impl Context {
             let outcome = self.commit(target.group, proposal).await?;
             return Ok(outcome.map(Execution::First));
         };
+
+        // During a move, the key may still be stored in the old group.
         if let Some(group) = target.old_group {
             match self.record_in(group, target, true).await? {
                 Ok(None) => {}
@@ -138,6 +147,7 @@ impl Context {
                 Err(refusal) => return Ok(Err(refusal)),
             }
         }
+
         let command = Command::Keyed(Keyed {
             scope: target.scope,
             once,
@@ -203,7 +213,7 @@ impl Context {
         let results = self.results_of_key(group, target.scope, once.key, has_left);
         Ok(results.await?.map(|results| {
             let accepted = results?.into_iter().flatten();
-            Some(accepted.map(|it| it.sequence).collect())
+            Some(accepted.map(|result| result.sequence).collect())
         }))
     }
 
@@ -227,9 +237,13 @@ impl Context {
 
 fn record(outcome: &Outcome) -> Option<Vec<u64>> {
     match outcome {
-        Outcome::Accepted(results) => {
-            Some(results.iter().flatten().map(|it| it.sequence).collect())
-        }
+        Outcome::Accepted(results) => Some(
+            results
+                .iter()
+                .flatten()
+                .map(|result| result.sequence)
+                .collect(),
+        ),
         _ => None,
     }
 }

@@ -38,7 +38,7 @@ impl Leadership {
         self.groups
             .iter()
             .copied()
-            .filter(|it| *it != GroupId::CATALOG)
+            .filter(|group| *group != GroupId::CATALOG)
     }
 
     pub(crate) fn leads_data(&self) -> bool {
@@ -56,12 +56,12 @@ impl Leadership {
     /// Catalogs are compared by identity, because changes of the alarm log do not raise the
     /// revision.
     pub(crate) fn has_changed(&self, seen: &mut Option<SeenLeadership>) -> bool {
-        let now = Arc::downgrade(&self.catalog);
+        let catalog = Arc::downgrade(&self.catalog);
         let before = seen.replace(SeenLeadership {
-            catalog: now.clone(),
+            catalog: catalog.clone(),
             groups: self.groups.clone(),
         });
-        before.is_none_or(|it| !it.catalog.ptr_eq(&now) || it.groups != self.groups)
+        before.is_none_or(|before| !before.catalog.ptr_eq(&catalog) || before.groups != self.groups)
     }
 }
 
@@ -71,7 +71,10 @@ impl Context {
     pub fn leadership(&self) -> Leadership {
         let status = self.log().status();
         let node = Some(status.node);
-        let led = status.groups.into_iter().filter(|it| it.leader == node);
+        let led = status
+            .groups
+            .into_iter()
+            .filter(|group| group.leader == node);
         Leadership {
             catalog: self.full_catalog(),
             awaits_hold: status.awaits_hold,

@@ -78,10 +78,11 @@ impl Context {
         sequence: u64,
     ) -> Result<(), ServiceError> {
         let index = partition::of_sequence(sequence);
-        self.catalog_with(|it| {
-            it.queues
+        self.catalog_with(|catalog| {
+            catalog
+                .queues
                 .get(name)
-                .is_some_and(|it| index < it.partition_count())
+                .is_some_and(|queue| index < queue.partition_count())
         })
         .await
         .map(drop)
@@ -97,9 +98,12 @@ impl Context {
     where
         F: Future<Output = GroupResult<T>>,
     {
-        let mut catalog = self.catalog_with(|it| it.queues.contains_key(name)).await?;
+        let mut catalog = self
+            .catalog_with(|catalog| catalog.queues.contains_key(name))
+            .await?;
         let mut budget = RetryBudget::default();
         let mut attempt = 0;
+
         loop {
             let begun = Instant::now();
             let queue = Arc::clone(lookup::queue(&catalog, name)?);
@@ -111,6 +115,7 @@ impl Context {
                 Binding::First if attempt > 0 => binding = Binding::Id(id),
                 _ => {}
             }
+
             // `work` takes ownership, so that a long poll does not keep an old catalog alive.
             let refusal = match work(catalog, queue).await? {
                 Ok(done) => return Ok(done),
@@ -122,9 +127,10 @@ impl Context {
                     moving(name)
                 }
                 // Treated as a move. If the queue was deleted, the fresh catalog will say so.
-                Err(Refusal::QueueNotFound(it)) if it == WhichQueue::Id(id) => moving(name),
+                Err(Refusal::QueueNotFound(which)) if which == WhichQueue::Id(id) => moving(name),
                 Err(refusal) => refusal,
             };
+
             let may_be_elsewhere = matches!(
                 refusal,
                 Refusal::QueueMoving(_)
@@ -132,13 +138,16 @@ impl Context {
                     | Refusal::StalePlan(_)
                     | Refusal::TopicMoving
             );
+
             if begun.elapsed() >= MOVE_MAX {
                 // The attempt was a long poll, not a wait for the move: reset the deadline.
-                (budget, attempt) = (RetryBudget::default(), 0);
+                budget = RetryBudget::default();
+                attempt = 0;
             }
             if !may_be_elsewhere || !budget.allows_retry(&refusal) {
                 return Err(refusal.into());
             }
+
             attempt += 1;
             wait(attempt).await;
             catalog = self.fresh().await?;

@@ -104,6 +104,7 @@ impl Context {
             repair_locks: vacancies::RepairLocks::default(),
             stopping: watch::Sender::new(false),
         });
+
         let budgets = Arc::new(Budgets {
             node,
             responses,
@@ -270,7 +271,9 @@ impl Context {
     /// Returns the node that this one forwards the queue's requests to. Partitions have several.
     #[must_use]
     pub fn queue_leader(&self, name: &str) -> Option<u64> {
-        let queue = self.known_queue(name).filter(|it| !it.is_partitioned())?;
+        let queue = self
+            .known_queue(name)
+            .filter(|queue| !queue.is_partitioned())?;
         self.node().log.remote_leader(queue.group)
     }
 
@@ -381,13 +384,16 @@ impl Context {
 
 impl Node {
     fn scope_of(&self, account: Account) -> Arc<AccountScope> {
-        let known = self.scopes.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some(scope) = known.get(&account) {
+        let scopes = self.scopes.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(scope) = scopes.get(&account) {
             return Arc::clone(scope);
         }
-        drop(known);
-        let (log, router) = (Arc::clone(&self.log), Arc::clone(&self.router));
+        drop(scopes);
+
+        let log = Arc::clone(&self.log);
+        let router = Arc::clone(&self.router);
         let scope = Arc::new(AccountScope::new(account, log, router));
+
         let catalog = self.log.catalog();
         // Requests for accounts that do not exist must not use up memory.
         if catalog.account(account).is_some() {

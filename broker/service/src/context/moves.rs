@@ -14,16 +14,18 @@ use crate::base::error::ServiceError;
 impl Context {
     /// Waits a limited time for a queue's move to end, for requests that miss entries in transit.
     pub(crate) async fn await_arrival(&self, queue: &str) -> Result<(), ServiceError> {
-        let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
+        let until = Instant::now() + MOVE_MAX;
+        let mut attempt = 0;
         loop {
             let catalog = self.fresh().await?;
             let is_moving = catalog
                 .queues
                 .get(queue)
-                .is_some_and(|it| it.moving.is_some());
+                .is_some_and(|queue| queue.moving.is_some());
             if !is_moving || Instant::now() >= until {
                 return Ok(());
             }
+
             attempt += 1;
             wait(attempt).await;
         }
@@ -32,7 +34,8 @@ impl Context {
     /// Returns a fresh catalog that the group of `topic` has adopted, for requests about the
     /// topic's events, cursors, plugin state and parked lists. Waits while those are being copied.
     pub(crate) async fn fresh_for_topic(&self, topic: &str) -> Result<Arc<Catalog>, ServiceError> {
-        let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
+        let until = Instant::now() + MOVE_MAX;
+        let mut attempt = 0;
         loop {
             let catalog = self.fresh().await?;
             let Some(route) = catalog.topics.get(topic) else {
@@ -42,6 +45,7 @@ impl Context {
                 self.log().adopted(route.topic.group, route.since).await?;
                 return Ok(catalog);
             }
+
             if Instant::now() >= until {
                 return Err(Refusal::TopicMoving.into());
             }

@@ -47,10 +47,16 @@ impl Context {
         name: &Name,
         version: &str,
     ) -> Result<Arc<PluginVersion>, ServiceError> {
-        let shipped = || self.shipped().iter().find(|it| it.is(name, version));
-        let found = catalog.plugin(name, version);
-        let found = found.or_else(|| shipped().map(|it| &it.version)).cloned();
-        found.ok_or_else(|| self.plugin_not_found(name, format!("{name}@{version}")))
+        let shipped = || {
+            self.shipped()
+                .iter()
+                .find(|plugin| plugin.is(name, version))
+        };
+        catalog
+            .plugin(name, version)
+            .or_else(|| shipped().map(|plugin| &plugin.version))
+            .cloned()
+            .ok_or_else(|| self.plugin_not_found(name, format!("{name}@{version}")))
     }
 
     /// Whether a version has the bytes of a shipped plugin.
@@ -65,10 +71,11 @@ impl Context {
         let Some(similar) = self
             .shipped()
             .iter()
-            .rfind(|it| it.resembles(name.as_str()))
+            .rfind(|plugin| plugin.resembles(name.as_str()))
         else {
             return error;
         };
+
         let mut declined = error.to_declined();
         declined.detail = format!("{error}; the broker ships with {}", similar.label());
         Refusal::Declined(Box::new(declined)).into()

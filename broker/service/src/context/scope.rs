@@ -273,12 +273,12 @@ impl ReplicatedLog for AccountScope {
         if whole.accounts.is_empty() && self.account.is_default() {
             return whole;
         }
+
+        // Rebuild the account's view only if the whole catalog has changed since.
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_present = |it: &Catalog| {
-            let whole_then = it.whole.as_ref();
-            whole_then.is_some_and(|then| Arc::ptr_eq(&then.catalog, &whole))
-        };
-        if !is_present(&seen) {
+        let source = seen.whole.as_ref();
+        let is_current = source.is_some_and(|source| Arc::ptr_eq(&source.catalog, &whole));
+        if !is_current {
             *seen = Arc::new(Catalog::seen_by(self.account, &whole, &seen));
         }
         Arc::clone(&seen)
@@ -331,7 +331,11 @@ impl Router for AccountScope {
         mut request: AdmissionBacktest,
     ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
         self.whole(&mut request.catalog, &mut request.route, &mut []);
-        for plugin in request.versions.iter_mut().flat_map(|it| it.iter_mut()) {
+        for plugin in request
+            .versions
+            .iter_mut()
+            .flat_map(|stages| stages.iter_mut())
+        {
             plugin.name = plugin.name.full(self.account);
         }
         self.router.backtest_admission(request)

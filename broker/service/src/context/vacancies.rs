@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::Within;
 use millrace_model::messaging::intake::Vacancy;
-use millrace_model::{Command, Feature, GroupId, Query, QueueId, Refusal};
+use millrace_model::{Catalog, Command, Feature, GroupId, Query, QueueId, Refusal};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
@@ -30,7 +30,11 @@ pub(super) struct RepairLocks([Mutex<()>; LOCKS]);
 impl Context {
     /// Waits until no other repair through this node can fill these queues.
     pub(super) async fn lock_for_repair(&self, queues: &[Arc<Queue>]) -> Vec<MutexGuard<'_, ()>> {
-        let ordered: BTreeSet<_> = queues.iter().map(|it| it.id.0 as usize % LOCKS).collect();
+        // Locking in a fixed order prevents deadlocks.
+        let ordered: BTreeSet<_> = queues
+            .iter()
+            .map(|queue| queue.id.0 as usize % LOCKS)
+            .collect();
         let mut guards = Vec::new();
         for index in ordered {
             guards.push(self.budgets.node.repair_locks.0[index].lock().await);
@@ -54,32 +58,31 @@ impl Context {
         if !catalog.has(Feature::SafeRepairs) {
             return Vec::new();
         }
-        let is_tied = |queue: &Queue| {
-            let is_whole = catalog
-                .whole_queue(queue.id)
-                .is_some_and(|it| !it.is_partitioned());
-            catalog.layout.balancing.is_some() && queue.is_limited() && is_whole
-        };
-        let queues = addressed.iter().filter_map(|it| catalog.queue(it.queue));
+
+        let queues = addressed
+            .iter()
+            .filter_map(|address| catalog.queue(address.queue));
         queues
-            .filter(|it| it.group != home || it.moving.is_some())
-            .filter(|it| {
+            .filter(|queue| queue.group != home || queue.moving.is_some())
+            .filter(|queue| {
                 if is_repair {
-                    it.is_bounded()
+                    queue.is_bounded()
                 } else {
-                    is_tied(it)
+                    is_kept_with_topics(&catalog, queue)
                 }
             })
             .cloned()
             .collect()
     }
 
+    /// Wraps a command, so that it carries the current free capacity of these queues.
     pub(super) async fn with_vacancies(
         &self,
         queues: &[Arc<Queue>],
         command: Command,
     ) -> Result<Command, ServiceError> {
-        let vacancies = try_join_all(queues.iter().map(|it| self.vacancy(Arc::clone(it)))).await?;
+        let vacancies =
+            try_join_all(queues.iter().map(|queue| self.vacancy(Arc::clone(queue)))).await?;
         Ok(Command::Within(Within {
             vacancies: vacancies.into_iter().flatten().collect(),
             command: Box::new(command),
@@ -92,22 +95,33 @@ impl Context {
         &self,
         mut queue: Arc<Queue>,
     ) -> Result<Option<(QueueId, String, Vacancy)>, ServiceError> {
-        let (until, mut attempt) = (Instant::now() + MOVE_MAX, 0);
+        let until = Instant::now() + MOVE_MAX;
+        let mut attempt = 0;
         loop {
             match self.read(queue.group, Query::Vacancy(queue.id)).await? {
                 Ok(vacancy) => return Ok(Some((queue.id, queue.name.to_string(), vacancy))),
                 Err(Refusal::QueueMoving(_) | Refusal::QueueNotFound(_)) => {}
                 Err(refusal) => return Err(refusal.into()),
             }
+
+            // The queue is moving, or has moved or been deleted: look it up again.
             if Instant::now() >= until {
                 return Err(moving(queue.name.as_str()).into());
             }
             attempt += 1;
             wait(attempt).await;
             match self.unscoped().fresh().await?.queue(queue.id) {
-                Some(now) => queue = Arc::clone(now),
+                Some(current) => queue = Arc::clone(current),
                 None => return Ok(None),
             }
         }
     }
+}
+
+/// Whether balancing keeps a queue in the group of its topics, so that they see its limits.
+fn is_kept_with_topics(catalog: &Catalog, queue: &Queue) -> bool {
+    let is_unpartitioned = catalog
+        .whole_queue(queue.id)
+        .is_some_and(|whole| !whole.is_partitioned());
+    catalog.layout.balancing.is_some() && queue.is_limited() && is_unpartitioned
 }

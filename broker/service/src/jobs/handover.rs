@@ -32,32 +32,34 @@ impl Jobs<'_> {
 /// Returns the partition ids of each raised queue. The key includes their number, so that another
 /// raise restarts the task.
 fn raised_queues(leadership: &Leadership) -> BTreeMap<(QueueId, u32), Vec<QueueId>> {
+    if !leadership.leads_catalog() {
+        return BTreeMap::new();
+    }
+
     let catalog = &leadership.catalog;
-    let ids = catalog
-        .placement
-        .partitions
-        .keys()
-        .take_while(|_| leadership.leads_catalog());
-    ids.filter_map(|id| catalog.queue(*id))
-        .filter(|it| it.partitioning.raised_from.is_some())
-        .map(|it| {
-            (
-                (it.id, it.partition_count()),
-                it.partitions().map(|it| it.id).collect(),
-            )
-        })
-        .collect()
+    let mut raised = BTreeMap::new();
+    for id in catalog.placement.partitions.keys() {
+        if let Some(queue) = catalog.queue(*id)
+            && queue.partitioning.raised_from.is_some()
+        {
+            let partitions = queue.partitions().map(|partition| partition.id).collect();
+            raised.insert((queue.id, queue.partition_count()), partitions);
+        }
+    }
+    raised
 }
 
+/// Ends the raise of the queue with these partitions, once they have handed over their keys.
 async fn run(context: Context, ids: Vec<QueueId>) {
-    let (queue, count) = (ids[0], ids.len() as u32);
+    let queue = ids[0];
+    let count = ids.len() as u32;
+
     // The last partition owns all its keys.
-    join_all(
-        ids[..ids.len() - 1]
-            .iter()
-            .map(|id| await_handover(&context, *id, count)),
-    )
-    .await;
+    let handovers = ids[..ids.len() - 1]
+        .iter()
+        .map(|id| await_handover(&context, *id, count));
+    join_all(handovers).await;
+
     // Deliveries that were passed on must arrive before later ones take the direct route.
     while let Some(raised) = context.full_catalog().queue(queue).cloned() {
         let home = raised.group;
@@ -70,6 +72,7 @@ async fn run(context: Context, ids: Vec<QueueId>) {
         }
         sleep(RETRY).await;
     }
+
     let end = Proposal::bare(Command::from(CatalogCommand::EndRaise { queue, count }));
     while context
         .log()
@@ -81,12 +84,14 @@ async fn run(context: Context, ids: Vec<QueueId>) {
     }
 }
 
+/// Waits until a partition has no messages left of the keys that others own among `count`.
 async fn await_handover(context: &Context, queue: QueueId, count: u32) {
     let mut from = Handover::Entries(0);
     loop {
-        let Some(group) = context.full_catalog().queue(queue).map(|it| it.group) else {
+        let Some(group) = context.full_catalog().queue(queue).map(|queue| queue.group) else {
             return;
         };
+
         match context
             .read(group, Query::Handover { queue, count, from })
             .await

@@ -28,7 +28,7 @@ type Timers = BTreeMap<QueueId, (Arc<Queue>, Timestamp)>;
 impl Jobs<'_> {
     /// Deletes the idle queues of the groups that this node leads.
     pub fn run_idle_deletion(self, supervisor: &Supervisor) {
-        let is_wanted = |it: &Leadership| it.leads_data() && !it.is_held();
+        let is_wanted = |leadership: &Leadership| leadership.leads_data() && !leadership.is_held();
         supervisor.spawn_while("idle_queues", is_wanted, self.owned(), run);
     }
 
@@ -40,25 +40,32 @@ impl Jobs<'_> {
         if until > now {
             return Ok(until);
         }
+
         // A consumer that is busy with its messages does not receive.
         if self.catalog().count(queue).await??.leased > 0 {
             return Ok(now.plus_ms(idle_ms(queue)));
         }
+
         // Checked before any subscription is deleted: a queue that stays must keep getting events.
         let catalog = self.context.fresh().await?;
-        let known = catalog.queues.get(&queue.name);
-        let expect =
-            unchanged(queue.settings.version).expect(known.map(|it| it.settings.version))?;
-        let sources = sources(&catalog, &queue.name);
-        let subscriptions = exclusive_subscriptions(&catalog, &queue.name);
-        let Some(subscriptions) = subscriptions.filter(|_| sources.is_empty()) else {
+        let current = catalog.queues.get(&queue.name);
+        let current_version = current.map(|queue| queue.settings.version);
+        let expect = unchanged(queue.settings.version).expect(current_version)?;
+
+        // A queue stays while it is a dead-letter queue, or shares a subscription with others.
+        if !sources(&catalog, &queue.name).is_empty() {
+            return Ok(now.plus_ms(RETRY_MS));
+        }
+        let Some(subscriptions) = exclusive_subscriptions(&catalog, &queue.name) else {
             return Ok(now.plus_ms(RETRY_MS));
         };
+
         let idle = CloseIf::IdleFor(idle_ms(queue));
         let Some(closed) = self.catalog().close(&catalog, queue, idle).await?? else {
             // A consumer has received meanwhile. The next round reads the time of that receive.
             return Ok(now);
         };
+
         for VersionedSubscription {
             topic,
             name,
@@ -74,11 +81,13 @@ impl Jobs<'_> {
                 .delete(Principal::BROKER, closed.guard(deletion))
                 .await?;
         }
+
         let name = queue.name.clone();
         let deletion = CatalogCommand::DeleteQueue { name, expect };
         self.auth()
             .delete(Principal::BROKER, closed.guard(deletion))
             .await?;
+
         let seconds = queue.settings.config.idle_seconds;
         tracing::info!(queue = %queue.name, seconds, "deleted idle queue");
         Ok(now.plus_ms(RETRY_MS))
@@ -86,16 +95,20 @@ impl Jobs<'_> {
 }
 
 async fn run(jobs: OwnedPart<JobsState>, task: Task) {
-    let (jobs, mut timers, mut seen) = (jobs.part(), Timers::new(), None);
+    let jobs = jobs.part();
+    let mut timers = Timers::new();
+    let mut last_leadership = None;
     while task.pause(POLL_INTERVAL).await {
-        let (leadership, now) = (jobs.context.leadership(), jobs.context.clock().now());
-        if leadership.has_changed(&mut seen) {
+        let leadership = jobs.context.leadership();
+        let now = jobs.context.clock().now();
+        if leadership.has_changed(&mut last_leadership) {
             timers = carried_over(&timers, &leadership, now);
         }
+
         for (queue, until) in timers.values_mut().filter(|(_, until)| *until <= now) {
             *until = jobs.end_if_idle(queue, now).await.unwrap_or_else(|error| {
-                let (queue, code) = (&queue.name, error.code());
-                tracing::debug!(%queue, code, "cannot delete idle queue");
+                let code = error.code();
+                tracing::debug!(queue = %queue.name, code, "cannot delete idle queue");
                 now.plus_ms(RETRY_MS)
             });
         }
@@ -112,15 +125,19 @@ fn can_be_idle(config: &QueueConfig) -> bool {
 /// rewritten its queue. That includes a move there and back, since a move does not transfer the
 /// time of the last receive.
 fn carried_over(timers: &Timers, leadership: &Leadership, now: Timestamp) -> Timers {
-    let timer = |queue: Arc<Queue>| {
-        let running = timers.get(&queue.id);
-        let running = running.filter(|(known, _)| Arc::ptr_eq(known, &queue));
-        let until = running.map_or(now.plus_ms(idle_ms(&queue)), |(_, until)| *until);
-        (queue.id, (queue, until))
-    };
-    let queues = leadership.tended_queues();
-    let queues = queues.filter(|queue| can_be_idle(&queue.settings.config));
-    queues.cloned().map(timer).collect()
+    let mut new_timers = Timers::new();
+    for queue in leadership.tended_queues() {
+        if !can_be_idle(&queue.settings.config) {
+            continue;
+        }
+
+        let until = match timers.get(&queue.id) {
+            Some((previous, until)) if Arc::ptr_eq(previous, queue) => *until,
+            _ => now.plus_ms(idle_ms(queue)),
+        };
+        new_timers.insert(queue.id, (Arc::clone(queue), until));
+    }
+    new_timers
 }
 
 fn idle_ms(queue: &Queue) -> u64 {

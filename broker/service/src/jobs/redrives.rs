@@ -43,6 +43,7 @@ impl Jobs<'_> {
                 .authorize_moving(principal, queue, to)
                 .await?;
         }
+
         let rate_max = limit::REDRIVES_PER_SECOND_MAX.into();
         ServiceError::check_range(
             "/per_second",
@@ -51,9 +52,12 @@ impl Jobs<'_> {
             rate_max,
         )?;
         ServiceError::check_range("/max", request.max.unwrap_or(1), 1, u64::MAX)?;
+
         self.auth()
             .audit(principal, Action::Redrive, Resource::Queue(queue))
             .await?;
+
+        // A redrive needs both queues in one group.
         let catalog = self.context.fresh().await?;
         if let Some((from, to)) = catalog.queues.get(queue).zip(request.to.as_ref()) {
             // Check first, so that a request which will be refused moves no queue.
@@ -66,9 +70,11 @@ impl Jobs<'_> {
                 }
             }
         }
+
         if request.to.is_none() {
             self.messaging().check_paced_redrive(queue)?;
         }
+
         let started = self.context.locate(queue, |catalog, queue| async move {
             let to = request.to.as_ref();
             let to = to.map(|name| lookup::queue(&catalog, name.as_str()));
@@ -76,14 +82,15 @@ impl Jobs<'_> {
             if let Some(to) = to {
                 check_same_kind(&queue, to)?;
             }
-            if let Some(far) = to.filter(|to| to.group != queue.group) {
+            if let Some(remote) = to.filter(|to| to.group != queue.group) {
                 let reason = format!(
                     "queue {:?} is in another data group: omit `per_second`, or move the queue \
                      with `millrace cluster move`",
-                    far.name
+                    remote.name
                 );
                 return Err(Refusal::CannotRedrive(reason).into());
             }
+
             let start = StartRedrive {
                 queue: queue.id,
                 to: to.map(|to| (to.id, to.name.clone())),
@@ -92,6 +99,7 @@ impl Jobs<'_> {
             };
             self.context.commit_once(&queue, key, start).await
         });
+
         match started.await? {
             Execution::First(task) => Ok(task),
             Execution::Repeat(record) => {
@@ -137,10 +145,10 @@ impl Jobs<'_> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Queue(queue))
             .await?;
-        let found = self.context.locate(queue, |_, queue| {
+        let tasks = self.context.locate(queue, |_, queue| {
             self.context.read(queue.group, Query::Redrives(queue.id))
         });
-        found.await
+        tasks.await
     }
 
     /// Returns the redrive with this id.
@@ -154,7 +162,7 @@ impl Jobs<'_> {
         id: u64,
     ) -> Result<RedriveTask, ServiceError> {
         let mut redrives = self.redrives(principal, queue).await?.into_iter();
-        let found = redrives.find(|redrive| redrive.id == id);
-        Ok(found.ok_or(Refusal::RedriveNotFound(id))?)
+        let task = redrives.find(|redrive| redrive.id == id);
+        Ok(task.ok_or(Refusal::RedriveNotFound(id))?)
     }
 }

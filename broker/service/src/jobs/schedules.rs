@@ -66,12 +66,14 @@ impl Jobs<'_> {
         let (Destination::Topic(name) | Destination::Queue(name)) = to;
         self.messaging()
             .check_storage_in(name.account().unwrap_or_default())?;
-        let (who, events) = (Principal::BROKER, vec![Ok(Incoming::new(event))]);
+
+        let principal = Principal::BROKER;
+        let events = vec![Ok(Incoming::new(event))];
         let published = match to {
             Destination::Topic(name) => {
                 let topic = self
                     .messaging()
-                    .topic_for_events(who, name.as_str())
+                    .topic_for_events(principal, name.as_str())
                     .await?;
                 let mut permit = Permit::default();
                 let published =
@@ -82,7 +84,7 @@ impl Jobs<'_> {
             Destination::Queue(name) => {
                 let queue = self
                     .messaging()
-                    .queue_for_events(who, name.as_str())
+                    .queue_for_events(principal, name.as_str())
                     .await?;
                 self.messaging().send(&queue, events, options).await?
             }
@@ -99,13 +101,22 @@ fn accepted(published: &Published) -> Result<(), ServiceError> {
     Ok(())
 }
 
+/// Returns the tasks that this node must run: one for each version of an enabled schedule.
 fn wanted(leadership: &Leadership) -> BTreeMap<(Name, Revision), Arc<Schedule>> {
-    let all = leadership.catalog.schedules.values();
-    all.filter(|it| {
-        it.settings.config.enabled && leadership.leads_catalog() && !leadership.is_held()
-    })
-    .map(|it| ((it.name.clone(), it.settings.version), Arc::clone(it)))
-    .collect()
+    if !leadership.leads_catalog() || leadership.is_held() {
+        return BTreeMap::new();
+    }
+
+    let schedules = leadership.catalog.schedules.values();
+    schedules
+        .filter(|schedule| schedule.settings.config.enabled)
+        .map(|schedule| {
+            (
+                (schedule.name.clone(), schedule.settings.version),
+                Arc::clone(schedule),
+            )
+        })
+        .collect()
 }
 
 /// Publishes the events of a schedule, one after the other.
@@ -116,10 +127,13 @@ async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>, task: 
     let Ok(times) = Times::read(account.unwrap_or_default(), config).await else {
         return tracing::error!(schedule = %schedule.name, "cannot read schedule");
     };
-    let (mut done, began) = (schedule.settings.updated_at, jobs.context.clock().now());
+
+    let mut done = schedule.settings.updated_at;
+    let began = jobs.context.clock().now();
     loop {
         let now = jobs.context.clock().now();
         if let Some(at) = times.next_due(config.missed, done, now) {
+            // An earlier leader may have published the events that were due before this task began.
             let accepted = jobs.last_accepted(&schedule, &times, at, began).await;
             if accepted.is_none() {
                 publish_one(jobs, &schedule, &times, at, &task).await;
@@ -127,6 +141,7 @@ async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>, task: 
             done = accepted.unwrap_or(at);
             continue;
         }
+
         let Some(next) = times.after(now) else {
             return;
         };
@@ -145,26 +160,29 @@ async fn publish_one(
 ) {
     let next = times.after(at);
     let until_next = next.map_or(RETRY_MS_MAX, |next| next.since(at));
+
     // How far back a new leader looks for missed events.
-    let back = match schedule.settings.config.missed {
+    let look_back = match schedule.settings.config.missed {
         Missed::All | Missed::One if next.is_none() => LAST_MISSED_MS,
         Missed::All => MISSED_MS,
         Missed::Skip | Missed::One => 0,
     };
     let options = Options {
         deduplication: Some(key(&schedule.name, at)),
-        window_ms: Some(until_next.max(back) + KEY_MARGIN_MS),
+        window_ms: Some(until_next.max(look_back) + KEY_MARGIN_MS),
         ..Options::default()
     };
+
     // Count from now, since a missed event may be hours late already.
     let now = jobs.context.clock().now();
     let until = now.plus_ms(until_next.clamp(RETRY_MS_MIN, RETRY_MS_MAX));
     // If missed events are to be made up for, outlast an outage of the cluster too.
-    let until_reached = match schedule.settings.config.missed {
+    let until_in_outage = match schedule.settings.config.missed {
         Missed::All => until.max(now.plus_ms(MISSED_MS)),
         Missed::One => until.max(now.plus_ms(until_next)),
         Missed::Skip => until,
     };
+
     let mut pause = Duration::from_millis(100);
     let mut has_logged = false;
     while let Err(error) = task
@@ -174,15 +192,24 @@ async fn publish_one(
         // An outage affects all schedules, and is logged elsewhere.
         let is_unavailable = matches!(error, ServiceError::Unavailable(_));
         if !has_logged && !is_unavailable {
-            let (schedule, code) = (&schedule.name, error.code());
+            let schedule = &schedule.name;
+            let code = error.code();
             tracing::warn!(%schedule, %at, code, %error, "scheduled event was rejected; retrying");
             has_logged = true;
         }
-        if jobs.context.clock().now() >= if is_unavailable { until_reached } else { until } {
-            let (schedule, code) = (&schedule.name, error.code());
+
+        let deadline = if is_unavailable {
+            until_in_outage
+        } else {
+            until
+        };
+        if jobs.context.clock().now() >= deadline {
+            let schedule = &schedule.name;
+            let code = error.code();
             tracing::warn!(%schedule, %at, code, %error, "gave up on a scheduled event");
             return jobs.state.metrics.scheduled(false);
         }
+
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(SLEEP_MAX);
     }

@@ -237,8 +237,11 @@ impl ClusterAdmin for DryRunLog {
         &self,
         request: MoveRequest,
     ) -> BoxFuture<'_, Result<(Vec<Movable>, GroupId), ChangeError>> {
-        let (catalog, resources) = (self.catalog(), request.resources);
-        let home = resources.first().and_then(|it| it.place(&catalog).ok());
+        let catalog = self.catalog();
+        let resources = request.resources;
+        let home = resources
+            .first()
+            .and_then(|resource| resource.place(&catalog).ok());
         let to = request.to.or(home.map(|(group, _)| group));
         Box::pin(ready(Ok((resources, to.unwrap_or(GroupId::DATA)))))
     }

@@ -129,7 +129,12 @@ impl Supervisor {
         I: Clone + Send + Sync + 'static,
         T: Future<Output = ()> + Send + 'static,
     {
-        let wanted = move |it: &Leadership| is_wanted(it).then_some(((), ())).into_iter().collect();
+        let wanted = move |leadership: &Leadership| {
+            is_wanted(leadership)
+                .then_some(((), ()))
+                .into_iter()
+                .collect()
+        };
         let run = move |(), task| run(input.clone(), task);
         self.spawn_each(job, Stop::Graceful(Duration::ZERO), wanted, run);
     }
@@ -162,7 +167,8 @@ async fn reconcile<K: Ord, V>(
     wanted: &(dyn Fn(&Leadership) -> BTreeMap<K, V> + Send + Sync),
     start: impl Fn(&K, V) -> watch::Sender<bool>,
 ) {
-    let (mut running, mut seen) = (BTreeMap::new(), None);
+    let mut running = BTreeMap::new();
+    let mut seen = None;
     loop {
         let leadership = leadership();
         if leadership.has_changed(&mut seen) {
@@ -174,6 +180,7 @@ async fn reconcile<K: Ord, V>(
                     .or_insert_with_key(|key| start(key, value));
             }
         }
+
         drop(leadership);
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -64,7 +64,9 @@ impl Task {
     pub(super) fn child(&self, key: &dyn Debug, mode: Stop) -> (watch::Sender<bool>, Self) {
         let (sender, stop) = watch::channel(false);
         let mut child = self.clone();
-        (child.key, child.mode, child.stop) = (Some(format!("{key:?}").into()), mode, stop);
+        child.key = Some(format!("{key:?}").into());
+        child.mode = mode;
+        child.stop = stop;
         (sender, child)
     }
 
@@ -128,16 +130,25 @@ impl Task {
         let _ = self.shutdown.clone().wait_for(|is_set| *is_set).await;
         if !limit.is_zero() {
             sleep(limit).await;
-            let (job, key) = (self.job, self.key.as_deref());
-            tracing::warn!(job, key, "cancelled a job that did not stop in time");
+            let key = self.key.as_deref();
+            tracing::warn!(
+                job = self.job,
+                key,
+                "cancelled a job that did not stop in time"
+            );
         }
     }
 
     fn report(&self, panic: &(dyn Any + Send)) {
         let formatted = panic.downcast_ref::<String>().map(String::as_str);
         let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
-        let (job, key) = (self.job, self.key.as_deref());
-        tracing::error!(job, key, panic = message, "a background job panicked");
+        let key = self.key.as_deref();
+        tracing::error!(
+            job = self.job,
+            key,
+            panic = message,
+            "a background job panicked"
+        );
         self.panics.inc();
     }
 }

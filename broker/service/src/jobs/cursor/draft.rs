@@ -125,7 +125,7 @@ impl<'h> StepInputs<'h> {
         let config = &side.subscription.settings.config;
         let has_state = config.canary.is_some() || is_stateful(self.catalog, config.stages());
         Some(Self {
-            memory: self.memory.filter(|_| has_state),
+            memory: if has_state { self.memory } else { None },
             ..self.on(side)
         })
     }
@@ -151,14 +151,15 @@ impl<'h> StepInputs<'h> {
             return false;
         };
         let number = replay.number.to_string();
-        events
-            .iter_mut()
-            .for_each(|it| self.append_replay_id(it, &number));
+        for event in events {
+            self.append_replay_id(event, &number);
+        }
         true
     }
 
     fn append_replay_id(self, event: &mut Event, replay: &str) {
-        let (topic, subscription) = (&self.route.topic.name, &self.subscription.name);
+        let topic = &self.route.topic.name;
+        let subscription = &self.subscription.name;
         event.id = format!("{}#{topic}/{subscription}/r{replay}", event.id);
         event.text = None;
     }
@@ -166,7 +167,12 @@ impl<'h> StepInputs<'h> {
     /// Builds the event with which a timer fires.
     pub(super) fn timer_event(self, timer: &Timer) -> Event {
         let mut event = timer.event(&self.route.topic.name, &self.subscription.name);
-        let tag = event.extensions.extract_if(.., |it| it.0 == REPLAY).next();
+
+        // A timer that a replay has set gets that replay's id, even if it fires after the replay.
+        let tag = event
+            .extensions
+            .extract_if(.., |(name, _)| name == REPLAY)
+            .next();
         if !self.assign_replay_ids(std::slice::from_mut(&mut event))
             && let Some((_, replay)) = tag
         {
@@ -186,8 +192,11 @@ impl Attempts {
         on_failure: OnFailure,
     ) -> bool {
         if (self.sequence, self.timer.as_ref()) != (sequence, timer) {
-            (self.sequence, self.timer, self.times) = (sequence, timer.cloned(), 0);
+            self.sequence = sequence;
+            self.timer = timer.cloned();
+            self.times = 0;
         }
+
         self.times = self.times.saturating_add(1);
         match on_failure {
             OnFailure::Stop => true,
@@ -233,20 +242,24 @@ impl Step {
             Some(plan) => plan,
             // The event did not fit into this step, and comes first in the next one.
             None if self.position(sequence) > inputs.cursor.next => return false,
+            // It does not even fit into an empty step.
             None => {
                 let too_large = Rejection::PlansTooLarge;
-                let (code, detail) = (too_large.code(), too_large.to_string());
-                (
-                    parked_plan(sequence, subscription.id, code, detail),
-                    Vec::new(),
-                )
+                let detail = too_large.to_string();
+                let plan = parked_plan(sequence, subscription.id, too_large.code(), detail);
+                (plan, Vec::new())
             }
         };
-        let mut parks = event.parked.iter();
-        let failed = parks.find(|park| park.subscription == subscription.id);
+
+        // A failure that is to be retried blocks the cursor, instead of parking the event.
+        let failure = event
+            .parked
+            .iter()
+            .find(|park| park.subscription == subscription.id);
         let on_failure = subscription.settings.config.on_failure;
         let timer = planned.timer.as_ref().map(|(id, _)| id);
-        if let Some(park) = failed.filter(|_| attempts.record_failure(sequence, timer, on_failure))
+        if let Some(park) = failure
+            && attempts.record_failure(sequence, timer, on_failure)
         {
             let detail = timer.map_or(park.detail.clone(), |timer| {
                 format!(
@@ -261,6 +274,7 @@ impl Step {
             });
             return false;
         }
+
         if let Some(replay) = inputs.cursor.replay.filter(|replay| replay.has_new_ids) {
             mark_replayed(&mut event, replay.number);
         }
@@ -271,22 +285,37 @@ impl Step {
             }
             None => self.upto = sequence,
         }
-        let rows = event.deliveries.len() + event.parked.len() + event.decisions.len();
-        let writes = event.writes.iter().chain(event.timer_writes());
-        let rows = rows + writes.clone().count() + usize::from(event.fired().is_some());
-        if rows > 0 {
-            let values = writes.filter_map(|write| write.value.as_ref());
-            let values = values.map(|value| value.bytes.len()).sum::<usize>();
-            let bodies_bytes = bodies.iter().map(Bytes::len).sum::<usize>();
-            self.bytes += rows * limit::ROW_BYTES + values + bodies_bytes;
-            self.events.push(event);
-            self.payloads.extend(bodies);
-        }
+
+        self.push_plan(event, bodies);
         !planned.is_last
     }
 
+    /// Adds a plan to the command and counts its size, unless it writes no row.
+    fn push_plan(&mut self, plan: Replanned, bodies: Vec<Bytes>) {
+        let writes = plan.writes.iter().chain(plan.timer_writes());
+        let rows = plan.deliveries.len()
+            + plan.parked.len()
+            + plan.decisions.len()
+            + writes.clone().count()
+            + usize::from(plan.fired().is_some());
+        if rows == 0 {
+            return;
+        }
+
+        let values = writes.filter_map(|write| write.value.as_ref());
+        let value_bytes = values.map(|value| value.bytes.len()).sum::<usize>();
+        let body_bytes = bodies.iter().map(Bytes::len).sum::<usize>();
+        self.bytes += rows * limit::ROW_BYTES + value_bytes + body_bytes;
+        self.events.push(plan);
+        self.payloads.extend(bodies);
+    }
+
+    /// Builds the command that commits the step.
     pub(super) fn finish(self, inputs: StepInputs<'_>) -> Proposal<Advance> {
-        let plans = self.events.iter().map(|it| (&it.deliveries, &it.parked));
+        let plans = self
+            .events
+            .iter()
+            .map(|plan| (&plan.deliveries, &plan.parked));
         let command = Advance {
             subscription: inputs.subscription.id,
             step: inputs.cursor.step,
@@ -306,8 +335,13 @@ impl Step {
 /// as a body if a delivery or park refers to it.
 fn mark_fired(plan: &mut Replanned, bodies: &mut Vec<Bytes>, id: TimerId, event: &Event) {
     plan.timers.get_or_insert_default().fired = Some(id);
-    let deliveries = plan.deliveries.iter_mut().map(|it| &mut it.payload);
-    let parks = plan.parked.iter_mut().map(|it| &mut it.payload);
+
+    // Payload 0 is the event itself, and the bodies count from 1.
+    let deliveries = plan
+        .deliveries
+        .iter_mut()
+        .map(|delivery| &mut delivery.payload);
+    let parks = plan.parked.iter_mut().map(|park| &mut park.payload);
     let payloads: Vec<_> = deliveries.chain(parks).collect();
     if payloads.iter().any(|payload| **payload == 0) {
         bodies.insert(0, event.stored());
@@ -319,7 +353,7 @@ fn mark_fired(plan: &mut Replanned, bodies: &mut Vec<Bytes>, id: TimerId, event:
 
 /// Tags the timers that a replay with new ids sets, since they may fire after its end.
 fn mark_replayed(plan: &mut Replanned, number: u64) {
-    for write in plan.timers.iter_mut().flat_map(|it| &mut it.writes) {
+    for write in plan.timers.iter_mut().flat_map(|timers| &mut timers.writes) {
         if let Some(value) = write.value.take() {
             let timer = Timer::from_entry((write.key.clone(), value));
             let (mut attributes, data) = timer.parts();

@@ -44,18 +44,23 @@ impl Jobs<'_> {
     ) -> Result<Option<Duration>, ServiceError> {
         let group = resolved.group();
         let cursor = self.cursor_or_read(resolved, state.take()).await?;
-        let began = resolved.subscription.deployments.last();
-        let own = |it: &&Migration| began.is_some_and(|began| began.revision == it.revision);
-        let (Some(migration), Some(began)) = (cursor.migration.as_ref().filter(own), began) else {
-            // The group does not know of the migration yet, or this node does not know it ended.
+
+        // The cursor's migration must be that of the last deployment. Otherwise the group does not
+        // know of it yet, or this node does not know that it has ended.
+        let deployment = resolved.subscription.deployments.last();
+        let (Some(migration), Some(deployment)) = (&cursor.migration, deployment) else {
             return Ok(Some(PAUSE_MAX));
         };
+        if migration.revision != deployment.revision {
+            return Ok(Some(PAUSE_MAX));
+        }
+
         let decision = if migration.is_done {
             let keys = migration.size.keys;
             GuardDecision::Promote(format!("the state is migrated: it has {keys} keys"))
-        } else if self.context.clock().now().since(began.at) > limit::MIGRATION_MS_MAX {
-            let why = "migration_timeout: the plugin has not migrated the state within an hour";
-            GuardDecision::RollBack(why.to_owned())
+        } else if self.context.clock().now().since(deployment.at) > limit::MIGRATION_MS_MAX {
+            let reason = "migration_timeout: the plugin has not migrated the state within an hour";
+            GuardDecision::RollBack(reason.to_owned())
         } else {
             match self
                 .migrate_part(resolved, &cursor, migration, pace)
@@ -72,11 +77,14 @@ impl Jobs<'_> {
                     };
                 }
                 PartOutcome::Moved => return Ok(Some(PAUSE_MAX)),
-                PartOutcome::Failed(why) => GuardDecision::RollBack(why),
+                PartOutcome::Failed(reason) => GuardDecision::RollBack(reason),
             }
         };
-        let open = Deployable::new(&resolved.route.topic, Some(resolved.subscription));
-        self.rollout().end_deployment(&open, decision, None).await?;
+
+        let target = Deployable::new(&resolved.route.topic, Some(resolved.subscription));
+        self.rollout()
+            .end_deployment(&target, decision, None)
+            .await?;
         Ok(None)
     }
 
@@ -88,7 +96,8 @@ impl Jobs<'_> {
         migration: &Migration,
         pace: &mut Pace,
     ) -> Result<PartOutcome, ServiceError> {
-        let (group, subscription) = (resolved.group(), resolved.subscription.id);
+        let group = resolved.group();
+        let subscription = resolved.subscription.id;
         let query = Query::State {
             subscription,
             step: Some(cursor.step),
@@ -103,22 +112,25 @@ impl Jobs<'_> {
         let Answer::State(old) = self.context.log().look(group, query).await? else {
             return Ok(PartOutcome::Moved);
         };
-        let last = old.last().map(|(key, _)| key.clone());
+
+        let last_key = old.last().map(|(key, _)| key.clone());
         let part = Migrate {
             subscription,
             step: cursor.step,
-            upto: last,
+            upto: last_key,
             writes: Vec::new(),
         };
         let new_state = self
             .messaging()
             .next_memory(group, subscription, cursor.step, migration);
-        let (keys, began) = (old.len(), Instant::now());
-        let part = self
+
+        let key_count = old.len();
+        let began = Instant::now();
+        let outcome = self
             .hand_over(resolved, migration.at, old, new_state, part)
             .await;
-        pace.record(keys, began.elapsed(), None);
-        part
+        pace.record(key_count, began.elapsed(), None);
+        outcome
     }
 
     /// Runs the plugin on these keys. It may migrate only a prefix of them if it writes a lot.
@@ -140,14 +152,16 @@ impl Jobs<'_> {
             at,
             memory: new_state.lend(),
         };
+
         let migrated = match self.context.router().migrate(request).await? {
             Ok(migrated) => migrated,
-            Err(why) => {
-                let mut why = format!("{}: {}", why.code, why.detail);
-                why.truncate(why.floor_char_boundary(limit::DEPLOYMENT_REASON_BYTES_MAX));
-                return Ok(PartOutcome::Failed(why));
+            Err(failure) => {
+                let mut reason = format!("{}: {}", failure.code, failure.detail);
+                reason.truncate(reason.floor_char_boundary(limit::DEPLOYMENT_REASON_BYTES_MAX));
+                return Ok(PartOutcome::Failed(reason));
             }
         };
+
         if migrated.keys < keys.len() {
             keys.truncate(migrated.keys);
             let last = keys.pop();

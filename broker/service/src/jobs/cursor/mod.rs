@@ -38,7 +38,7 @@ pub struct ReplayRequest {
 }
 
 impl Jobs<'_> {
-    /// Returns the cursor of a subscription that runs from events.
+    /// Returns the cursor of an asynchronous subscription.
     ///
     /// # Errors
     /// `topic_not_found`, `subscription_not_found`, `invalid_name`, `cursor_not_found`, or an
@@ -52,19 +52,21 @@ impl Jobs<'_> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Subscription(topic, name))
             .await?;
+
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        check_run(subscription)?;
-        let read = self
+        check_asynchronous(subscription)?;
+
+        let CursorStatus { mut cursor, last } = self
             .messaging()
-            .cursor_of(route.topic.group, subscription.id);
-        let CursorStatus { mut cursor, last } = read.await??;
+            .cursor_of(route.topic.group, subscription.id)
+            .await??;
         self.auth().conceal(principal, names, &mut cursor.obstacle);
         Ok(CursorStatus { cursor, last })
     }
 
-    /// Moves the cursor of a subscription that runs from events: back to replay events, or forward
-    /// to skip them.
+    /// Moves the cursor of an asynchronous subscription: back to replay events, or forward to skip
+    /// them.
     ///
     /// # Errors
     /// As [`Self::cursor`]; `out_of_range` if the range is in the future or ends before it begins;
@@ -80,10 +82,12 @@ impl Jobs<'_> {
         let resource = Resource::Subscription(topic, name);
         self.auth().authorize_resending(principal, resource).await?;
         ServiceError::check(request.from.problem("/from").into_iter().collect())?;
+
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        check_run(subscription)?;
+        check_asynchronous(subscription)?;
         let group = route.topic.group;
+
         self.catalog()
             .authorize_start(principal, route, request.from)
             .await?;
@@ -93,6 +97,8 @@ impl Jobs<'_> {
         if let Some(to) = request.to {
             ServiceError::check_range("/to", to, from, last.max(from))?;
         }
+
+        // To skip events that a link has not sent discards them, which needs a right of its own.
         if subscription.owner.is_some() {
             let CursorStatus { cursor, .. } =
                 self.messaging().cursor_of(group, subscription.id).await??;
@@ -102,6 +108,7 @@ impl Jobs<'_> {
                     .await?;
             }
         }
+
         let replay = Replay {
             subscription: subscription.id,
             from,
@@ -111,16 +118,23 @@ impl Jobs<'_> {
         if timers::fires(&catalog, &subscription.settings.config) {
             self.check_timer_replay(group, &replay).await?;
         }
-        self.check_replayed(group, &replay).await?;
+        self.check_skip_options(group, &replay).await?;
+
+        // Only a start at an existing event can deliver anything, and so needs storage.
         if from <= last {
             self.messaging().check_storage()?;
         }
+
         self.auth()
             .audit(principal, Action::Redrive, resource)
             .await?;
         let target = self.context.topic_target(&route.topic, key);
-        let CursorStatus { mut cursor, last } = match self.change(target, replay).await? {
+        let CursorStatus { mut cursor, last } = match self
+            .commit_cursor_change(target, replay)
+            .await?
+        {
             Execution::First(cursor) => CursorStatus { cursor, last },
+            // A retry with the same idempotency key gets the cursor's current position.
             Execution::Repeat(_) => self.messaging().cursor_of(group, subscription.id).await??,
         };
         self.auth().conceal(principal, names, &mut cursor.obstacle);
@@ -131,16 +145,14 @@ impl Jobs<'_> {
     async fn check_timer_replay(self, group: GroupId, replay: &Replay) -> Result<(), ServiceError> {
         let id = replay.subscription;
         let CursorStatus { cursor, .. } = self.messaging().cursor_of(group, id).await??;
-        let pending = self
-            .messaging()
-            .summarize_timers(group, id)
-            .await?
-            .size
-            .keys;
+        let timers = self.messaging().summarize_timers(group, id).await?;
+        let goes_back = replay.from < cursor.next;
+        let has_state = cursor.state.keys + timers.size.keys > 0;
+
         let (pointer, detail) = if replay.to.is_some() {
             let detail = "the plugin has timers, which later events may cancel: omit `to`";
             ("/to", detail)
-        } else if replay.from < cursor.next && cursor.state.keys + pending > 0 {
+        } else if goes_back && has_state {
             let detail = "the plugin has timers, so old events must not meet its present state: \
                           pause the subscription, reset its state, replay from before its \
                           pending timers were set, and resume";
@@ -155,19 +167,24 @@ impl Jobs<'_> {
         ))
     }
 
-    /// Refuses the options of a replay if `from` only skips events.
-    async fn check_replayed(self, group: GroupId, replay: &Replay) -> Result<(), ServiceError> {
+    /// Refuses an end and new ids in a request that only skips events, since it replays none.
+    async fn check_skip_options(self, group: GroupId, replay: &Replay) -> Result<(), ServiceError> {
         let pointer = match replay.to {
             Some(_) => "/to",
             None if replay.has_new_ids => "/ids",
             None => return Ok(()),
         };
-        let (id, from) = (replay.subscription, replay.from);
-        let CursorStatus { cursor, .. } = self.messaging().cursor_of(group, id).await??;
-        let next = cursor.replay.map_or(cursor.next, |running| running.then);
+
+        let from = replay.from;
+        let CursorStatus { cursor, .. } = self
+            .messaging()
+            .cursor_of(group, replay.subscription)
+            .await??;
+        let next = first_unprocessed(&cursor);
         if from <= next {
             return Ok(());
         }
+
         let detail = format!(
             "the subscription is at event {next}, so a start at {from} skips events and replays \
              none: omit `to` and `ids`"
@@ -176,19 +193,21 @@ impl Jobs<'_> {
         Err(ServiceError::problem(pointer, code, detail))
     }
 
-    /// Commits a change of a cursor. Retries until the group has adopted the subscription.
-    async fn change<C>(self, target: Target, change: C) -> Result<Execution<Cursor>, ServiceError>
+    /// Commits a change of a cursor. Retries a few times, since the group may not have adopted a
+    /// new subscription yet.
+    async fn commit_cursor_change<C>(
+        self,
+        target: Target,
+        change: C,
+    ) -> Result<Execution<Cursor>, ServiceError>
     where
         C: Paired<Outcome = Cursor> + Clone,
     {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            match self
-                .context
-                .commit_keyed(target, &[], Proposal::bare(change.clone()))
-                .await?
-            {
+            let proposal = Proposal::bare(change.clone());
+            match self.context.commit_keyed(target, &[], proposal).await? {
                 Ok(cursor) => return Ok(cursor),
                 Err(Refusal::StalePlan(_)) if attempt < limit::PLAN_ATTEMPTS_MAX => {
                     wait(attempt).await;
@@ -205,23 +224,30 @@ impl Jobs<'_> {
         sequence: u64,
     ) -> Result<BTreeSet<SubscriptionId>, ServiceError> {
         let mut waiting = BTreeSet::new();
-        for follower in route.followers() {
-            let cursor = self
+        for subscription in route.followers() {
+            let status = self
                 .messaging()
-                .cursor_of(route.topic.group, follower.id)
+                .cursor_of(route.topic.group, subscription.id)
                 .await?;
-            let done = cursor.map_or(0, |CursorStatus { cursor, .. }| {
-                cursor.replay.map_or(cursor.next, |replay| replay.then)
-            });
-            if done <= sequence {
-                waiting.insert(follower.id);
+
+            // A subscription that the group has not adopted yet has processed nothing.
+            let next = status.map_or(0, |status| first_unprocessed(&status.cursor));
+            if next <= sequence {
+                waiting.insert(subscription.id);
             }
         }
         Ok(waiting)
     }
 }
 
-fn check_run(subscription: &Subscription) -> Result<(), ServiceError> {
+/// The sequence of the first event that a subscription has yet to process. During a replay, that
+/// is where the cursor continues afterwards.
+fn first_unprocessed(cursor: &Cursor) -> u64 {
+    cursor.replay.map_or(cursor.next, |replay| replay.then)
+}
+
+/// Refuses a subscription that runs at publish time, and so has no cursor.
+fn check_asynchronous(subscription: &Subscription) -> Result<(), ServiceError> {
     if subscription.is_follower() {
         return Ok(());
     }

@@ -72,7 +72,7 @@ impl CursorTurns {
 impl Pace {
     /// Returns how many events the next step takes. A blocked event is tried alone.
     pub(super) fn items(&self, cursor: &Cursor) -> u32 {
-        match cursor.obstacle.as_ref().map(|it| it.code.as_str()) {
+        match cursor.obstacle.as_ref().map(|reason| reason.code.as_str()) {
             None | Some(SLOW | THROTTLED | BUSY) => self.size.items(limit::PAGE_ITEMS_MAX),
             Some(_) => 1,
         }
@@ -85,13 +85,15 @@ impl Pace {
 
     /// Records that a step finished `done` items in `time`, and ended at `obstacle`.
     pub(super) fn record(&mut self, done: usize, time: Duration, obstacle: Option<&Obstacle>) {
-        let is_throttled = obstacle.is_some_and(|it| it.code == THROTTLED);
+        let is_throttled = obstacle.is_some_and(|reason| reason.code == THROTTLED);
         if is_throttled && done == 0 && time < SLOW_EVENT {
             // No plugin has run.
             return;
         }
+
         self.size.record(done, time);
         self.has_overrun = time > StepSize::TIME_MAX;
+
         let is_slow = time >= SLOW_EVENT.saturating_mul(u32::try_from(done).unwrap_or(u32::MAX));
         self.slow_steps = if is_slow && done > 0 {
             self.slow_steps.saturating_add(1)

@@ -78,7 +78,8 @@ impl Jobs<'_> {
     /// Runs the `from_events` subscriptions of the topics whose group this node leads.
     pub fn run_cursors(self, supervisor: &Supervisor) {
         let context = self.context.unscoped();
-        let (jobs, turns) = (self.with(&context).owned(), CursorTurns::new());
+        let jobs = self.with(&context).owned();
+        let turns = CursorTurns::new();
         let run = move |target, task| run(jobs.clone(), target, turns.clone(), task);
         supervisor.spawn_each("cursors", Stop::Cancel, wanted, run);
     }
@@ -92,8 +93,12 @@ impl Jobs<'_> {
         if let Some(cursor) = cached {
             return Ok(cursor);
         }
-        let (group, id) = (resolved.group(), resolved.subscription.id);
-        Ok(self.messaging().cursor_of(group, id).await??.cursor)
+        let id = resolved.subscription.id;
+        Ok(self
+            .messaging()
+            .cursor_of(resolved.group(), id)
+            .await??
+            .cursor)
     }
 
     /// Advances a subscription over the next events, or waits for some. If it is blocked, returns
@@ -111,6 +116,7 @@ impl Jobs<'_> {
         } = resolved;
         let config = &subscription.settings.config;
         let tenant = Tenant::of(&route.topic.name, subscription.id.0.into());
+
         if config.migration().is_some() {
             let _turn = turns.take(tenant, &state.pace).await;
             return self
@@ -124,17 +130,21 @@ impl Jobs<'_> {
         if let Some(obstacle) = state.unreported.take() {
             return self.report(resolved, &obstacle, state).await;
         }
+
         let cursor = self.cursor_or_read(resolved, state.cursor.take()).await?;
+        // A step must not overtake the FIFO deliveries of earlier ones.
         if state.relayed != Some(cursor.step) {
             self.context
                 .await_earlier_steps(&route.topic, subscription)
                 .await?;
             state.relayed = Some(cursor.step);
         }
+
         let Ok(turn) = timeout(TURN_WAIT, turns.take(tenant, &state.pace)).await else {
             state.unreported = cursor.obstacle.is_none().then(pace::no_turn);
             return Ok(None);
         };
+
         // Read one event more than the step takes, to see whether there is a backlog.
         let max = (state.pace.items(&cursor) + 1).min(limit::PAGE_ITEMS_MAX);
         let wanted = EventsWanted::From(cursor.next);
@@ -142,6 +152,7 @@ impl Jobs<'_> {
             .messaging()
             .read_retained(&route.topic, wanted, max)
             .await?;
+
         let inputs = StepInputs::new(resolved, &cursor);
         let first = read.items.first().map(|(event, _)| event.sequence);
         if first.is_none() {
@@ -151,6 +162,7 @@ impl Jobs<'_> {
             // The topic has dropped the events in between, and the group has moved the cursor.
             return Ok(None);
         }
+
         let last = cursor.replay.map_or(u64::MAX, |replay| replay.to);
         read.items.retain(|(event, _)| event.sequence <= last);
         self.take_step(inputs, &read.items, state).await
@@ -167,13 +179,15 @@ impl Jobs<'_> {
         let wait = wait.unwrap_or(EVENT_WAIT);
         // An obstacle without an event is that of a timer, which may be gone.
         if wait.is_zero() || inputs.cursor.obstacle.is_some() {
-            let now = now.filter(|_| wait.is_zero());
+            let now = if wait.is_zero() { now } else { None };
             return self
                 .take_step(StepInputs { now, ..inputs }, &[], state)
                 .await;
         }
+
         drop(turn);
-        let (topic, last) = (&inputs.route.topic, inputs.cursor.next - 1);
+        let topic = &inputs.route.topic;
+        let last = inputs.cursor.next - 1;
         let next = self.context.log().next_event(topic.group, topic.id, last);
         // A replay sends no notification, so it is noticed after `EVENT_WAIT` at the latest. The
         // topic may drop a new event at once, so the cursor is read again in any case.
@@ -188,14 +202,15 @@ impl Jobs<'_> {
         obstacle: &Obstacle,
         state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
-        let found = self
+        let CursorStatus { cursor, last } = self
             .messaging()
-            .cursor_of(resolved.group(), resolved.subscription.id);
-        let CursorStatus { cursor, last } = found.await??;
+            .cursor_of(resolved.group(), resolved.subscription.id)
+            .await??;
         let inputs = StepInputs {
             blocked: Some(obstacle),
             ..StepInputs::new(resolved, &cursor)
         };
+
         if cursor.lag(last) == 0
             && !matches!(self.timer_wait(inputs).await?, Some((Duration::ZERO, _)))
         {
@@ -224,26 +239,31 @@ impl Jobs<'_> {
             .messaging()
             .memory(inputs.resolved(), Some(inputs.cursor))
             .await?;
-        let copied = state.copied.take();
-        let copied = copied.filter(|(step, _)| *step == inputs.cursor.step);
-        if let (Some(memory), Some((_, changed))) = (&memory, copied) {
-            memory.resume_canary(changed);
+        if let Some((step, changes)) = state.copied.take()
+            && step == inputs.cursor.step
+            && let Some(memory) = &memory
+        {
+            memory.resume_canary(changes);
         }
+
         let inputs = StepInputs {
             memory: memory.as_ref(),
             ..inputs
         };
-        let stepped = self.commit_step(inputs, events, state).await;
+        let result = self.commit_step(inputs, events, state).await;
+
         // If a commit with an unknown outcome was applied, the cursor is at another step than this.
         let reached = state.cursor.as_ref().unwrap_or(inputs.cursor);
         let position = reached.next + std::mem::take(&mut state.fired);
-        let changed = inputs
+        let changes = inputs
             .memory
             .and_then(|memory| memory.take_canary_changes(position));
-        state.copied = changed.map(|changed| (reached.step, changed));
+        state.copied = changes.map(|changes| (reached.step, changes));
         state.attempts.counted_events = state.attempts.counted_events.split_off(&reached.next);
+
+        // The cursor of a blocked subscription is read again before the next attempt.
         state.cursor.take_if(|cursor| cursor.obstacle.is_some());
-        stepped
+        result
     }
 
     /// Plans and commits a step. If the group accepts it, stores the new cursor in `state`.
@@ -254,20 +274,26 @@ impl Jobs<'_> {
         state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
         let cursor = inputs.cursor;
+
         let step = self
             .plan_step(inputs, events, &mut state.attempts, &mut state.pace)
             .await;
         let Advance { upto, obstacle, .. } = &step.command;
+
         // Even an empty step removes some expired values, which may unblock a plugin whose state is
         // full.
         let may_free_space = cursor.state.keys > 0 && !state.made_no_progress;
         let has_plans = !step.command.events.is_empty();
         // Pause if due timers did not fire, to avoid a busy loop.
         let idle_pause = inputs.now.map(|_| timers::SLACK);
-        if *upto < cursor.next && !has_plans && *obstacle == cursor.obstacle && !may_free_space {
+
+        let changes_nothing = *upto < cursor.next && !has_plans && *obstacle == cursor.obstacle;
+        if changes_nothing && !may_free_space {
             return Ok(max_pause(obstacle.as_ref()).or(idle_pause));
         }
-        let (group, is_replay) = (inputs.route.topic.group, cursor.replay.is_some());
+
+        let group = inputs.route.topic.group;
+        let is_replay = cursor.replay.is_some();
         let step = Proposal {
             command: step.command.into(),
             payloads: step.payloads,
@@ -281,14 +307,18 @@ impl Jobs<'_> {
                 cursor: reached,
                 fired,
             }) => {
-                (state.made_no_progress, state.fired) = (reached.step == cursor.step, fired);
+                state.made_no_progress = reached.step == cursor.step;
+                state.fired = fired;
                 if !events.is_empty() || has_plans {
                     state.relayed = Some(reached.step);
                 }
-                let rest =
-                    max_pause(reached.obstacle.as_ref()).or(idle_pause.filter(|_| fired == 0));
+
+                let mut pause = max_pause(reached.obstacle.as_ref());
+                if fired == 0 {
+                    pause = pause.or(idle_pause);
+                }
                 state.cursor = Some(reached);
-                Ok(rest)
+                Ok(pause)
             }
             // The catalog or the cursor has changed. The next attempt reads both again.
             Err(Refusal::StalePlan(_)) => Ok(Some(PAUSE_MAX)),
@@ -314,11 +344,14 @@ fn read_step_outcome(outcome: Outcome) -> Option<StepOutcome> {
 
 /// Returns the longest pause before a subscription retries after this obstacle.
 fn max_pause(obstacle: Option<&Obstacle>) -> Option<Duration> {
-    let obstacle = obstacle.filter(|it| !pace::is_advisory(it));
-    obstacle.map(|obstacle| match obstacle.plugin {
-        Some(_) => PLUGIN_PAUSE_MAX,
-        None => PAUSE_MAX,
-    })
+    let reason = obstacle?;
+    if pace::is_advisory(reason) {
+        None
+    } else if reason.plugin.is_some() {
+        Some(PLUGIN_PAUSE_MAX)
+    } else {
+        Some(PAUSE_MAX)
+    }
 }
 
 /// Returns whether a guard counts the failures of a subscription.
@@ -334,15 +367,16 @@ fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), Versi
     let mut wanted = BTreeMap::new();
     let routes = leadership.catalog.topics.values();
     for route in routes.filter(|route| leadership.groups.contains(&route.topic.group)) {
-        for follower in route.followers() {
-            let (config, version) = (&follower.settings.config, follower.settings.version);
+        for subscription in route.followers() {
+            let config = &subscription.settings.config;
+            let version = subscription.settings.version;
             if !config.paused || config.migration().is_some() {
                 let target = VersionedSubscription {
                     topic: route.topic.name.clone(),
-                    name: follower.name.clone(),
+                    name: subscription.name.clone(),
                     version,
                 };
-                wanted.insert((follower.id, version), target);
+                wanted.insert((subscription.id, version), target);
             }
         }
     }
@@ -364,12 +398,16 @@ async fn run(
     let context = jobs.part().context.isolated(READ_BYTES);
     let jobs = jobs.part().with(&context);
     let mut state = TaskState::default();
-    let (mut pause, mut failures, mut group) = (PAUSE, 0, None);
+    let mut pause = PAUSE;
+    let mut failures = 0;
+    let mut last_group = None;
     let mut trial_retries = 0..TRIAL_RETRIES;
+
     loop {
+        // The task ends with its version of the subscription.
         let catalog = jobs.context.log().catalog();
         let route = catalog.topics.get(&topic);
-        let found = route.and_then(|route| {
+        let resolved = route.and_then(|route| {
             let subscription = route.subscriptions.get(&name)?;
             (subscription.settings.version == version).then_some(ResolvedSubscription {
                 catalog: &catalog,
@@ -377,23 +415,28 @@ async fn run(
                 subscription,
             })
         });
-        let Some(resolved) = found else {
+        let Some(resolved) = resolved else {
             return;
         };
+
         let route = resolved.route;
-        if group.replace(route.topic.group) != Some(route.topic.group) {
-            (state.cursor, state.relayed) = (None, None);
+        if last_group.replace(route.topic.group) != Some(route.topic.group) {
+            state.cursor = None;
+            state.relayed = None;
         }
+
         // Keep the task during a move. A new one would score the blocked events of a trial again.
         if route.topic.arriving_from().is_some() {
             drop(catalog);
             tokio::time::sleep(PAUSE).await;
             continue;
         }
-        let taken = task.catch_panic(jobs.advance_cursor(resolved, &turns, &mut state));
-        let taken = taken.await;
-        failures = if taken.is_err() { failures + 1 } else { 0 };
-        let rest = match taken {
+
+        let result = task
+            .catch_panic(jobs.advance_cursor(resolved, &turns, &mut state))
+            .await;
+        failures = if result.is_err() { failures + 1 } else { 0 };
+        let pause_max = match result {
             Ok(None) => {
                 pause = PAUSE;
                 continue;
@@ -408,13 +451,15 @@ async fn run(
                 let code = error.code();
                 tracing::debug!(%topic, subscription = %name, code, %error, "cursor step failed");
                 if failures == FAILURES_MAX {
-                    (state.unreported, failures) = (Some(pace::failure(&error)), 0);
+                    state.unreported = Some(pace::failure(&error));
+                    failures = 0;
                 }
                 PAUSE_MAX
             }
         };
+
         drop(catalog);
-        tokio::time::sleep(pause.min(rest)).await;
-        pause = (pause * 2).min(rest);
+        tokio::time::sleep(pause.min(pause_max)).await;
+        pause = (pause * 2).min(pause_max);
     }
 }

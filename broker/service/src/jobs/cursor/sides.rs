@@ -93,14 +93,15 @@ impl Jobs<'_> {
             timers_take_other: false,
         };
 
-        // A replay asks for the routing in force.
-        let change = catalog
-            .changes
-            .open_at(route.topic.id)
-            .filter(|_| cursor.replay.is_none());
+        // A replay uses the current routing, whatever side its events once took.
+        if cursor.replay.is_some() {
+            return Ok(Some(sides));
+        }
+        let change = catalog.changes.open_at(route.topic.id);
         let Some(change) = change.filter(|change| concerns(change, resolved)) else {
             return Ok(Some(sides));
         };
+
         let trial = change.running_trial();
         sides.other = on(PlanSide {
             other_side_of: Some(change.number),

@@ -66,9 +66,10 @@ pub struct StateChanged {
 }
 
 impl StateChange {
+    /// Checks the limits of the request, which do not depend on the subscription.
     fn check(&self, now: Timestamp) -> Result<(), ServiceError> {
-        let max = limit::PAGE_ITEMS_MAX.into();
-        ServiceError::check_range("/cancel_timers", self.cancelled.len() as u64, 0, max)?;
+        let items_max = limit::PAGE_ITEMS_MAX.into();
+        ServiceError::check_range("/cancel_timers", self.cancelled.len() as u64, 0, items_max)?;
         if self.import.is_some() && (self.is_dry || !self.cancelled.is_empty()) {
             let detail = "a part of an import has no dry run, and cancels no timers";
             return Err(ServiceError::problem(
@@ -78,19 +79,26 @@ impl StateChange {
             ));
         }
         let count = self.items.len() + self.timers.len();
-        ServiceError::check_range("/items", count as u64, 0, max)?;
+        ServiceError::check_range("/items", count as u64, 0, items_max)?;
+
         let latest = now.plus_ms(limit::DURATION_SECONDS_MAX * 1_000);
-        if let Some((at, ..)) = self.timers.iter().find(|it| it.1.id.due > latest) {
-            let place = format!("/items/{at}/due_at");
-            let detail = "a timer must be due within 100 years";
-            return Err(ServiceError::problem(&place, "out_of_range", detail));
+        for (index, timer, _) in &self.timers {
+            if timer.id.due > latest {
+                let pointer = format!("/items/{index}/due_at");
+                let detail = "a timer must be due within 100 years";
+                return Err(ServiceError::problem(&pointer, "out_of_range", detail));
+            }
         }
-        for (at, Write { key, value }) in &self.items {
-            let (place, max) = (format!("/items/{at}/key"), limit::STATE_KEY_BYTES_MAX);
-            ServiceError::check_range(&place, key.len() as u64, 1, max as u64)?;
+
+        let key_max = limit::STATE_KEY_BYTES_MAX as u64;
+        let value_max = limit::STATE_VALUE_BYTES_MAX as u64;
+        for (index, Write { key, value }) in &self.items {
+            let pointer = format!("/items/{index}/key");
+            ServiceError::check_range(&pointer, key.len() as u64, 1, key_max)?;
+
+            let pointer = format!("/items/{index}/value");
             let bytes = value.as_ref().map_or(0, |value| value.bytes.len());
-            let (place, max) = (format!("/items/{at}/value"), limit::STATE_VALUE_BYTES_MAX);
-            ServiceError::check_range(&place, bytes as u64, 0, max as u64)?;
+            ServiceError::check_range(&pointer, bytes as u64, 0, value_max)?;
         }
         Ok(())
     }
@@ -101,24 +109,33 @@ fn timer_writes(
     versions: &Versions,
     timers: Vec<(usize, Timer, Vec<String>)>,
 ) -> Result<Vec<Write>, ServiceError> {
-    let writes = timers.into_iter().map(|(at, timer, set_by)| {
-        let (place, max) = (
-            format!("/items/{at}/set_by"),
-            limit::OTHER_VERSIONS_KEPT_MAX + limit::DEPLOYMENTS_KEPT_MAX,
-        );
-        ServiceError::check_range(&place, set_by.len() as u64, 0, max as u64)?;
-        let Some(setters) = versions.imported_setters(&set_by) else {
+    let versions_max = (limit::OTHER_VERSIONS_KEPT_MAX + limit::DEPLOYMENTS_KEPT_MAX) as u64;
+    let mut writes = Vec::new();
+    for (index, timer, digests) in timers {
+        let pointer = format!("/items/{index}/set_by");
+        ServiceError::check_range(&pointer, digests.len() as u64, 0, versions_max)?;
+
+        let Some(origins) = versions.imported_setters(&digests) else {
             let detail = "the timer is from a version with other stages, so its window could skip \
                           a redaction: deploy that version first, or import with `--adopt-timers`";
             return Err(ServiceError::problem(
-                &place,
+                &pointer,
                 "conflicting_settings",
                 detail,
             ));
         };
-        Ok(timer.set_by(&setters).into_write())
-    });
-    writes.collect()
+        writes.push(timer.set_by(&origins).into_write());
+    }
+    Ok(writes)
+}
+
+/// Returns the digests of the versions that have set a stored timer.
+fn origin_digests(route: &TopicRoute, subscription: &Subscription, timer: &Entry) -> Vec<String> {
+    let event = Timer::from_entry(timer.clone()).event(&route.topic.name, &subscription.name);
+    let origins = subscription.versions.setters(&event).into_iter();
+    origins
+        .filter_map(|version| subscription.versions.get(version)?.digest())
+        .collect()
 }
 
 impl Jobs<'_> {
@@ -162,14 +179,17 @@ impl Jobs<'_> {
         self.auth()
             .authorize(principal, Action::Get, resource)
             .await?;
+
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        super::check_run(subscription)?;
+        super::check_asynchronous(subscription)?;
+
         self.messaging()
             .summarize_timers(route.topic.group, subscription.id)
             .await
     }
 
+    /// Reads a page of the plugin's values, or else of its timers.
     async fn state_page(
         self,
         principal: Principal,
@@ -182,13 +202,16 @@ impl Jobs<'_> {
         self.auth()
             .authorize(principal, Action::Peek, resource)
             .await?;
+
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        super::check_run(subscription)?;
+        super::check_asynchronous(subscription)?;
+
         let CursorStatus { cursor, .. } = self
             .messaging()
             .cursor_of(route.topic.group, subscription.id)
             .await??;
+
         let max = match &wanted {
             StateSelection::Keys(_) => usize::MAX,
             StateSelection::Prefix { limit, .. } => *limit as usize,
@@ -208,24 +231,30 @@ impl Jobs<'_> {
             };
             self.context.read(route.topic.group, query).await??
         };
+
+        // A page that has reached one of its limits may have a successor.
         let bytes = entries
             .iter()
-            .map(|(key, value)| key.len() + value.bytes.len());
-        let bytes = bytes.sum();
-        let is_cut = entries.len() >= max || bytes >= PAGE_BYTES;
-        let last = entries.last().filter(|_| is_cut);
-        let timers = entries.iter().filter(|_| are_timers);
-        let set_by = timers.map(|entry| {
-            let event =
-                Timer::from_entry(entry.clone()).event(&route.topic.name, &subscription.name);
-            let setters = subscription.versions.setters(&event).into_iter();
-            setters
-                .filter_map(|it| subscription.versions.get(it)?.digest())
-                .collect()
-        });
+            .map(|(key, value)| key.len() + value.bytes.len())
+            .sum();
+        let next = if entries.len() >= max || bytes >= PAGE_BYTES {
+            entries.last().map(|(key, _)| key.clone())
+        } else {
+            None
+        };
+
+        let mut set_by = Vec::new();
+        if are_timers {
+            set_by.extend(
+                entries
+                    .iter()
+                    .map(|timer| origin_digests(route, subscription, timer)),
+            );
+        }
+
         Ok(StatePage {
-            set_by: set_by.collect(),
-            next: last.map(|(key, _)| key.clone()),
+            set_by,
+            next,
             size: cursor.state,
             timers: self
                 .messaging()
@@ -255,43 +284,50 @@ impl Jobs<'_> {
             .authorize(principal, Action::Put, resource)
             .await?;
         change.check(self.context.clock().now())?;
-        // Skip invalid keys: no timer has one, and the tables cannot store overlong keys.
-        let cancelled = change
-            .cancelled
-            .into_iter()
-            .filter(|key| timer::is_key(key));
-        let cancelled = cancelled.map(|key| Write { key, value: None });
+
         let catalog = self.context.fresh_for_topic(topic).await?;
         let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
-        super::check_run(subscription)?;
+        super::check_asynchronous(subscription)?;
         check_not_migrating(&subscription.settings.config)?;
-        let set = timer_writes(&subscription.versions, change.timers)?;
-        let timers = Vec::from_iter(cancelled.chain(set));
-        let config = &subscription.settings.config;
+
+        // Skip invalid keys: no timer has one, and the tables cannot store overlong keys.
+        let cancellations = change
+            .cancelled
+            .into_iter()
+            .filter(|key| timer::is_key(key))
+            .map(|key| Write { key, value: None });
+        let new_timers = timer_writes(&subscription.versions, change.timers)?;
+        let timers = Vec::from_iter(cancellations.chain(new_timers));
+
         // A timer delivers messages without an event and builds them from the state, so this change
         // can send to the subscription's destinations.
-        if timers.iter().any(|it| it.value.is_some())
+        let config = &subscription.settings.config;
+        if timers.iter().any(|write| write.value.is_some())
             || !change.items.is_empty() && self.uses_timers(&catalog, route, subscription).await?
         {
             self.auth()
                 .authorize_destinations(principal, topic, config)
                 .await?;
         }
+
         if !timers.is_empty() {
             check_feature(&catalog, Feature::Timers, "a timer")?;
         }
         if change.import.is_some() {
             check_feature(&catalog, Feature::StagedImports, "a staged import")?;
         }
+
         if change.is_dry {
-            let read = self
+            let status = self
                 .messaging()
-                .cursor_of(route.topic.group, subscription.id);
+                .cursor_of(route.topic.group, subscription.id)
+                .await??;
             return Ok(StateChanged {
-                size: read.await??.cursor.state,
+                size: status.cursor.state,
                 uses_timers: self.uses_timers(&catalog, route, subscription).await?,
             });
         }
+
         self.auth().audit(principal, Action::Put, resource).await?;
         let set = SetState {
             subscription: subscription.id,
@@ -315,8 +351,9 @@ impl Jobs<'_> {
     ) -> Result<Cursor, ServiceError> {
         let target = self.context.topic_target(&route.topic, None);
         let Some(part) = import else {
-            return self.change(target, set).await?.first();
+            return self.commit_cursor_change(target, set).await?.first();
         };
+
         let stage = StageState {
             subscription: set.subscription,
             part,
@@ -324,7 +361,7 @@ impl Jobs<'_> {
             writes: set.writes,
             timers: set.timers,
         };
-        self.change(target, stage).await?.first()
+        self.commit_cursor_change(target, stage).await?.first()
     }
 
     /// Returns whether the plugin uses timers, or an earlier version has set any since the last
@@ -336,9 +373,10 @@ impl Jobs<'_> {
         subscription: &Subscription,
     ) -> Result<bool, ServiceError> {
         let mut plugins = subscription.settings.config.all_plugins();
-        if plugins.any(|it| has_timers(catalog, slice::from_ref(it))) {
+        if plugins.any(|plugin| has_timers(catalog, slice::from_ref(plugin))) {
             return Ok(true);
         }
+
         let page = self
             .messaging()
             .timers_of(route.topic.group, subscription.id, NEXT_TIMER)

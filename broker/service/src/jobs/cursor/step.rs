@@ -33,7 +33,7 @@ impl Jobs<'_> {
         pace: &mut Pace,
     ) -> Proposal<Advance> {
         let topic = &inputs.route.topic.name;
-        let is_full = || {
+        let storage_limit = || {
             self.messaging()
                 .storage_obstacle(topic, is_past(inputs, events))
         };
@@ -43,13 +43,14 @@ impl Jobs<'_> {
             bytes: 0,
             upto: inputs.cursor.next - 1,
             since: inputs.route.since,
-            obstacle: inputs.blocked.cloned().or_else(is_full),
+            obstacle: inputs.blocked.cloned().or_else(storage_limit),
             fired: 0,
             until: Instant::now() + StepSize::TIME_MAX,
         };
         if step.obstacle.is_some() {
             return step.finish(inputs);
         }
+
         let began = Instant::now();
         let max = pace.items(inputs.cursor);
         let taken = &events[..events.len().min(max as usize)];
@@ -63,13 +64,16 @@ impl Jobs<'_> {
         if let Err(error) = filled {
             step.obstacle = Some(pace::failure(&error));
         }
-        let done = events.partition_point(|(event, _)| event.sequence <= step.upto);
+
+        let events_done = events.partition_point(|(event, _)| event.sequence <= step.upto);
         pace.record(
-            done + step.fired as usize,
+            events_done + step.fired as usize,
             began.elapsed(),
             step.obstacle.as_ref(),
         );
-        if done < events.len() && depends_on_time(&inputs.subscription.settings.config) {
+
+        // Report a slow plugin only while it causes a backlog.
+        if events_done < events.len() && depends_on_time(&inputs.subscription.settings.config) {
             step.obstacle = step.obstacle.take().or_else(|| pace.slowness());
         }
         step.finish(inputs)
@@ -86,19 +90,19 @@ impl Jobs<'_> {
         attempts: &mut Attempts,
         step: &mut Step,
     ) -> Result<(), ServiceError> {
-        let until = events
-            .iter()
-            .map(|it| it.0.accepted_at)
-            .max()
-            .or(inputs.now);
+        let last_accepted_at = events.iter().map(|(event, _)| event.accepted_at).max();
+        let until = last_accepted_at.or(inputs.now);
         let mut timers = self.step_timers(inputs, until, timers_max).await?;
+
+        // A step without events fires its timers by the clock.
         if let Some((timers, now)) = timers.as_mut().zip(inputs.now) {
             timers.fire(inputs.cursor.next, now, attempts, step).await?;
         }
-        let copy = || inputs.memory.and_then(|memory| memory.copy_changes());
+
+        let state_copy = || inputs.memory.and_then(|memory| memory.copy_changes());
         let repeats = attempts.counted_events.clone();
-        for together in slices(inputs, events, &repeats) {
-            let (first, _) = &together[0];
+        for slice in slices(inputs, events, &repeats) {
+            let (first, _) = &slice[0];
             if let Some(timers) = &mut timers
                 && !timers
                     .fire(first.sequence, first.accepted_at, attempts, step)
@@ -106,11 +110,15 @@ impl Jobs<'_> {
             {
                 break;
             }
+
+            // Events on a side that lacks the subscription are done without a plan.
             let Some(inputs) = inputs.for_event(first.sequence) else {
-                step.upto = together[together.len() - 1].0.sequence;
+                let (last, _) = &slice[slice.len() - 1];
+                step.upto = last.sequence;
                 continue;
             };
-            if let Some(mut copy) = copy() {
+
+            if let Some(mut copy) = state_copy() {
                 copy.save(step.position(first.sequence));
             }
             let subscription = Arc::clone(inputs.subscription);
@@ -119,22 +127,30 @@ impl Jobs<'_> {
             } else {
                 Scope::Follow(subscription)
             };
-            let planned = self.plan_together(inputs, scope, together, &mut step.since);
-            let planned = planned.await?;
-            let decided = planned.iter().filter(|it| it.plan.is_some());
+            let planned = self
+                .plan_together(inputs, scope, slice, &mut step.since)
+                .await?;
+
+            let counted = planned.iter().filter(|item| item.plan.is_some());
             attempts
                 .counted_events
-                .extend(decided.map(|it| it.sequence));
-            if let Some(mut copy) = copy().filter(|_| planned.iter().any(|it| it.is_last)) {
-                // A failed event must leave no writes in the copy either.
+                .extend(counted.map(|item| item.sequence));
+
+            // A failed event must leave no writes in the copy either.
+            if planned.iter().any(|item| item.is_last)
+                && let Some(mut copy) = state_copy()
+            {
                 copy.undo_failed();
             }
-            let mut planned = planned.into_iter();
-            let is_whole = planned.all(|planned| step.add(inputs, planned, attempts));
-            if !is_whole || step.is_full() {
+
+            let added_all = planned
+                .into_iter()
+                .all(|item| step.add(inputs, item, attempts));
+            if !added_all || step.is_full() {
                 break;
             }
         }
+
         if step.obstacle.is_some() {
             // Each retry of a failed event counts, so that a guard ends a version that is stuck.
             attempts.counted_events.remove(&attempts.sequence);
@@ -152,18 +168,20 @@ impl Jobs<'_> {
         since: &mut Revision,
     ) -> Result<Vec<PlannedItem>, ServiceError> {
         let subscription = inputs.subscription;
-        let texts = events.iter();
-        let texts = texts.map(|(kept, text)| (kept.sequence, text.clone()));
+        let texts = events
+            .iter()
+            .map(|(retained, text)| (retained.sequence, text.clone()));
         let ParsedEvents {
             sequences,
             events: mut parsed,
             unreadable,
         } = parse_events(texts, subscription.id);
-        let mut all: Vec<_> = unreadable
+        let mut planned: Vec<_> = unreadable
             .into_iter()
             .map(PlannedItem::unreadable)
             .collect();
-        let renames = inputs.assign_replay_ids(&mut parsed);
+
+        let has_new_ids = inputs.assign_replay_ids(&mut parsed);
         let accepted_at = events.first().map(|(event, _)| event.accepted_at);
         let events: Arc<[Event]> = parsed.into();
         let slice = Slice {
@@ -174,6 +192,7 @@ impl Jobs<'_> {
         let plans = self
             .plan_and_score(inputs.resolved(), scope, slice, lent)
             .await?;
+
         let now = self.context.clock().now();
         let is_link = inputs.catalog.has(Feature::AccountableLinks) && subscription.owner.is_some();
         for ((sequence, mut plan), event) in sequences.into_iter().zip(plans).zip(&*events) {
@@ -185,26 +204,33 @@ impl Jobs<'_> {
                 event.deliver_at(),
                 now,
             );
+
             if is_link {
-                let deliveries = plan.deliveries.iter_mut();
-                deliveries.for_each(|it| it.marks.stamp = Stamp::Retained(sequence));
+                for delivery in &mut plan.deliveries {
+                    delivery.marks.stamp = Stamp::Retained(sequence);
+                }
             }
+
             let is_last = inputs.memory.is_some() && has_failed(&plan);
             let mimics_timer = has_failed(&plan)
                 && timer::is_event_of(event, &inputs.route.topic.name, &subscription.name);
             let mut plan = to_replanned(sequence, plan, subscription.id);
-            if let Some((replanned, bodies)) = plan.as_mut().filter(|_| renames || mimics_timer) {
-                replace(replanned, bodies, stored_form(event, mimics_timer));
+            if (has_new_ids || mimics_timer)
+                && let Some((replanned, bodies)) = &mut plan
+            {
+                replace_event(replanned, bodies, stored_form(event, mimics_timer));
             }
-            all.push(PlannedItem {
+
+            planned.push(PlannedItem {
                 sequence,
                 timer: None,
                 plan,
                 is_last,
             });
         }
-        all.sort_by_key(|planned| planned.sequence);
-        Ok(all)
+
+        planned.sort_by_key(|item| item.sequence);
+        Ok(planned)
     }
 }
 
@@ -246,9 +272,9 @@ fn is_past(inputs: StepInputs<'_>, events: &[(KeptEvent, Bytes)]) -> bool {
 /// Returns whether the time at which an event was accepted can affect the subscription's output, or
 /// that of a topic it delivers to.
 fn depends_on_time(config: &SubscriptionConfig) -> bool {
-    let mut to = config.all_destinations();
-    let leads_on = to.any(|to| matches!(to, DestinationRef::Topic(_)));
-    config.all_plugins().next().is_some() || config.notification.is_some() || leads_on
+    let mut destinations = config.all_destinations();
+    let delivers_to_topic = destinations.any(|to| matches!(to, DestinationRef::Topic(_)));
+    config.all_plugins().next().is_some() || config.notification.is_some() || delivers_to_topic
 }
 
 /// Returns the stored form of an event. A redrive recognizes a timer by its type and source, so a
@@ -262,14 +288,19 @@ fn stored_form(event: &Event, mimics_timer: bool) -> Bytes {
     event.stored()
 }
 
-/// Makes deliveries and parked entries use `form` in place of the stored event.
-fn replace(event: &mut Replanned, bodies: &mut Vec<Bytes>, form: Bytes) {
-    if event.deliveries.is_empty() && event.parked.is_empty() {
+/// Makes the deliveries and parked entries of a plan use `body` in place of the stored event.
+fn replace_event(plan: &mut Replanned, bodies: &mut Vec<Bytes>, body: Bytes) {
+    if plan.deliveries.is_empty() && plan.parked.is_empty() {
         return;
     }
-    bodies.insert(0, form);
-    event.payloads += 1;
-    let deliveries = event.deliveries.iter_mut().map(|it| &mut it.payload);
-    let parks = event.parked.iter_mut().map(|it| &mut it.payload);
-    deliveries.chain(parks).for_each(|payload| *payload += 1);
+
+    // Payload 0 is the stored event, and the bodies count from 1.
+    bodies.insert(0, body);
+    plan.payloads += 1;
+    for delivery in &mut plan.deliveries {
+        delivery.payload += 1;
+    }
+    for park in &mut plan.parked {
+        park.payload += 1;
+    }
 }

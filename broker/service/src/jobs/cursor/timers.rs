@@ -18,23 +18,30 @@ use crate::{Jobs, ServiceError};
 /// An idle subscription fires a timer this late, so that close timers share a commit.
 pub(super) const SLACK: Duration = Duration::from_millis(10);
 
+/// The timers that are due in one step of a cursor.
 pub(super) struct StepTimers<'s> {
     jobs: Jobs<'s>,
     inputs: StepInputs<'s>,
+    /// The plugin's state, with the writes of the step so far.
     memory: &'s Arc<StepMemory>,
     due: DueTimers<'s>,
     /// The maximum number of timers that fire in the step.
     max: u32,
 }
 
-/// Returns whether the version in force has timers. Otherwise pending timers are held back.
+/// Returns whether the subscription's main version has timers. Otherwise pending timers are held
+/// back. A canary with all of the traffic counts as the main version.
 pub(crate) fn fires(catalog: &Catalog, config: &SubscriptionConfig) -> bool {
-    let switched = config.canary.as_ref().filter(|it| it.share_percent == 100);
-    has_timers(catalog, switched.map_or(config.stages(), |it| it.stages()))
+    let stages = match &config.canary {
+        Some(canary) if canary.share_percent == 100 => canary.stages(),
+        _ => config.stages(),
+    };
+    has_timers(catalog, stages)
 }
 
-fn moved(Moved: Moved) -> ServiceError {
-    PlanError::Unavailable(Moved.to_string()).into()
+/// The error of a step whose plugin state has changed since the step began.
+fn state_conflict(conflict: Moved) -> ServiceError {
+    PlanError::Unavailable(conflict.to_string()).into()
 }
 
 impl<'s> Jobs<'s> {
@@ -54,41 +61,49 @@ impl<'s> Jobs<'s> {
         if !fires(catalog, &subscription.settings.config) || !follows_clock(catalog, cursor) {
             return Ok(None);
         }
+
         let query = Query::Timers {
             subscription: subscription.id,
             step: None,
             wanted: NEXT_TIMER,
         };
-        let due = match self.context.log().look(route.topic.group, query).await? {
+        let first_due = match self.context.log().look(route.topic.group, query).await? {
             Answer::Timers(page) => page.first_due(),
             Answer::Refused(refusal) => return Err(refusal.into()),
             _ => return Err(ServiceError::bug("expected timers")),
         };
-        let Some(due) = due.map(|due| due.plus_ms(SLACK.as_millis() as u64)) else {
+        let Some(first_due) = first_due else {
             return Ok(None);
         };
+
+        let fire_at = first_due.plus_ms(SLACK.as_millis() as u64);
         let now = self.messaging().group_time(route.topic.group).await?;
-        Ok(Some((Duration::from_millis(due.since(now)), now)))
+        Ok(Some((Duration::from_millis(fire_at.since(now)), now)))
     }
 
-    /// Returns the timers that a step can fire up to `until`; `None` if its version has none.
+    /// Returns the timers that a step can fire, which are those due by `until`. Returns `None` if
+    /// the step has no such time or no plugin state, or its version has no timers.
     pub(super) async fn step_timers(
         self,
         inputs: StepInputs<'s>,
         until: Option<Timestamp>,
         max: u32,
     ) -> Result<Option<StepTimers<'s>>, ServiceError> {
-        let memory = inputs
-            .memory
-            .filter(|_| fires(inputs.catalog, &inputs.subscription.settings.config));
-        let Some((memory, until)) = memory.zip(until) else {
+        let (Some(memory), Some(until)) = (inputs.memory, until) else {
             return Ok(None);
         };
+        if !fires(inputs.catalog, &inputs.subscription.settings.config) {
+            return Ok(None);
+        }
+
         Ok(Some(StepTimers {
             jobs: self,
             inputs,
             memory,
-            due: memory.due_timers(until, max).await.map_err(moved)?,
+            due: memory
+                .due_timers(until, max)
+                .await
+                .map_err(state_conflict)?,
             max,
         }))
     }
@@ -101,49 +116,70 @@ fn follows_clock(catalog: &Catalog, cursor: &Cursor) -> bool {
 }
 
 impl StepTimers<'_> {
-    /// Adds the timers that are due before the event `sequence`, which was accepted at `at`.
+    /// Plans the timers that are due before the event `sequence`, and adds them to the step.
     /// Returns whether the step can continue with that event.
     pub(super) async fn fire(
         &mut self,
         sequence: u64,
-        at: Timestamp,
+        accepted_at: Timestamp,
         attempts: &mut Attempts,
         step: &mut Step,
     ) -> Result<bool, ServiceError> {
         loop {
-            let first = match self.due.next(at) {
+            let first = match self.due.next(accepted_at) {
                 NextItem::Event => return Ok(true),
                 NextItem::Timer(timer) if step.fired < self.max => timer,
                 NextItem::Timer(_) | NextItem::Unknown => return Ok(false),
             };
-            let counted = attempts.counted_timer.clone();
-            let counted = counted.filter(|_| self.inputs.cursor.replay.is_none());
-            let is_repeat = |timer: &Timer| Some(&timer.id) <= counted.as_ref();
-            let (repeats, position) = (is_repeat(&first), step.position(sequence));
-            let has_copy = self.memory.copy_changes().map(|mut it| it.save(position));
-            let left = (self.max - step.fired) as usize;
-            let max = has_copy.map_or(left.min(SLICE_EVENTS), |()| 1);
-            let timers = self.take_simultaneous(first, max, |it| is_repeat(it) == repeats);
-            let planned = self.plan(timers, sequence, repeats, step).await?;
-            let decided = planned.iter().rfind(|it| it.plan.is_some());
-            if let Some((id, _)) = decided
-                .and_then(|it| it.timer.as_ref())
-                .filter(|_| !repeats)
+
+            // A timer that an earlier attempt has planned is a repeat, and must not be counted
+            // twice in scores and stats. A replay goes back in time, so it has no repeats.
+            let last_counted = match self.inputs.cursor.replay {
+                None => attempts.counted_timer.clone(),
+                Some(_) => None,
+            };
+            let was_counted = |timer: &Timer| Some(&timer.id) <= last_counted.as_ref();
+            let is_repeat = was_counted(&first);
+
+            // The group may apply only a part of the step, so a trial version's copy of the state
+            // needs a savepoint before each timer.
+            let batch_max = if let Some(mut copy) = self.memory.copy_changes() {
+                copy.save(step.position(sequence));
+                1
+            } else {
+                SLICE_EVENTS.min((self.max - step.fired) as usize)
+            };
+            let timers =
+                self.take_simultaneous(first, batch_max, |timer| was_counted(timer) == is_repeat);
+            let planned = self.plan(timers, sequence, is_repeat, step).await?;
+
+            if !is_repeat
+                && let Some(last_planned) = planned.iter().rfind(|item| item.plan.is_some())
+                && let Some((id, _)) = &last_planned.timer
             {
                 attempts.counted_timer = Some(id.clone());
             }
-            let has_failed = planned.iter().any(|it| it.is_last);
-            if let Some(mut copy) = self.memory.copy_changes().filter(|_| has_failed) {
+
+            // A failed timer must leave no writes in the copy either.
+            if planned.iter().any(|item| item.is_last)
+                && let Some(mut copy) = self.memory.copy_changes()
+            {
                 copy.undo_failed();
             }
-            let mut planned = planned.into_iter();
-            if !planned.all(|planned| step.add(self.inputs, planned, attempts)) || step.is_full() {
+
+            for item in planned {
+                if !step.add(self.inputs, item, attempts) {
+                    return Ok(false);
+                }
+            }
+            if step.is_full() {
                 return Ok(false);
             }
         }
     }
 
-    /// Removes `first` and the next timers of the same due time, which can be planned together.
+    /// Removes a batch of up to `max` timers from the state: `first`, and the next ones that are
+    /// due by the same time, as long as `fits` accepts them.
     fn take_simultaneous(
         &mut self,
         first: Timer,
@@ -151,7 +187,9 @@ impl StepTimers<'_> {
         fits: impl Fn(&Timer) -> bool,
     ) -> Vec<Timer> {
         self.memory.remove_timer(&first.id.key);
-        let (due, mut timers) = (first.id.due, vec![first]);
+        let due = first.id.due;
+        let mut timers = vec![first];
+
         while timers.len() < max
             && let NextItem::Timer(next) = self.due.next(due)
             && fits(&next)
@@ -162,45 +200,59 @@ impl StepTimers<'_> {
         timers
     }
 
+    /// Runs the plugin on a batch of timers that fire before the event `sequence`.
     async fn plan(
         &self,
         timers: Vec<Timer>,
         sequence: u64,
-        repeats: bool,
+        is_repeat: bool,
         step: &mut Step,
     ) -> Result<Vec<PlannedItem>, ServiceError> {
-        let (inputs, subscription) = (self.inputs, self.inputs.subscription);
-        let events: Vec<_> = timers.iter().map(|it| inputs.timer_event(it)).collect();
+        let inputs = self.inputs;
+        let subscription = inputs.subscription;
+        let events: Vec<_> = timers
+            .iter()
+            .map(|timer| inputs.timer_event(timer))
+            .collect();
         let slice = Slice {
             events: events[..].into(),
             accepted_at: timers[0].id.due,
             are_timers: true,
             side: inputs.side,
         };
-        let scope = if repeats {
+        let scope = if is_repeat {
             Scope::Repeat(Arc::clone(subscription))
         } else {
             Scope::Follow(Arc::clone(subscription))
         };
+
         let memory = Some(self.memory.lend());
         let plans = self
             .jobs
-            .plan_and_score(inputs.resolved(), scope, slice, memory);
-        let (plans, now) = (plans.await?, self.jobs.context.clock().now());
-        let mut all = Vec::new();
-        for (at, (mut plan, event)) in plans.into_iter().zip(events).enumerate() {
+            .plan_and_score(inputs.resolved(), scope, slice, memory)
+            .await?;
+        let now = self.jobs.context.clock().now();
+
+        let mut planned = Vec::new();
+        for (index, (mut plan, event)) in plans.into_iter().zip(events).enumerate() {
             step.since = step.since.max(plan.since);
             delay_until(inputs.catalog, subscription.id, &mut plan, None, now);
-            // A later timer that this one has moved or cancelled must not fire.
-            let is_later = |key: &String| timers[at + 1..].iter().any(|it| it.id.key == *key);
-            let supersedes = plan.writes.timers.iter().any(|it| is_later(&it.key));
-            all.push(PlannedItem {
+
+            // A later timer of the batch that this one has moved or cancelled must not fire.
+            let later_timers = &timers[index + 1..];
+            let changes_later_timer = plan
+                .writes
+                .timers
+                .iter()
+                .any(|write| later_timers.iter().any(|timer| timer.id.key == write.key));
+
+            planned.push(PlannedItem {
                 sequence,
-                timer: Some((timers[at].id.clone(), event)),
-                is_last: supersedes || has_failed(&plan),
+                timer: Some((timers[index].id.clone(), event)),
+                is_last: changes_later_timer || has_failed(&plan),
                 plan: to_replanned(sequence, plan, subscription.id),
             });
         }
-        Ok(all)
+        Ok(planned)
     }
 }

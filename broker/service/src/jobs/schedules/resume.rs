@@ -2,7 +2,7 @@
 
 use millrace_model::catalog::Schedule;
 use millrace_model::config::subscription::Destination;
-use millrace_model::{DeduplicationKey, KeyScope, Name, Timestamp};
+use millrace_model::{DeduplicationKey, GroupId, KeyScope, Name, Timestamp};
 
 use crate::Jobs;
 use crate::catalog::schedules::times::Times;
@@ -27,7 +27,9 @@ impl Jobs<'_> {
         if first > until || !self.is_accepted(schedule, first).await {
             return None;
         }
-        let (mut last, mut until) = (first, until);
+
+        let mut last = first;
+        let mut until = until;
         while times.after(last).is_some_and(|next| next <= until) {
             let middle = last.plus_ms(until.since(last) / 2);
             match times.after(middle).filter(|at| *at <= until) {
@@ -40,25 +42,7 @@ impl Jobs<'_> {
 
     /// Returns false if the group is unavailable. The event is then published again, under its key.
     async fn is_accepted(self, schedule: &Schedule, at: Timestamp) -> bool {
-        let places: Vec<_> = {
-            let catalog = self.context.log().catalog();
-            match &schedule.settings.config.to {
-                Destination::Topic(name) => catalog
-                    .topics
-                    .get(name)
-                    .map(|it| (it.topic.group, KeyScope::Topic(it.topic.id)))
-                    .into_iter()
-                    .collect(),
-                Destination::Queue(name) => catalog
-                    .queues
-                    .get(name)
-                    .iter()
-                    .flat_map(|it| it.partitions())
-                    .map(|it| (it.group, KeyScope::Queue(it.id)))
-                    .collect(),
-            }
-        };
-        for (group, scope) in places {
+        for (group, scope) in self.key_scopes(&schedule.settings.config.to) {
             let results =
                 self.messaging()
                     .find_earlier_results(group, scope, key(&schedule.name, at), false);
@@ -67,5 +51,26 @@ impl Jobs<'_> {
             }
         }
         false
+    }
+
+    /// Returns where a destination stores idempotency keys: in a topic, or in any partition of a
+    /// queue.
+    fn key_scopes(self, to: &Destination) -> Vec<(GroupId, KeyScope)> {
+        let catalog = self.context.log().catalog();
+        match to {
+            Destination::Topic(name) => catalog
+                .topics
+                .get(name)
+                .map(|route| (route.topic.group, KeyScope::Topic(route.topic.id)))
+                .into_iter()
+                .collect(),
+            Destination::Queue(name) => catalog
+                .queues
+                .get(name)
+                .iter()
+                .flat_map(|queue| queue.partitions())
+                .map(|partition| (partition.group, KeyScope::Queue(partition.id)))
+                .collect(),
+        }
     }
 }
