@@ -67,11 +67,18 @@ impl Providers {
         let files = [&*self.file];
         let reload = || self.reload().map(|()| reloaded.notify_one());
         let watch_file = millrace_trust::follow(&files, reload, on_reload);
+
         let refresh = async {
             loop {
                 let loaded = self.loaded();
                 let refresh_keys = async {
-                    join_all(loaded.providers.iter().map(|it| it.keys.run_refresh())).await;
+                    join_all(
+                        loaded
+                            .providers
+                            .iter()
+                            .map(|provider| provider.keys.run_refresh()),
+                    )
+                    .await;
                     // Reached only if there are no providers.
                     pending::<()>().await;
                 };
@@ -116,6 +123,7 @@ impl Providers {
             .find_issuer(token)
             .ok_or_else(|| invalid_token("its issuer is not a configured identity provider"))?;
         let claims = provider.claims(token).await?;
+
         let subject = Subject {
             name: format!("{}/{}", provider.config.name, claims.subject),
             policies: claims::matching_policies(&provider.config.rules, &claims.all),
@@ -126,12 +134,14 @@ impl Providers {
             let detail = format!("no rule of the identity provider matches {}", subject.name);
             return Err(Failure::new("forbidden", detail));
         }
+
         let login = Login {
             identity: Identity::Subject(Arc::new(subject)),
             ends_at: Timestamp(claims.expires.saturating_mul(1_000)),
             certificate: None,
         };
-        let (digest, ends_at) = (digest::of(token), login.ends_at);
+        let digest = digest::of(token);
+        let ends_at = login.ends_at;
         let now = service.context().clock().now();
         let logged_in = service.auth().log_in(login);
         Ok(loaded.logins.add(digest, ends_at, logged_in, now))
@@ -142,7 +152,8 @@ impl Providers {
     pub(crate) fn fetched_at(&self) -> Vec<(String, u64)> {
         let loaded = self.loaded();
         let entries = loaded.providers.iter();
-        let entries = entries.map(|it| (it.config.name.to_string(), it.keys.fetched_at()));
+        let entries =
+            entries.map(|provider| (provider.config.name.to_string(), provider.keys.fetched_at()));
         entries.collect()
     }
 }

@@ -37,6 +37,7 @@ pub fn prepare_push(service: &Service, push: &mut Push) -> Result<(), ServiceErr
         }
         check_ca(oauth.ca.as_deref(), "/push/oauth/ca")?;
     }
+
     seal_push_credentials(service, push);
     check_ca(push.ca.as_deref(), "/push/ca")
 }
@@ -62,7 +63,7 @@ pub fn prepare_webhook(
     webhook: &mut IncomingWebhook,
 ) -> Result<(), ServiceError> {
     let mut secrets = webhook.secrets.iter().flatten();
-    if secrets.any(|it| matches!(it, WebhookSecret::Sealed { .. })) {
+    if secrets.any(|secret| matches!(secret, WebhookSecret::Sealed { .. })) {
         let detail = "each secret must be a string";
         return Err(ServiceError::problem(SECRETS, "invalid_value", detail));
     }
@@ -70,6 +71,7 @@ pub fn prepare_webhook(
     if !problems.is_empty() {
         return Err(ServiceError::Problems(problems));
     }
+
     check_placeholders(service, stored_topic, webhook)?;
     if let Some(sealing_key) = service.auth().sealing_keys().first() {
         webhook.seal(sealing_key, seal);
@@ -83,27 +85,33 @@ fn check_placeholders(
     stored_topic: Option<&Topic>,
     webhook: &IncomingWebhook,
 ) -> Result<(), ServiceError> {
-    let stored_webhook = stored_topic.and_then(|it| it.settings.config.webhook.as_deref());
-    let stored_signing_keys = stored_webhook.map_or_else(Vec::new, |it| webhook_keys(service, it));
-    let is_stored = |text: &str| stored_signing_keys.iter().any(|it| it == text.as_bytes());
+    let stored_webhook = stored_topic.and_then(|topic| topic.settings.config.webhook.as_deref());
+    let stored_signing_keys =
+        stored_webhook.map_or_else(Vec::new, |stored| webhook_keys(service, stored));
+    let is_stored = |text: &str| stored_signing_keys.iter().any(|key| key == text.as_bytes());
+
     let is_new_placeholder = |secret: &WebhookSecret| match secret {
         WebhookSecret::Plain(text) => is_placeholder(text) && !is_stored(text),
         WebhookSecret::Sealed { .. } => false,
     };
     let mut secrets = webhook.secrets.iter().flatten();
-    let Some(at) = secrets.position(is_new_placeholder) else {
+    let Some(index) = secrets.position(is_new_placeholder) else {
         return Ok(());
     };
+
     let detail = "this is a comment or a placeholder, which anyone could guess: give the secret \
                   itself, since variables are not expanded";
-    let pointer = format!("{SECRETS}/{at}");
+    let pointer = format!("{SECRETS}/{index}");
     Err(ServiceError::problem(&pointer, "invalid_value", detail))
 }
 
 /// Whether `text` is what a template, a shell or `jq -r` leaves in place of a missing value.
 fn is_placeholder(text: &str) -> bool {
     let text = text.trim_matches(['"', '\'']);
-    let is_variable = |name: &str| name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_');
+    let is_variable = |name: &str| {
+        name.bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte == b'_')
+    };
     let brackets = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<", ">")];
     let mut brackets = brackets.into_iter();
     brackets.any(|(start, end)| text.starts_with(start) && text.ends_with(end))
@@ -129,7 +137,7 @@ fn check_plain(values: Option<&Headers>, pointer: &str) -> Result<(), ServiceErr
 
 fn check_ca(ca: Option<&str>, pointer: &str) -> Result<(), ServiceError> {
     // The service refuses a longer certificate, so it is not parsed here.
-    if let Some(ca) = ca.filter(|it| it.len() <= limit::PUSH_CA_BYTES_MAX) {
+    if let Some(ca) = ca.filter(|pem| pem.len() <= limit::PUSH_CA_BYTES_MAX) {
         ClientTls::from_pem(ca)
             .map_err(|why| ServiceError::problem(pointer, "invalid_value", why))?;
     }

@@ -56,12 +56,15 @@ fn write(path: &Path, with_history: impl Fn(&mut dyn FnMut(&History))) -> io::Re
         file: BufWriter::new(File::create(path)?),
         sum: 0,
     };
-    let (mut head, mut keys) = (MAGIC.to_vec(), Vec::new());
+
+    let mut head = MAGIC.to_vec();
+    let mut keys = Vec::new();
     with_history(&mut |history| {
         put_head(&mut head, history);
         keys = history.by_resource.keys().copied().collect();
     });
     writer.write(&head)?;
+
     for chunk in keys.chunks(SERIES_PER_LOCK) {
         let mut chunk_bytes = Vec::new();
         with_history(&mut |history| {
@@ -73,6 +76,7 @@ fn write(path: &Path, with_history: impl Fn(&mut dyn FnMut(&History))) -> io::Re
         });
         writer.write(&chunk_bytes)?;
     }
+
     let sum = writer.sum.to_le_bytes();
     writer.file.write_all(&sum)?;
     let file = writer.file.into_inner();
@@ -199,7 +203,8 @@ impl Reader<'_> {
     }
 
     fn series(&mut self, stored_counts: &StoredCounts) -> Option<(StatsKey, Series)> {
-        let (kind, id) = (self.number()?, self.number()?);
+        let kind = self.number()?;
+        let id = self.number()?;
         let id_u32 = || u32::try_from(id).ok();
         let key = match kind {
             0 => StatsKey::Queue(QueueId(id_u32()?)),
@@ -214,9 +219,12 @@ impl Reader<'_> {
             9 => StatsKey::User(id),
             _ => return None,
         };
+
         let seen_at = self.number()?;
         let now = self.stats(key, stored_counts)?;
-        let (mut tiers, mut baselines) = (Vec::new(), [None, None, None]);
+
+        let mut tiers = Vec::new();
+        let mut baselines = [None, None, None];
         for baseline in &mut baselines {
             tiers.push(self.tier()?);
             let has_baseline = self.number()? == 1;
@@ -224,6 +232,7 @@ impl Reader<'_> {
                 *baseline = Some(self.stats(key, stored_counts)?.into());
             }
         }
+
         let series = Series {
             now: now.into(),
             seen_at,

@@ -154,6 +154,8 @@ impl History {
                 absent_resources.push((*key, series.seen_at));
             }
         }
+
+        // The sums keep the counters of absent resources, so that they never decrease.
         for (key, seen_at) in absent_resources {
             self.absent.add_ended(key, &self.by_resource[&key].now);
             if seen_at + DELETED_AFTER < at
@@ -162,9 +164,11 @@ impl History {
                 self.deleted.add_ended(key, &series.now);
             }
         }
+
         let totals = self.sum.with(self.absent);
         self.record(at, StatsKey::Queues, &to_values(&totals.queues));
         self.record(at, StatsKey::Topics, &to_values(&totals.topics));
+
         // Expired data is dropped only once per tick of the middle tier.
         if at % TIERS[MIDDLE].step < TIERS[FINEST].step {
             for series in self.by_resource.values_mut() {
@@ -173,6 +177,7 @@ impl History {
             let oldest = at.saturating_sub(TIERS[COARSEST].span);
             self.periods.retain(|period| period.last >= oldest);
         }
+
         self.bytes = self.by_resource.values().map(|series| series.size()).sum();
         self.evict(at);
     }

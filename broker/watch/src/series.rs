@@ -120,7 +120,11 @@ impl Series {
 
     /// Returns the memory use in bytes.
     pub(crate) fn size(&self) -> usize {
-        let baseline = self.baselines.iter().flatten().map(|it| size_of_val(&**it));
+        let baseline = self
+            .baselines
+            .iter()
+            .flatten()
+            .map(|stats| size_of_val(&**stats));
         let tiers = self.tiers.iter().map(Tier::size);
         size_of::<Self>() + size_of_val(&*self.now) + baseline.sum::<usize>() + tiers.sum::<usize>()
     }

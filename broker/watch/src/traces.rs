@@ -71,11 +71,13 @@ impl Traces {
                 "{name}: {protocol:?} is not supported; use {PROTOCOL}"
             ));
         }
+
         let exporter = SpanExporter::builder()
             .with_http()
             .with_http_client(Collector::new(runtime, proxy))
             .build();
         let exporter = exporter.map_err(|error| format!("OTEL_EXPORTER_OTLP_…: {error}"))?;
+
         let mut provider = SdkTracerProvider::builder()
             .with_span_processor(CountingProcessor::new(exporter, counts))
             .with_resource(resource(node));

@@ -157,11 +157,13 @@ impl Watcher {
         if !history.begin(at) {
             return;
         }
+
         let mut sampled = self.sampled.lock().unwrap_or_else(PoisonError::into_inner);
         // A backward clock jump rewinds all histories, so no block can be skipped.
         if at < previous_at {
             sampled.clear();
         }
+
         // Unused queues in this range have no series and would not get one, so they are skipped.
         let mut untracked_keys: Option<Range<StatsKey>> = None;
         let skipped_blocks = self.scan(&mut sampled, |key, stats| {
@@ -176,6 +178,7 @@ impl Watcher {
                 untracked_keys = history.untracked_from(key);
             }
         });
+
         for (block, sums) in skipped_blocks {
             history.repeat(previous_at, at, block, sums);
         }
@@ -185,7 +188,7 @@ impl Watcher {
     /// Returns a resource's stats from its group's board. A queue's partitions are included.
     fn group_stats(&self, key: StatsKey) -> Option<Vec<u64>> {
         let boards = (self.boards)();
-        let find = |key| boards.iter().find_map(|it| it.get(key));
+        let find = |key| boards.iter().find_map(|board| board.get(key));
         let group_stats = find(key)?;
         if let StatsKey::Queue(id) = key
             && let Some(partitions) = (self.partitions)().get(&id)

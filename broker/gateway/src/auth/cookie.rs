@@ -91,7 +91,7 @@ fn name(head: &Parts) -> String {
 /// Formats a `Set-Cookie` value that expires after `seconds`.
 fn cookie(head: &Parts, value: &str, seconds: u64) -> HeaderValue {
     let origin = head.headers.get(ORIGIN).map(HeaderValue::as_bytes);
-    let is_encrypted = origin.is_some_and(|it| it.starts_with(b"https:"));
+    let is_encrypted = origin.is_some_and(|origin| origin.starts_with(b"https:"));
     let secure = if is_encrypted { "; Secure" } else { "" };
     let name = name(head);
     let text =
@@ -103,10 +103,10 @@ fn cookie(head: &Parts, value: &str, seconds: u64) -> HeaderValue {
 fn cookie_value(head: &Parts) -> Option<&str> {
     let name = name(head);
     let cookies = head.headers.get_all(COOKIE).iter();
-    let cookies = cookies.filter_map(|it| it.to_str().ok());
+    let cookies = cookies.filter_map(|header| header.to_str().ok());
     let mut pairs = cookies
-        .flat_map(|it| it.split(';'))
-        .filter_map(|it| it.trim().split_once('='));
+        .flat_map(|header| header.split(';'))
+        .filter_map(|pair| pair.trim().split_once('='));
     let (_, value) = pairs.find(|(other, _)| *other == name)?;
     Some(value)
 }

@@ -39,10 +39,12 @@ pub(crate) fn check(config: &GatewayConfig, head: &Parts) -> Result<(), Failure>
 /// 403 `foreign_page`.
 pub(crate) fn check_origin(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> {
     let text = |name| head.headers.get(name)?.to_str().ok();
-    let (origin, site) = (text(ORIGIN), text(SITE));
+    let origin = text(ORIGIN);
+    let site = text(SITE);
     if origin.is_none() && site.is_none() {
         return check_host_name(config, head);
     }
+
     let is_allowed = |allowed: &String| allowed == "*" || Some(allowed.as_str()) == origin;
     if config.cors_origins.iter().any(is_allowed) {
         return Ok(());
@@ -50,6 +52,7 @@ pub(crate) fn check_origin(config: &GatewayConfig, head: &Parts) -> Result<(), F
     if is_same_origin(config, host::requested(head), origin, site) {
         return Ok(());
     }
+
     let detail = "cross-origin request denied: allow the origin with `serve --cors-origins`; \
                   behind a proxy, set the broker's own origin with `serve --public-url`";
     Err(Failure::new("foreign_page", detail).at(ORIGIN.as_str()))
@@ -66,14 +69,15 @@ fn is_same_origin(
     // DNS rebinding: an attacker's name may resolve to this machine, and its page is same-origin.
     let may_be_rebound = config.is_local && !is_loopback(host);
     let Some(origin) = origin else {
-        let is_cross_site = site.is_some_and(|it| it != "same-origin" && it != "none");
+        let is_cross_site = site.is_some_and(|site| site != "same-origin" && site != "none");
         return !is_cross_site && (!may_be_rebound || is_public_host(config, host));
     };
+
     let Some((scheme, origin_host)) = origin.split_once("://") else {
         return false;
     };
-    let is_public_origin =
-        host::public_origin(config).is_some_and(|it| it.scheme == scheme && it.host == origin_host);
+    let is_public_origin = host::public_origin(config)
+        .is_some_and(|public| public.scheme == scheme && public.host == origin_host);
     is_public_origin || (origin_host == host && !may_be_rebound)
 }
 
@@ -87,11 +91,17 @@ fn check_host_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> 
     if !is_guarded || is_loopback(host) || is_public_host(config, host) {
         return Ok(());
     }
-    let has_host = |origin: &str| origin.split_once("://").is_some_and(|(_, it)| it == host);
+
+    let has_host = |origin: &str| {
+        origin
+            .split_once("://")
+            .is_some_and(|(_, origin_host)| origin_host == host)
+    };
     let mut allowed_origins = config.cors_origins.iter();
-    if allowed_origins.any(|it| it == "*" || has_host(it)) {
+    if allowed_origins.any(|origin| origin == "*" || has_host(origin)) {
         return Ok(());
     }
+
     let detail = format!(
         "the broker serves only this machine, but was addressed as {host}: use localhost, or \
          allow the name with `serve --cors-origins http://{host}`"
@@ -103,7 +113,7 @@ fn check_host_name(config: &GatewayConfig, head: &Parts) -> Result<(), Failure> 
 fn is_public_host(config: &GatewayConfig, host: &str) -> bool {
     let name = host::without_port(host);
     host::public_origin(config)
-        .is_some_and(|it| host::without_port(it.host).eq_ignore_ascii_case(name))
+        .is_some_and(|public| host::without_port(public.host).eq_ignore_ascii_case(name))
 }
 
 /// Whether a `Host` names this machine. An empty one counts: only HTTP/1.0 clients omit it, and
@@ -113,5 +123,5 @@ fn is_loopback(host: &str) -> bool {
     let address = name.trim_matches(['[', ']']).parse::<IpAddr>();
     name.is_empty()
         || name.eq_ignore_ascii_case("localhost")
-        || address.is_ok_and(|it| it.is_loopback())
+        || address.is_ok_and(|address| address.is_loopback())
 }

@@ -61,7 +61,9 @@ pub(crate) fn verify(
 
 fn authorization(head: &Parts) -> Result<Authorization<'_>, ServiceError> {
     let header = head.headers.get(AUTHORIZATION);
-    let header = header.and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let header = header
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default();
     let incomplete = Wrong::Incomplete("the Authorization header is not a valid AWS signature");
     let parsed = Authorization::read(header).unwrap_or(Err(incomplete));
     parsed.map_err(invalid_credentials)

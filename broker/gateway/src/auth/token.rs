@@ -50,7 +50,7 @@ pub(crate) fn check_once(headers: &HeaderMap) -> Result<(), Failure> {
 /// Whether a request claims to have an AWS signature.
 pub(crate) fn is_signed(head: &Parts) -> bool {
     let header = head.headers.get(AUTHORIZATION);
-    header.is_some_and(|it| it.as_bytes().starts_with(sigv4::SCHEME.as_bytes()))
+    header.is_some_and(|value| value.as_bytes().starts_with(sigv4::SCHEME.as_bytes()))
 }
 
 /// Whether the native route of this path is public. Other protocols have requests at the same
@@ -75,9 +75,11 @@ pub(crate) fn caller(
     if is_signed(head) {
         return Ok(Caller::Unverified(Credential::Signature));
     }
+
     let tokens = &gateway.config().tokens;
     let token = from_headers(head).or_else(|| cookie::token(gateway, head).map(Cow::Owned));
     let Some(token) = token else {
+        // Without a token, a client certificate identifies the caller.
         if let Some(login) = &client.login {
             let who = gateway.service().auth().known_login(login.id());
             let unverified = || Caller::Unverified(Credential::Certificate(login.id()));
@@ -89,9 +91,12 @@ pub(crate) fn caller(
         gateway.metrics().count_anonymous();
         return Ok(Caller::Known(Who::Anybody));
     };
+
+    // The token is an operator's, an identity provider's, or a user's.
     if let Some(number) = tokens.as_ref().and_then(|tokens| tokens.find(&token)) {
         return Ok(Caller::Known(Who::Operator(number)));
     }
+
     if let Some(providers) = &gateway.config().providers {
         if let Some(login) = providers.cached_login(&token)
             && let Some(who) = gateway.service().auth().known_login(login)
@@ -102,6 +107,7 @@ pub(crate) fn caller(
             return Ok(Caller::Unverified(Credential::Token(token.into())));
         }
     }
+
     if tokens.is_none() && !millrace_service::Auth::is_token(&token) {
         // Authentication is off here. The token may be an operator's token for other nodes.
         return Ok(Caller::Known(Who::Anybody));
@@ -134,9 +140,10 @@ fn parse_authorization(value: &HeaderValue) -> Option<Cow<'_, [u8]>> {
     let (scheme, rest) = value.to_str().ok()?.split_once(' ')?;
     let rest = rest.trim();
     let schemes = ["bearer", "sharedaccesskey"];
-    if schemes.iter().any(|it| scheme.eq_ignore_ascii_case(it)) {
+    if schemes.iter().any(|name| scheme.eq_ignore_ascii_case(name)) {
         return Some(rest.as_bytes().into());
     }
+
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }

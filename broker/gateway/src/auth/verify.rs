@@ -142,8 +142,10 @@ pub(crate) async fn record_failure(gateway: &GatewayState, client: &Client) {
 /// # Errors
 /// 401 `invalid_credentials`, 503 `provider_unavailable`, or an availability error.
 pub(crate) async fn token_owner(gateway: &GatewayState, token: &[u8]) -> Result<Who, Failure> {
-    let (service, providers) = (gateway.service(), gateway.config().providers.as_ref());
-    if let Some(providers) = providers.filter(|it| it.is_issuer_of(token)) {
+    let service = gateway.service();
+    if let Some(providers) = &gateway.config().providers
+        && providers.is_issuer_of(token)
+    {
         let login = providers.log_in(service, token).await;
         let login = login.map_err(challenged)?;
         return with_challenge(service.auth().confirm_login(login).await);

@@ -17,11 +17,14 @@ pub fn choose(headers: &HeaderMap, offers: &[&str]) -> usize {
         .flat_map(|text| text.split(','))
         .map(MediaRange::read)
         .collect();
-    let (mut best_index, mut best_quality) = (0, 0.0);
+
+    let mut best_index = 0;
+    let mut best_quality = 0.0;
     for (index, offer) in offers.iter().enumerate() {
         let quality = quality(&ranges, offer);
         if quality > best_quality {
-            (best_index, best_quality) = (index, quality);
+            best_index = index;
+            best_quality = quality;
         }
     }
     best_index

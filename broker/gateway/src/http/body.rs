@@ -113,9 +113,11 @@ impl PendingBody {
 
 /// Whether `Content-Length` is at most [`SMALL_BYTES_MAX`].
 pub(crate) fn has_small_body(headers: &HeaderMap) -> bool {
-    let length = headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
-    let length = length.and_then(|it| it.parse::<u64>().ok());
-    length.is_some_and(|it| it <= SMALL_BYTES_MAX)
+    let length = headers
+        .get(CONTENT_LENGTH)
+        .and_then(|value| value.to_str().ok());
+    let length = length.and_then(|text| text.parse::<u64>().ok());
+    length.is_some_and(|length| length <= SMALL_BYTES_MAX)
 }
 
 /// The limits and the memory permit for reading one body.
@@ -144,7 +146,7 @@ pub(crate) async fn read(
     match coding {
         None => Ok(bytes),
         Some(coding) => {
-            let (limit, code) = (read_options.limit, read_options.code);
+            let ReadOptions { limit, code, .. } = read_options;
             let decoded = encoding::decode(coding, bytes, read_options.permit, limit, code);
             Box::pin(decoded).await
         }
@@ -159,7 +161,12 @@ pub(crate) async fn read_encoded(
     pending_body: &PendingBody,
     read_options: &mut ReadOptions<'_>,
 ) -> Result<Bytes, Failure> {
-    let (timeout, limit, code) = (read_options.timeout, read_options.limit, read_options.code);
+    let ReadOptions {
+        timeout,
+        limit,
+        code,
+        ..
+    } = *read_options;
     let mut body = match pending_body.take() {
         BodyState::Body(body) => body,
         BodyState::Whole(bytes) if bytes.len() > limit => return Err(too_large(limit, code)),
@@ -169,11 +176,13 @@ pub(crate) async fn read_encoded(
         }
         BodyState::Consumed | BodyState::Lost => return Ok(Bytes::new()),
     };
+
     let reading = collect(read_options.permit, &mut body, limit, code);
     let result = with_timeout(timeout, reading).await;
     match result {
         Some(Ok(bytes)) => Ok(bytes),
         Some(Err(failure)) => {
+            // After a refusal the rest can still be discarded, but not after a broken connection.
             let is_lost = failure.status() == StatusCode::BAD_REQUEST;
             let rest = if is_lost {
                 BodyState::Lost
@@ -212,6 +221,7 @@ async fn collect(
         return Err(too_large(limit, code));
     }
     permit.grow_to(announced_bytes)?;
+
     let Some(first) = next_chunk(body).await? else {
         return Ok(Bytes::new());
     };
@@ -219,6 +229,7 @@ async fn collect(
         // The usual case: the body came whole, and needs no copy.
         return Ok(first);
     }
+
     let mut buffer = BytesMut::with_capacity(announced_bytes.max(first.len()));
     let mut frame = Some(first);
     while let Some(bytes) = frame {
@@ -247,7 +258,8 @@ async fn next_chunk(body: &mut Body) -> Result<Option<Bytes>, Failure> {
 /// Discards the rest of the body. Returns whether it reached the end.
 async fn discard(mut body: Body, pause: Duration) -> bool {
     let drained = async {
-        let (mut bytes, mut steps) = (0, 0);
+        let mut bytes = 0;
+        let mut steps = 0;
         while let Some(frame) = body.frame().await {
             let Ok(frame) = frame else { return false };
             bytes += frame.data_ref().map_or(0, |data| data.len() as u64);

@@ -59,7 +59,9 @@ impl Call {
             let detail = "the path and the header name different accounts: omit one of them";
             return Err(invalid_account(detail).into());
         }
-        let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
+
+        let service = self.gateway.service();
+        let connection = &self.exchange.client().connection;
         self.service = service.enter(self.principal, from_path.or(from_header), connection)?;
         Ok(())
     }
@@ -137,7 +139,7 @@ impl Call {
         ignores: fn(&T) -> bool,
     ) -> Result<(Query, T), Failure> {
         let query = match &destination {
-            Ok(it) if ignores(it) => {
+            Ok(resource) if ignores(resource) => {
                 Query::parse_known(self.head.uri.query().unwrap_or(""), self.query_params)
             }
             _ => self.query(),

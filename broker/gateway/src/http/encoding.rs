@@ -112,6 +112,7 @@ pub(crate) async fn decode(
     if encoded.is_empty() {
         return Ok(encoded);
     }
+
     let window_bytes = match coding {
         Coding::Gzip => 0,
         Coding::Zstd => zstd::WINDOW_BYTES_MAX,
@@ -119,8 +120,11 @@ pub(crate) async fn decode(
     let fixed_bytes = encoded.len() + window_bytes;
     let mut decoding = Box::new(Decoding::new(coding, encoded));
     let mut inline_time = Duration::ZERO;
+
     loop {
         permit.grow_to(fixed_bytes + decoding.text.len() + STEP_BYTES)?;
+
+        // A long decompression continues in a lane, so that it does not block other requests.
         let is_done;
         if inline_time < INLINE_TIME_MAX {
             let began = Instant::now();
@@ -132,6 +136,7 @@ pub(crate) async fn decode(
                 .await
                 .map_err(|_| Failure::internal("a decoder panicked"))?;
         }
+
         if decoding.text.len() > limit {
             return Err(too_large(limit, code));
         }
@@ -219,7 +224,7 @@ pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     for word in tokens(headers, &ACCEPT_ENCODING) {
         let (name, weight) = word.split_once(';').unwrap_or((word, ""));
         let quality = weight.trim().strip_prefix("q=");
-        let is_accepted = quality.and_then(|it| it.parse().ok()) != Some(0.0);
+        let is_accepted = quality.and_then(|quality| quality.parse().ok()) != Some(0.0);
         match name.trim() {
             "*" => accepts_any = is_accepted,
             name if name.eq_ignore_ascii_case("gzip") => return is_accepted,
@@ -234,7 +239,9 @@ pub(crate) fn is_large(response: &Response) -> bool {
     let headers = response.headers();
     response.body().len() >= ENCODED_BYTES_MIN
         && !headers.contains_key(CONTENT_ENCODING)
-        && headers.get(CONTENT_TYPE).is_some_and(|it| it != WASM)
+        && headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|media_type| media_type != WASM)
 }
 
 /// Compresses a large response with gzip if the client accepts it and resources allow.

@@ -30,7 +30,9 @@ pub struct Client {
 impl Client {
     /// The limits for unauthenticated clients, as long as the client has not authenticated.
     pub(crate) fn preauth(&self) -> Option<&PreAuthClient> {
-        self.preauth.as_deref().filter(|it| !it.is_authenticated())
+        self.preauth
+            .as_deref()
+            .filter(|client| !client.is_authenticated())
     }
 }
 

@@ -108,5 +108,5 @@ fn is_cached(headers: &HeaderMap, tag: &str) -> bool {
     let tags = headers.get_all(IF_NONE_MATCH).into_iter();
     let mut tags = tags.flat_map(|value| value.to_str().unwrap_or("").split(','));
     let strong_tag = tag.trim_start_matches("W/");
-    tags.any(|it| it.trim().trim_start_matches("W/") == strong_tag)
+    tags.any(|cached| cached.trim().trim_start_matches("W/") == strong_tag)
 }

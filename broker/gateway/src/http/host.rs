@@ -30,7 +30,7 @@ pub(crate) fn check(version: Version, headers: &HeaderMap) -> Result<(), Failure
 
 /// Returns the requested `host` or `host:port`, from `Host` or else from the URI's authority.
 pub fn requested(head: &Parts) -> &str {
-    let header = head.headers.get(HOST).and_then(|it| it.to_str().ok());
+    let header = head.headers.get(HOST).and_then(|value| value.to_str().ok());
     let target = || head.uri.authority().map(Authority::as_str);
     header.or_else(target).unwrap_or_default()
 }
@@ -75,7 +75,7 @@ pub(crate) fn public_if_different<'a>(config: &'a GatewayConfig, head: &Parts) -
 /// The name or address in a `Host` header.
 pub(crate) fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     }
 }

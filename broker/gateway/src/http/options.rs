@@ -73,10 +73,11 @@ impl Cors {
         if origins.is_empty() {
             return None;
         }
+
         let allows_any = origins.iter().any(|origin| origin == "*");
         let allowed_origin = match headers.get(ORIGIN) {
             Some(_) if allows_any => Some(HeaderValue::from_static("*")),
-            Some(origin) if origins.iter().any(|it| origin == it.as_str()) => {
+            Some(origin) if origins.iter().any(|allowed| origin == allowed.as_str()) => {
                 // Copied, because a slice of the head would keep hyper's read buffer in memory.
                 HeaderValue::from_bytes(origin.as_bytes()).ok()
             }

@@ -55,7 +55,9 @@ pub fn by_name<'a, T, N: ToString, S: Serialize>(
     name: impl Fn(&'a T) -> N,
     to_view: impl Fn(&'a T) -> S,
 ) -> Page<Box<RawValue>> {
-    let (mut items, mut bytes, mut last) = (Vec::new(), 0, None);
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    let mut last = None;
     for resource in resources {
         let item = to_raw_value(&to_view(resource)).expect("responses have string keys only");
         bytes += item.get().len() as u64;
@@ -63,6 +65,7 @@ pub fn by_name<'a, T, N: ToString, S: Serialize>(
         if is_full || (bytes > limit::RECEIVE_BYTES_MAX && !items.is_empty()) {
             return Page { items, next: last };
         }
+
         items.push(item);
         last = Some(name(resource).to_string());
     }

@@ -121,14 +121,18 @@ impl Query {
         if text.is_empty() {
             return Ok(query);
         }
+
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let (name, value) = (decode(name)?, decode(value)?);
+            let name = decode(name)?;
+            let value = decode(value)?;
+
             let param = params.iter().find(|param| param.name == name);
             let param = param.ok_or_else(|| unknown(&name, params))?;
             if query.get(param.name).is_some() {
                 return Err(invalid(param.name, "must be given once"));
             }
+
             let checked = param.kind.check(&value);
             checked.map_err(|detail| invalid(param.name, &detail))?;
             query.0.push((param.name, value));
@@ -193,7 +197,7 @@ impl Kind {
                 }
             }
             Self::Word(words) if words.contains(&value) => Ok(()),
-            Self::Words(words) if value.split(',').all(|it| words.contains(&it)) => Ok(()),
+            Self::Words(words) if value.split(',').all(|word| words.contains(&word)) => Ok(()),
             Self::Word(words) => Err(format!("must be one of {}", words.join(", "))),
             Self::Words(words) => Err(format!(
                 "must be a comma-separated list of {}",

@@ -68,7 +68,9 @@ impl Router {
 
     /// The method and path of each route, in table order.
     pub(crate) fn labels(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        self.routes.iter().map(|it| (it.method.as_str(), it.path))
+        self.routes
+            .iter()
+            .map(|route| (route.method.as_str(), route.path))
     }
 
     /// Finds the route of a request. `HEAD` is routed as `GET`, and hyper omits the body.
@@ -82,6 +84,7 @@ impl Router {
                 _ => RouteMatch::NoPath,
             };
         };
+
         if *method == Method::OPTIONS {
             let mut routes = matched.value.routes.iter();
             let takes_events = routes.any(|route| matches!(route.body_kind, BodyKind::Events));
@@ -91,6 +94,7 @@ impl Router {
                 takes_events,
             };
         }
+
         let method = match *method {
             Method::HEAD => &Method::GET,
             _ => method,
@@ -125,6 +129,7 @@ impl Router {
                 return Err(Failure::new("not_found", detail));
             }
         };
+
         let pending_body = PendingBody::new(Body::default(), &head.headers);
         pending_body.refill(body);
         let mut call = Call {

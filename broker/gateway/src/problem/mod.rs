@@ -218,7 +218,8 @@ impl Failure {
 
     /// Builds the problem document.
     pub fn document(&self) -> ProblemDocument {
-        let (details, status) = (&*self.0, self.status());
+        let details = &*self.0;
+        let status = self.status();
         let is_listed = |problem: &Problem| codes::find(&problem.code).is_some();
         debug_assert!(
             // Admission plugins define their own codes.
@@ -226,6 +227,7 @@ impl Failure {
             "problem/codes.rs does not name all codes of {:?}",
             details.errors,
         );
+
         ProblemDocument {
             kind: format!("{PAGE}#{}", details.code),
             title: status.canonical_reason().unwrap_or("Error"),

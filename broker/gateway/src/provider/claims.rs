@@ -43,10 +43,14 @@ impl ClaimRule {
         let value_matches = |value: &Value| match value {
             Value::String(text) => matches(text),
             // The wildcard must not match a claim that is explicitly false.
-            Value::Bool(false) => self.values.iter().any(|it| it.to_string() == "false"),
+            Value::Bool(false) => self
+                .values
+                .iter()
+                .any(|pattern| pattern.to_string() == "false"),
             Value::Bool(true) | Value::Number(_) => matches(&value.to_string()),
             _ => false,
         };
+
         match self.find(claims) {
             // Rules written for release 0.3.0 match the whole list, and remain valid.
             Some(Value::String(text)) if SCOPE_CLAIMS.contains(&self.claim.as_str()) => {

@@ -58,10 +58,12 @@ fn check(providers: &[ProviderConfig]) -> Result<(), String> {
     if providers.len() > PROVIDERS_MAX {
         return Err(format!("at most {PROVIDERS_MAX} providers are allowed"));
     }
-    for (at, provider) in providers.iter().enumerate() {
+
+    for (index, provider) in providers.iter().enumerate() {
         let name = &provider.name;
-        let collides = |it: &ProviderConfig| it.name == *name || it.issuer == provider.issuer;
-        if providers[..at].iter().any(collides) {
+        let collides =
+            |other: &ProviderConfig| other.name == *name || other.issuer == provider.issuer;
+        if providers[..index].iter().any(collides) {
             return Err(format!(
                 "{name}: another provider has the same name or issuer"
             ));
@@ -76,6 +78,7 @@ impl ProviderConfig {
         if self.issuer.is_empty() || self.audience.is_empty() {
             return Err("issuer and audience must not be empty".to_owned());
         }
+
         match (&self.jwks_url, &self.jwks_file) {
             (Some(url), None) => {
                 let url = url.parse::<Uri>().ok();
@@ -90,6 +93,7 @@ impl ProviderConfig {
             (None, Some(_)) => {}
             _ => return Err("set either jwks_url or jwks_file".to_owned()),
         }
+
         let is_within_limit = |count: usize| (1..=ITEMS_MAX).contains(&count);
         let is_valid_rule = |rule: &ClaimRule| {
             is_within_limit(rule.values.len()) && is_within_limit(rule.policies.len())

@@ -113,9 +113,10 @@ impl Keys {
         if fetches > 0 && !may_fetch {
             return;
         }
+
         self.refresh_requested.notify_one();
         // After a timeout, the request continues with the cached keys.
-        let _ = timeout(WAIT_MAX, state.wait_for(|it| it.fetches > fetches)).await;
+        let _ = timeout(WAIT_MAX, state.wait_for(|state| state.fetches > fetches)).await;
     }
 
     /// Fetches the keys periodically and on request. Never returns.
@@ -176,13 +177,16 @@ impl Keys {
                 "the keys of an identity provider cannot be fetched"
             );
         }
+
         if let Ok(keys) = &fetched
             && !keys.ignored().is_empty()
             && self.get().is_none_or(|old| old.ignored() != keys.ignored())
         {
-            let (provider, ignored) = (&self.name, keys.ignored());
+            let provider = &self.name;
+            let ignored = keys.ignored();
             tracing::warn!(provider, ?ignored, "ignoring unsupported keys");
         }
+
         self.state.send_modify(|state| {
             state.fetches += 1;
             state.may_fetch = false;

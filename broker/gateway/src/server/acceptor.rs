@@ -61,6 +61,7 @@ impl Acceptor {
         listener.set_nonblocking(false)?;
         let listener = Arc::new(listener);
         let slots = Arc::new(Semaphore::new(connections_max));
+
         for stream in waiting {
             if let (Ok(stream), Ok(permit)) =
                 (stream.into_std(), Arc::clone(&slots).try_acquire_owned())
@@ -68,8 +69,10 @@ impl Acceptor {
                 serve(stream, permit);
             }
         }
-        let (thread_listener, thread_slots, runtime) =
-            (Arc::clone(&listener), Arc::clone(&slots), Handle::current());
+
+        let thread_listener = Arc::clone(&listener);
+        let thread_slots = Arc::clone(&slots);
+        let runtime = Handle::current();
         let thread = thread::Builder::new()
             .name("accept".to_owned())
             .stack_size(STACK_BYTES)

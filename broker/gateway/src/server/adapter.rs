@@ -113,7 +113,9 @@ impl AdapterRequest {
         named: Option<Account>,
     ) -> Result<(), ServiceError> {
         let account = account_header(&self.head.headers)?.or(named);
-        let (service, connection) = (self.gateway.service(), &self.exchange.client().connection);
+        let service = self.gateway.service();
+        let connection = &self.exchange.client().connection;
+
         // Drop any earlier scope first, so that the request counts as in flight only once.
         self.service = service.clone();
         self.service = service.enter(principal, account, connection)?;
@@ -162,7 +164,7 @@ impl AdapterRequest {
 
     /// The caller's account, or the default account while the caller is unknown.
     fn payer(&self) -> Account {
-        let who = self.who.or(self.signer.as_ref().map(|it| it.who));
+        let who = self.who.or(self.signer.as_ref().map(|signer| signer.who));
         let principal = Principal::new(who.unwrap_or(Who::Anybody), None);
         self.service.auth().home(principal)
     }
@@ -186,6 +188,7 @@ impl AdapterRequest {
         } else if !needs_no_caller && !body_has_credentials && self.who.is_none() {
             self.who = Some(self.authenticate_head().await?);
         }
+
         if !has_small_body(&self.head.headers) {
             let is_known = needs_no_caller || self.signer.is_some() || self.who.is_some();
             self.permit = if is_known {
@@ -194,6 +197,7 @@ impl AdapterRequest {
                 service.context().admit_component(self.payer())?
             };
         }
+
         let config = self.gateway.config();
         let mut read_options = ReadOptions {
             headers: &self.head.headers,
@@ -254,7 +258,9 @@ impl AdapterRequest {
             // An unverified signature proves no identity.
             return Ok(Who::Anybody);
         }
-        let (client, service) = (self.exchange.client(), self.gateway.service());
+
+        let client = self.exchange.client();
+        let service = self.gateway.service();
         match token::caller(&self.gateway, client, &self.head, false) {
             Ok(Caller::Known(who)) => Ok(who),
             Ok(Caller::Unverified(Credential::Token(token))) => {
@@ -310,12 +316,14 @@ impl fmt::Debug for AdapterRequest {
 
 /// Passes a request to its adapter, and records metrics and the trace span.
 pub(crate) async fn dispatch(adapter: &dyn ProtocolAdapter, request: AdapterRequest) -> Response {
-    let (gateway, id) = (request.gateway.clone(), request.id.clone());
+    let gateway = request.gateway.clone();
+    let id = request.id.clone();
     if let Some(tag) = link_cluster(&request.head.headers)
         && let Err(error) = gateway.service().context().check_other_cluster(tag)
     {
         return refused(&gateway, &id, &error.into());
     }
+
     let began = Instant::now();
     let span = span::begin(&request.head, &id, None);
     let exchange = Arc::clone(&request.exchange);
@@ -324,6 +332,7 @@ pub(crate) async fn dispatch(adapter: &dyn ProtocolAdapter, request: AdapterRequ
         Ok(outcome) => outcome,
         Err(panic) => return refused(&gateway, &id, &Failure::panicked(&*panic)),
     };
+
     if let Some(code) = &outcome.problem {
         gateway.metrics().count_error(code);
         problem::log(code, &id);
@@ -331,6 +340,7 @@ pub(crate) async fn dispatch(adapter: &dyn ProtocolAdapter, request: AdapterRequ
             Box::pin(verify::record_failure(&gateway, exchange.client())).await;
         }
     }
+
     let status = outcome.response.status();
     span::end(&span, status, outcome.problem.as_deref());
     if let Some(action) = outcome.action {

@@ -60,7 +60,8 @@ impl Gateway {
         principal: Principal,
         request: Request<Bytes>,
     ) -> BoxFuture<'static, Response<Bytes>> {
-        let (router, state) = (self.router, self.state.clone());
+        let router = self.router;
+        let state = self.state.clone();
         Box::pin(async move {
             let result = router.dispatch(&state, principal, request, |_| true).await;
             let response = result.unwrap_or_else(|failure| failure.response());

@@ -75,6 +75,7 @@ where
         gateway: gateway.state.clone(),
         exchange,
     };
+
     let matched = host::check(head.version, &head.headers)
         .and_then(|()| token::check_once(&head.headers))
         .map(|()| gateway.router.find(&head.method, head.uri.path()));
@@ -82,6 +83,8 @@ where
         let response = Box::pin(run_adapter(responder, adapter, head));
         return Either::Right(Either::Left(response));
     }
+
+    // Everything but an authenticated route gets its response at once.
     let response = match matched {
         Ok(RouteMatch::Route(route, params)) => match authenticate(&responder, route, &head) {
             Ok(caller) => return Either::Left(run_route(responder, route, params, head, caller)),
@@ -117,7 +120,7 @@ fn find_adapter(
         return None;
     }
     let mut adapters = gateway.adapters.iter();
-    adapters.find(|it| it.recognises(head)).cloned()
+    adapters.find(|adapter| adapter.recognises(head)).cloned()
 }
 
 async fn run_adapter(
@@ -209,6 +212,7 @@ fn start_handler(
         Ok(admitted) => admitted,
         Err(error) => return Box::pin(ready(Err(error.into()))),
     };
+
     let from = responder.exchange.client().address;
     let is_tls = host::is_tls(gateway.config(), &head.headers);
     let mut call = Call {
@@ -222,6 +226,7 @@ fn start_handler(
         exchange: Arc::clone(&responder.exchange),
         permit,
     };
+
     match caller {
         Caller::Known(_) => match call.enter_account() {
             Ok(()) => {
@@ -326,6 +331,7 @@ impl Responder {
         if let Some(preauth) = self.exchange.client().preauth() {
             Box::pin(preauth.throttle()).await;
         }
+
         if encoding::is_large(&response) {
             let encoded = encoding::compress_response(
                 self.gateway.service(),
@@ -335,6 +341,7 @@ impl Responder {
             );
             response = Box::pin(encoded).await;
         }
+
         let headers = response.headers_mut();
         headers.insert(X_REQUEST_ID, self.id);
         if self.is_from_console {
@@ -343,6 +350,7 @@ impl Responder {
         if let Some(cors) = self.cors {
             cors.add_to(headers);
         }
+
         let is_reusable =
             verify::discard(&self.gateway, self.exchange.client(), &self.pending_body).await;
         if !is_reusable {

@@ -122,6 +122,7 @@ impl Clients {
             Ok(stream) => stream,
             Err(error) => return tracing::warn!(%error, "a connection could not be set up"),
         };
+
         let address = stream.peer_addr().ok();
         // An IPv6 socket reports IPv4 clients as IPv4-mapped addresses.
         let address = address.map(|address| address.ip().to_canonical());
@@ -134,7 +135,9 @@ impl Clients {
             preauth: preauth.clone(),
             ..Client::default()
         };
-        let (watcher, protocols) = (self.graceful.watcher(), Arc::clone(&self.protocols));
+
+        let watcher = self.graceful.watcher();
+        let protocols = Arc::clone(&self.protocols);
         let task = tokio::spawn(repolling(async move {
             let negotiated = protocols.negotiate(stream, &mut client).await;
             let ended = match negotiated {
@@ -152,6 +155,7 @@ impl Clients {
             }
             drop(permit);
         }));
+
         if let Some(preauth) = preauth {
             preauth.set_task(task.abort_handle());
         }
@@ -212,7 +216,8 @@ impl Protocols {
         watcher: Watcher,
     ) -> impl Future<Output = hyper::Result<()>> + Send + use<> {
         let stream = Connection::new(stream, client, self.gateway.state.clone());
-        let (gateway, exchange) = (self.gateway.clone(), stream.exchange());
+        let gateway = self.gateway.clone();
+        let exchange = stream.exchange();
         let service = service_fn(move |request| {
             let serving = Serving::begin(&exchange);
             let response = request::respond(&gateway, Arc::clone(&exchange), request);
@@ -231,7 +236,8 @@ impl Protocols {
         client: Client,
         watcher: Watcher,
     ) -> impl Future<Output = hyper::Result<()>> + Send + use<> {
-        let (gateway, connection) = (self.gateway.clone(), Arc::clone(&client.connection));
+        let gateway = self.gateway.clone();
+        let connection = Arc::clone(&client.connection);
         let service = service_fn(move |request| {
             let exchange = Arc::new(Exchange::new(client.clone()));
             let response = request::respond(&gateway, exchange, request);
@@ -239,6 +245,7 @@ impl Protocols {
         });
         let stream = TokioIo::new(stream);
         let served = watcher.watch(self.http2.serve_connection(stream, service));
+
         // HTTP/2 has no `Connection: close`, so a connection that exceeds a quota is dropped.
         let dismissed = async move {
             connection.refused().await;

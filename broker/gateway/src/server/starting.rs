@@ -87,6 +87,7 @@ async fn accept(
     if tls.is_some() && timeout(TLS_DELAY, stopped.changed()).await.is_ok() {
         return listener;
     }
+
     let mut clients = JoinSet::new();
     loop {
         let has_capacity = clients.len() + listener.waiting.len() < CONNECTIONS_MAX;
@@ -106,6 +107,7 @@ async fn accept(
             },
         }
     }
+
     let unread_connections = clients.join_all().await.into_iter().flatten();
     listener.waiting.extend(unread_connections);
     listener
@@ -139,7 +141,9 @@ async fn serve_probe(stream: TcpStream, tls: Option<Arc<ServerTls>>) -> Option<(
         }
         None => (false, Stream::Plain(stream)),
     };
-    let (stream, service) = (TokioIo::new(stream), service_fn(respond));
+
+    let stream = TokioIo::new(stream);
+    let service = service_fn(respond);
     if is_http2 {
         let protocol = http2::Builder::new(TokioExecutor::new());
         return protocol.serve_connection(stream, service).await.ok();

@@ -94,11 +94,15 @@ where
         if !sdk_span.is_recording() {
             return;
         }
+
         let mut fields = Fields::default();
         values.record(&mut fields);
+
         // Only a 5xx status is an error of the server.
         let mut attributes = fields.attributes.iter();
-        if attributes.any(|it| it.key.as_str() == STATUS && it.value.as_str().starts_with('5')) {
+        if attributes.any(|attribute| {
+            attribute.key.as_str() == STATUS && attribute.value.as_str().starts_with('5')
+        }) {
             sdk_span.set_status(Status::error(""));
         }
         fields.apply_to(sdk_span);

@@ -29,9 +29,11 @@ impl Watcher {
         mut visit: impl FnMut(StatsKey, &[u64]),
     ) -> Vec<(Block, Sums)> {
         // Two groups can have a queue or topic while it moves.
-        let (mut visited, mut partitioned_blocks) = (ResourceSet::default(), BTreeSet::new());
+        let mut visited = ResourceSet::default();
+
         // A partitioned queue is visited as the sum of its partitions, so their blocks are not
         // cached.
+        let mut partitioned_blocks = BTreeSet::new();
         for (id, partitions) in &(self.partitions)() {
             for partition in partitions.iter().chain([id]).copied().map(StatsKey::Queue) {
                 visited.insert(partition);
@@ -41,6 +43,7 @@ impl Watcher {
                 visit(StatsKey::Queue(*id), &stats);
             }
         }
+
         let boards = (self.boards)();
         // Scan other resources first, because the queues can use up the history's memory.
         let other_resources = (
@@ -48,6 +51,8 @@ impl Watcher {
             Bound::Unbounded,
         );
         self.scan_range(&boards, other_resources, &mut visited, &mut visit);
+
+        // A cached sum stays valid while its block has the same version on every board.
         let mut blocks = BTreeMap::<Block, Vec<BlockVersion>>::new();
         let all_boards = boards.iter().chain([&self.reports]);
         for (block, version) in all_boards.flat_map(|board| board.blocks()) {
@@ -60,6 +65,7 @@ impl Watcher {
             .iter()
             .map(|(block, cached)| (*block, cached.sums))
             .collect();
+
         blocks.retain(|block, _| !cache.contains_key(block));
         for (block, versions) in blocks {
             let mut sums = Sums::default();
@@ -95,6 +101,7 @@ impl Watcher {
                 }
                 _ => visit(resource, stats),
             });
+
         for board in boards {
             board.each_in(range.clone(), |resource, stats| {
                 if !visited.insert(resource) {

@@ -140,25 +140,28 @@ pub(crate) struct ImportRefusal {
 
 /// Imports messages into a queue.
 pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
-    let (service, principal) = (call.service().clone(), call.principal);
+    let service = call.service().clone();
+    let principal = call.principal;
     let messaging = service.messaging();
     messaging
         .may_import_messages(principal, call.param("queue"))
         .await?;
+
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
     let body: MessageImport<'_> = json::parse(&text)?;
     let mut entries = Vec::new();
     for (index, item) in enumerate_within_limit(body.items)? {
-        let optional_time =
-            |text: Option<String>, field| text.map(|it| parse_time(&it, index, field));
-        let letter = item.dead_letter.map(|it| dead_letter_origin(it, index));
         let state = MessageState {
-            deliver_at: optional_time(item.deliver_at, "deliver_at").transpose()?,
-            leased_until: optional_time(item.leased_until, "leased_until").transpose()?,
-            letter: letter.transpose()?,
+            deliver_at: parse_optional_time(item.deliver_at.as_deref(), index, "deliver_at")?,
+            leased_until: parse_optional_time(item.leased_until.as_deref(), index, "leased_until")?,
+            letter: item
+                .dead_letter
+                .map(|letter| dead_letter_origin(letter, index))
+                .transpose()?,
         };
         entries.push(entry(&text, item.sequence, item.event, state));
     }
+
     let imported =
         messaging.import_messages(principal, call.param("queue"), &body.origin, &entries);
     Ok(respond(imported.await?))
@@ -166,11 +169,13 @@ pub(crate) async fn messages(mut call: Call) -> Result<Response, Failure> {
 
 /// Imports events into a parked list.
 pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
-    let (service, principal) = (call.service().clone(), call.principal);
+    let service = call.service().clone();
+    let principal = call.principal;
     let messaging = service.messaging();
     messaging
         .may_import_parked(principal, parked_list(&call))
         .await?;
+
     let text = json::read_up_to(&mut call, limit::REQUEST_BYTES_MAX).await?;
     let body: ParkedImport<'_> = json::parse(&text)?;
     let mut entries = Vec::new();
@@ -183,6 +188,7 @@ pub(crate) async fn parked(mut call: Call) -> Result<Response, Failure> {
         };
         entries.push(entry(&text, item.sequence, item.event, state));
     }
+
     let imported = messaging.import_parked(principal, parked_list(&call), &body.origin, &entries);
     Ok(respond(imported.await?))
 }
@@ -214,20 +220,32 @@ fn entry<T>(body: &Bytes, sequence: u64, event: &RawValue, state: T) -> ImportEn
 }
 
 fn dead_letter_origin(letter: ImportedLetter, index: usize) -> Result<DeadLetterOrigin, Failure> {
-    let first = letter.first_received_at;
-    let first = first.map(|it| parse_time(&it, index, "dead_letter/first_received_at"));
+    let first_received_at = parse_optional_time(
+        letter.first_received_at.as_deref(),
+        index,
+        "dead_letter/first_received_at",
+    )?;
     Ok(DeadLetterOrigin {
         queue: QueueId::default(),
         name: letter.queue,
         sequence: letter.sequence,
         receive_count: letter.receives,
-        first_received_at: first.transpose()?,
+        first_received_at,
         dead_at: parse_time(&letter.dead_at, index, "dead_letter/dead_at")?,
         death: letter.reason,
         reason: letter.detail,
     })
 }
 
+fn parse_optional_time(
+    text: Option<&str>,
+    index: usize,
+    field: &str,
+) -> Result<Option<Timestamp>, Failure> {
+    text.map(|text| parse_time(text, index, field)).transpose()
+}
+
+/// Parses the time in `field` of the item at `index`.
 fn parse_time(text: &str, index: usize, field: &str) -> Result<Timestamp, Failure> {
     Timestamp::read(text).ok_or_else(|| {
         Failure::new("out_of_range", "must be a time as in 2030-01-31T08:00:00Z")
@@ -242,7 +260,7 @@ fn respond(result: ImportResult) -> Response {
         .filter(|(sequence, _)| *sequence <= imported.position);
     let refusals = reached_refusals.map(|(sequence, error)| {
         let problem = error.to_declined().shortened();
-        let detail = match problem.pointer.filter(|it| !it.is_empty()) {
+        let detail = match problem.pointer.filter(|pointer| !pointer.is_empty()) {
             Some(pointer) => format!("{pointer}: {}", problem.detail),
             None => problem.detail,
         };
@@ -252,6 +270,7 @@ fn respond(result: ImportResult) -> Response {
             detail,
         }
     });
+
     let response = ImportResponse {
         position: imported.position,
         imported: imported.stored,

@@ -55,9 +55,9 @@ pub(crate) struct PurgedAnswer {
 pub(crate) async fn redrive(mut call: Call) -> Result<Response, Failure> {
     let (RedriveBody { to, max }, key) = json::keyed_body(&mut call).await?;
     let request = RedriveRequest { to, max };
-    let (messaging, queue) = (call.messaging(), call.param("queue"));
-    let moved = messaging
-        .redrive(call.principal, queue, &request, key)
+    let moved = call
+        .messaging()
+        .redrive(call.principal, call.param("queue"), &request, key)
         .await?;
     Ok(json::response(StatusCode::OK, &MovedAnswer { moved }))
 }
@@ -73,7 +73,8 @@ pub(crate) async fn purge(mut call: Call) -> Result<Response, Failure> {
 /// Deletes one message that is not leased.
 pub(crate) async fn cancel(call: Call) -> Result<Response, Failure> {
     let sequence = call.sequence()?;
-    let (messaging, queue) = (call.messaging(), call.param("queue"));
-    messaging.cancel(call.principal, queue, sequence).await?;
+    call.messaging()
+        .cancel(call.principal, call.param("queue"), sequence)
+        .await?;
     Ok(json::empty(StatusCode::NO_CONTENT))
 }

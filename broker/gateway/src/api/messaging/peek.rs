@@ -59,7 +59,7 @@ pub struct PeekedMessage<'a> {
 pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
     let query = call.query()?;
     let states = query.get("state");
-    let includes = |state| states.is_none_or(|list| list.split(',').any(|it| it == state));
+    let includes = |state| states.is_none_or(|list| list.split(',').any(|listed| listed == state));
     let request = PeekRequest {
         states: States {
             ready: includes("ready"),
@@ -69,11 +69,17 @@ pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
         after: query.number("after"),
         limit: query.limit(),
     };
-    let (messaging, queue) = (call.messaging(), call.param("queue"));
-    let listing = messaging.peek(call.principal, queue, request).await?;
-    let items = listing.items.iter();
-    let items = items.map(|(entry, event)| peeked_message(entry, event));
-    let items = items.collect::<Result<Vec<_>, _>>()?;
+
+    let listing = call
+        .messaging()
+        .peek(call.principal, call.param("queue"), request)
+        .await?;
+
+    let items = listing
+        .items
+        .iter()
+        .map(|(entry, event)| peeked_message(entry, event))
+        .collect::<Result<Vec<_>, _>>()?;
     let next = listing.next.map(|sequence| sequence.to_string());
     let text = json::text(&Page { items, next }, listing.bytes);
     Ok(json::charged(listing.charge, text))
@@ -99,7 +105,10 @@ pub fn peeked_message<'a>(
         first_received_at: entry.first_received_at.map(rfc3339::text),
         visible_at: entry.hidden_until().map(rfc3339::text),
         dead_letter: entry.dead_letter.as_deref().map(DeadLetterView::from),
-        dead_letter_source: entry.dead_letter.as_ref().map(|it| it.name.as_str()),
+        dead_letter_source: entry
+            .dead_letter
+            .as_ref()
+            .map(|letter| letter.name.as_str()),
         event: page::stored(event)?,
     })
 }

@@ -24,21 +24,28 @@ pub(crate) async fn publish(mut call: Call) -> Result<Response, Failure> {
     result.map_err(|failure| shorten_if_asked(&call, failure))
 }
 
+/// Authorizes the publish, decodes and stores its events, and builds the response.
 async fn publish_events(call: &mut Call) -> Result<Response, Failure> {
     let service = call.service().clone();
     let messaging = service.messaging();
-    let topic = messaging.topic_for_events(call.principal, call.param("topic"));
-    let topic = topic.await;
+    let topic = messaging
+        .topic_for_events(call.principal, call.param("topic"))
+        .await;
+
+    // An invalid query counts against the topic, if there is one.
     let known_topic = topic.as_ref().ok().map(Arc::clone);
     let (flags, topic) = call
-        .query_for(topic, |it| it.settings.config.ignore_unknown_parameters)
+        .query_for(topic, |topic| {
+            topic.settings.config.ignore_unknown_parameters
+        })
         .and_then(|(query, topic)| Ok((Flags::of_publish(&query)?, topic)))
         .inspect_err(|failure| note_refused(call, known_topic.as_deref(), failure))?;
 
     let resource_path = ["/topics/", topic.name.as_str()].concat();
     let response = if flags.splits {
-        let records = Box::pin(decode::read_split(call, &resource_path)).await;
-        let records = records
+        // Boxed, so that the future of an ordinary publish stays small.
+        let records = Box::pin(decode::read_split(call, &resource_path))
+            .await
             .and_then(|records| flags.check_explained(records))
             .inspect_err(|failure| note_refused(call, Some(&topic), failure))?;
         let target = SplitTarget::Topic {
@@ -47,16 +54,19 @@ async fn publish_events(call: &mut Call) -> Result<Response, Failure> {
         };
         Box::pin(store_split(call, target, &records, flags)).await?
     } else {
-        let decoded = decode::read(call, &resource_path).await;
-        let mut decoded =
-            decoded.inspect_err(|failure| note_refused(call, Some(&topic), failure))?;
+        let mut decoded = decode::read(call, &resource_path)
+            .await
+            .inspect_err(|failure| note_refused(call, Some(&topic), failure))?;
         decoded.options.is_ordered = flags.is_ordered;
-        let (events, options) = (decoded.events, decoded.options);
+
+        let events = decoded.events;
+        let options = decoded.options;
         let published =
             messaging.publish(&topic, events, options, flags.explains, &mut call.permit);
         let published = messaging.redact_published(call.principal, &topic, published.await?);
         respond_as_asked(&published, decoded.form, Target::Topic, flags)?
     };
+
     Ok(leader::add_header(
         service.context().topic_leader(&topic),
         response,

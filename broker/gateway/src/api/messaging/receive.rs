@@ -112,15 +112,19 @@ pub(crate) struct ReceivedMessage {
 pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
     let body = json::read(&mut call).await?;
     call.keep_path_only();
+
     // Boxed, so that the future of a waiting long poll stays small.
     let waiting = match Box::pin(parse_and_ack(&mut call, body)).await? {
         ControlFlow::Break(response) => return Ok(add_headers(&call, response)),
         ControlFlow::Continue(waiting) => waiting,
     };
+
+    // Wait for messages, until the client closes its connection at the latest.
     let closed = || call.exchange.closed_after_grace(waiting.begun);
-    let received = {
-        let (messaging, principal, queue) =
-            (call.messaging(), &call.principal, call.param("queue"));
+    let receiving = {
+        let messaging = call.messaging();
+        let principal = &call.principal;
+        let queue = call.param("queue");
         match waiting.attempt {
             None => Either::Left(messaging.receive(principal, queue, waiting.request, closed)),
             Some(attempt) => Either::Right(Box::pin(messaging.receive_again(
@@ -132,7 +136,8 @@ pub(crate) async fn receive(mut call: Call) -> Result<Response, Failure> {
             ))),
         }
     };
-    let received = match received.await {
+
+    let received = match receiving.await {
         // Report the committed acks. If the error persists, the next receive returns it.
         Err(_) if waiting.has_acked => Received::default(),
         received => received?,
@@ -181,8 +186,10 @@ async fn parse_and_ack(
         visibility_seconds: body.visibility_seconds,
     };
     let attempt = body.attempt.as_deref().map(Attempt::new).transpose()?;
+
     let begun = Instant::now();
-    let (mut ack_members, mut has_acked) = (Vec::new(), false);
+    let mut ack_members = Vec::new();
+    let mut has_acked = false;
     if let Some(ack) = &body.ack {
         let (settled, received) = if ack.is_empty() {
             Default::default()
@@ -200,9 +207,11 @@ async fn parse_and_ack(
         };
         ack_members = format!(",\"acked\":{},\"failed\":", settled.done).into_bytes();
         write_json(&mut ack_members, &settle::failures(ack, &settled));
+
         if !received.messages.is_empty() {
             return Ok(ControlFlow::Break(respond(received, &ack_members)));
         }
+
         // A request with an `attempt` id must get the error, so that the client retries it.
         has_acked = !ack.is_empty() && attempt.is_none();
         // The body's memory is released before the wait, unless failed receipts must be kept.
@@ -210,6 +219,7 @@ async fn parse_and_ack(
             call.permit = Permit::default();
         }
     }
+
     Ok(ControlFlow::Continue(Box::new(Waiting {
         request,
         attempt,
@@ -223,16 +233,19 @@ async fn parse_and_ack(
 fn respond(received: Received, ack_members: &[u8]) -> Response {
     let mut text = Vec::with_capacity(received.bytes + ack_members.len());
     text.extend_from_slice(b"{\"messages\":[");
+
     let mut times = TimestampCache::default();
-    for (at, message) in received.messages.into_iter().enumerate() {
-        if at > 0 {
+    for (index, message) in received.messages.into_iter().enumerate() {
+        if index > 0 {
             text.push(b',');
         }
         write_message(&mut text, &message, &mut times);
     }
+
     text.push(b']');
     text.extend_from_slice(ack_members);
     text.push(b'}');
+
     match received.charge {
         Some(charge) => json::raw(StatusCode::OK, charge.hold(text)),
         None => json::raw(StatusCode::OK, text),
@@ -261,12 +274,14 @@ impl TimestampCache {
         if self.previous == Some(times) {
             return text.extend_from_within(self.written.clone());
         }
+
         let start = text.len();
         for (name, time) in NAMES.into_iter().zip(times) {
             text.extend_from_slice(name.as_bytes());
             rfc3339::write(text, time);
             text.push(b'"');
         }
+
         self.previous = Some(times);
         self.written = start..text.len();
     }
@@ -286,12 +301,14 @@ pub(super) fn write_message(text: &mut Vec<u8>, message: &Message, times: &mut T
         text,
         [lease.enqueued_at, lease.first_received_at, lease.visible_at],
     );
+
     if let Some(letter) = &lease.dead_letter {
         text.extend_from_slice(b",\"dead_letter_source\":");
         write_json(text, &letter.name);
         text.extend_from_slice(b",\"dead_letter\":");
         write_json(text, &DeadLetterView::from(&**letter));
     }
+
     text.extend_from_slice(b",\"event\":");
     text.extend_from_slice(&message.event);
     text.push(b'}');

@@ -28,9 +28,9 @@ pub(crate) struct RetryAnswer {
 
 pub(crate) async fn retry_now(mut call: Call) -> Result<Response, Failure> {
     let body: RetryBody = json::body(&mut call).await?;
-    let (messaging, queue) = (call.messaging(), call.param("queue"));
-    let retried = messaging
-        .retry_now(call.principal, queue, body.sequence)
+    let retried = call
+        .messaging()
+        .retry_now(call.principal, call.param("queue"), body.sequence)
         .await?;
     Ok(json::response(StatusCode::OK, &RetryAnswer { retried }))
 }

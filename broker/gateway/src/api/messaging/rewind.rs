@@ -43,7 +43,10 @@ pub(crate) async fn rewind(mut call: Call) -> Result<Response, Failure> {
             return Err(Failure::new("out_of_range", detail).at(""));
         }
     };
-    let (messaging, queue) = (call.messaging(), call.param("queue"));
-    let rewound = messaging.rewind(call.principal, queue, to, key).await?;
+
+    let rewound = call
+        .messaging()
+        .rewind(call.principal, call.param("queue"), to, key)
+        .await?;
     Ok(json::response(StatusCode::OK, &RewindAnswer { rewound }))
 }

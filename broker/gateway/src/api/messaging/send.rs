@@ -15,30 +15,29 @@ pub(crate) async fn send(mut call: Call) -> Result<Response, Failure> {
     result.map_err(|failure| shorten_if_asked(&call, failure))
 }
 
+/// Authorizes the send, decodes and stores its events, and builds the response.
 async fn send_events(call: &mut Call) -> Result<Response, Failure> {
     let service = call.service().clone();
     let messaging = service.messaging();
-    let queue = messaging.queue_for_events(call.principal, call.param("queue"));
-    let queue = queue.await;
-    let (query, queue) =
-        call.query_for(queue, |it| it.settings.config.ignore_unknown_parameters)?;
+    let queue = messaging
+        .queue_for_events(call.principal, call.param("queue"))
+        .await;
+    let (query, queue) = call.query_for(queue, |queue| {
+        queue.settings.config.ignore_unknown_parameters
+    })?;
     let flags = Flags::of_send(&query);
 
     let resource_path = ["/queues/", queue.name.as_str()].concat();
     let response = if flags.splits {
         let records = Box::pin(decode::read_split(call, &resource_path)).await?;
-        Box::pin(store_split(
-            call,
-            SplitTarget::Queue(&queue),
-            &records,
-            flags,
-        ))
-        .await?
+        let target = SplitTarget::Queue(&queue);
+        Box::pin(store_split(call, target, &records, flags)).await?
     } else {
         let mut decoded = decode::read(call, &resource_path).await?;
         decoded.options.is_ordered = flags.is_ordered;
         let published = messaging.send(&queue, decoded.events, decoded.options);
         respond_as_asked(&published.await?, decoded.form, Target::Queue, flags)?
     };
+
     Ok(leader::add_for_queue(call, response))
 }

@@ -56,6 +56,7 @@ pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
         visibility_seconds: query.number("visibility_seconds"),
         acks: query.flag("auto_ack"),
     };
+
     let queue = call.param("queue");
     if call.head.method == Method::HEAD {
         // A `HEAD` request must not lease messages: its client would never get them.
@@ -65,6 +66,7 @@ pub(crate) async fn stream(call: Call) -> Result<Response, Failure> {
             .await?;
         return Ok(stream_response(Body::default()));
     }
+
     let messages = call.messaging().stream(call.principal, queue, request);
     let state = OpenStream {
         messages: messages.await?,

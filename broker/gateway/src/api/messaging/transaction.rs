@@ -68,19 +68,22 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
     let max = call.gateway.config().request_bytes_max;
     let text = json::read_up_to(&mut call, max).await?;
     let body: PrepareBody<'_> = json::parse(&text)?;
+
     // One event over the limit is enough for the service to refuse the request.
     let max = limit::TRANSACTION_EVENTS_MAX + 1;
     let mut messages = Vec::with_capacity(body.messages.len().min(max));
-    for (at, PreparedEvent { to, event }) in body.messages.into_iter().take(max).enumerate() {
+    for (index, PreparedEvent { to, event }) in body.messages.into_iter().take(max).enumerate() {
         let text = Bytes::copy_from_slice(event.get().as_bytes());
-        let pointer = format!("/messages/{at}/event");
+        let pointer = format!("/messages/{index}/event");
         let event = decode::structured(text).map_err(|refused| refused.error.below(&pointer))?;
         messages.push((to, Incoming::new(event)));
     }
-    let (messaging, queue) = (call.messaging(), call.param("queue"));
+
     let key = json::idempotency_key(&call, &text);
-    let prepared = messaging.prepare_transaction(call.principal, queue, messages, key);
-    let prepared = prepared.await?;
+    let prepared = call
+        .messaging()
+        .prepare_transaction(call.principal, call.param("queue"), messages, key)
+        .await?;
     let response = PrepareAnswer {
         id: prepared.sequence,
         first_query_at: rfc3339::text(prepared.first_query_at),
@@ -90,7 +93,8 @@ pub(crate) async fn prepare(mut call: Call) -> Result<Response, Failure> {
 
 /// Delivers the events of a prepared transaction.
 pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
-    let (queue, sequence) = (call.param("queue"), call.sequence()?);
+    let queue = call.param("queue");
+    let sequence = call.sequence()?;
     let messaging = call.messaging();
     let accepted = messaging.commit_transaction(call.principal, queue, sequence);
     let messages = accepted.await?.into_iter().map(|accepted| CommittedEvent {
@@ -103,7 +107,8 @@ pub(crate) async fn commit(call: Call) -> Result<Response, Failure> {
 
 /// Discards the events of a prepared transaction.
 pub(crate) async fn roll_back(call: Call) -> Result<Response, Failure> {
-    let (queue, sequence) = (call.param("queue"), call.sequence()?);
+    let queue = call.param("queue");
+    let sequence = call.sequence()?;
     call.messaging()
         .roll_back_transaction(call.principal, queue, sequence)
         .await?;

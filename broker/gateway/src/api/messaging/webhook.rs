@@ -61,8 +61,8 @@ async fn lacks_signature(call: &Call) -> bool {
     let topic = topic.ok().flatten();
     let webhook = topic
         .as_ref()
-        .and_then(|it| it.settings.config.webhook.as_deref());
-    webhook.is_some_and(|it| !Sender::of(it).signing.is_present(&call.head.headers))
+        .and_then(|topic| topic.settings.config.webhook.as_deref());
+    webhook.is_some_and(|webhook| !Sender::of(webhook).signing.is_present(&call.head.headers))
 }
 
 async fn publish(call: &mut Call) -> Result<Response, Failure> {
@@ -74,6 +74,7 @@ async fn publish(call: &mut Call) -> Result<Response, Failure> {
         Content::Event { event, other_ids } => (Incoming::new(*event), other_ids),
         Content::Challenge(reply) => return Ok(json::response(StatusCode::OK, &reply)),
     };
+
     let messaging = verified.service.messaging();
     let published = messaging.publish_webhook(&verified.topic, event, &other_ids, &mut call.permit);
     let response = respond(&published.await?, Form::Single, Target::Topic)?;
@@ -85,15 +86,12 @@ async fn publish(call: &mut Call) -> Result<Response, Failure> {
 
 async fn read(call: &mut Call) -> Result<VerifiedDelivery, Failure> {
     // Senders add parameters of their own. This one is ours, and would silently have no effect.
-    if call
-        .head
-        .uri
-        .query()
-        .is_some_and(|it| it.split('&').any(|pair| pair == "split=true"))
-    {
+    let query_text = call.head.uri.query().unwrap_or_default();
+    if query_text.split('&').any(|pair| pair == "split=true") {
         let detail = "does not apply to webhooks: split the event with `.[]` in a subscription";
         return Err(query::invalid("split", detail));
     }
+
     let body = read_unverified_body(call).await?;
     let Some((topic, signature)) = check_signature(call, &body).await? else {
         verify::record_failure(&call.gateway, call.exchange.client()).await;
@@ -107,8 +105,11 @@ async fn read(call: &mut Call) -> Result<VerifiedDelivery, Failure> {
         .service()
         .for_webhook(&call.exchange.client().connection)?;
     call.permit = service.context().admit(service.context().account())?;
+
+    // Read the verified body again, this time decompressed and charged to the account.
     call.pending_body.refill(body);
     let body = call.read_body(limit::EVENT_BYTES_MAX, TOO_LARGE).await?;
+
     let webhook = topic.settings.config.webhook.as_deref();
     let sender = Sender::of(webhook.expect("the signature was verified with it"));
     Ok(VerifiedDelivery {
@@ -146,8 +147,10 @@ async fn check_signature(
     let topic = messaging.topic_for_webhook(call.param("topic")).await?;
     Ok(topic.and_then(|topic| {
         let webhook = topic.settings.config.webhook.as_deref()?;
-        let (keys, headers) = (webhook_keys(call.service(), webhook), &call.head.headers);
-        let verified = Sender::of(webhook).signing.verify(headers, &keys, body)?;
+        let keys = webhook_keys(call.service(), webhook);
+        let verified = Sender::of(webhook)
+            .signing
+            .verify(&call.head.headers, &keys, body)?;
         Some((topic, verified))
     }))
 }

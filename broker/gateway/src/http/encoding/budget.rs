@@ -32,7 +32,7 @@ impl Budget {
     }
 
     pub(super) fn is_spent(&self, now: Instant) -> bool {
-        self.lock().is_some_and(|it| it > now + BURST)
+        self.lock().is_some_and(|paid_at| paid_at > now + BURST)
     }
 
     pub(super) fn spend(&self, now: Instant, time: Duration) {
@@ -40,7 +40,7 @@ impl Budget {
         // compression for long.
         let cost = (time * CPU_SHARE_DIVISOR / self.cores).min(BURST);
         let mut paid_at = self.lock();
-        *paid_at = Some(paid_at.map_or(now, |it| it.max(now)) + cost);
+        *paid_at = Some(paid_at.map_or(now, |previous| previous.max(now)) + cost);
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Instant>> {

@@ -3,32 +3,36 @@
 /// Rewrites a serde error message. A message of an unknown form is returned unchanged.
 pub(super) fn rewrite(message: &str) -> String {
     let rest = |start| message.strip_prefix(start);
+
     let mismatch = rest("invalid type: ")
         .or_else(|| rest("invalid value: "))
         .and_then(|rest| rest.rsplit_once(", expected "));
-    if let Some((found, expected)) = mismatch {
+    if let Some((given, expected)) = mismatch {
         let expected = describe_type(expected);
         // The string may be a secret that should have been in an array, so it is not quoted.
         let may_be_secret =
-            found.starts_with("string ") && ["an array", "an object"].contains(&&*expected);
-        let found = if may_be_secret {
+            given.starts_with("string ") && ["an array", "an object"].contains(&&*expected);
+        let given = if may_be_secret {
             "a string"
         } else {
-            describe_value(found)
+            describe_value(given)
         };
-        return format!("must be {expected}, not {found}");
+        return format!("must be {expected}, not {given}");
     }
+
     let choice = rest("unknown variant ").and_then(|rest| rest.split_once(", expected "));
-    if let Some((found, known)) = choice {
-        return format!("unknown value {found}: expected {}", one_of(known));
+    if let Some((given, choices)) = choice {
+        return format!("unknown value {given}: expected {}", one_of(choices));
     }
+
     let field = rest("unknown field ").and_then(|rest| rest.split_once(", "));
-    if let Some((found, known)) = field {
-        return match known.strip_prefix("expected ") {
-            Some(known) => format!("unknown field {found}: expected {}", one_of(known)),
-            None => format!("unknown field {found}: no fields are allowed"),
+    if let Some((given, choices)) = field {
+        return match choices.strip_prefix("expected ") {
+            Some(choices) => format!("unknown field {given}: expected {}", one_of(choices)),
+            None => format!("unknown field {given}: no fields are allowed"),
         };
     }
+
     match message {
         "expected value" => "must be a string, or an object with one field".to_owned(),
         _ => message.to_owned(),

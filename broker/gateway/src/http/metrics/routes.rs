@@ -64,7 +64,9 @@ impl Routes {
         });
         Self {
             routes: routes.collect(),
-            actions: actions.map(|it| (it, RouteMetrics::default())).collect(),
+            actions: actions
+                .map(|action| (action, RouteMetrics::default()))
+                .collect(),
             unknown_action: RouteMetrics::default(),
         }
     }
@@ -80,7 +82,7 @@ impl Routes {
     /// Returns the labels and metrics of the routes and actions that have had a request.
     fn exported(&self) -> impl Iterator<Item = ([(&'static str, &'static str); 2], &RouteMetrics)> {
         let routes = self.routes.iter();
-        let routes = routes.map(|it| (it.method, it.path, &it.metrics));
+        let routes = routes.map(|route| (route.method, route.path, &route.metrics));
         let actions = self.actions.iter();
         let actions = actions.map(|(action, metrics)| ("POST", *action, metrics));
         let exported = routes.chain(actions);
@@ -102,11 +104,13 @@ impl Collector for Routes {
                 counter.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
             }
         }
+
         let name = "millrace_http_request_seconds";
         let help = "Time from the request headers to the response, by route, including long polls.";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for (labels, metrics) in self.exported() {
-            let (times, mut samples) = (metrics.seconds.read(), family.encode_family(&labels)?);
+            let times = metrics.seconds.read();
+            let mut samples = family.encode_family(&labels)?;
             samples.encode_histogram::<NoLabelSet>(times.sum, times.count, &times.buckets, None)?;
         }
         Ok(())

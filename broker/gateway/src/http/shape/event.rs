@@ -39,12 +39,14 @@ impl PartialSchema for CloudEvent {
         let base64 = ObjectBuilder::new()
             .schema_type(Type::String)
             .content_encoding("base64");
+
         let mut event = ObjectBuilder::new();
         for (name, types, about) in EXTENSIONS {
             let types = SchemaType::from_iter(types.iter().cloned());
             let extension = ObjectBuilder::new().schema_type(types);
             event = event.property(name, extension.description(Some(about)));
         }
+
         event
             .description(Some(
                 "A CloudEvent 1.0. It may have further extension attributes.",

@@ -60,22 +60,23 @@ enum Mode {
 /// Fails only if the whole request is invalid. An invalid event is reported in its own result.
 pub(crate) async fn read(call: &mut Call, resource_path: &str) -> Result<Decoded, Failure> {
     let mode = mode(call)?;
-    let (form, code) = match mode {
+    let (form, too_large_code) = match mode {
         Mode::Batch => (Form::Batch, BATCH_TOO_LARGE),
         _ => (Form::Single, "message_too_large"),
     };
     let bytes_max = call.gateway.config().request_bytes_max;
-    let body = call.read_body(bytes_max, code).await?;
+    let body = call.read_body(bytes_max, too_large_code).await?;
     let publish_headers = PublishHeaders::read(call, resource_path, &body, false)?;
+
     let finish = |event: Result<Event, Refused>| Ok(with_trace(event?, &publish_headers));
     let events = match mode {
         Mode::Batch => {
-            let body = json::to_utf8(call, body, bytes_max, code)?;
+            let body = json::to_utf8(call, body, bytes_max, too_large_code)?;
             let events = batch::read(&body, call.gateway.config().request_events_max)?;
             events.into_iter().map(finish).collect()
         }
         Mode::Structured => {
-            let body = json::to_utf8(call, body, bytes_max, code)?;
+            let body = json::to_utf8(call, body, bytes_max, too_large_code)?;
             vec![finish(structured(body))]
         }
         Mode::Binary => {
@@ -87,6 +88,7 @@ pub(crate) async fn read(call: &mut Call, resource_path: &str) -> Result<Decoded
             vec![finish(event.map_err(Refused::from))]
         }
     };
+
     Ok(Decoded {
         events,
         form,
@@ -117,6 +119,7 @@ fn with_trace(event: Event, publish_headers: &PublishHeaders) -> Incoming {
     incoming
 }
 
+/// Determines the content mode from the `Content-Type` and the `ce-` headers.
 fn mode(call: &Call) -> Result<Mode, Failure> {
     let headers = &call.head.headers;
     let content_type = match headers.get(CONTENT_TYPE) {
@@ -124,12 +127,13 @@ fn mode(call: &Call) -> Result<Mode, Failure> {
         None => "",
     };
     let essence = content_type.split(';').next().unwrap_or("").trim();
-    let is = |name: &str| essence.eq_ignore_ascii_case(name);
+    let is_type = |name: &str| essence.eq_ignore_ascii_case(name);
     const FAMILY: &str = "application/cloudevents";
     let family = essence.get(..FAMILY.len());
-    if is("application/cloudevents+json") {
+
+    if is_type("application/cloudevents+json") {
         Ok(Mode::Structured)
-    } else if is("application/cloudevents-batch+json") {
+    } else if is_type("application/cloudevents-batch+json") {
         Ok(Mode::Batch)
     } else if family.is_some_and(|family| family.eq_ignore_ascii_case(FAMILY)) {
         Err(Failure::new(
@@ -155,6 +159,7 @@ pub(crate) fn structured(text: Bytes) -> Result<Event, Refused> {
     if depth::is_deeper(&text, 1 + limit::DATA_LEVELS_MAX) {
         return Err(data::too_deep("/data").into());
     }
+
     let event = Event::from_json(text).map_err(ServiceError::Problems)?;
     match &event.data {
         Data::Binary(bytes) if event.says_json() && data::is_too_deep(bytes) => {

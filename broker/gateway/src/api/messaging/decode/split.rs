@@ -280,8 +280,11 @@ fn json_data(text: Bytes, number: usize, is_line: bool) -> Result<Data, ServiceE
     let Data::Binary(text) = &data else {
         return Ok(data);
     };
+
     let error = serde_json::from_slice::<IgnoredAny>(text).err();
-    let place = error.map_or_else(String::new, |it| format!(", from column {}", it.column()));
+    let place = error.map_or_else(String::new, |error| {
+        format!(", from column {}", error.column())
+    });
     let unit = if is_line { "line" } else { "item" };
     let detail = format!("{unit} {number} is not valid JSON{place}");
     Err(ServiceError::problem("", "malformed_json", detail))

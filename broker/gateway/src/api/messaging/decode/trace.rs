@@ -51,6 +51,7 @@ impl Trace {
         if has_extension(&TRACEPARENT) || !fits {
             return;
         }
+
         let may_collide = |text: &[u8]| {
             let mut names = attributes.iter().map(|(name, _)| name.as_str());
             names.any(|name| may_have_member(text, name))
@@ -68,6 +69,7 @@ impl Trace {
             spliced.push(b'}');
             event.text = Some(spliced.into());
         }
+
         let extensions = attributes
             .into_iter()
             .map(|(name, value)| (name.as_str().to_owned(), Attribute::Text(value.clone())));
@@ -87,6 +89,7 @@ fn is_traceparent(text: &str) -> bool {
     let Some((fields, suffix)) = bytes.split_at_checked(PARENT_BYTES) else {
         return false;
     };
+
     let mut parts = fields.split(|byte| *byte == b'-');
     let mut hex = |length| {
         let part = parts.next().unwrap_or_default();
@@ -97,7 +100,8 @@ fn is_traceparent(text: &str) -> bool {
     else {
         return false;
     };
-    let is_nonzero = |id: &[u8]| id.iter().any(|it| *it != b'0');
+
+    let is_nonzero = |id: &[u8]| id.iter().any(|digit| *digit != b'0');
     let has_ids = is_nonzero(trace) && is_nonzero(parent);
     let is_valid_version = match suffix {
         [] => version != b"ff",
@@ -109,11 +113,18 @@ fn is_traceparent(text: &str) -> bool {
 /// Joins all `tracestate` headers in order. Returns `None` if any member is malformed, or a limit
 /// is exceeded.
 fn state(headers: &HeaderMap) -> Option<String> {
-    let values = headers.get_all(TRACESTATE).iter().map(|it| it.to_str());
+    let values = headers
+        .get_all(TRACESTATE)
+        .iter()
+        .map(|value| value.to_str());
     let list = values.collect::<Result<Vec<_>, _>>().ok()?.join(",");
-    let members = list.split(',').map(|it| it.trim_matches([' ', '\t']));
+    let members = list
+        .split(',')
+        .map(|member| member.trim_matches([' ', '\t']));
     let members: Vec<_> = members.filter(|member| !member.is_empty()).collect();
-    let is_valid = members.len() <= STATE_MEMBERS_MAX && members.iter().all(|it| is_member(it));
+
+    let is_valid =
+        members.len() <= STATE_MEMBERS_MAX && members.iter().all(|member| is_member(member));
     let state = members.join(",");
     let fits = (1..=limit::ATTRIBUTE_BYTES_MAX).contains(&state.len());
     (is_valid && fits).then_some(state)

@@ -100,16 +100,16 @@ impl<'a> MessageResult<'a> {
         let accepted = event.result.as_ref().ok();
         let error = event.result.as_ref().err();
         let deliveries = match target {
-            Target::Topic => accepted.map(|it| it.deliveries),
+            Target::Topic => accepted.map(|accepted| accepted.deliveries),
             Target::Queue => None,
         };
         Self {
             id,
-            sequence: accepted.map(|it| it.sequence),
+            sequence: accepted.map(|accepted| accepted.sequence),
             deliveries,
-            duplicate: accepted.is_some_and(|it| it.is_duplicate),
+            duplicate: accepted.is_some_and(|accepted| accepted.is_duplicate),
             subscriptions: event.explained.iter().map(subscription).collect(),
-            error: error.map(|it| Failure::from(it.clone()).document()),
+            error: error.map(|error| Failure::from(error.clone()).document()),
             ..Self::default()
         }
     }
@@ -174,8 +174,8 @@ pub(super) fn respond_to_split(
     records: &Records,
     target: Target,
 ) -> Response {
-    let mut answer = full_answer(published, target);
-    for (index, message) in answer.messages.iter_mut().enumerate() {
+    let mut response = full_answer(published, target);
+    for (index, message) in response.messages.iter_mut().enumerate() {
         if message.error.is_some()
             && let Position::Line(number) = records.position(index)
         {
@@ -187,8 +187,8 @@ pub(super) fn respond_to_split(
         .errors()
         .find(|error| is_repeated_by_shippers(error.code()))
     {
-        Some(error) => refused_batch(&error.clone().into(), &answer),
-        None => batch_response(published, &answer),
+        Some(error) => refused_batch(&error.clone().into(), &response),
+        None => batch_response(published, &response),
     }
 }
 

@@ -10,14 +10,16 @@ use crate::http::call::Call;
 use crate::problem::Failure;
 use crate::response::Response;
 
-/// The response lists every record only if there is one part, and no summary was asked for.
+/// Stores the records of a split body in parts, and builds the response. That lists every record
+/// only if there is one part, and no summary was asked for.
 pub(crate) async fn store_split(
     call: &mut Call,
     target: SplitTarget<'_>,
     records: &Records,
     flags: Flags,
 ) -> Result<Response, Failure> {
-    let (service, principal) = (call.service().clone(), call.principal);
+    let service = call.service().clone();
+    let principal = call.principal;
     let messaging = service.messaging();
     let mut options = records.options();
     options.is_ordered = flags.is_ordered;

@@ -171,8 +171,13 @@ impl Summary {
             messages: self.listed,
         };
 
-        let first_of_all = self.first_failure.filter(|_| self.accepted == 0);
-        match self.retryable.or(first_of_all) {
+        // A failure that a retry can solve decides the status. Others do if nothing was accepted.
+        let total_failure = if self.accepted == 0 {
+            self.first_failure
+        } else {
+            None
+        };
+        match self.retryable.or(total_failure) {
             Some(failure) => refused_batch(&failure, &answer),
             None => json::response(StatusCode::OK, &answer),
         }

@@ -72,6 +72,7 @@ pub(super) fn read(
         form => (Some(JSON.to_owned()), json_of_form(body, form)),
     };
     let mut event = plain::wrap(media_type, data, call.service().context().clock().now())?;
+
     let data = match &event.data {
         Data::Json(json) => lossless::spelled_value(json),
         _ => None,
@@ -84,14 +85,17 @@ pub(super) fn read(
         let detail = "the body must be a JSON object, or a form with one as its `payload`";
         return Err(ServiceError::problem("", "invalid_data", detail));
     }
+
     if let Some(challenge) = &sender.challenge
         && delivery.value(challenge.when.0).as_deref() == Some(challenge.when.1)
     {
         return delivery.reply(challenge, verified).map(Content::Challenge);
     }
+
     for place in sender.required {
         delivery.required(place)?;
     }
+
     event.source = format!("/topics/{}/webhook", topic.name);
     event.kind = DEFAULT_TYPE.to_owned();
     delivery.set_attributes(&sender.rules, &mut event)?;
@@ -103,6 +107,7 @@ pub(super) fn read(
             .extensions
             .push((SENDER_TIME.to_owned(), Attribute::Text(time)));
     }
+
     let mut other_ids = Vec::new();
     if event.id.is_empty() {
         let prefix = if sender.hashes_time {
@@ -113,6 +118,7 @@ pub(super) fn read(
         other_ids = default_ids(call, topic, prefix, body);
         event.id = other_ids.remove(0);
     }
+
     ServiceError::check(event.problems())?;
     let event = Box::new(event);
     Ok(Content::Event { event, other_ids })
@@ -127,10 +133,11 @@ fn default_ids(call: &Call, topic: &Topic, prefix: &str, body: &[u8]) -> Vec<Str
     let mut digester = Digester::default();
     digester.row(prefix.as_bytes(), body);
     let content = digester.finish();
+
     let mut ids = Vec::new();
     if call.service().context().format().has(Feature::KeyedDigests) {
         let webhook = topic.settings.config.webhook.iter();
-        let keys = webhook.flat_map(|it| webhook_keys(call.service(), it));
+        let keys = webhook.flat_map(|webhook| webhook_keys(call.service(), webhook));
         ids.extend(keys.map(|key| digest::keyed(&digest::of(&key).0, &content.0).to_string()));
     }
     ids.push(content.to_string());
@@ -140,19 +147,24 @@ fn default_ids(call: &Call, topic: &Topic, prefix: &str, body: &[u8]) -> Vec<Str
 /// Returns the JSON in a body that may be a form.
 fn json_of_form(body: &Bytes, form: Body) -> Bytes {
     let decode = |encoded: &[u8]| -> Vec<u8> {
-        let spaced = encoded.iter().map(|&it| if it == b'+' { b' ' } else { it });
+        let spaced = encoded
+            .iter()
+            .map(|&byte| if byte == b'+' { b' ' } else { byte });
         percent_decode(&Vec::from_iter(spaced)).collect()
     };
+
     if let Some(encoded) = body.strip_prefix(b"payload=") {
         return decode(encoded).into();
     }
+
     if form != Body::PayloadOrForm || !body.first().is_some_and(u8::is_ascii_alphabetic) {
         return body.clone();
     }
+
     let text = |encoded: &[u8]| String::from_utf8_lossy(&decode(encoded)).into_owned();
     let mut fields = BTreeMap::new();
-    for field in body.split(|it| *it == b'&') {
-        let mut parts = field.splitn(2, |it| *it == b'=').map(text);
+    for field in body.split(|byte| *byte == b'&') {
+        let mut parts = field.splitn(2, |byte| *byte == b'=').map(text);
         fields.insert(
             parts.next().unwrap_or_default(),
             parts.next().unwrap_or_default(),
@@ -179,8 +191,9 @@ impl Delivery<'_> {
         })
     }
 
+    /// Sets each attribute by the first of its rules for which the delivery has all values.
     fn set_attributes(&self, rules: &[Rule<'_>], event: &mut Event) -> Result<(), ServiceError> {
-        let mut done = BTreeSet::new();
+        let mut assigned = BTreeSet::new();
         for Rule {
             name,
             prefix,
@@ -188,22 +201,27 @@ impl Delivery<'_> {
         } in rules
         {
             // A header that is meant as an attribute must not vanish because it is too long.
-            let is_long = |it: &&&str| {
+            let is_too_long = |name: &str| {
                 self.headers
-                    .get(**it)
-                    .is_some_and(|it| it.len() > limit::ATTRIBUTE_BYTES_MAX)
+                    .get(name)
+                    .is_some_and(|value| value.len() > limit::ATTRIBUTE_BYTES_MAX)
             };
-            if let Some(place) = places.iter().find(is_long) {
+            if let Some(place) = places.iter().find(|place| is_too_long(place)) {
                 let detail = format!(
                     "{place} must have at most {} bytes",
                     limit::ATTRIBUTE_BYTES_MAX
                 );
                 return Err(ServiceError::problem(place, "attribute_too_large", detail));
             }
-            let values: Option<Vec<_>> = places.iter().map(|it| self.value(it)).collect();
-            let Some(values) = values.filter(|_| done.insert(*name)) else {
+
+            let values: Option<Vec<_>> = places.iter().map(|place| self.value(place)).collect();
+            let Some(values) = values else {
                 continue;
             };
+            if !assigned.insert(*name) {
+                continue;
+            }
+
             let value = [*prefix, &values.join(".")].concat();
             match *name {
                 "id" => event.id = value,

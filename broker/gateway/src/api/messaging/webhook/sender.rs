@@ -353,13 +353,14 @@ fn described(hmac: &WebhookHmac) -> Sender<'_> {
         .iter()
         .map(|(name, place)| (name.as_str(), place));
     let challenge = hmac.challenge.as_ref().zip(hmac.type_from.as_deref());
+
     Sender {
         signing: Signing {
             headers: vec![&hmac.header],
             separator: hmac
                 .separator
                 .as_deref()
-                .and_then(|it| it.chars().next())
+                .and_then(|separator| separator.chars().next())
                 .unwrap_or(','),
             prefix: hmac.prefix.as_deref().unwrap_or(""),
             encoding: hmac.encoding,
@@ -381,9 +382,9 @@ fn described(hmac: &WebhookHmac) -> Sender<'_> {
             .map(|(name, place)| rule(name, "", &[place]))
             .collect(),
         hashes_time: true,
-        challenge: challenge.map(|(it, place)| Challenge {
-            when: (place, &it.kind),
-            token_from: &it.token_from,
+        challenge: challenge.map(|(challenge, place)| Challenge {
+            when: (place, &challenge.kind),
+            token_from: &challenge.token_from,
             reply: Reply::Echo,
         }),
         ..Sender::default()

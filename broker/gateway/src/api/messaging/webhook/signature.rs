@@ -39,38 +39,52 @@ impl Signing<'_> {
         keys: &[Vec<u8>],
         body: &[u8],
     ) -> Option<Verified> {
-        let signed = self.claim(headers).and_then(|claim| {
-            let message = [claim.signed_prefix.as_bytes(), body];
-            let mut keys = keys.iter().filter_map(|it| self.signing_key(it));
-            let key = keys.find(|key| {
-                let expected = hmac(self.hash, key, &message);
-                claim.signatures.iter().any(|it| is_equal(it, &expected))
-            })?;
-            let Claim {
-                signed_prefix,
-                seconds,
-                ..
-            } = claim;
-            Some(Verified {
-                key,
-                signed_prefix,
-                seconds,
-            })
-        });
-        signed.or_else(|| {
-            let token = headers.get(self.token_header?)?.as_bytes();
-            let key = keys.iter().find(|it| is_equal(it, token))?.clone();
-            Some(Verified {
-                key,
-                ..Verified::default()
-            })
+        self.verify_signature(headers, keys, body)
+            .or_else(|| self.verify_token(headers, keys))
+    }
+
+    /// Finds the key whose HMAC of the signed message is among the request's signatures.
+    fn verify_signature(
+        &self,
+        headers: &HeaderMap,
+        keys: &[Vec<u8>],
+        body: &[u8],
+    ) -> Option<Verified> {
+        let claim = self.claim(headers)?;
+        let message = [claim.signed_prefix.as_bytes(), body];
+
+        let mut signing_keys = keys.iter().filter_map(|stored| self.signing_key(stored));
+        let key = signing_keys.find(|key| {
+            let expected = hmac(self.hash, key, &message);
+            claim
+                .signatures
+                .iter()
+                .any(|signature| is_equal(signature, &expected))
+        })?;
+
+        Some(Verified {
+            key,
+            signed_prefix: claim.signed_prefix,
+            seconds: claim.seconds,
+        })
+    }
+
+    /// Finds the key that the request carries as a plain token, if the sender has such a header.
+    fn verify_token(&self, headers: &HeaderMap, keys: &[Vec<u8>]) -> Option<Verified> {
+        let token = headers.get(self.token_header?)?.as_bytes();
+        let key = keys.iter().find(|key| is_equal(key, token))?.clone();
+        Some(Verified {
+            key,
+            ..Verified::default()
         })
     }
 
     /// Whether the request has the headers of this sender, whether they are right or not.
     pub(super) fn is_present(&self, headers: &HeaderMap) -> bool {
         self.claim(headers).is_some()
-            || self.token_header.is_some_and(|it| headers.contains_key(it))
+            || self
+                .token_header
+                .is_some_and(|name| headers.contains_key(name))
     }
 
     /// A secret that can also be sent as a token is stored as its text.
@@ -81,32 +95,41 @@ impl Signing<'_> {
         }
     }
 
-    /// Returns `None` if a header is missing or malformed.
+    /// Parses the signature headers. Returns `None` if one is missing or malformed.
     fn claim(&self, headers: &HeaderMap) -> Option<Claim> {
-        let first = |names: &[&str]| names.iter().find_map(|it| header(headers, it));
-        let value = first(&self.headers)?;
+        let first_header = |names: &[&str]| names.iter().find_map(|name| header(headers, name));
+        let value = first_header(&self.headers)?;
         // The whole value is an item too, since a prefix can contain the separator.
         let items = value.split(self.separator).chain([value]).map(str::trim);
+
         let time = match &self.time {
             Time::Unsigned => None,
-            Time::Header(names) => Some(first(names)?),
-            Time::Item(prefix) => Some(items.clone().find_map(|it| it.strip_prefix(prefix))?),
+            Time::Header(names) => Some(first_header(names)?),
+            Time::Item(prefix) => Some(items.clone().find_map(|item| item.strip_prefix(prefix))?),
         };
         let number: Option<u64> = time.map(str::parse).transpose().ok()?;
+
         let mut signed_prefix = self.before_body.replace("{timestamp}", time.unwrap_or(""));
         if !self.id_headers.is_empty() {
-            signed_prefix = signed_prefix.replace("{id}", first(self.id_headers)?);
+            signed_prefix = signed_prefix.replace("{id}", first_header(self.id_headers)?);
         }
+
         let decode = |text: &str| match self.encoding {
             HmacEncoding::Hex => from_hex(text),
             HmacEncoding::Base64 => STANDARD.decode(text).ok(),
         };
         let signatures =
-            Vec::from_iter(items.filter_map(|it| decode(it.strip_prefix(self.prefix)?)));
+            Vec::from_iter(items.filter_map(|item| decode(item.strip_prefix(self.prefix)?)));
         (!signatures.is_empty()).then_some(Claim {
             signatures,
             signed_prefix,
-            seconds: number.map(|it| if it > SECONDS_MAX { it / 1_000 } else { it }),
+            seconds: number.map(|time| {
+                if time > SECONDS_MAX {
+                    time / 1_000
+                } else {
+                    time
+                }
+            }),
         })
     }
 }
@@ -115,7 +138,7 @@ impl Verified {
     /// Refuses a delivery that may have been recorded and replayed.
     pub(super) fn check_age(&self, now: Timestamp) -> Result<(), Failure> {
         let max = limit::WEBHOOK_AGE_SECONDS_MAX;
-        match self.seconds.map(|it| it.abs_diff(now.0 / 1_000)) {
+        match self.seconds.map(|signed| signed.abs_diff(now.0 / 1_000)) {
             Some(age) if age > max => {
                 let detail = format!(
                     "the signed time is {age} s from the broker's clock, and may be {max} s at most"
@@ -130,5 +153,5 @@ impl Verified {
 /// Returns the value of a header, unless it is empty or not ASCII.
 pub(super) fn header<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     let value = headers.get(name)?.to_str().ok();
-    value.filter(|it| !it.is_empty())
+    value.filter(|value| !value.is_empty())
 }
