@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::operator::Operator;
 use crate::routing::{BYSTANDER, EDITED, Routing, queues};
-use crate::traffic::{PATIENCE, Promise, Published, SAMPLES, Traffic};
+use crate::traffic::{Promise, Published, SAMPLES, TIMEOUT, Traffic};
 
 /// What became of one event.
 #[derive(Clone, Default, PartialEq)]
@@ -121,7 +121,7 @@ pub(crate) fn failures(broker: &Cluster, routing: &Routing, known: &[Outcome]) -
 pub(crate) fn await_cursors(client: &Client, routing: &Routing) {
     for cursor in routing.cursors() {
         let path = format!("{}/cursor", routing.path(cursor));
-        PATIENCE.value(&path, || {
+        TIMEOUT.value(&path, || {
             let position = client.read(&path);
             (position["lag"] == 0).then_some(()).ok_or(position)
         });

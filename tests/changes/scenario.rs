@@ -16,7 +16,7 @@ use crate::generator::Pair;
 use crate::operator::Operator;
 use crate::oracle::{Observed, await_cursors, observe};
 use crate::routing::{BYSTANDER, EDITED, ENTRY, SLOW};
-use crate::traffic::{PATIENCE, Promise, SAMPLES, Traffic};
+use crate::traffic::{Promise, SAMPLES, TIMEOUT, Traffic};
 
 pub(crate) type Scenario = fn(&mut Run<'_>);
 
@@ -448,7 +448,7 @@ impl Run<'_> {
 
     /// Waits until a condition holds for the project's latest change, and returns that.
     fn await_change(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
-        PATIENCE.value(what, || {
+        TIMEOUT.value(what, || {
             let page = self.client.read("/v1/changes");
             let changes = page["items"].as_array().expect("a page has items");
             let latest = changes

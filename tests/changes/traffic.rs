@@ -26,7 +26,7 @@ pub(crate) const OLD_FLAW: usize = 2;
 pub(crate) const NEW_FLAW: usize = 3;
 
 /// Only ends a wait that hangs.
-pub(crate) const PATIENCE: Wait = Wait::at_most(Duration::from_secs(120)).every_ms(100);
+pub(crate) const TIMEOUT: Wait = Wait::at_most(Duration::from_secs(120)).every_ms(100);
 
 /// The outcome that an event must have, given when it was published.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -70,7 +70,7 @@ impl<'a> Traffic<'a> {
         let batch = Value::from_iter((first..first + count).map(|number| self.event(number)));
         let key = format!("{}-{first}", self.routing.project);
 
-        let response = PATIENCE.value("a publish", || self.post(&key, &batch));
+        let response = TIMEOUT.value("a publish", || self.post(&key, &batch));
         let results = response["messages"].as_array().expect("a list of results");
         assert_eq!(results.len(), count, "{response}");
 

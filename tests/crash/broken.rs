@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use millrace_tests::{Cluster, Setting};
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, seed};
 
 /// A node whose disk fails must exit within this time.
@@ -34,7 +34,7 @@ fn a_follower_that_cannot_write_ends_and_comes_back() {
 /// keep serving, and must recover after a restart.
 fn fails(fault: &'static str, what: &str, is_leader: bool) {
     let cluster = Cluster::start_on(3, Setting::default());
-    let mut trial = Trial::begin(fault, cluster, seed());
+    let mut trial = CrashRun::begin(fault, cluster, seed());
     std::thread::sleep(Duration::from_secs(1));
     let leader = trial.leader();
     let victim = if is_leader {

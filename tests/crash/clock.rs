@@ -7,7 +7,7 @@ use millrace_tests::{Broker, Client, Cluster, Endpoint, Load, Setting, Wait, fak
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, deadlines, seed};
 
 /// The duration of a lease, which no clock fault may shorten or prolong.
@@ -23,7 +23,7 @@ const LATE_MAX: Duration = Duration::from_secs(5);
 fn a_clock_of_the_leader_that_jumps_or_runs_fast_moves_no_lease() {
     let _alone = alone();
     let clocks = Clocks::set();
-    let mut trial = Trial::begin("clock jumps, clock runs fast", clocks.cluster(), seed());
+    let mut trial = CrashRun::begin("clock jumps, clock runs fast", clocks.cluster(), seed());
     let client = Client::new(&trial.cluster.url(1));
     client.put("/v1/queues/leased", &json!({})).expect(201);
     let headers = [("content-type", "text/plain")];

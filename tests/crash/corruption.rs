@@ -16,11 +16,12 @@ pub(crate) const PLACES: [&str; 7] = [
 ];
 
 /// All kinds of corruption.
-pub(crate) const WOUNDS: [Wound; 3] = [Wound::Flipped, Wound::Zeroed, Wound::Torn];
+pub(crate) const WOUNDS: [Corruption; 3] =
+    [Corruption::Flipped, Corruption::Zeroed, Corruption::Torn];
 
 /// A way to damage a file in its middle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wound {
+pub(crate) enum Corruption {
     /// One bit is flipped.
     Flipped,
     /// 4 KiB are zeroed, or less if the data ends earlier.
@@ -31,7 +32,7 @@ pub(crate) enum Wound {
 
 /// Damages a file of the kind `place` in a data directory, and returns its path. Returns `None` if
 /// there is no such file with data.
-pub(crate) fn wound(data: &Path, place: &str, how: Wound) -> Option<PathBuf> {
+pub(crate) fn wound(data: &Path, place: &str, how: Corruption) -> Option<PathBuf> {
     let (folder, is_meant): (&str, fn(&str) -> bool) = match place {
         "identity" => ("", |name| name == "identity"),
         "watermark" => ("log", |name| name == "watermark"),
@@ -62,15 +63,15 @@ pub(crate) fn wound(data: &Path, place: &str, how: Wound) -> Option<PathBuf> {
         .open(&path)
         .expect("writable");
     match how {
-        Wound::Flipped => file
+        Corruption::Flipped => file
             .write_all_at(&[bytes[at] ^ 0x10], at as u64)
             .expect("written"),
-        Wound::Zeroed => {
+        Corruption::Zeroed => {
             let end = used.min(at + 4096);
             file.write_all_at(&vec![0; end - at], at as u64)
                 .expect("written");
         }
-        Wound::Torn => file.set_len(at as u64).expect("cut"),
+        Corruption::Torn => file.set_len(at as u64).expect("cut"),
     }
     Some(path)
 }

@@ -10,9 +10,9 @@ use millrace_tests::{Broker, Cli, Client, Cluster, cli, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::corruption::{PLACES, WOUNDS, Wound, wound};
+use crate::corruption::{Corruption, PLACES, WOUNDS, wound};
 use crate::lost_disk::replace;
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{DATA_GROUP, alone, long, seed};
 
 /// The body of a bulk event. Enough are queued that a node that was down needs a snapshot.
@@ -45,19 +45,19 @@ fn a_damaged_node_serves_no_wrong_byte_and_reports_the_damage() {
     let _alone = alone();
     let seed = seed();
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut trial = Trial::begin("damaged files of one node", Cluster::start(3), seed);
+    let mut trial = CrashRun::begin("damaged files of one node", Cluster::start(3), seed);
     let leader = trial.leader();
     let mut patient = trial.others(&[leader])[0];
     install_snapshot(&mut trial, patient);
     for place in PLACES {
         let turn = random.usize(..WOUNDS.len());
-        for wound in WOUNDS
+        for corruption in WOUNDS
             .iter()
             .cycle()
             .skip(turn)
             .take(long(1).min(3) as usize)
         {
-            patient = damage(&mut trial, patient, place, *wound);
+            patient = damage(&mut trial, patient, place, *corruption);
         }
     }
     trial.end();
@@ -65,7 +65,7 @@ fn a_damaged_node_serves_no_wrong_byte_and_reports_the_damage() {
 
 /// Damages one file of a node, starts it, and repairs it: by restoring its files if it wrote
 /// nothing, or else by replacing the node. Returns the node to damage next.
-fn damage(trial: &mut Trial, patient: u64, place: &str, how: Wound) -> u64 {
+fn damage(trial: &mut CrashRun, patient: u64, place: &str, how: Corruption) -> u64 {
     assert!(trial.cluster.node(patient).stop().success());
     let data = trial.cluster.node(patient).data().to_owned();
     let copy = TempDir::new().expect("a temporary folder");
@@ -105,7 +105,7 @@ fn damage(trial: &mut Trial, patient: u64, place: &str, how: Wound) -> u64 {
 
 /// Starts a damaged node and makes it the leader. It must refuse to start, exit, or serve only
 /// correct data.
-fn fate(trial: &mut Trial, patient: u64) -> Fate {
+fn fate(trial: &mut CrashRun, patient: u64) -> Fate {
     let broker = trial.cluster.node(patient);
     if let Err(end) = broker.try_restart() {
         assert_eq!(end.code(), Some(1), "{}", broker.log());
@@ -162,7 +162,7 @@ fn ended(broker: &Broker, end: ExitStatus) -> Fate {
 }
 
 /// Makes the node lead, if it can.
-fn lead(trial: &mut Trial, node: u64) {
+fn lead(trial: &mut CrashRun, node: u64) {
     for _ in 0..20 {
         if trial.cluster.leader(DATA_GROUP) == Some(node) || trial.cluster.node(node).has_ended() {
             return;
@@ -238,7 +238,7 @@ fn checked(data: &Path) -> (bool, String) {
 }
 
 /// Makes a node miss so many writes that it installs a snapshot.
-fn install_snapshot(trial: &mut Trial, node: u64) {
+fn install_snapshot(trial: &mut CrashRun, node: u64) {
     trial.cluster.node(node).kill();
     write_until_snapshot(trial);
     trial.cluster.node(node).restart();
@@ -251,7 +251,7 @@ fn install_snapshot(trial: &mut Trial, node: u64) {
 }
 
 /// Writes until the leader's log no longer has the entries that a stopped node needs.
-pub(crate) fn write_until_snapshot(trial: &Trial) {
+pub(crate) fn write_until_snapshot(trial: &CrashRun) {
     let client = Client::new(&trial.cluster.url(trial.leader()));
     client.put("/v1/queues/bulk", &json!({})).expect(201);
     let mut sent = 0;
@@ -274,7 +274,7 @@ fn has_snapshot(client: &Client) -> bool {
 }
 
 /// Replaces a damaged node with a new, empty one, and returns its number.
-fn reseed(trial: &mut Trial, patient: u64) -> u64 {
+fn reseed(trial: &mut CrashRun, patient: u64) -> u64 {
     let others = trial.others(&[patient]);
     let newcomer = trial.cluster.numbers().into_iter().max().expect("nodes") + 1;
     // It may have been the leader, and no member can be removed until there is a new one.
@@ -290,7 +290,7 @@ fn reseed(trial: &mut Trial, patient: u64) -> u64 {
 fn three_damaged_nodes_refuse_and_none_starts_empty() {
     let _alone = alone();
     let seed = seed();
-    let mut trial = Trial::begin("damaged logs of all nodes", Cluster::start(3), seed);
+    let mut trial = CrashRun::begin("damaged logs of all nodes", Cluster::start(3), seed);
     trial.goes_on(500);
     let nodes = trial.cluster.numbers();
     for node in &nodes {
@@ -302,7 +302,7 @@ fn three_damaged_nodes_refuse_and_none_starts_empty() {
         .map(|_| TempDir::new().expect("a temporary folder"))
         .collect();
     // Other kinds of corruption can fall within one entry, which a node repairs after its start.
-    let how = Wound::Torn;
+    let how = Corruption::Torn;
     for node in &nodes {
         let data = trial.cluster.node(*node).data().to_owned();
         mirror(&data, copies[*node as usize - 1].path());

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Load, Machine, Stall};
+use millrace_tests::{HostLoadMonitor, Load, Stall};
 
 /// The other nodes must serve within this time after the loss of a leader.
 const FAIL_OVER: Duration = Duration::from_secs(3);
@@ -16,7 +16,7 @@ pub(crate) fn kept(load: &Load, what: &str, from: Instant, took: Duration, promi
 }
 
 /// Like [`kept`], for tests without a load.
-pub(crate) fn kept_on(machine: &Machine, what: &str, stall: Stall, promised: Duration) {
+pub(crate) fn kept_on(machine: &HostLoadMonitor, what: &str, stall: Stall, promised: Duration) {
     let Stall { from, took } = stall;
     if took <= promised {
         return;

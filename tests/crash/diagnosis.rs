@@ -14,18 +14,18 @@ use crate::clock::{self, Clocks};
 use crate::trial::one_leads_all;
 use crate::{alone, seed};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const DISK_MEBIBYTES: u32 = 1024;
 
 /// Waits until the first findings of a node's diagnosis and of the doctor satisfy `is_expected`.
 #[track_caller]
 fn wait_for_first(url: &str, is_expected: impl Fn(&str, &str) -> bool) {
-    let (client, began) = (Client::patient(url, PATIENCE), Instant::now());
+    let (client, began) = (Client::patient(url, TIMEOUT), Instant::now());
     let is_first = |all: &Value| {
         let field = |name| all["findings"][0][name].as_str().unwrap_or_default();
         is_expected(field("code"), field("text"))
     };
-    let wait = Wait::at_most(PATIENCE).every_ms(500);
+    let wait = Wait::at_most(TIMEOUT).every_ms(500);
     let text = wait.value("the finding", || {
         let own = client.get("/v1/diagnosis").json();
         let doctor = cli("doctor --output json").server(url).run().stdout;
@@ -173,7 +173,7 @@ fn a_single_node_with_a_stalled_disk_calls_no_queue_healthy() {
     let _alone = alone();
     let disk = LoopDisk::make(DISK_MEBIBYTES);
     let broker = Broker::start_in(&disk.path().join("data"));
-    let client = Client::patient(broker.url(), PATIENCE);
+    let client = Client::patient(broker.url(), TIMEOUT);
     scene::queue(&client, "q");
     let _frozen = crate::slow::Frozen::new(&disk);
     client.post("/v1/queues/q/messages", &json!(1)).expect(504);

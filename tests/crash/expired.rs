@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_tests::{Certificates, Cluster, Setting, eventually};
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, clock, seed};
 
 /// The validity period of a certificate.
@@ -24,7 +24,7 @@ fn certificates_of_all_nodes_expire_under_load_and_are_replaced_without_a_loss()
         ..Setting::default()
     };
     let cluster = Cluster::start_on(3, setting);
-    let mut trial = Trial::begin("certificates expire", cluster, seed());
+    let mut trial = CrashRun::begin("certificates expire", cluster, seed());
     let nodes = trial.cluster.numbers();
     let last_year = clock::earlier(YEAR_SECONDS - LEFT_SECONDS);
     trial.cluster.certificates().renew(&nodes, &last_year);
@@ -51,7 +51,7 @@ fn certificates_of_all_nodes_expire_under_load_and_are_replaced_without_a_loss()
 }
 
 /// Waits until the log of a node contains `words`.
-fn says(trial: &mut Trial, node: u64, words: &str) {
+fn says(trial: &mut CrashRun, node: u64, words: &str) {
     eventually(&format!("node {node} logs: {words}"), SAID_MAX, || {
         trial.cluster.node(node).log().contains(words)
     });

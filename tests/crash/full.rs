@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Client, Cluster, Groups, LoopDisk, Setting, scene};
+use millrace_tests::{Client, Cluster, Groups, LoopDisk, Setting, TestResponse, scene};
 use serde_json::json;
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, deadlines, seed};
 
 /// Enough for the log's first segments and the tables' reserve, and little more.
@@ -150,25 +150,25 @@ fn a_leader_refuses_events_before_its_followers_have_no_space_for_acks() {
 }
 
 /// Starts the load on three nodes with small disks, and creates a queue for bulk events.
-fn on_disks(fault: &'static str) -> Trial {
+fn on_disks(fault: &'static str) -> CrashRun {
     let disks = (1..=3).map(|node| (node, LoopDisk::make(DISK_MEBIBYTES)));
     let setting = Setting {
         disks: disks.collect(),
         ..Setting::default()
     };
-    let trial = Trial::begin(fault, Cluster::start_on(3, setting), seed());
+    let trial = CrashRun::begin(fault, Cluster::start_on(3, setting), seed());
     let client = Client::new(&trial.cluster.url(1));
     client.put("/v1/queues/bulk", &json!({})).expect(201);
     trial
 }
 
-fn bulk(client: &Client) -> Answer {
+fn bulk(client: &Client) -> TestResponse {
     let headers = [("content-type", "text/plain")];
     client.send("POST", "/v1/queues/bulk/messages", &headers, &BULK)
 }
 
 /// How many entries of the data group a follower lacks, as its leader sees it.
-fn lag(trial: &Trial, leader: u64, follower: u64) -> u64 {
+fn lag(trial: &CrashRun, leader: u64, follower: u64) -> u64 {
     let views = trial.cluster.view(leader).expect("the leader answers");
     let data = &views[1];
     let index = |node: u64| data.members[&node].1.unwrap_or_default();

@@ -3,7 +3,7 @@
 use millrace_tests::{Cli, Cluster, Groups, LoopDisk, Setting, millrace};
 use serde_json::{Value, json};
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, seed};
 
 const GROUPS: u64 = 6;
@@ -48,7 +48,7 @@ fn replicas(plan: &Value, node: u64) -> usize {
 }
 
 /// From three nodes to six with six groups, and down to the three new nodes.
-fn grow_and_shrink(mut trial: Trial) {
+fn grow_and_shrink(mut trial: CrashRun) {
     run(
         &trial.cluster,
         1,
@@ -89,7 +89,7 @@ fn grow_and_shrink(mut trial: Trial) {
 #[test]
 fn three_nodes_grow_to_six_and_shrink_back() {
     let _alone = alone();
-    grow_and_shrink(Trial::begin(
+    grow_and_shrink(CrashRun::begin(
         "3 nodes to 6 and back",
         Cluster::start_on(3, growing()),
         seed(),
@@ -107,7 +107,7 @@ fn a_cluster_of_the_release_grows_and_shrinks_after_its_upgrade() {
         ..growing()
     };
     let cluster = Cluster::start_on(3, setting);
-    let mut trial = Trial::begin("growth after an upgrade", cluster, seed());
+    let mut trial = CrashRun::begin("growth after an upgrade", cluster, seed());
     for node in 1..=3 {
         trial.goes_on(100);
         let broker = trial.cluster.node(node);
@@ -121,7 +121,7 @@ fn a_cluster_of_the_release_grows_and_shrinks_after_its_upgrade() {
 #[test]
 fn a_dead_node_is_replaced_and_a_second_loss_is_survived() {
     let _alone = alone();
-    let mut trial = Trial::begin(
+    let mut trial = CrashRun::begin(
         "dead nodes replaced",
         Cluster::start_with(5, Groups::Fixed(1)),
         seed(),
@@ -175,7 +175,7 @@ fn leave_250_mb(disk: &LoopDisk) {
 fn a_disk_that_fills_up_is_relieved_and_the_move_can_be_cancelled() {
     let _alone = alone();
     let disks = (1..=4).map(|node| (node, LoopDisk::make(4096))).collect();
-    let mut trial = Trial::begin(
+    let mut trial = CrashRun::begin(
         "disk relieved",
         Cluster::start_on(
             4,

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use millrace_tests::scene::{
     moody_text, padded, publish, queue, queue_with, send, shipped, subscribe, topic, upload,
 };
-use millrace_tests::{Broker, Client, Endpoint, Machine, Stall, eventually};
+use millrace_tests::{Broker, Client, Endpoint, HostLoadMonitor, Stall, eventually};
 use serde_json::json;
 
 use crate::alone;
 use crate::deadlines::kept_on;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn timed(work: impl FnOnce()) -> Stall {
     let from = Instant::now();
@@ -23,7 +23,7 @@ fn timed(work: impl FnOnce()) -> Stall {
 
 /// Publishes to the topic `calm` until `work` has ended. No publish may take longer than `most`.
 fn assert_calm_during<T>(client: &Client, work: &[ScopedJoinHandle<'_, T>], most: Duration) {
-    let (machine, mut publishes) = (Machine::watch(), Vec::new());
+    let (machine, mut publishes) = (HostLoadMonitor::watch(), Vec::new());
     while !work.iter().all(ScopedJoinHandle::is_finished) {
         publishes.push(timed(|| {
             assert_eq!(publish(client, "calm", &json!("x"))["deliveries"], 1);
@@ -103,13 +103,13 @@ fn messages_that_an_endpoint_refuses_do_not_hold_up_the_others() {
     let client = broker.client();
     queue_with(&client, "hook", &json!({"push": {"url": endpoint.url()}}));
     (0..20).for_each(|_| drop(send(&client, "hook", &json!("wrong"))));
-    eventually("the bad ones were tried", PATIENCE, || {
+    eventually("the bad ones were tried", TIMEOUT, || {
         endpoint.posted().len() >= 20
     });
-    let machine = Machine::watch();
+    let machine = HostLoadMonitor::watch();
     send(&client, "hook", &json!("good"));
     let push = timed(|| {
-        eventually("the good one is posted", PATIENCE, || {
+        eventually("the good one is posted", TIMEOUT, || {
             endpoint.posted().iter().any(|it| it.body.contains("good"))
         });
     });

@@ -4,7 +4,7 @@
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Machine, machine_parts};
+use millrace_tests::{HostLoadMonitor, machine_parts};
 
 use crate::alone;
 
@@ -79,7 +79,7 @@ fn only_a_sleep_that_no_busy_process_explains_means_that_the_machine_stood_still
 #[test]
 fn a_process_of_the_test_is_distinguished_from_a_foreign_one() {
     let _alone = alone();
-    let machine = Machine::watch();
+    let machine = HostLoadMonitor::watch();
     // Other processes can disturb a measurement.
     let is_told = |_| {
         let quiet = lost_while(&machine, || Busy(Vec::new()));
@@ -99,7 +99,7 @@ fn a_process_of_the_test_is_distinguished_from_a_foreign_one() {
 }
 
 /// The time lost in one second while the given processes run.
-fn lost_while(machine: &Machine, what: impl FnOnce() -> Busy) -> Duration {
+fn lost_while(machine: &HostLoadMonitor, what: impl FnOnce() -> Busy) -> Duration {
     let what = what();
     let from = Instant::now();
     std::thread::sleep(Duration::from_secs(1));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use millrace_tests::{Broker, Client, Cluster, closed_address};
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, seed};
 
 /// Invalid handshakes for a peer port: HTTP, all ones (a length of 4 GiB), zeros, and noise.
@@ -23,7 +23,7 @@ const TURNED_AWAY: Duration = Duration::from_secs(15);
 #[test]
 fn foreign_and_misconfigured_nodes_are_refused_with_the_reason() {
     let _alone = alone();
-    let mut trial = Trial::begin(
+    let mut trial = CrashRun::begin(
         "strangers, nodes started wrongly",
         Cluster::start(3),
         seed(),
@@ -62,7 +62,7 @@ fn turned_away(address: &str, bytes: &[u8]) {
 }
 
 /// Checks that node 3 does not start on the data directory of node 2.
-fn data_of_another_node(trial: &mut Trial) {
+fn data_of_another_node(trial: &mut CrashRun) {
     let broker = trial.cluster.node(2);
     assert!(broker.stop().success());
     let mut wrong = Broker::idle(&[
@@ -84,7 +84,7 @@ fn data_of_another_node(trial: &mut Trial) {
 }
 
 /// Checks that a node of another cluster cannot be added, and keeps its data.
-fn another_cluster(trial: &Trial) {
+fn another_cluster(trial: &CrashRun) {
     let host = format!("127.{}.{}.9", fastrand::u8(1..=250), fastrand::u8(1..=250));
     let (listen, peers) = (format!("{host}:7440"), format!("{host}:7450"));
     let alone = format!("9={peers}");
@@ -108,7 +108,7 @@ fn another_cluster(trial: &Trial) {
 }
 
 /// Checks that a second, empty node 3 cannot join a cluster that already has a node 3.
-fn number_that_is_taken(trial: &Trial) {
+fn number_that_is_taken(trial: &CrashRun) {
     let taken = "127.0.0.1:0";
     let list = [
         trial.cluster.member(1),

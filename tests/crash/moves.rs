@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Client, Cluster, Finished, Setting, cli, eventually};
 use serde_json::{Value, json};
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, long, seed};
 
 /// The number of round trips. A long run makes more.
@@ -27,7 +27,7 @@ fn queues_move_back_and_forth_under_kills_and_lose_nothing() {
     let _alone = alone();
     let seed = seed();
     let mut random = fastrand::Rng::with_seed(seed);
-    let mut trial = Trial::begin("moves of queues", start(), seed);
+    let mut trial = CrashRun::begin("moves of queues", start(), seed);
     fill(&trial.cluster);
     let mut took = Vec::new();
     for round in 0..long(ROUNDS) * 2 {

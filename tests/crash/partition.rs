@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use millrace_tests::{Client, Cluster, Hosts};
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, deadlines, long, seed};
 
 /// The duration of a partition.
@@ -27,7 +27,7 @@ fn leader_is_cut(name: &'static str, times: u32, how: fn(&Hosts, u64, &[u64])) {
     for _ in 0..long(times) {
         let leader = trial.leader();
         let others = trial.others(&[leader]);
-        let apart = |trial: &Trial| how(trial.cluster.hosts(), leader, &others);
+        let apart = |trial: &CrashRun| how(trial.cluster.hosts(), leader, &others);
         cut(&mut trial, &others, apart, |trial| refuses(trial, leader));
     }
     trial.end();
@@ -155,14 +155,19 @@ fn a_network_that_loses_packets_loses_no_event() {
     trial.end();
 }
 
-fn on_hosts(fault: &'static str, nodes: u64) -> Trial {
+fn on_hosts(fault: &'static str, nodes: u64) -> CrashRun {
     let seed = seed();
-    Trial::begin(fault, Cluster::start_on_hosts(nodes), seed)
+    CrashRun::begin(fault, Cluster::start_on_hosts(nodes), seed)
 }
 
 /// Runs one partition. The nodes in `served` must serve soon after its start and at its end, and
 /// all nodes within 10 s after it heals.
-fn cut(trial: &mut Trial, served: &[u64], make: impl FnOnce(&Trial), during: impl FnOnce(&Trial)) {
+fn cut(
+    trial: &mut CrashRun,
+    served: &[u64],
+    make: impl FnOnce(&CrashRun),
+    during: impl FnOnce(&CrashRun),
+) {
     std::thread::sleep(WHOLE);
     make(trial);
     let began = Instant::now();
@@ -178,7 +183,7 @@ fn cut(trial: &mut Trial, served: &[u64], make: impl FnOnce(&Trial), during: imp
 }
 
 /// Checks that a node without a majority refuses requests quickly, and writes with `Retry-After`.
-fn refuses(trial: &Trial, node: u64) {
+fn refuses(trial: &CrashRun, node: u64) {
     let client = Client::new(&trial.cluster.url(node));
     let headers = [("content-type", "text/plain")];
     for path in ["/v1/topics/crash/messages", "/v1/queues/crash-a/messages"] {

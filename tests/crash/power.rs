@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Cluster, Load, LoopDisk, Setting};
 
 use crate::table::Run;
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::verdict::judge;
 use crate::{alone, long, seed};
 
@@ -74,7 +74,7 @@ fn a_power_loss_on_all_nodes_loses_nothing() {
 }
 
 /// Cuts the power of some nodes at the same moment.
-fn cut(trial: &mut Trial, nodes: &[u64]) {
+fn cut(trial: &mut CrashRun, nodes: &[u64]) {
     for node in nodes {
         trial.cluster.disk(*node).cut_power();
     }
@@ -83,18 +83,18 @@ fn cut(trial: &mut Trial, nodes: &[u64]) {
     }
 }
 
-fn power_up(trial: &mut Trial, nodes: &[u64]) {
+fn power_up(trial: &mut CrashRun, nodes: &[u64]) {
     for node in nodes {
         trial.cluster.disk(*node).power_up();
         trial.cluster.node(*node).spawn();
     }
 }
 
-fn on_disks(fault: &'static str) -> Trial {
+fn on_disks(fault: &'static str) -> CrashRun {
     let disks = (1..=3).map(|node| (node, LoopDisk::make(DISK_MEBIBYTES)));
     let setting = Setting {
         disks: disks.collect(),
         ..Setting::default()
     };
-    Trial::begin(fault, Cluster::start_on(3, setting), seed())
+    CrashRun::begin(fault, Cluster::start_on(3, setting), seed())
 }

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 use std::{fs, thread};
 
-use millrace_model::log::command::{Adopt, Change};
+use millrace_model::log::command::{Adopt, CatalogUpdate};
 use millrace_model::{Batch, GroupId, Name, Proposal, QueueConfig, QueueId, Revision, Timestamp};
 use millrace_store::log::{Log, LogEntry, LogOptions};
 use millrace_tests::{Broker, Client, Cluster, cli};
@@ -269,7 +269,7 @@ fn a_lost_zone_is_replaced() {
 
 /// Appends an entry that deletes the second queue and then violates an assertion.
 fn append_bad_entry(data: &Path, group: u32) -> u64 {
-    let awaited = Change::QueueAwaited {
+    let awaited = CatalogUpdate::QueueAwaited {
         id: QueueId(99),
         name: Name::new("q").unwrap(),
         config: QueueConfig::default(),
@@ -279,7 +279,7 @@ fn append_bad_entry(data: &Path, group: u32) -> u64 {
         revision: Revision(1),
     };
     let changes = vec![
-        Change::QueueDeleted { id: QueueId(2) },
+        CatalogUpdate::QueueDeleted { id: QueueId(2) },
         awaited.clone(),
         awaited,
     ];

@@ -12,7 +12,7 @@ use millrace_tests::{Cli, Client, Cluster, Session, Setting, cli, millrace, repo
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, seed};
 
 /// Includes the catalog group. The scripts need three data groups.
@@ -95,7 +95,7 @@ enum Version {
 }
 
 struct Upgrade {
-    trial: Trial,
+    trial: CrashRun,
     session: Session,
     _files: TempDir,
 }
@@ -126,7 +126,7 @@ impl Upgrade {
         };
         let cluster = Cluster::start_on(3, setting);
         let session = Session::new(&cluster.url(1), &files.path().join("components"));
-        let trial = Trial::begin(name, cluster, seed());
+        let trial = CrashRun::begin(name, cluster, seed());
         // Expiring keys write log entries, but the nodes must be idle for the final audit.
         let config = json!({"deduplication_seconds": 86_400});
         let client = Client::new(&trial.cluster.url(1));

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::alone;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 #[ignore = "needs a build of a released commit; run by tests/run --long upgrade"]
@@ -24,7 +24,7 @@ fn the_commands_check_and_change_a_cluster_of_the_release() {
     let run = |line: &str| cli(line).server(&url).run();
     let await_doctor = |status, text: &str| {
         let is_expected = |it: &Finished| it.code == Some(status) && it.stdout.contains(text);
-        awaited(text, PATIENCE, || run("doctor"), is_expected);
+        awaited(text, TIMEOUT, || run("doctor"), is_expected);
     };
     await_doctor(0, "");
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use millrace_tests::{Certificates, Cluster};
 
 use crate::damage::write_until_snapshot;
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, deadlines, long, seed};
 
 /// The longest allowed stall of the load during one restart.
@@ -24,7 +24,7 @@ const ROUNDS_MIN: u32 = 2;
 fn rolling_restarts_that_enable_tls_lose_nothing_and_stall_no_client() {
     let _alone = alone();
     let cluster = Cluster::start(3);
-    let mut trial = Trial::begin("rolling restart", cluster, seed());
+    let mut trial = CrashRun::begin("rolling restart", cluster, seed());
     let mut stalls = Vec::new();
     let certificates = Certificates::make();
     for round in 0..long(2).max(ROUNDS_MIN) {
@@ -54,7 +54,7 @@ fn rolling_restarts_that_enable_tls_lose_nothing_and_stall_no_client() {
 #[test]
 fn the_next_node_may_stop_as_soon_as_one_that_needs_a_snapshot_is_ready() {
     let _alone = alone();
-    let mut trial = Trial::begin("restart on readiness", Cluster::start(3), seed());
+    let mut trial = CrashRun::begin("restart on readiness", Cluster::start(3), seed());
     let leader = trial.leader();
     let followers = trial.others(&[leader]);
     assert!(trial.cluster.node(followers[0]).stop().success());

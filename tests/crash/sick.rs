@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::damage::{mirror, write_until_snapshot};
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, deadlines, seed};
 
 const PATIENT: u64 = 3;
@@ -27,12 +27,12 @@ type Lasting = Box<dyn Any>;
 struct Sickness {
     name: &'static str,
     setting: fn() -> Setting,
-    begin: fn(&mut Trial) -> Lasting,
+    begin: fn(&mut CrashRun) -> Lasting,
     /// The code of the doctor's first finding, and a part of its text. `can-stop` has it too.
     finding: (&'static str, &'static str),
     /// The nodes that must not stop before the fault is repaired.
     needed: &'static [u64],
-    cure: fn(&mut Trial),
+    cure: fn(&mut CrashRun),
 }
 
 macro_rules! sicknesses {
@@ -103,7 +103,7 @@ fn restart_all_with(sickness: &Sickness) {
     for number in 0..RETAINED_EVENTS {
         scene::publish(&client, "retained", &json!(retained_text(number)));
     }
-    let mut trial = Trial::begin(sickness.name, cluster, seed());
+    let mut trial = CrashRun::begin(sickness.name, cluster, seed());
     trial.goes_on(200);
 
     let lasting = (sickness.begin)(&mut trial);
@@ -176,7 +176,7 @@ fn await_diagnosis(cluster: &Cluster, sickness: &Sickness) {
 }
 
 /// Does not wait for the node to become ready: that is left to the next `can-stop`.
-fn restart_when_allowed(trial: &mut Trial, node: u64) {
+fn restart_when_allowed(trial: &mut CrashRun, node: u64) {
     let question = ["can-stop", &node.to_string(), "--wait", "120"];
     trial.cluster.command(WITNESS, &question).ok();
 
@@ -209,20 +209,20 @@ fn on_own_hosts() -> Setting {
     }
 }
 
-fn fill_disk(trial: &mut Trial) -> Lasting {
+fn fill_disk(trial: &mut CrashRun) -> Lasting {
     trial.cluster.disk(PATIENT).fill();
     // Leaders check for disk space every five seconds.
     std::thread::sleep(Duration::from_secs(7));
     Box::new(())
 }
 
-fn slow_down_disk(trial: &mut Trial) -> Lasting {
+fn slow_down_disk(trial: &mut CrashRun) -> Lasting {
     let pid = trial.cluster.node(PATIENT).pid();
     Box::new(SlowDisk::make(trial.cluster.disk(PATIENT), pid, 2))
 }
 
 /// Nothing reads these events, so only the verification in the background can find the damage.
-fn damage_two_nodes(trial: &mut Trial) -> Lasting {
+fn damage_two_nodes(trial: &mut CrashRun) -> Lasting {
     for node in [1, PATIENT] {
         let log = trial.cluster.node(node).data().join("log");
         flip_bit(&log, &retained_text(node)).expect("the event is in the log");
@@ -230,7 +230,7 @@ fn damage_two_nodes(trial: &mut Trial) -> Lasting {
     Box::new(())
 }
 
-fn cut_link(trial: &mut Trial) -> Lasting {
+fn cut_link(trial: &mut CrashRun) -> Lasting {
     trial.cluster.hosts().part(1, PATIENT);
     trial
         .cluster
@@ -245,7 +245,7 @@ fn cut_link(trial: &mut Trial) -> Lasting {
     Box::new(())
 }
 
-fn roll_back(trial: &mut Trial) -> Lasting {
+fn roll_back(trial: &mut CrashRun) -> Lasting {
     let copy = TempDir::new().unwrap();
     let broker = trial.cluster.node(PATIENT);
     assert!(broker.stop().success());
@@ -264,14 +264,14 @@ fn roll_back(trial: &mut Trial) -> Lasting {
     Box::new(())
 }
 
-fn replace_slowly(trial: &mut Trial) -> Lasting {
+fn replace_slowly(trial: &mut CrashRun) -> Lasting {
     write_until_snapshot(trial);
     limit_copies(trial, "1");
     begin_replacement(trial);
     Box::new(())
 }
 
-fn limit_copies(trial: &Trial, mib_per_second: &str) {
+fn limit_copies(trial: &CrashRun, mib_per_second: &str) {
     trial
         .cluster
         .command(
@@ -282,7 +282,7 @@ fn limit_copies(trial: &Trial, mib_per_second: &str) {
 }
 
 /// The steps of `cluster replace`, without the wait for the copy.
-fn begin_replacement(trial: &mut Trial) {
+fn begin_replacement(trial: &mut CrashRun) {
     let cluster = &mut trial.cluster;
     assert!(cluster.node(PATIENT).stop().success());
     cluster.command(WITNESS, &["remove", "3"]).ok();

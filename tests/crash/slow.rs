@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Broker, Client, Cluster, LoopDisk, Setting, SlowDisk, Wait};
+use millrace_tests::{Broker, Client, Cluster, LoopDisk, Setting, SlowDisk, TestResponse, Wait};
 use serde_json::{Value, json};
 
-use crate::trial::Trial;
+use crate::trial::CrashRun;
 use crate::{alone, deadlines, long, seed};
 
 const DISK_MEBIBYTES: u32 = 2048;
@@ -145,7 +145,7 @@ const ANSWERED: Duration = Duration::from_secs(12);
 /// A request that needs no disk gets a response within this time.
 const QUICK: Duration = Duration::from_secs(2);
 
-fn send(client: &Client, text: &str) -> Answer {
+fn send(client: &Client, text: &str) -> TestResponse {
     let plain = [("content-type", "text/plain")];
     client.send("POST", "/v1/queues/q/messages", &plain, text.as_bytes())
 }
@@ -164,13 +164,13 @@ fn timed<T>(act: impl FnOnce() -> T) -> (T, Duration) {
     (done, began.elapsed())
 }
 
-fn on_disks(fault: &'static str) -> Trial {
+fn on_disks(fault: &'static str) -> CrashRun {
     let disks = (1..=3).map(|node| (node, LoopDisk::make(DISK_MEBIBYTES)));
     let setting = Setting {
         disks: disks.collect(),
         ..Setting::default()
     };
-    let mut trial = Trial::begin(fault, Cluster::start_on(3, setting), seed());
+    let mut trial = CrashRun::begin(fault, Cluster::start_on(3, setting), seed());
     std::thread::sleep(Duration::from_secs(1));
     trial.stalled();
     trial

@@ -4,7 +4,7 @@
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Client, Cluster, Load, Wait, counter};
+use millrace_tests::{Client, Cluster, Load, TestResponse, Wait, counter};
 use serde_json::json;
 
 use crate::table::Run;
@@ -123,7 +123,7 @@ fn empty(others: &[String]) {
 }
 
 /// Sends a request to the nodes in turn until it succeeds.
-fn insist(what: &str, others: &[String], ask: impl Fn(&Client) -> Answer) -> Answer {
+fn insist(what: &str, others: &[String], ask: impl Fn(&Client) -> TestResponse) -> TestResponse {
     let mut urls = others.iter().cycle();
     let wait = Wait::at_most(Duration::from_secs(30)).every_ms(50);
     wait.value(what, || {
@@ -168,7 +168,7 @@ fn knows_the_new_queue(client: &Client) -> bool {
 }
 
 /// Whether the request succeeded. Asserts that any refusal is temporary.
-fn answered(answer: &Answer) -> bool {
+fn answered(answer: &TestResponse) -> bool {
     let is_refused = matches!(answer.status, 429 | 503 | 504);
     assert!(
         is_refused || answer.status == 200,
@@ -179,7 +179,7 @@ fn answered(answer: &Answer) -> bool {
     !is_refused
 }
 
-fn count(answer: &Answer) -> u64 {
+fn count(answer: &TestResponse) -> u64 {
     let queue = answer.clone().with(200).json();
     let states = ["ready", "leased"];
     let counts = states.map(|state| counter(&queue, state).expect("a counter"));

@@ -192,7 +192,7 @@ pub(crate) fn publish(topic: &str, urls: &[String], at: usize, stop: &AtomicBool
 pub(crate) fn repeat<E>(
     urls: &[String],
     first: usize,
-    ask: impl Fn(&Client) -> Result<millrace_tests::Answer, E>,
+    ask: impl Fn(&Client) -> Result<millrace_tests::TestResponse, E>,
 ) -> Value {
     let (mut urls, mut said) = (urls.iter().cycle().skip(first), String::new());
     Wait::at_most(WORKS_MAX).value("a response", || {

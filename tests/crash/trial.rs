@@ -12,7 +12,7 @@ use crate::{DATA_GROUP, deadlines};
 /// Every node must serve within this time after a fault has ended.
 const HEALED: Duration = Duration::from_secs(10);
 /// The timeout of that wait. It is longer, so that a late recovery is reported with its duration.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Makes the leader of the data group lead all groups. The controller respects that choice.
 pub(crate) fn one_leads_all(cluster: &Cluster) -> u64 {
@@ -30,14 +30,14 @@ pub(crate) fn one_leads_all(cluster: &Cluster) -> u64 {
 }
 
 /// One run of one fault on one cluster.
-pub(crate) struct Trial {
+pub(crate) struct CrashRun {
     pub(crate) cluster: Cluster,
     pub(crate) load: Load,
     pub(crate) run: Run,
     watch: Watch,
 }
 
-impl Trial {
+impl CrashRun {
     /// Starts the load, and a monitor that checks that no term has two leaders.
     pub(crate) fn begin(fault: &'static str, cluster: Cluster, seed: u64) -> Self {
         let load = Load::start(&cluster.urls(), seed);
@@ -77,7 +77,7 @@ impl Trial {
         let began = Instant::now();
         for node in self.cluster.numbers() {
             let door = [self.cluster.url(node)];
-            let took = self.load.probe(&door, PATIENCE);
+            let took = self.load.probe(&door, TIMEOUT);
             assert!(took.is_some(), "node {node} serves nothing");
         }
         let took = began.elapsed();

@@ -8,7 +8,7 @@ use millrace_model::jobs::cursor::{Cursor, Replaying, Start};
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::messaging::state::StateSelection;
 use millrace_model::messaging::timer::IMPORT;
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
     Command, GroupId, PluginVersion, Proposal, Refusal, ReplicatedLog as _, Timestamp, TopicConfig,
     Unavailable,
@@ -21,10 +21,10 @@ use crate::planted_faults::Plant;
 use crate::redos;
 use crate::resources::{COUNTED, PAST};
 use crate::run::LOAD_MS;
-use crate::scene::{Phase, Scene, scene};
+use crate::scene::{Phase, SimulationState, scene};
 
 /// The asynchronous subscriptions of [`PAST`].
-pub(crate) const FOLLOWERS: [&str; 2] = ["count", "tally"];
+pub(crate) const ASYNCHRONOUS: [&str; 2] = ["count", "tally"];
 
 /// The topic's retention in bytes. It retains twice as much for a lagging subscription, and never
 /// receives more than that, so no subscription may miss an event.
@@ -40,7 +40,7 @@ const VERSIONS: [&str; 2] = ["1", "2"];
 const PAUSE_MS: u64 = 10_000;
 
 /// The proposals that create the topic, the plugins and the subscriptions.
-pub(crate) fn put_followers() -> Vec<Proposal> {
+pub(crate) fn put_asynchronous_subscriptions() -> Vec<Proposal> {
     let mut all = vec![put_topic(KEPT_BYTES)];
     let plugins = [
         ("counter", World::Stateful),
@@ -49,14 +49,14 @@ pub(crate) fn put_followers() -> Vec<Proposal> {
     for plugin in plugins {
         all.extend(VERSIONS.map(|version| put_plugin(plugin, version)));
     }
-    all.extend(FOLLOWERS.map(|follower| put_follower(follower, VERSIONS[0])));
+    all.extend(ASYNCHRONOUS.map(|subscription| put_asynchronous(subscription, VERSIONS[0])));
     all.push(redos::put_corrected());
     all
 }
 
 fn put_topic(retention_bytes: u64) -> Proposal {
     Proposal::bare(Command::from(CatalogCommand::PutTopic {
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         name: name(PAST),
         config: TopicConfig {
             retention_seconds: None,
@@ -92,7 +92,7 @@ fn put_plugin((plugin, world): (&str, World), version: &str) -> Proposal {
     }
 }
 
-fn put_follower(follower: &str, version: &str) -> Proposal {
+fn put_asynchronous(subscription: &str, version: &str) -> Proposal {
     let config = serde_json::json!({
         "to": { "queue": COUNTED },
         "run": "from_events",
@@ -100,7 +100,7 @@ fn put_follower(follower: &str, version: &str) -> Proposal {
         "on_failure": "stop",
         "plugin": { "name": "counter", "version": version },
     });
-    put_subscription(follower, config)
+    put_subscription(subscription, config)
 }
 
 /// A proposal that creates or updates a subscription of the topic.
@@ -109,28 +109,28 @@ pub(crate) fn put_subscription(subscription: &str, config: serde_json::Value) ->
         topic: name(PAST),
         name: name(subscription),
         config: serde_json::from_value(config).expect("a subscription"),
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         expect: Expect::Any,
     }))
 }
 
 impl Client {
     /// Starts replays and changes the plugin version at random.
-    pub(crate) async fn change_followers(self) {
+    pub(crate) async fn change_asynchronous_subscriptions(self) {
         while self.phase() != Phase::Done {
             pause(PAUSE_MS).await;
             if self.phase() != Phase::Load || self.catalog().is_none() {
                 continue;
             }
 
-            let follower = FOLLOWERS[usize::try_from(below(2)).unwrap()];
+            let subscription = ASYNCHRONOUS[usize::try_from(below(2)).unwrap()];
             let change = if self.scene.is_planted(Plant::Early) {
                 put_topic(1)
             } else if percent(60) {
-                self.replay(follower).await;
+                self.replay(subscription).await;
                 continue;
             } else {
-                put_follower(follower, VERSIONS[usize::try_from(below(2)).unwrap()])
+                put_asynchronous(subscription, VERSIONS[usize::try_from(below(2)).unwrap()])
             };
             // A failed change needs no retry.
             let _ = self.cluster.commit(GroupId::CATALOG, change).await;
@@ -138,8 +138,8 @@ impl Client {
     }
 
     /// Replays a random range of the events that a subscription has processed.
-    async fn replay(&self, follower: &str) {
-        let place = SubscriptionName::new(PAST, follower);
+    async fn replay(&self, subscription: &str) {
+        let place = SubscriptionName::new(PAST, subscription);
         let Ok(CursorStatus { cursor, .. }) = self.service.jobs().cursor(CLIENT, place).await
         else {
             return;
@@ -161,19 +161,24 @@ impl Client {
         };
 
         // The outcome is unknown until the response arrives, and this node may crash before that.
-        self.scene.followed(follower).doubts += 1;
+        self.scene.followed(subscription).doubts += 1;
         let ordered = self.service.jobs().replay(CLIENT, place, order, None).await;
         let ordered = ordered.map(|status| status.cursor);
-        self.scene.tell(format!(
-            "node {}: {follower} is to go back: {order:?}: {ordered:?}",
+        self.scene.log(format!(
+            "node {}: {subscription} is to go back: {order:?}: {ordered:?}",
             self.node
         ));
-        self.note_replay(follower, to, ordered);
+        self.note_replay(subscription, to, ordered);
     }
 
     /// Records the outcome of a request for a replay up to the event `to`.
-    fn note_replay(&self, follower: &str, to: Option<u64>, ordered: Result<Cursor, ServiceError>) {
-        let mut followed = self.scene.followed(follower);
+    fn note_replay(
+        &self,
+        subscription: &str,
+        to: Option<u64>,
+        ordered: Result<Cursor, ServiceError>,
+    ) {
+        let mut followed = self.scene.followed(subscription);
         match ordered {
             Ok(Cursor { next, replay, .. }) => {
                 // The topic may no longer retain any event of the range.
@@ -199,15 +204,15 @@ impl Client {
             }
             Err(ServiceError::Unavailable(_)) => {}
             Err(denied) => {
-                let what = format!("a replay of {follower} is refused: {denied}");
+                let what = format!("a replay of {subscription} is refused: {denied}");
                 self.scene.report_wrong(what);
             }
         }
     }
 
     /// Counts a subscription's pending events and timers, and records its state if there are none.
-    pub(crate) async fn behind(&self, follower: &str) -> Option<u64> {
-        let place = SubscriptionName::new(PAST, follower);
+    pub(crate) async fn behind(&self, subscription: &str) -> Option<u64> {
+        let place = SubscriptionName::new(PAST, subscription);
         let CursorStatus { cursor, last } = self.service.jobs().cursor(CLIENT, place).await.ok()?;
         let timers = self
             .service
@@ -234,7 +239,7 @@ impl Client {
                 let count = std::str::from_utf8(&value.bytes).ok()?.parse().ok()?;
                 Some((key, count))
             });
-            self.scene.followed(follower).end = Some(End {
+            self.scene.followed(subscription).end = Some(End {
                 last,
                 missed: cursor.missed,
                 counts: counts.collect(),
@@ -244,7 +249,7 @@ impl Client {
     }
 }
 
-impl Scene {
+impl SimulationState {
     /// Whether the topic has capacity for another event. The budget is spread over the load phase.
     pub(crate) fn has_room_in_past(&self) -> bool {
         let room = 2 * KEPT_BYTES * self.now_ms.get().min(LOAD_MS) / LOAD_MS;

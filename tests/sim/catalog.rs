@@ -4,14 +4,14 @@ use millrace_model::catalog::Catalog;
 use millrace_model::config::queue::Overflow;
 use millrace_model::config::subscription::OnFailure;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
     Command, Feature, GroupId, Outcome, Proposal, ReplicatedLog as _, SubscriptionConfig,
     TopicConfig,
 };
 use std::sync::Arc;
 
-use crate::asynchronous::put_followers;
+use crate::asynchronous::put_asynchronous_subscriptions;
 use crate::client::{Client, below, name, pause};
 use crate::planted_faults::Plant;
 use crate::resources::{
@@ -48,7 +48,7 @@ impl Client {
         self.configure(&self.put_topic()).await;
         self.configure(&put_subscription(OnFailure::Park)).await;
         self.configure(&put_fifo_subscription()).await;
-        for proposal in put_followers() {
+        for proposal in put_asynchronous_subscriptions() {
             self.propose(proposal).await;
         }
         for schedule in put_schedules() {
@@ -58,7 +58,7 @@ impl Client {
         if self.phase() == Phase::Setup {
             let now_ms = self.scene.now_ms.get();
             self.scene.scheduled_ms.set((now_ms, now_ms));
-            self.scene.tell("the catalog is made");
+            self.scene.log("the catalog is made");
             self.scene.phase.set(Phase::Load);
         }
     }
@@ -88,7 +88,7 @@ impl Client {
 
     fn put_topic(&self) -> CatalogCommand {
         CatalogCommand::PutTopic {
-            cause: Cause::default(),
+            cause: DeploymentDetails::default(),
             name: name(TOPIC),
             config: TopicConfig {
                 retention_seconds: Some(60),
@@ -165,7 +165,7 @@ impl Client {
             let version = queue.settings.version;
             let node = self.node;
             self.scene
-                .tell(format!("node {node}: {THREE} has version {version}"));
+                .log(format!("node {node}: {THREE} has version {version}"));
             let configured = self.scene.configured.get().max(version.0);
             self.scene.configured.set(configured);
         }
@@ -204,7 +204,7 @@ fn put_subscription(on_failure: OnFailure) -> CatalogCommand {
             on_failure,
             ..config
         },
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         expect: Expect::Any,
     }
 }
@@ -216,7 +216,7 @@ fn put_fifo_subscription() -> CatalogCommand {
         topic: name(TOPIC),
         name: name(THREE),
         config: serde_json::from_value(to).expect("a subscription"),
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         expect: Expect::Any,
     }
 }

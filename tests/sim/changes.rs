@@ -13,7 +13,7 @@ use millrace_model::rollout::change::{
     ChangeState, MemberConfig, MemberName, TrialOptions, TrialTerms,
 };
 use millrace_model::rollout::deployment::Mode;
-use millrace_model::router::Scope;
+use millrace_model::router::PlanScope;
 use millrace_model::{
     Account, Command, Event, GroupId, Plan, PlanRequest, Proposal, QueueConfig, ReplicatedLog as _,
     TopicConfig,
@@ -44,7 +44,7 @@ pub(crate) struct Changed {
 /// Plans the topic's events on the side that the service has chosen.
 pub(crate) fn plan(request: &PlanRequest) -> Vec<Plan> {
     let subscription = match &request.scope {
-        Scope::Follow(cursor) | Scope::Repeat(cursor) => Some(cursor.clone()),
+        PlanScope::Follow(cursor) | PlanScope::Repeat(cursor) => Some(cursor.clone()),
         _ => {
             let ignores_side = scene().plant.get() == Some(Plant::Mixture);
             let side = request.side.other_side_of.filter(|_| !ignores_side);
@@ -103,7 +103,7 @@ impl Client {
                 Phase::Drain => self.check_changes().await,
             };
             if let Err(error) = result {
-                self.scene.tell(format!("{CHANGED}: {error}"));
+                self.scene.log(format!("{CHANGED}: {error}"));
             }
         }
     }
@@ -142,7 +142,7 @@ impl Client {
         let status = rollout
             .update_change(CLIENT, newest.number, action, None)
             .await?;
-        self.scene.tell(format!(
+        self.scene.log(format!(
             "change {}: {:?}",
             newest.number, status.change.state
         ));
@@ -174,7 +174,7 @@ impl Client {
 
         let proposal = Proposal::bare(Command::from(open));
         let outcome = self.cluster.commit(GroupId::CATALOG, proposal).await?;
-        self.scene.tell(format!("a change to {queue}: {outcome:?}"));
+        self.scene.log(format!("a change to {queue}: {outcome:?}"));
         Ok(())
     }
 
@@ -269,7 +269,7 @@ impl Client {
         }
         changed.is_open &= !incomplete.is_empty();
         let total = changed.acknowledged.len();
-        self.scene.tell(format!(
+        self.scene.log(format!(
             "{CHANGED}: of {total} events, {incomplete:?} are incomplete"
         ));
         Ok(())

@@ -6,10 +6,10 @@ use millrace_model::GroupId;
 
 use millrace_tests::Violation;
 
-use crate::scene::{Audited, Scene};
+use crate::scene::{Audited, SimulationState};
 
 /// Whether all messages are consumed, and all replicas of each group have converged.
-pub(crate) fn is_settled(scene: &Scene) -> bool {
+pub(crate) fn is_settled(scene: &SimulationState) -> bool {
     if scene.left.get() != Some(0)
         || scene.change.borrow().is_some()
         || scene.changed.borrow().is_open
@@ -47,7 +47,7 @@ pub(crate) fn is_settled(scene: &Scene) -> bool {
 }
 
 /// Describes every violated invariant.
-pub(crate) fn judge(scene: &Scene) -> Vec<String> {
+pub(crate) fn judge(scene: &SimulationState) -> Vec<String> {
     let mut wrong = scene.wrong.borrow().clone();
     scene.close_history();
 

@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use millrace_cluster::Cluster;
 use millrace_model::Name;
-use millrace_service::{Principal, Service, Who};
+use millrace_service::{Principal, PrincipalId, Service};
 use millrace_store::simulation;
 
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// A client of one node. It lives until that node stops or crashes.
 pub(crate) struct Client {
-    pub(crate) scene: Rc<Scene>,
+    pub(crate) scene: Rc<SimulationState>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) service: Service,
     pub(crate) node: u64,
 }
 
 /// The principal that all clients use.
-pub(crate) const CLIENT: Principal = Principal::new(Who::Anybody, None);
+pub(crate) const CLIENT: Principal = Principal::new(PrincipalId::Anybody, None);
 
 /// A random number below `end`.
 pub(crate) fn below(end: u64) -> u64 {

@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use millrace_model::messaging::receipt::Receipt;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Feature, Refusal};
 use millrace_service::{ReceiveRequest, Received, ServiceError, SettleAction};
 use millrace_tests::Fact;
@@ -34,7 +34,7 @@ impl Client {
         }
     }
 
-    async fn receive(&self, queue: &str) -> Vec<Message> {
+    async fn receive(&self, queue: &str) -> Vec<LeasedEvent> {
         let most = match self.phase() {
             Phase::Drain => 64,
             _ => 16,
@@ -79,7 +79,7 @@ impl Client {
     async fn note_received(
         &self,
         queue: &str,
-        messages: &[Message],
+        messages: &[LeasedEvent],
         (request, asked_at): (ReceiveRequest, u64),
     ) {
         let lost = if queue == TIMES {
@@ -106,7 +106,7 @@ impl Client {
 
     /// Plants a duplicate: a scheduled event, or a dead letter that is also in its source queue.
     /// Without an idempotency key, being in both queues is allowed.
-    async fn plant_copy(&self, queue: &str, message: &Message) {
+    async fn plant_copy(&self, queue: &str, message: &LeasedEvent) {
         if queue == TIMES && self.scene.is_planted(Plant::Again) {
             self.send_planted(TIMES, message.event.clone()).await;
         }
@@ -117,7 +117,7 @@ impl Client {
     }
 
     /// Returns the messages that came with the acks.
-    async fn treat(&self, queue: &str, messages: &[Message]) -> Vec<Message> {
+    async fn treat(&self, queue: &str, messages: &[LeasedEvent]) -> Vec<LeasedEvent> {
         let receipts = messages.iter().map(|message| message.lease.receipt);
         let mut kept: Vec<_> = receipts.collect();
         if self.scene.plant.get() == Some(Plant::Drain) && self.scene.disks.get().are_full() {
@@ -156,7 +156,7 @@ impl Client {
         Vec::new()
     }
 
-    async fn exchange(&self, queue: &str, receipts: Vec<Receipt>) -> Vec<Message> {
+    async fn exchange(&self, queue: &str, receipts: Vec<Receipt>) -> Vec<LeasedEvent> {
         if queue == THREE {
             self.scene.acking(&receipts);
         }
@@ -225,7 +225,7 @@ impl Client {
         for receipt in receipts {
             let (node, sequence) = (self.node, receipt.sequence);
             self.scene
-                .tell(format!("node {node}: acked {sequence} of {queue}"));
+                .log(format!("node {node}: acked {sequence} of {queue}"));
             self.scene.history.record(Fact::Acked {
                 queue: queue.to_string(),
                 sequence,

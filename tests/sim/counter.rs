@@ -8,7 +8,7 @@ use bytes::Bytes;
 use millrace_model::catalog::Subscription;
 use millrace_model::log::command::Park;
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::messaging::memory::{Memory, Moved};
+use millrace_model::messaging::memory::{PluginStateAccess, StateConflict};
 use millrace_model::messaging::state::{Value, Write, Writes};
 use millrace_model::messaging::timer::{Attributes, Timer, TimerId};
 use millrace_model::router::{PlanError, Rejection};
@@ -62,7 +62,7 @@ pub(crate) async fn plan(
 
         memory.begin(request.accepted_at);
         let timed = keep_time(memory, event, &request).await;
-        timed.map_err(|Moved| PlanError::Overloaded)?;
+        timed.map_err(|StateConflict| PlanError::Overloaded)?;
         if request.are_timers {
             let writes = memory.end(true);
             plans.push(Plan {
@@ -73,7 +73,7 @@ pub(crate) async fn plan(
         }
 
         let counted = count(memory, event, request.accepted_at).await;
-        let number = counted.map_err(|Moved| PlanError::Overloaded)?;
+        let number = counted.map_err(|StateConflict| PlanError::Overloaded)?;
         let fails = fails();
         let writes = memory.end(!fails);
         plans.push(match fails {
@@ -93,7 +93,11 @@ pub(crate) async fn plan(
 
 /// Sets the timer of an event or counts one that fires, and checks their order: a timer comes after
 /// the events before its time, and before all others. Only committed steps leave their findings.
-async fn keep_time(memory: &dyn Memory, event: &Event, request: &PlanRequest) -> Result<(), Moved> {
+async fn keep_time(
+    memory: &dyn PluginStateAccess,
+    event: &Event,
+    request: &PlanRequest,
+) -> Result<(), StateConflict> {
     let (at, is_timer) = (request.accepted_at, request.are_timers);
     let is_replayed = !is_timer && published_id(&event.id) != event.id;
     if is_replayed || !scene().has_timers.get() || !request.catalog.has(Feature::Timers) {
@@ -125,7 +129,7 @@ async fn keep_time(memory: &dyn Memory, event: &Event, request: &PlanRequest) ->
     Ok(())
 }
 
-async fn number(memory: &dyn Memory, key: &str) -> Result<u64, Moved> {
+async fn number(memory: &dyn PluginStateAccess, key: &str) -> Result<u64, StateConflict> {
     let value = memory.get(vec![key.to_owned()]).await?.pop().flatten();
     let text = value.map(|value| String::from_utf8_lossy(&value.bytes).into_owned());
     Ok(text.map_or(0, |text| text.parse().expect("a number")))
@@ -137,7 +141,11 @@ fn fails() -> bool {
 }
 
 /// Counts an event, and returns the new total.
-async fn count(memory: &dyn Memory, event: &Event, at: Timestamp) -> Result<u64, Moved> {
+async fn count(
+    memory: &dyn PluginStateAccess,
+    event: &Event,
+    at: Timestamp,
+) -> Result<u64, StateConflict> {
     let keys = vec![ALL.to_owned(), key(published_id(&event.id))];
     let mut numbers = Vec::new();
     for (key, value) in keys.iter().zip(memory.get(keys.clone()).await?) {
@@ -152,11 +160,11 @@ async fn count(memory: &dyn Memory, event: &Event, at: Timestamp) -> Result<u64,
 }
 
 async fn put(
-    memory: &dyn Memory,
+    memory: &dyn PluginStateAccess,
     key: String,
     value: String,
     expires_at: Option<Timestamp>,
-) -> Result<(), Moved> {
+) -> Result<(), StateConflict> {
     let bytes = value.into();
     let value = Some(Value { bytes, expires_at });
     let written = memory.write(Write { key, value }).await?;

@@ -13,7 +13,7 @@ use crate::planted_faults::Plant;
 use crate::publisher::key_of;
 use crate::received::id;
 use crate::resources::{HOOK, RECEIVES_MAX, REFUSED};
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// The endpoint's host name.
 pub(crate) const ENDPOINT: &str = "endpoint";
@@ -39,7 +39,7 @@ pub(crate) struct Post {
 }
 
 /// Accepts connections forever.
-pub(crate) async fn run(scene: Rc<Scene>) -> turmoil::Result {
+pub(crate) async fn run(scene: Rc<SimulationState>) -> turmoil::Result {
     let listener = TcpListener::bind(("0.0.0.0", 80)).await?;
     loop {
         let (stream, _) = listener.accept().await?;
@@ -48,7 +48,7 @@ pub(crate) async fn run(scene: Rc<Scene>) -> turmoil::Result {
 }
 
 /// Serves a connection, which has one request.
-async fn serve(scene: Rc<Scene>, mut stream: TcpStream) {
+async fn serve(scene: Rc<SimulationState>, mut stream: TcpStream) {
     let Some(request) = read(&mut stream).await else {
         return;
     };
@@ -95,7 +95,7 @@ fn parse(bytes: &[u8]) -> Option<Request> {
     })
 }
 
-impl Scene {
+impl SimulationState {
     /// Checks and records a request. Returns the response's status, or `None` for no response.
     fn posted(&self, request: &Request) -> Option<u16> {
         let Request {
@@ -111,7 +111,7 @@ impl Scene {
         self.check_number(HOOK, sequence, &id);
 
         let (is_taken, answer) = self.treatment(&id);
-        self.tell(format!(
+        self.log(format!(
             "{ENDPOINT}: {id} as {sequence}, attempt {attempt}, taken: {is_taken}: {answer:?}"
         ));
 

@@ -2,12 +2,12 @@
 //! move must still finish, and consumers must drain the queues.
 
 use millrace_model::log::command::CatalogCommand;
-use millrace_model::{Answer, Command, GroupId, Proposal, Query, ReplicatedLog as _};
+use millrace_model::{Command, GroupId, Proposal, Query, QueryResponse, ReplicatedLog as _};
 
 use crate::client::{Client, name, pause};
 use crate::resources::{JOBS, QUEUES};
 use crate::run::LOAD_MS;
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// How long before the end of the load the disks may run out.
 const EARLIEST_MS: u64 = 10_000;
@@ -32,7 +32,7 @@ impl Disks {
     }
 }
 
-impl Scene {
+impl SimulationState {
     /// Whether the disks run out now: when a move has frozen its source, or else at the end.
     pub(crate) fn disks_run_out(&self) -> bool {
         let (now_ms, end_ms) = (self.now_ms.get(), self.scheduled_ms.get().0 + LOAD_MS);
@@ -42,7 +42,8 @@ impl Scene {
         }
         let running = self.running.borrow();
         let mut nodes = running.values().filter_map(std::sync::Weak::upgrade);
-        let is_moving = nodes.any(|node| node.catalog().moving().any(|(_, it)| it.leaves));
+        let is_moving =
+            nodes.any(|node| node.catalog().moving().any(|(_, it)| it.handover_started));
         let is_due = is_moving || now_ms + 100 >= end_ms;
         if is_due {
             self.disks.set(Disks::Full {
@@ -96,7 +97,7 @@ impl Client {
     /// Cancels the moves that have not begun, as the plan advises. Returns whether anything moves.
     async fn cancel_waiting_moves(&self) -> bool {
         let moves = Vec::from_iter(self.cluster.catalog().moving());
-        for (resource, moving) in moves.iter().filter(|(_, it)| !it.leaves) {
+        for (resource, moving) in moves.iter().filter(|(_, it)| !it.handover_started) {
             let command = CatalogCommand::Move {
                 resources: vec![resource.clone()],
                 to: moving.from,
@@ -115,7 +116,7 @@ impl Client {
             for partition in queue.partitions() {
                 let query = Query::Counters(partition.id);
                 let counters = self.cluster.query(partition.group, query).await;
-                let Ok(Answer::Counters(counters)) = counters else {
+                let Ok(QueryResponse::Counters(counters)) = counters else {
                     return false;
                 };
                 if counters.ready + counters.leased + counters.delayed > 0 {

@@ -11,7 +11,7 @@ use millrace_store::simulation;
 
 use crate::publisher::{KEYS, key_of};
 use crate::resources::JOBS;
-use crate::scene::{Published, Scene};
+use crate::scene::{Published, SimulationState};
 
 /// The flow control settings of [`JOBS`].
 #[derive(Clone, Copy, Debug)]
@@ -214,7 +214,7 @@ impl Flow {
     }
 }
 
-impl Scene {
+impl SimulationState {
     /// Notes whether [`JOBS`] is moving or a node is stopping now.
     pub(crate) fn note_interruptions(&self) {
         let mut flow = self.flow.borrow_mut();

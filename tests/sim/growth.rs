@@ -8,7 +8,7 @@ use millrace_model::{ClusterAdmin as _, Feature, ReplicatedLog as _};
 
 use crate::client::{Client, below, pause, percent};
 use crate::planted_faults::Plant;
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// The member through which nodes join. It never leaves.
 pub(crate) const SPONSOR: u64 = 1;
@@ -49,7 +49,7 @@ pub(crate) fn zone(node: u64) -> String {
     format!("zone-{}", node % 3)
 }
 
-impl Scene {
+impl SimulationState {
     /// Whether the cluster has several data groups, or may get them.
     pub(crate) fn may_move(&self) -> bool {
         self.groups > 1 || self.growth.borrow().risk.is_some()
@@ -149,7 +149,7 @@ impl Client {
                 && let Some(change) = change
             {
                 self.scene
-                    .tell(format!("{change:?}: {:?}", result.as_ref().map(drop)));
+                    .log(format!("{change:?}: {:?}", result.as_ref().map(drop)));
                 self.scene.move_began.set(result.is_ok());
             }
 

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_tests::{Fact, History, Outcome};
 
-use crate::asynchronous::FOLLOWERS;
+use crate::asynchronous::ASYNCHRONOUS;
 use crate::counter::{ALL, TIMERS, key, output, published_id};
 use crate::received::id;
 use crate::resources::{COUNTED, PAST};
-use crate::scene::{Published, Scene};
+use crate::scene::{Published, SimulationState};
 
 /// The observed history of an asynchronous subscription.
 #[derive(Default)]
@@ -38,24 +38,24 @@ pub(crate) struct End {
 /// A processed event: the number of its replay, if any, and its sequence.
 type Step = (Option<u64>, u64);
 
-impl Scene {
+impl SimulationState {
     /// The history of an asynchronous subscription of [`PAST`].
-    pub(crate) fn followed(&self, follower: &str) -> RefMut<'_, Followed> {
+    pub(crate) fn followed(&self, subscription: &str) -> RefMut<'_, Followed> {
         RefMut::map(self.followed.borrow_mut(), |all| {
-            all.entry(follower.to_owned()).or_default()
+            all.entry(subscription.to_owned()).or_default()
         })
     }
 
     /// Records a received output of the plugin.
     pub(crate) fn note_output(&self, output: &[u8]) {
         let (id, text) = (id(output), String::from_utf8_lossy(output));
-        let Some((follower, number)) = id.split_once('/') else {
+        let Some((subscription, number)) = id.split_once('/') else {
             return;
         };
         // The data comes last.
         let event = text.rsplit('"').nth(1).unwrap_or_default().to_owned();
         let number = number.parse().unwrap_or_default();
-        self.followed(follower)
+        self.followed(subscription)
             .outputs
             .entry(number)
             .or_insert(event);
@@ -63,15 +63,15 @@ impl Scene {
 
     /// Records in the history which outputs are expected, according to the plugin's total count.
     pub(crate) fn close_followed(&self) {
-        for follower in FOLLOWERS {
-            let followed = self.followed(follower);
+        for subscription in ASYNCHRONOUS {
+            let followed = self.followed(subscription);
             let handled = followed.end.as_ref().map(End::handled);
             let came = followed.outputs.keys().last().copied();
             for number in 1..=handled.max(came).unwrap_or(0) {
                 let event = followed.outputs.get(&number).map_or("", String::as_str);
                 self.history.record(Fact::Published {
-                    id: format!("{follower}/{number}"),
-                    digest: History::digest(&output(follower, number, event)),
+                    id: format!("{subscription}/{number}"),
+                    digest: History::digest(&output(subscription, number, event)),
                     queues: vec![COUNTED.to_owned()],
                     once: true,
                     outcome: match handled {
@@ -87,11 +87,11 @@ impl Scene {
     /// Describes the violations of all asynchronous subscriptions.
     pub(crate) fn misfollowed(&self) -> Vec<String> {
         let published = self.published.borrow();
-        let wrong = FOLLOWERS.into_iter().flat_map(|follower| {
-            let wrong = self.followed(follower).violations(&published);
+        let wrong = ASYNCHRONOUS.into_iter().flat_map(|subscription| {
+            let wrong = self.followed(subscription).violations(&published);
             wrong
                 .into_iter()
-                .map(move |what| format!("{follower} {what}"))
+                .map(move |what| format!("{subscription} {what}"))
         });
         wrong.collect()
     }

@@ -13,7 +13,7 @@ use http_body_util::{BodyExt as _, Full};
 use millrace_link::{ResponseBody, Transport};
 use millrace_model::catalog::{Link, Movable, Queue, Subscription, Topic};
 use millrace_model::config::link::{
-    BatchHead, BatchReceipt, BatchRefusal, ClusterTag, Mark, Record,
+    BatchHead, BatchReceipt, BatchRefusal, ClusterTag, Mark, StoredLinkState,
 };
 use millrace_model::log::command::Delivery;
 use millrace_model::messaging::decision::Verdict;
@@ -29,7 +29,7 @@ use serde_json::{Value, json};
 
 use crate::client::{CLIENT, Client, below, name, pause, percent};
 use crate::planted_faults::Plant;
-use crate::scene::{Phase, Scene, scene};
+use crate::scene::{Phase, SimulationState, scene};
 use crate::service::{decision, delivery};
 
 pub(crate) const LINKED: &str = "linked";
@@ -95,7 +95,7 @@ impl Transport for Target {
     }
 }
 
-fn accept(scene: &Scene, mut batch: Value) -> BatchReceipt {
+fn accept(scene: &SimulationState, mut batch: Value) -> BatchReceipt {
     let head: BatchHead = serde_json::from_value(batch["head"].take()).unwrap();
     let (mut guard, is_load) = (scene.linked.borrow_mut(), scene.phase.get() == Phase::Load);
     let linked = &mut *guard;
@@ -158,7 +158,7 @@ impl Client {
                 Phase::Drain => self.check_link().await,
             };
             if let Err(error) = done {
-                self.scene.tell(format!("{LINKED}: {error}"));
+                self.scene.log(format!("{LINKED}: {error}"));
             }
         }
     }
@@ -192,7 +192,7 @@ impl Client {
             .catalog()
             .move_resource(CLIENT, topic, to)
             .await?;
-        self.scene.tell(format!("{LINKED} to group {to}"));
+        self.scene.log(format!("{LINKED} to group {to}"));
         Ok(())
     }
 
@@ -250,7 +250,7 @@ impl Client {
             messaging.read_buffer(&buffer, 0, 1).await?.pop(),
         );
         let record = messaging.link_progress(&buffer).await?;
-        self.scene.tell(format!("{LINKED}: lag {lag}, {record:?}"));
+        self.scene.log(format!("{LINKED}: lag {lag}, {record:?}"));
         if lag > 0 || first.is_some() || catalog.topics[LINKED].topic.moving.is_some() {
             return Ok(());
         }
@@ -277,7 +277,7 @@ fn violation(
     linked: &Linked,
     acknowledged: &BTreeMap<u64, u64>,
     letters: Vec<u64>,
-    Record { progress, tally }: Record,
+    StoredLinkState { progress, tally }: StoredLinkState,
     first_retained: u64,
 ) -> Option<String> {
     let arrived = &linked.target.numbers;

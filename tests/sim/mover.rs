@@ -83,7 +83,7 @@ impl Client {
                 "{name} was asked to move to group {to}, and goes to {target}"
             ));
         }
-        self.scene.tell(format!(
+        self.scene.log(format!(
             "node {node}: {name} is to be in group {to}, and is in {is_in}"
         ));
         if queue.moving.is_some() {
@@ -100,12 +100,12 @@ impl Client {
                 continue;
             }
             let found = Arc::clone(&self.cluster.catalog().queues[&name(queue)]);
-            if found.moving == Some(moving) || found.moving.is_some_and(|it| it.leaves) {
+            if found.moving == Some(moving) || found.moving.is_some_and(|it| it.handover_started) {
                 continue;
             }
             let (node, is_in) = (self.node, found.group);
             self.scene
-                .tell(format!("node {node}: {queue} has come to group {is_in}"));
+                .log(format!("node {node}: {queue} has come to group {is_in}"));
             let has_come = is_in == moving.to;
             self.scene.note_move(moving.revision, has_come);
             return;

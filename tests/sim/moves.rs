@@ -6,7 +6,7 @@ use millrace_service::{ParkedList, ParkedRedrive, ParkedSelection, RedriveReques
 
 use crate::client::{CLIENT, Client, below, name, pause};
 use crate::resources::{AGAIN, DEAD, SUBSCRIPTION, TOPIC};
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// The maximum number of parked events that one request redrives.
 const REDRIVEN_MAX: u32 = 20;
@@ -18,7 +18,7 @@ pub(crate) fn list(catalog: &Catalog) -> (GroupId, SubscriptionId) {
     (route.topic.group, subscription.id)
 }
 
-impl Scene {
+impl SimulationState {
     /// Only redrives fill [`AGAIN`], so each of its entries must have been received.
     pub(crate) fn dropped_by_redrives(&self) -> Option<String> {
         let entries = self.entries.borrow();
@@ -57,7 +57,7 @@ impl Client {
             Ok(done) => {
                 let (node, left) = (self.node, done.redriven);
                 self.scene
-                    .tell(format!("node {node}: {left} are parked no more"));
+                    .log(format!("node {node}: {left} are parked no more"));
             }
             Err(
                 ServiceError::Refused(Refusal::StalePlan(_) | Refusal::TopicMoving)
@@ -85,7 +85,7 @@ impl Client {
             Ok(count) => {
                 let node = self.node;
                 self.scene
-                    .tell(format!("node {node}: {count} dead letters are redriven"));
+                    .log(format!("node {node}: {count} dead letters are redriven"));
             }
             Err(other) => self.scene.report_wrong(format!("a redrive got {other:?}")),
         }

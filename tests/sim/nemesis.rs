@@ -14,7 +14,7 @@ use crate::client::{below, percent};
 use crate::finite::Disks;
 use crate::growth::Risk;
 use crate::node::{FULL_DISK_BYTES, USED_UP_DISK_BYTES, host};
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 use crate::schedules::POWER_MS;
 
 /// The longest time between two faults.
@@ -34,7 +34,7 @@ const SKEW_MS_MAX: u64 = 20_000;
 
 /// Injects faults, and ends them when they are due.
 pub(crate) struct Nemesis {
-    scene: Rc<Scene>,
+    scene: Rc<SimulationState>,
     next_ms: u64,
     /// When each node that is down restarts.
     down: BTreeMap<u64, u64>,
@@ -56,7 +56,7 @@ pub(crate) struct Nemesis {
 }
 
 impl Nemesis {
-    pub(crate) fn new(scene: &Rc<Scene>, latency: Duration) -> Self {
+    pub(crate) fn new(scene: &Rc<SimulationState>, latency: Duration) -> Self {
         let nemesis = Self {
             scene: Rc::clone(scene),
             next_ms: 0,
@@ -87,7 +87,7 @@ impl Nemesis {
         self.bury(sim, now_ms);
         self.empty(now_ms);
         if self.scene.disks_run_out() {
-            self.scene.tell("the disks have run out");
+            self.scene.log("the disks have run out");
             for node in &self.hosts {
                 simulation::limit_free_space(*node, Some(USED_UP_DISK_BYTES));
                 self.full.insert(*node, now_ms);
@@ -115,7 +115,7 @@ impl Nemesis {
                 simulation::crash(*node, loss);
             }
             self.bury(sim, now_ms);
-            self.scene.tell("the power is off for minutes");
+            self.scene.log("the power is off for minutes");
             self.scene.off_ms.set(POWER_MS - now_ms);
         }
         let (from_ms, _) = self.scene.scheduled_ms.get();
@@ -130,7 +130,7 @@ impl Nemesis {
                 continue;
             }
             if simulation::is_dead(node) {
-                self.scene.tell(format!("node {node} is dead"));
+                self.scene.log(format!("node {node} is dead"));
                 sim.crash(host(node).as_str());
             } else if !self.has_stopped(sim, node) {
                 continue;
@@ -156,7 +156,7 @@ impl Nemesis {
         let is_due = |until: u64| peace || now_ms >= until;
         if self.cut_until.is_some_and(is_due) {
             self.cut_until = None;
-            self.scene.tell("the network is whole");
+            self.scene.log("the network is whole");
             self.pairs(|one, other| sim.repair(one, other));
         }
         if let Some((node, _)) = self.crawling.take_if(|(_, until)| is_due(*until)) {
@@ -181,7 +181,7 @@ impl Nemesis {
                 .borrow_mut()
                 .retain(|other| *other != node);
             simulation::revive(node);
-            self.scene.tell(format!("node {node} starts"));
+            self.scene.log(format!("node {node} starts"));
             sim.bounce(host(node).as_str());
         }
     }
@@ -195,7 +195,7 @@ impl Nemesis {
         let is_due = |_: &u64, until: &mut u64| peace || now_ms >= *until;
         for (node, _) in self.full.extract_if(.., is_due) {
             self.scene
-                .tell(format!("the disk of node {node} has room again"));
+                .log(format!("the disk of node {node} has room again"));
             simulation::limit_free_space(node, None);
         }
     }
@@ -204,7 +204,7 @@ impl Nemesis {
         if self.scene.disks.get().are_full() {
             return;
         }
-        self.scene.tell(format!("the disk of node {node} is full"));
+        self.scene.log(format!("the disk of node {node} is full"));
         simulation::limit_free_space(node, Some(FULL_DISK_BYTES));
         self.full.insert(node, now_ms + 1_000 + below(2 * FAULT_MS));
     }
@@ -225,14 +225,14 @@ impl Nemesis {
             10 => {
                 let ms = if percent(50) { 0 } else { below(150) };
                 self.scene
-                    .tell(format!("each sync of node {node} takes {ms} ms more"));
+                    .log(format!("each sync of node {node} takes {ms} ms more"));
                 simulation::set_slow(node, ms);
             }
             11 => self.replace(sim, node),
             0..=2 => self.crash(node),
             3 => self.hosts.iter().for_each(|node| self.crash(*node)),
             4 => {
-                self.scene.tell(format!("node {node} is to stop"));
+                self.scene.log(format!("node {node} is to stop"));
                 self.scene.stopping.borrow_mut().push(node);
             }
             5..=6 => self.cut(sim, now_ms),
@@ -241,7 +241,7 @@ impl Nemesis {
                 // A group's time never goes back, so no lease expires until the clock catches up.
                 let ms = i64::try_from(below(2 * SKEW_MS_MAX)).unwrap() - SKEW_MS_MAX.cast_signed();
                 self.scene
-                    .tell(format!("the clock of node {node} is {ms} ms off"));
+                    .log(format!("the clock of node {node} is {ms} ms off"));
                 simulation::set_skew(node, ms);
             }
             _ => self.transfer(node),
@@ -257,7 +257,7 @@ impl Nemesis {
         if self.hosts.len() < 9 && percent(10) {
             let new = self.scene.next_number.get();
             self.scene.next_number.set(new + 1);
-            self.scene.tell(format!("node {new} joins"));
+            self.scene.log(format!("node {new} joins"));
             self.scene.growth.borrow_mut().joiners.insert(new);
             self.hosts.insert(new);
             crate::run::add_host(sim, &self.scene, new);
@@ -272,7 +272,7 @@ impl Nemesis {
     fn retire(&mut self, sim: &mut Sim<'_>) {
         let gone = &self.scene.growth.borrow().gone & &self.hosts;
         for node in gone {
-            self.scene.tell(format!("node {node} is gone"));
+            self.scene.log(format!("node {node} is gone"));
             self.hosts.remove(&node);
             self.down.remove(&node);
             sim.crash(host(node).as_str());
@@ -303,7 +303,7 @@ impl Nemesis {
         let new = self.scene.next_number.get();
         self.scene.next_number.set(new + 1);
         self.scene
-            .tell(format!("node {new} is to take the place of node {node}"));
+            .log(format!("node {new} is to take the place of node {node}"));
         self.replacing = Some((node, new));
         *self.scene.change.borrow_mut() = Some(MemberChange::Remove { node });
         self.hosts.insert(new);
@@ -322,7 +322,7 @@ impl Nemesis {
         self.hosts.remove(&old);
         self.down.remove(&old);
         sim.crash(host(old).as_str());
-        self.scene.tell(format!("node {old} is gone"));
+        self.scene.log(format!("node {old} is gone"));
         let address = format!("{}:7441", host(new));
         *self.scene.change.borrow_mut() = Some(MemberChange::Add { node: new, address });
     }
@@ -345,7 +345,7 @@ impl Nemesis {
             _ => Loss::Torn,
         };
         let changes = if percent(30) { 0 } else { below(60) };
-        self.scene.tell(format!(
+        self.scene.log(format!(
             "node {node} is to die after {changes} changes, losing {loss:?}"
         ));
         simulation::crash_after(node, changes, loss);
@@ -361,23 +361,23 @@ impl Nemesis {
         let others = self.hosts.iter().copied().filter(|node| *node != alone);
         match below(4) {
             0 => {
-                self.scene.tell(format!("node {alone} is cut off"));
+                self.scene.log(format!("node {alone} is cut off"));
                 others.for_each(|other| sim.partition(host(alone).as_str(), host(other).as_str()));
             }
             1 => {
-                self.scene.tell(format!("node {alone} is not heard"));
+                self.scene.log(format!("node {alone} is not heard"));
                 others.for_each(|other| {
                     sim.partition_oneway(host(alone).as_str(), host(other).as_str())
                 });
             }
             2 => {
-                self.scene.tell(format!("node {alone} hears nothing"));
+                self.scene.log(format!("node {alone} hears nothing"));
                 others.for_each(|other| {
                     sim.partition_oneway(host(other).as_str(), host(alone).as_str())
                 });
             }
             _ => {
-                self.scene.tell("each node is not heard by the next one");
+                self.scene.log("each node is not heard by the next one");
                 let nexts = self.hosts.iter().cycle().skip(1);
                 for (node, next) in self.hosts.iter().zip(nexts) {
                     sim.partition_oneway(host(*node).as_str(), host(*next).as_str());
@@ -393,7 +393,7 @@ impl Nemesis {
         }
         self.cut_until = Some(now_ms + SICKNESS_MS + below(FAULT_MS));
         self.scene
-            .tell(format!("nodes {node} and {other} cannot reach each other"));
+            .log(format!("nodes {node} and {other} cannot reach each other"));
         sim.partition(host(node).as_str(), host(other).as_str());
     }
 
@@ -404,7 +404,7 @@ impl Nemesis {
         let ms = 600 + below(2_400);
         self.crawling = Some((node, now_ms + SICKNESS_MS + below(FAULT_MS)));
         self.scene
-            .tell(format!("each sync of node {node} takes up to {ms} ms"));
+            .log(format!("each sync of node {node} takes up to {ms} ms"));
         simulation::set_slow(node, ms);
     }
 
@@ -414,7 +414,7 @@ impl Nemesis {
         }
         let node = *self.rotting.get_or_insert(node);
         self.scene
-            .tell(format!("a bit of an old record flips on node {node}"));
+            .log(format!("a bit of an old record flips on node {node}"));
         simulation::rot(node);
     }
 
@@ -422,7 +422,7 @@ impl Nemesis {
         let (node, ms) = (self.any(), 30 + below(400));
         self.slow_until = Some(now_ms + FAULT_MS);
         self.scene
-            .tell(format!("the links of node {node} take up to {ms} ms"));
+            .log(format!("the links of node {node} take up to {ms} ms"));
         let latency = Duration::from_millis(ms);
         for other in self.hosts.iter().copied().filter(|other| *other != node) {
             sim.set_link_max_message_latency(host(node).as_str(), host(other).as_str(), latency);
@@ -430,7 +430,7 @@ impl Nemesis {
     }
 
     fn transfer(&self, node: u64) {
-        self.scene.tell(format!("node {node} is to lead"));
+        self.scene.log(format!("node {node} is to lead"));
         self.scene.leader_wanted.set(Some(node));
     }
 

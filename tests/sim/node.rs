@@ -16,7 +16,7 @@ use prometheus_client::registry::Registry;
 use crate::client::Client;
 use crate::growth::{SPONSOR, zone};
 use crate::planted_faults::Plant;
-use crate::scene::Scene;
+use crate::scene::SimulationState;
 use crate::service;
 
 /// A batch's overhead for one command, or for one relayed or moved row. No command here has many
@@ -53,7 +53,7 @@ pub(crate) fn host(node: u64) -> String {
     format!("node-{node}")
 }
 
-fn options(scene: &Scene, node: u64) -> ClusterOptions {
+fn options(scene: &SimulationState, node: u64) -> ClusterOptions {
     let mut options = ClusterOptions::new(simulation::root(node), node);
     let mut members = scene.members.borrow().clone();
     if scene.growth.borrow().joiners.contains(&node) {
@@ -89,7 +89,7 @@ fn options(scene: &Scene, node: u64) -> ClusterOptions {
 }
 
 /// Runs a node from its start until it stops or crashes.
-pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
+pub(crate) async fn run(scene: Rc<SimulationState>, node: u64) {
     simulation::run_as(node);
     let cluster = match Cluster::start(options(&scene, node)).await {
         Ok(cluster) => Arc::new(cluster),
@@ -100,7 +100,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
             return pending().await;
         }
     };
-    scene.tell(format!("node {node} has started"));
+    scene.log(format!("node {node} has started"));
     scene
         .running
         .borrow_mut()
@@ -129,7 +129,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
         tokio::task::spawn_local(client().change_rights()),
         tokio::task::spawn_local(client().try_rights()),
         tokio::task::spawn_local(client().end_schedules()),
-        tokio::task::spawn_local(client().change_followers()),
+        tokio::task::spawn_local(client().change_asynchronous_subscriptions()),
         tokio::task::spawn_local(client().correct_events()),
         tokio::task::spawn_local(client().operate()),
         tokio::task::spawn_local(client().spread()),
@@ -158,7 +158,7 @@ pub(crate) async fn run(scene: Rc<Scene>, node: u64) {
     cluster.hand_over().await;
     pushes.stop().await;
     match cluster.stop().await {
-        Ok(()) => scene.tell(format!("node {node} has stopped")),
+        Ok(()) => scene.log(format!("node {node} has stopped")),
         Err(_) if simulation::is_dead(node) => {}
         Err(fault) => scene.report_wrong(format!("node {node} does not stop: {fault}")),
     }
@@ -184,7 +184,7 @@ fn supervise(service: &Service) -> (Supervisor, Supervisor) {
     (jobs, pushes)
 }
 
-async fn told_to_stop(scene: &Scene, node: u64) {
+async fn told_to_stop(scene: &SimulationState, node: u64) {
     while !scene.stopping.borrow().contains(&node) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -1,6 +1,6 @@
 //! Deliberate violations, which prove that the checkers can detect them.
 
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// A violation to plant, usually once, some time after the load has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,7 +191,7 @@ impl Plant {
     }
 }
 
-impl Scene {
+impl SimulationState {
     /// Whether to plant this fault now. Returns true at most once.
     pub(crate) fn is_planted(&self, plant: Plant) -> bool {
         /// By then, the queues have messages.
@@ -200,7 +200,7 @@ impl Scene {
         let done = now && self.plant.get() == Some(plant);
         if done {
             self.plant.set(None);
-            self.tell(format!("planted: {plant:?}"));
+            self.log(format!("planted: {plant:?}"));
         }
         done
     }

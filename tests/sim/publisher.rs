@@ -67,7 +67,7 @@ impl Client {
         let catalog = self.cluster.catalog();
         let leaves = |queue: &&str| {
             let moving = catalog.queues[&name(queue)].moving;
-            moving.is_some_and(|moving| moving.leaves)
+            moving.is_some_and(|moving| moving.handover_started)
         };
         let topics = [(TOPIC, ONE), (PAST, PAST)]
             .into_iter()
@@ -254,7 +254,7 @@ impl Client {
                 | Unavailable::Overloaded
                 | Unavailable::StorageFull,
             ) => true,
-            ServiceError::Refused(Refusal::Declined(declined)) => {
+            ServiceError::Refused(Refusal::EarlyRejection(declined)) => {
                 declined.code == "rejected_by_plugin"
             }
             ServiceError::Refused(Refusal::QueueMoving(_)) => self.scene.may_move(),
@@ -314,7 +314,7 @@ impl Client {
     }
 
     pub(crate) fn end(&self, id: &str, acknowledged: bool, unknown: bool) {
-        self.scene.tell(format!(
+        self.scene.log(format!(
             "node {}: {id}: {}",
             self.node,
             if acknowledged { "acknowledged" } else { "not" }

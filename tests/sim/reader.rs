@@ -1,8 +1,8 @@
 //! Reads and checks the topic's retained events.
 
 use bytes::Bytes;
-use millrace_model::log::query::KeptEvent;
-use millrace_model::{Answer, Query, Refusal, ReplicatedLog as _};
+use millrace_model::log::query::RetainedEventRef;
+use millrace_model::{Query, QueryResponse, Refusal, ReplicatedLog as _};
 use millrace_service::{EventSelection, ServiceError};
 
 use crate::client::{CLIENT, Client, name, pause};
@@ -50,10 +50,10 @@ impl Client {
             let Ok(answer) = self.cluster.query(route.topic.group, query).await else {
                 return;
             };
-            if answer == Answer::Refused(Refusal::TopicMoving) {
+            if answer == QueryResponse::Refused(Refusal::TopicMoving) {
                 return;
             }
-            let Answer::Decisions(all) = answer else {
+            let QueryResponse::Decisions(all) = answer else {
                 return self
                     .scene
                     .report_wrong("a question has the answer of another one");
@@ -65,7 +65,10 @@ impl Client {
                 let revision = decisions.revision;
                 let known = catalog.subscriptions_at(topic, Some(route), revision);
                 let version = known.values().next().map(|it| it.settings.version.0);
-                let marks = decisions.made.iter().map(|made| Some(u64::from(made.fuel)));
+                let marks = decisions
+                    .decisions
+                    .iter()
+                    .map(|made| Some(u64::from(made.fuel)));
                 for mark in marks.filter(|mark| *mark != version) {
                     self.scene.report_wrong(format!(
                         "event {sequence} was handled by version {mark:?} at revision {revision}, \
@@ -77,7 +80,7 @@ impl Client {
     }
 
     /// Checks that the retained events are in order, without gaps, and unchanged.
-    fn check_kept(&self, kept: Vec<(KeptEvent, Bytes)>) {
+    fn check_kept(&self, kept: Vec<(RetainedEventRef, Bytes)>) {
         let first = kept.first().map_or(0, |(event, _)| event.sequence);
         for (sequence, (event, mut stored)) in (first..).zip(kept) {
             if self.scene.is_planted(Plant::Kept) {
@@ -95,6 +98,6 @@ impl Client {
         }
         let node = self.node;
         self.scene
-            .tell(format!("node {node}: {TOPIC} keeps events from {first} on"));
+            .log(format!("node {node}: {TOPIC} keeps events from {first} on"));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 
 use millrace_model::Receipt;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{ReplicatedLog, messaging::partition};
 use millrace_store::simulation;
 use millrace_tests::{Fact, History};
@@ -14,12 +14,12 @@ use crate::publisher::key_of;
 use crate::resources::{
     AGAIN, COUNTED, DEAD, DEATHS, FOUR, JOBS, RECEIVES_MAX, REFUSED, THREE, TIMES,
 };
-use crate::scene::{Front, Held, Scene};
+use crate::scene::{Front, Held, SimulationState};
 
-impl Scene {
+impl SimulationState {
     /// Checks and records a message that `node` received from `queue`, in a request that began at
     /// `asked_at`.
-    pub(crate) fn received(&self, node: u64, queue: &str, message: &Message, asked_at: u64) {
+    pub(crate) fn received(&self, node: u64, queue: &str, message: &LeasedEvent, asked_at: u64) {
         self.check_lease(queue, message);
         self.check_dead_letter(queue, message);
         let id = id(&message.event);
@@ -39,7 +39,7 @@ impl Scene {
         }
         let sequence = message.lease.receipt.sequence;
         self.check_number(queue, sequence, &id);
-        self.tell(format!(
+        self.log(format!(
             "node {node}: received {id} as {sequence} of {queue}"
         ));
         self.history.record(Fact::Delivered {
@@ -69,7 +69,7 @@ impl Scene {
     /// key is acked, is still delayed, or is in the same response. Responses can be reordered, so
     /// this compares lease times. Equal times imply no order: a tick between two receives of one
     /// batch can end a delay.
-    fn check_lane(&self, id: &str, message: &Message) {
+    fn check_lane(&self, id: &str, message: &LeasedEvent) {
         let (receipt, first) = (message.lease.receipt, message.lease.first_received_at);
         let published = self.published.borrow();
         let event = published.get(id);
@@ -107,7 +107,7 @@ impl Scene {
     }
 
     /// One response of the FIFO queue has at most `max_per_key` messages of each key.
-    pub(crate) fn check_max_per_key(&self, messages: &[Message], max_per_key: Option<u32>) {
+    pub(crate) fn check_max_per_key(&self, messages: &[LeasedEvent], max_per_key: Option<u32>) {
         let Some(most) = max_per_key else { return };
         let mut counts = BTreeMap::<u64, u32>::new();
         for message in messages {
@@ -136,7 +136,7 @@ impl Scene {
 
     /// Checks that entries are first received in sequence order. Only redelivered and delayed
     /// entries may follow later ones.
-    fn check_order(&self, queue: &str, message: &Message, asked_at: u64) {
+    fn check_order(&self, queue: &str, message: &LeasedEvent, asked_at: u64) {
         let receipt = message.lease.receipt;
         let mut sequence = receipt.sequence;
         // A returned lease is not in the receive count, but its entry was handed out before.
@@ -252,7 +252,7 @@ impl Scene {
     }
 
     /// Checks that no two receives get the same lease.
-    fn check_lease(&self, queue: &str, message: &Message) {
+    fn check_lease(&self, queue: &str, message: &LeasedEvent) {
         let receipt = message.lease.receipt;
         let (sequence, count) = (receipt.sequence, receipt.receive_count);
         let lease = (queue.to_owned(), sequence, count);
@@ -267,7 +267,7 @@ impl Scene {
     }
 
     /// Checks that a dead letter names its source, and that no entry exceeds its receive limit.
-    fn check_dead_letter(&self, queue: &str, message: &Message) {
+    fn check_dead_letter(&self, queue: &str, message: &LeasedEvent) {
         let receipt = message.lease.receipt;
         let (sequence, count) = (receipt.sequence, receipt.receive_count);
         if queue == FOUR {

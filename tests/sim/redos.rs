@@ -26,7 +26,7 @@ use crate::client::{CLIENT, Client, name, pause, percent};
 use crate::publisher::text;
 use crate::resources::{CORRECTED, PAST};
 use crate::run::LOAD_MS;
-use crate::scene::{Phase, Published, Scene};
+use crate::scene::{Phase, Published, SimulationState};
 use crate::service::{decision, delivery};
 
 /// The plugin's name, followed by its faulty version and its fixed one.
@@ -69,7 +69,7 @@ pub(crate) fn plan(request: &PlanRequest, subscription: &Subscription, event: &E
     // The decision records the output's hash, by which a redo detects a changed output.
     let edited = Edited {
         bytes: u32::try_from(body.len()).unwrap(),
-        forms: vec![byte_hash(&body)],
+        content_hashes: vec![byte_hash(&body)],
         details: None,
     };
     let made = Decision {
@@ -135,7 +135,7 @@ impl Client {
         let started = self.cluster.commit(route.topic.group, start).await;
         let node = self.node;
         self.scene
-            .tell(format!("node {node}: {from} to {to} again: {started:?}"));
+            .log(format!("node {node}: {from} to {to} again: {started:?}"));
     }
 
     /// The sequences of the first and last retained event of [`PAST`].
@@ -181,7 +181,7 @@ impl Client {
     }
 }
 
-impl Scene {
+impl SimulationState {
     /// Records in the history which of an event's two outputs must, may or must not be delivered.
     /// `outcome` is the outcome of the event's publish.
     pub(crate) fn close_corrected(&self, event: &str, published: &Published, outcome: Outcome) {

@@ -11,7 +11,7 @@ use millrace_service::{PeekRequest, Precondition, Principal, ServiceError, Tag};
 use crate::client::{CLIENT, Client, below, name, pause};
 use crate::planted_faults::Plant;
 use crate::resources::FOUR;
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// The user's name.
 const USER: &str = "ann";
@@ -29,10 +29,10 @@ pub(crate) struct Rights {
 }
 
 /// A guard that allows one change at a time. If its node crashes, the outcome stays unknown.
-struct Changing<'a>(&'a Scene);
+struct Changing<'a>(&'a SimulationState);
 
 impl<'a> Changing<'a> {
-    fn begin(scene: &'a Scene) -> Option<Self> {
+    fn begin(scene: &'a SimulationState) -> Option<Self> {
         let mut rights = scene.rights.borrow_mut();
         if rights.is_changing {
             return None;
@@ -105,7 +105,7 @@ impl Client {
         let mut rights = changing.rights();
         rights.shut_out = (!gives).then_some(rights.begun);
         let (node, change) = (self.node, rights.begun);
-        self.scene.tell(format!(
+        self.scene.log(format!(
             "node {node}: change {change} of the rights, given: {gives}"
         ));
         Ok(())

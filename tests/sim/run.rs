@@ -16,7 +16,7 @@ use crate::growth::Risk;
 use crate::nemesis::Nemesis;
 use crate::node::{self, host};
 use crate::planted_faults::Plant;
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// The duration of the load phase, in which faults are injected.
 pub(crate) const LOAD_MS: u64 = 30_000;
@@ -70,10 +70,10 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
     let groups = 1 + u32::try_from(below(3)).unwrap();
     let snapshot_bytes = [30 << 10, 200 << 10, 128 << 20][usize::try_from(below(3)).unwrap()];
     let latency = Duration::from_millis(1 + below(20));
-    let scene = Scene::new(nodes, groups, snapshot_bytes, verbose);
+    let scene = SimulationState::new(nodes, groups, snapshot_bytes, verbose);
     scene.has_timers.set(seed % 2 == 1);
     choose_workload(&scene, seed, plant, grows);
-    scene.tell(format!(
+    scene.log(format!(
         "{nodes} nodes, {groups} data groups, a snapshot each {snapshot_bytes} bytes, messages take up to {latency:?}"
     ));
 
@@ -133,7 +133,7 @@ fn run(seed: u64, plant: Option<Plant>, verbose: bool) -> bool {
 }
 
 /// Turns on the parts of the workload that the seed or the planted fault needs.
-fn choose_workload(scene: &Scene, seed: u64, plant: Option<Plant>, grows: bool) {
+fn choose_workload(scene: &SimulationState, seed: u64, plant: Option<Plant>, grows: bool) {
     scene.plant.set(plant);
     scene.flow.borrow_mut().is_on = plant.is_none_or(Plant::needs_flow_control);
     let spreads = seed.is_multiple_of(2) && !seed.is_multiple_of(12);
@@ -157,7 +157,7 @@ fn choose_workload(scene: &Scene, seed: u64, plant: Option<Plant>, grows: bool) 
 }
 
 /// Adds the host of a node.
-pub(crate) fn add_host(sim: &mut Sim<'_>, scene: &Rc<Scene>, node: u64) {
+pub(crate) fn add_host(sim: &mut Sim<'_>, scene: &Rc<SimulationState>, node: u64) {
     let scene = Rc::clone(scene);
     sim.host(host(node), move || {
         let scene = Rc::clone(&scene);
@@ -176,7 +176,12 @@ struct Phases {
     settled_ms: Option<u64>,
 }
 
-fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mut Phases) {
+fn step(
+    sim: &mut Sim<'_>,
+    scene: &Rc<SimulationState>,
+    nemesis: &mut Nemesis,
+    phases: &mut Phases,
+) {
     let now_ms = u64::try_from(sim.elapsed().as_millis()).unwrap();
     simulation::set_now(now_ms + scene.off_ms.get());
     scene.mark(now_ms);
@@ -200,7 +205,7 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
             scene.phase.set(Phase::Done);
         }
         Phase::Load if now_ms >= *phases.load_ms.get_or_insert(now_ms) + LOAD_MS => {
-            scene.tell("nothing goes wrong any more");
+            scene.log("nothing goes wrong any more");
             scene.phase.set(Phase::Drain);
             nemesis.end(sim, now_ms);
         }
@@ -211,7 +216,7 @@ fn step(sim: &mut Sim<'_>, scene: &Rc<Scene>, nemesis: &mut Nemesis, phases: &mu
             let settled_ms = is_settled(scene).then(|| phases.settled_ms.unwrap_or(now_ms));
             phases.settled_ms = settled_ms;
             if settled_ms.is_some_and(|settled_ms| now_ms >= settled_ms + QUIET_MS) {
-                scene.tell("all is consumed, and all nodes are alike");
+                scene.log("all is consumed, and all nodes are alike");
                 scene.phase.set(Phase::Done);
             } else if since > DRAIN_MS_MAX {
                 let audits = scene.audits.borrow().clone();

@@ -88,11 +88,11 @@ pub(crate) struct Front {
 }
 
 thread_local! {
-    static SCENE: OnceCell<Rc<Scene>> = const { OnceCell::new() };
+    static SCENE: OnceCell<Rc<SimulationState>> = const { OnceCell::new() };
 }
 
 /// The shared state of this run, for code that the service calls.
-pub(crate) fn scene() -> Rc<Scene> {
+pub(crate) fn scene() -> Rc<SimulationState> {
     SCENE.with(|scene| Rc::clone(scene.get().expect("one thread runs everything")))
 }
 
@@ -106,7 +106,7 @@ pub(crate) struct Held {
 }
 
 /// The shared state of a run. Everything runs on one thread.
-pub(crate) struct Scene {
+pub(crate) struct SimulationState {
     /// The initial number of nodes.
     pub(crate) nodes: u64,
     /// The initial number of data groups.
@@ -194,7 +194,7 @@ pub(crate) struct Scene {
     pub(crate) verbose: bool,
 }
 
-impl Scene {
+impl SimulationState {
     pub(crate) fn new(nodes: u64, groups: u32, snapshot_bytes: u64, verbose: bool) -> Rc<Self> {
         let scene = Rc::new(Self {
             nodes,
@@ -257,7 +257,7 @@ impl Scene {
     }
 
     /// Appends a line to the log and the trace.
-    pub(crate) fn tell(&self, what: impl Into<String>) {
+    pub(crate) fn log(&self, what: impl Into<String>) {
         let line = format!("{:>8.3} s  {}", self.now_ms.get() as f64 / 1e3, what.into());
         line.hash(&mut *self.trace.borrow_mut());
         if self.verbose {
@@ -269,7 +269,7 @@ impl Scene {
     /// Records a violation.
     pub(crate) fn report_wrong(&self, what: impl Into<String>) {
         let what = what.into();
-        self.tell(format!("WRONG: {what}"));
+        self.log(format!("WRONG: {what}"));
         self.wrong.borrow_mut().push(what);
     }
 

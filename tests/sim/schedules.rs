@@ -7,7 +7,7 @@ use millrace_tests::{Fact, Outcome};
 
 use crate::client::{Client, name, pause};
 use crate::resources::TIMES;
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// The schedules, named after their policy for missed events, with their intervals in seconds. The
 /// run begins on the hour.
@@ -60,7 +60,7 @@ impl Client {
     }
 }
 
-impl Scene {
+impl SimulationState {
     /// The number of required scheduled events that have not arrived yet.
     pub(crate) fn awaited(&self) -> u64 {
         let came = self.times.borrow();

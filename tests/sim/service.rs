@@ -14,17 +14,17 @@ use millrace_model::log::command::Settle;
 use millrace_model::log::command::{Delivery, Park, Receive};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::board::StatsKey;
-use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
+use millrace_model::ports::{CatalogCopy, ClusterStatus, LeasedEvent, Relay};
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent, PlanError,
-    Rejection, Scope, TopicRules,
+    PlanScope, Rejection, TopicRules,
 };
 use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{
-    Answer, BoxFuture, Catalog, Decision, Event, GroupId, Marks, Outcome, PayloadRef, Plan,
-    PlanRequest, Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Router, Timestamp,
-    TopicId, Unavailable, Watch,
+    BoxFuture, Catalog, Decision, EntryMetadata, Event, GroupId, Outcome, PayloadRef, Plan,
+    PlanRequest, Proposal, Query, QueryResponse, QueueId, Refusal, ReplicatedLog, Revision, Router,
+    Timestamp, TopicId, Unavailable, Watch,
 };
 use millrace_service::{Clock, Entropy, Limits, Ports, Service};
 use millrace_store::simulation;
@@ -66,7 +66,10 @@ struct Present(Arc<Cluster>);
 
 impl Watch for Present {
     fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
-        self.0.boards().iter().find_map(|board| board.get(thing))
+        self.0
+            .stats_registries()
+            .iter()
+            .find_map(|registry| registry.get(thing))
     }
 
     fn past(&self, _: StatsKey, _: Range) -> TimeSeries {
@@ -81,9 +84,9 @@ struct Plugins;
 impl Router for Plugins {
     fn plan(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>> {
         if request.route.topic.name.as_str() == crate::links::LINKED {
-            let cursor = request.route.followers().next();
-            let cursor =
-                cursor.filter(|_| matches!(request.scope, Scope::Follow(_) | Scope::Repeat(_)));
+            let cursor = request.route.asynchronous_subscriptions().next();
+            let cursor = cursor
+                .filter(|_| matches!(request.scope, PlanScope::Follow(_) | PlanScope::Repeat(_)));
             let plans = crate::links::plan(&request, cursor.map(|it| &**it));
             return Box::pin(async { Ok(plans) });
         }
@@ -91,13 +94,13 @@ impl Router for Plugins {
             let plans = crate::changes::plan(&request);
             return Box::pin(async { Ok(plans) });
         }
-        if let Scope::Follow(subscription) | Scope::Repeat(subscription) = &request.scope {
+        if let PlanScope::Follow(subscription) | PlanScope::Repeat(subscription) = &request.scope {
             let subscription = Arc::clone(subscription);
             return Box::pin(counter::plan(request, subscription));
         }
         let past = request.route.subscriptions.get(&name(CORRECTED));
         let plan = |event: &Event| match (&request.scope, past) {
-            (Scope::Redrive(redone), Some(_)) => redos::plan(&request, redone, event),
+            (PlanScope::Redrive(redone), Some(_)) => redos::plan(&request, redone, event),
             (_, Some(subscription)) => redos::plan(&request, subscription, event),
             _ => marked(&request, plan(&request, event)),
         };
@@ -150,7 +153,7 @@ fn plan(request: &PlanRequest, event: &Event) -> Plan {
     };
 
     let mut plan = Plan::default();
-    if !matches!(request.scope, Scope::Topic) {
+    if !matches!(request.scope, PlanScope::Topic) {
         // This is a redrive of a parked event. Some events are parked again.
         match scene.phase.get() == Phase::Load && percent(20) {
             true => plan.parked.push(park(0)),
@@ -199,7 +202,7 @@ pub(crate) fn delivery(request: &PlanRequest, queue: &str, payload: u32) -> Deli
         queue: request.catalog.queues[&name(queue)].id,
         payload,
         delay_ms: None,
-        marks: Marks::default(),
+        marks: EntryMetadata::default(),
         partition: None,
     }
 }
@@ -279,7 +282,7 @@ impl ReplicatedLog for Forgetful {
         group: GroupId,
         receive: Receive,
         wait: Duration,
-    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
+    ) -> BoxFuture<'_, Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable>> {
         self.0.receive(group, receive, wait)
     }
 
@@ -289,7 +292,7 @@ impl ReplicatedLog for Forgetful {
         settle: Settle,
         receive: Receive,
         will_wait: bool,
-    ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
+    ) -> BoxFuture<'_, Result<(Outcome, Vec<LeasedEvent>), Unavailable>> {
         self.0.settle_and_receive(group, settle, receive, will_wait)
     }
 
@@ -302,22 +305,30 @@ impl ReplicatedLog for Forgetful {
         self.0.ready(group, queue, wait)
     }
 
-    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        let has_left = matches!(query, Query::Remembered { has_left: true, .. });
+    fn query(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
+        let has_left = matches!(query, Query::IdempotentResult { has_left: true, .. });
         let answer = self.0.query(group, query);
         Box::pin(async move {
             let answer = answer.await?;
-            let is_known = has_left && matches!(answer, Answer::Remembered(Some(_)));
+            let is_known = has_left && matches!(answer, QueryResponse::IdempotentResult(Some(_)));
             // Not just once, since the new group may already know the key.
             if is_known && scene().plant.get() == Some(Plant::Keys) {
-                return Ok(Answer::Remembered(None));
+                return Ok(QueryResponse::IdempotentResult(None));
             }
             Ok(answer)
         })
     }
 
-    fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        self.0.look(group, query)
+    fn query_stale(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
+        self.0.query_stale(group, query)
     }
 
     fn next_event(&self, group: GroupId, topic: TopicId, after: u64) -> BoxFuture<'_, ()> {
@@ -335,7 +346,7 @@ impl ReplicatedLog for Forgetful {
     fn fill<'a>(
         &'a self,
         group: GroupId,
-        messages: &'a mut [Message],
+        messages: &'a mut [LeasedEvent],
     ) -> BoxFuture<'a, Result<(), Unavailable>> {
         self.0.fill(group, messages)
     }
@@ -368,7 +379,7 @@ impl ReplicatedLog for Forgetful {
         self.0.cluster_tag()
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> ClusterStatus {
         self.0.status()
     }
 }

@@ -53,7 +53,7 @@ impl Client {
             })
             .await;
         self.scene
-            .tell(format!("{resource} to group {to}: {is_done}"));
+            .log(format!("{resource} to group {to}: {is_done}"));
         if let (Movable::Topic(_), Ok((_, Some(moving)))) =
             (&resource, resource.place(&self.cluster.catalog()))
             && self.scene.is_planted(Plant::Topic)
@@ -78,7 +78,7 @@ impl Client {
         };
         let is_done = self.try_change(put).await;
         self.scene
-            .tell(format!("{queue} to {count} partitions: {is_done}"));
+            .log(format!("{queue} to {count} partitions: {is_done}"));
         if is_done && queue == THREE && self.scene.is_planted(Plant::Raise) {
             self.try_change(CatalogCommand::EndRaise {
                 queue: found.id,

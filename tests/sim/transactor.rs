@@ -9,7 +9,7 @@ use millrace_service::{Incoming, ReceiveRequest, ServiceError};
 use crate::client::{CLIENT, Client, name, pause, percent};
 use crate::planted_faults::Plant;
 use crate::resources::{AGAIN, DEAD, FOUR, PENDING, THREE};
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// The destinations of a transaction's event.
 pub(crate) const BOTH: [&str; 2] = [FOUR, THREE];
@@ -28,7 +28,7 @@ impl Client {
             .commit_transaction(CLIENT, PENDING, sequence);
         let committed = committed.await.map(|_| ());
         let outcome = committed.as_ref().map_err(ServiceError::code);
-        self.scene.tell(format!(
+        self.scene.log(format!(
             "node {}: transaction {sequence}: {outcome:?}",
             self.node
         ));
@@ -94,7 +94,7 @@ impl Client {
     }
 }
 
-impl Scene {
+impl SimulationState {
     /// Describes the transactions whose event reached only one of the two queues.
     pub(crate) fn half_transactions(&self) -> Vec<String> {
         let entries = self.entries.borrow();

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use millrace_model::Unavailable;
 use millrace_model::ports::{ChangeError, MemberChange};
-use millrace_model::{Answer, ClusterAdmin as _, GroupId, Query, ReplicatedLog as _};
+use millrace_model::{ClusterAdmin as _, GroupId, Query, QueryResponse, ReplicatedLog as _};
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
-use crate::asynchronous::FOLLOWERS;
+use crate::asynchronous::ASYNCHRONOUS;
 use crate::client::{Client, below, name, pause};
 use crate::moves::list;
 use crate::planted_faults::Plant;
@@ -66,7 +66,7 @@ impl Client {
             _ => false,
         };
         self.scene
-            .tell(format!("node {}: {change:?}: {made:?}", self.node));
+            .log(format!("node {}: {change:?}: {made:?}", self.node));
         if is_made {
             *wanted = None;
             match change {
@@ -96,7 +96,7 @@ impl Client {
                 // This node has no replica.
                 self.scene.audits.borrow_mut().remove(&(self.node, group));
             }
-            if let Ok(Answer::Audit(audit)) = answer {
+            if let Ok(QueryResponse::Audit(audit)) = answer {
                 let audited = Audited {
                     applied: audit.applied,
                     digest: audit.digest,
@@ -161,15 +161,15 @@ impl Client {
         {
             let question = Query::Counters(queue.id);
             match self.cluster.query(queue.group, question).await {
-                Ok(Answer::Counters(counters)) => {
+                Ok(QueryResponse::Counters(counters)) => {
                     left += counters.ready + counters.leased + counters.delayed;
                 }
                 _ => return None,
             }
         }
 
-        for follower in FOLLOWERS {
-            left += self.behind(follower).await?;
+        for asynchronous in ASYNCHRONOUS {
+            left += self.behind(asynchronous).await?;
         }
         left += self.uncorrected().await?;
 
@@ -188,7 +188,7 @@ impl Client {
             limit,
         };
         match self.cluster.query(group, question).await {
-            Ok(Answer::Parked(parked)) => Some(left + parked.len() as u64),
+            Ok(QueryResponse::Parked(parked)) => Some(left + parked.len() as u64),
             _ => None,
         }
     }

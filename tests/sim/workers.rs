@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{
     Command, Feature, GroupId, Outcome, Proposal, QueueConfig, QueueKind, Receipt, Refusal,
     ReplicatedLog as _, Revision,
@@ -17,7 +17,7 @@ use crate::flow::{Change, Leased, Limits, Polled, Span};
 use crate::planted_faults::Plant;
 use crate::received::id;
 use crate::resources::{JOBS, JOBS_BYTES_MAX};
-use crate::scene::{Phase, Scene};
+use crate::scene::{Phase, SimulationState};
 
 /// The limits under which the queue drains.
 const LAST_LIMITS: Limits = Limits {
@@ -110,7 +110,7 @@ impl Client {
             confirmed: None,
         });
         self.scene
-            .tell(format!("node {node}: {JOBS} is to have {limits:?}"));
+            .log(format!("node {node}: {JOBS} is to have {limits:?}"));
 
         let proposal = Proposal::bare(Command::from(put));
         if let Ok(Outcome::Queue { queue, .. }) =
@@ -120,7 +120,7 @@ impl Client {
             let confirmed = (queue.settings.version, self.scene.history.tick());
             self.scene.flow.borrow_mut().changes[place].confirmed = Some(confirmed);
             self.scene
-                .tell(format!("node {node}: {JOBS} has {limits:?}"));
+                .log(format!("node {node}: {JOBS} has {limits:?}"));
         }
     }
 
@@ -175,7 +175,7 @@ impl Client {
         receipts
     }
 
-    fn note_jobs(&self, poll: &mut Poll<'_>, messages: &[Message]) -> Vec<Receipt> {
+    fn note_jobs(&self, poll: &mut Poll<'_>, messages: &[LeasedEvent]) -> Vec<Receipt> {
         let receive = poll.span();
         if messages.is_empty() {
             poll.polled = Polled::Empty;
@@ -272,13 +272,13 @@ impl Client {
 
 /// A receive in flight. It is recorded when dropped, so also if its node dies.
 struct Poll<'a> {
-    scene: &'a Scene,
+    scene: &'a SimulationState,
     asked_at: u64,
     polled: Polled,
 }
 
 impl<'a> Poll<'a> {
-    fn begin(scene: &'a Scene) -> Self {
+    fn begin(scene: &'a SimulationState) -> Self {
         Self {
             scene,
             asked_at: scene.history.tick(),

@@ -9,7 +9,7 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use millrace_gateway::{AdapterRequest, AdapterResponse, ProtocolAdapter};
 use millrace_model::{Account, BoxFuture};
-use millrace_service::{Principal, Who};
+use millrace_service::{Principal, PrincipalId};
 use serde_json::{Map, Value, json};
 
 use crate::action::response;
@@ -171,8 +171,8 @@ async fn respond(settings: Arc<Settings>, mut request: AdapterRequest) -> Adapte
     // SNS links carry their own token, so they need no credentials.
     let is_link = sns::LINKS.contains(&action.name);
     let principal = if is_link {
-        let principal =
-            principal.unwrap_or_else(|_| Principal::new(Who::Nobody, request.client_address()));
+        let principal = principal
+            .unwrap_or_else(|_| Principal::new(PrincipalId::Nobody, request.client_address()));
         // The ARN in a link names the account to act in.
         let entered = request.enter(principal, link_account(&settings, &input));
         entered.map(|()| principal)

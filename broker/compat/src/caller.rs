@@ -8,7 +8,7 @@ use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::{Name, SubscriptionConfig, Timestamp};
 use millrace_service::{
     Auth, CatalogApi, Context, Incoming, Messaging, NamedResource, Options, Permit, Principal,
-    Published, Refused, Service, ServiceError, Span, Who,
+    PrincipalId, Published, Refused, Service, ServiceError, Span,
 };
 
 use crate::precondition::{absent, unchanged};
@@ -83,7 +83,7 @@ impl Caller {
     /// Returns the caller's name, if the caller is a user.
     pub(crate) fn user(&self) -> Option<String> {
         match self.principal.who {
-            Who::Key(_) => Some(self.auth().me(self.principal).user?.name.to_string()),
+            PrincipalId::Key(_) => Some(self.auth().me(self.principal).user?.name.to_string()),
             _ => None,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_lane::Lane;
 use millrace_model::catalog::Link;
 use millrace_model::{Account, limit};
-use millrace_service::{Charge, Holder, MemoryBudget};
+use millrace_service::{Holder, MemoryBudget, MemoryReservation};
 
 use crate::failure::Failure;
 
@@ -51,18 +51,18 @@ impl Shared {
 
 impl Budget {
     /// Takes memory, and waits a few seconds for it.
-    pub(crate) async fn take(&self, bytes: usize) -> Result<Charge, Failure> {
+    pub(crate) async fn take(&self, bytes: usize) -> Result<MemoryReservation, Failure> {
         let taken = self.shared.memory.take(self.holder, bytes).await;
         let detail = "the links of this account hold all the memory that they may have";
         taken.map_err(|error| Failure::new(error.code(), detail))
     }
 
-    pub(crate) fn try_take(&self, bytes: usize) -> Option<Charge> {
+    pub(crate) fn try_take(&self, bytes: usize) -> Option<MemoryReservation> {
         self.shared.memory.try_take(self.holder, bytes).ok()
     }
 
     /// A permit for one more request. The first one is free, so that no link starves another.
-    pub(crate) fn permit(&self, in_flight: usize) -> Option<Charge> {
+    pub(crate) fn permit(&self, in_flight: usize) -> Option<MemoryReservation> {
         let units = if in_flight > 0 { REQUEST_UNIT } else { 0 };
         self.shared.requests.try_take(self.holder, units).ok()
     }

@@ -14,7 +14,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use millrace_model::BoxFuture;
 use millrace_model::config::link::{ClusterTag, LINK_HEADER};
-use millrace_service::Charge;
+use millrace_service::MemoryReservation;
 use millrace_trust::{HttpClient, cause};
 use serde::Deserialize;
 
@@ -67,12 +67,12 @@ pub(crate) struct Client {
 
 /// The size and wait limits of a response. Every request must state them.
 #[derive(Clone, Copy)]
-pub(crate) struct Expect {
+pub(crate) struct ResponseLimits {
     pub(crate) bytes_max: usize,
     pub(crate) wait_seconds: u32,
 }
 
-impl Expect {
+impl ResponseLimits {
     /// A count, a position, or the failures of at most 16 receipts.
     pub(crate) const SMALL: Self = Self::at_once(64 << 10);
 
@@ -87,7 +87,7 @@ impl Expect {
 /// The body of a 2xx response. `charge` covers the body and the values parsed from it.
 pub(crate) struct Reply {
     pub(crate) text: Bytes,
-    pub(crate) charge: Arc<Charge>,
+    pub(crate) charge: Arc<MemoryReservation>,
 }
 
 /// The error response of Millrace or SQS.
@@ -118,7 +118,7 @@ impl Client {
         &self,
         path: &str,
         body: Vec<u8>,
-        expect: Expect,
+        expect: ResponseLimits,
     ) -> Result<Reply, Failure> {
         let url = [self.url().to_string().trim_end_matches('/'), path].concat();
         let mut request = Request::builder()
@@ -175,7 +175,7 @@ impl Client {
         &self,
         request: Builder,
         body: Vec<u8>,
-        limits: Expect,
+        limits: ResponseLimits,
     ) -> Result<Reply, Failure> {
         let request = request
             .header(USER_AGENT, concat!("millrace/", env!("CARGO_PKG_VERSION")))

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::failure::{Backoff, Failure};
 use crate::source::{Limits, Poll};
-use crate::status::Part;
+use crate::status::LinkComponent;
 use crate::worker::Worker;
 use pull::{Pull, Puller};
 
@@ -82,7 +82,7 @@ impl Driver {
         loop {
             let Err(failure) = self.pull_all(&worker).await;
             worker.client.rotate();
-            sleep(worker.failed(Part::Remote, &failure, &mut self.backoff)).await;
+            sleep(worker.failed(LinkComponent::Remote, &failure, &mut self.backoff)).await;
 
             // The other requests of that time must not count as further failures.
             while let Some(finished) = self.in_flight.try_join_next() {
@@ -124,12 +124,12 @@ impl Driver {
             let (poll, pulled) =
                 finished.map_err(|error| Failure::new("internal", error.to_string()))?;
             let pull = self.record_result(poll, pulled)?;
-            worker.status.set(Part::Remote, None);
+            worker.status.set(LinkComponent::Remote, None);
 
             if let Some(failure) = &pull.blocked {
                 self.refused_at = (failure.cause.code == "queue_full").then(Instant::now);
                 window = 1;
-                sleep(worker.failed(Part::Destination, failure, &mut self.backoff)).await;
+                sleep(worker.failed(LinkComponent::Destination, failure, &mut self.backoff)).await;
                 continue;
             }
 
@@ -195,7 +195,9 @@ impl Driver {
             Err(failure) => {
                 // While receives are in flight, they may be what has filled the queue.
                 if self.in_flight.is_empty() {
-                    worker.status.set(Part::Destination, Some(&failure.cause));
+                    worker
+                        .status
+                        .set(LinkComponent::Destination, Some(&failure.cause));
                 }
                 return None;
             }
@@ -271,8 +273,8 @@ async fn demand(worker: &Worker) -> u32 {
             .take_if(|time| time.elapsed() >= MONITOR_INTERVAL)
             .is_some()
         {
-            worker.status.set(Part::Remote, None);
-            worker.status.set(Part::Destination, None);
+            worker.status.set(LinkComponent::Remote, None);
+            worker.status.set(LinkComponent::Destination, None);
         }
     }
 }
@@ -299,7 +301,7 @@ async fn monitor(puller: &Puller) {
         // link may make no other request that would show that the source is unreachable.
         if worker.config().on_demand {
             let error = cause.filter(|cause| cause.code == "unreachable");
-            worker.status.set(Part::Monitor, error);
+            worker.status.set(LinkComponent::Monitor, error);
         }
 
         puller.expire_message_error();

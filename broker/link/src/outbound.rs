@@ -15,17 +15,17 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::RemoteHandle;
 use millrace_model::catalog::Queue;
-use millrace_model::config::link::{BatchReceipt, Cause, Progress, Record};
-use millrace_model::log::query::Peeked;
+use millrace_model::config::link::{BatchReceipt, Cause, Progress, StoredLinkState};
+use millrace_model::log::query::PeekedEntry;
 use millrace_model::{Event, Feature, Refusal, limit};
-use millrace_service::{Charge, Pace, ServiceError};
+use millrace_service::{MemoryReservation, Pace, ServiceError};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::{Backoff, Failure};
-use crate::status::Part;
+use crate::status::LinkComponent;
 use crate::worker::Worker;
 use batch::{Batch, Sent};
-use target::{Echoes, topic_sequence};
+use target::{LoopFilter, topic_sequence};
 
 /// Most batches in flight.
 const WINDOW_MAX: usize = 24;
@@ -63,8 +63,8 @@ struct Sender<'a> {
 struct Connection<'a, 'w> {
     sender: &'a mut Sender<'w>,
     buffer: Arc<Queue>,
-    record: Record,
-    loop_filter: Echoes,
+    record: StoredLinkState,
+    loop_filter: LoopFilter,
     /// The target's mark at the start.
     target: BatchReceipt,
     /// The last sequence that was read from the buffer.
@@ -120,7 +120,7 @@ pub(crate) async fn run(worker: &Arc<Worker>) {
         sender.rejected = None;
         sender.resyncs = 0;
         worker.client.rotate();
-        sleep(worker.failed(Part::Remote, &failure, &mut sender.backoff)).await;
+        sleep(worker.failed(LinkComponent::Remote, &failure, &mut sender.backoff)).await;
     }
 }
 
@@ -154,7 +154,7 @@ impl<'w> Sender<'w> {
         worker.status.update(|activity| activity.lost = lost);
 
         Ok(Connection {
-            loop_filter: Echoes::of(worker, &record, &target).await?,
+            loop_filter: LoopFilter::of(worker, &record, &target).await?,
             sender: self,
             buffer,
             record,
@@ -172,7 +172,7 @@ impl<'w> Sender<'w> {
     async fn sync_with_target(
         &mut self,
         buffer: &Queue,
-        record: &mut Record,
+        record: &mut StoredLinkState,
     ) -> Result<BatchReceipt, End> {
         let worker = self.worker;
         let Progress {
@@ -206,7 +206,7 @@ impl<'w> Sender<'w> {
 async fn new_stream(
     worker: &Worker,
     buffer: &Queue,
-    record: &mut Record,
+    record: &mut StoredLinkState,
 ) -> Result<(), ServiceError> {
     let context = worker.service.context();
     let progress = &mut record.progress;
@@ -244,7 +244,7 @@ impl Connection<'_, '_> {
     }
 
     /// Returns a permit for one more batch, if the node's budget and the window allow it.
-    fn request_permit(&self) -> Option<Charge> {
+    fn request_permit(&self) -> Option<MemoryReservation> {
         let in_flight = self.in_flight.len();
         let permit = self.sender.worker.client.budget.permit(in_flight)?;
         (in_flight < self.window).then_some(permit)
@@ -301,7 +301,7 @@ impl Connection<'_, '_> {
     /// setting of the target would help: then the event counts as lost.
     async fn dispose_of_rejected(
         &mut self,
-        entry: &Peeked,
+        entry: &PeekedEntry,
         event: Bytes,
         cause: &Cause,
     ) -> Result<(), End> {
@@ -333,7 +333,7 @@ impl Connection<'_, '_> {
     }
 
     /// Sends the next batch, if there are events. Returns how long to wait before the next one.
-    async fn send(&mut self, permit: Charge) -> Result<Duration, End> {
+    async fn send(&mut self, permit: MemoryReservation) -> Result<Duration, End> {
         let worker = self.sender.worker;
         self.sender.pace.ready().await;
 
@@ -346,7 +346,7 @@ impl Connection<'_, '_> {
         };
 
         let events_max = self.batch_events.min(self.sender.pace.allowance());
-        let entries: Vec<(Peeked, Bytes)> = worker
+        let entries: Vec<(PeekedEntry, Bytes)> = worker
             .service
             .messaging()
             .read_buffer(&self.buffer, self.last_read, events_max)
@@ -498,6 +498,6 @@ impl Connection<'_, '_> {
     fn clear_failure(&mut self) {
         self.sender.backoff = Backoff::default();
         self.sender.resyncs = 0;
-        self.sender.worker.status.set(Part::Remote, None);
+        self.sender.worker.status.set(LinkComponent::Remote, None);
     }
 }

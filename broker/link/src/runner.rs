@@ -14,7 +14,7 @@ use millrace_trust::{ClientTls, HttpClient, Route};
 use crate::budget::Shared;
 use crate::client::{Client, Transport};
 use crate::failure::Failure;
-use crate::status::{Part, Status};
+use crate::status::{LinkComponent, Status};
 use crate::worker::Worker;
 use crate::{inbound, outbound};
 
@@ -96,7 +96,7 @@ impl Links {
         let client = loop {
             match self.client(&link) {
                 Ok(client) => break client,
-                Err(failure) => status.set(Part::Remote, Some(&failure.cause)),
+                Err(failure) => status.set(LinkComponent::Remote, Some(&failure.cause)),
             }
             if tokio::time::timeout(KEYS_INTERVAL, task.stopped())
                 .await

@@ -13,11 +13,11 @@ use millrace_model::config::link::{ClusterTag, RemoteKind};
 use millrace_model::{
     BoxFuture, Data, Event, FormatVersion, Timestamp, base::digest, depth, limit,
 };
-use millrace_service::{Charge, Pulled, ServiceError, SourceHistory};
+use millrace_service::{MemoryReservation, Pulled, ServiceError, SourceHistory};
 use serde::de::{DeserializeOwned, Error as _};
 use tokio::time::Instant;
 
-use crate::client::Expect;
+use crate::client::ResponseLimits;
 use crate::failure::Failure;
 use crate::worker::Worker;
 
@@ -36,7 +36,7 @@ const RESPONSE_BYTES_MAX: usize = 24 << 20;
 pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, Failure>>;
 
 /// A message that is leased at its source.
-pub(crate) struct Message {
+pub(crate) struct SourceMessage {
     /// The same for each delivery of this message, and for no other one.
     pub(crate) id: String,
     pub(crate) receipt: String,
@@ -48,28 +48,28 @@ pub(crate) struct Message {
     pub(crate) is_new: bool,
     pub(crate) leased_until: Instant,
     /// The memory of the response that it refers to.
-    pub(crate) charge: Arc<Charge>,
+    pub(crate) charge: Arc<MemoryReservation>,
 }
 
 /// The context that all messages of one response share. It is owned, so that parsing can move to
 /// another thread.
-pub(crate) struct Arrival {
+pub(crate) struct ResponseContext {
     queue: String,
     format: FormatVersion,
     now: Timestamp,
     at: Instant,
-    charge: Arc<Charge>,
+    charge: Arc<MemoryReservation>,
 }
 
-impl Arrival {
-    fn new(worker: &Worker, queue: &str, charge: &Arc<Charge>) -> Self {
+impl ResponseContext {
+    fn new(worker: &Worker, queue: &str, reservation: &Arc<MemoryReservation>) -> Self {
         let context = worker.service.context();
         Self {
             queue: queue.to_owned(),
             format: context.format(),
             now: context.clock().now(),
             at: Instant::now(),
-            charge: Arc::clone(charge),
+            charge: Arc::clone(reservation),
         }
     }
 
@@ -80,7 +80,7 @@ impl Arrival {
         receipt: String,
         text: Bytes,
         history: SourceHistory,
-    ) -> serde_json::Result<Message> {
+    ) -> serde_json::Result<SourceMessage> {
         if id.len().max(receipt.len()) > HANDLE_BYTES_MAX {
             return Err(serde_json::Error::custom("an id or receipt is too long"));
         }
@@ -103,7 +103,7 @@ impl Arrival {
             ..Event::default()
         });
 
-        Ok(Message {
+        Ok(SourceMessage {
             id,
             receipt,
             event,
@@ -121,7 +121,7 @@ impl Arrival {
         message: PulledMessage,
         receipt: String,
         receives: u32,
-    ) -> serde_json::Result<Message> {
+    ) -> serde_json::Result<SourceMessage> {
         let history = SourceHistory {
             receives: receives.saturating_sub(1),
             sent_at: Some(message.sent_at),
@@ -140,7 +140,7 @@ impl Arrival {
     }
 }
 
-impl Message {
+impl SourceMessage {
     pub(crate) fn pulled(&self) -> Pulled<'_> {
         let event = match &self.problem {
             Some(problem) => Err(problem.clone().into()),
@@ -189,8 +189,8 @@ pub(crate) struct Poll {
 
 impl Poll {
     /// Returns the limits for a response of SQS or CMQ.
-    fn expect(self) -> Expect {
-        Expect {
+    fn expect(self) -> ResponseLimits {
+        ResponseLimits {
             bytes_max: RESPONSE_BYTES_MAX.min(self.max as usize * ESCAPED_BYTES_MAX),
             wait_seconds: self.wait_seconds,
         }
@@ -206,7 +206,7 @@ pub(crate) trait Source: Sync {
         Box::pin(async { Ok(None) })
     }
 
-    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<Message>>;
+    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<SourceMessage>>;
 
     /// Returns false if the source rejects a receipt. That message is delivered again, and
     /// deduplicated.

@@ -11,7 +11,7 @@ use millrace_service::Context;
 
 /// The parts of a link that fail independently. The first error in this order is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Part {
+pub(crate) enum LinkComponent {
     /// The local topic or queue of an inbound link.
     Destination,
     Remote,
@@ -26,7 +26,7 @@ pub(crate) struct Status {
     node: Arc<PushStatus>,
     link: Arc<Link>,
     context: Context,
-    errors: Mutex<BTreeMap<Part, Cause>>,
+    errors: Mutex<BTreeMap<LinkComponent, Cause>>,
 }
 
 impl Status {
@@ -55,7 +55,7 @@ impl Status {
     }
 
     /// Records the error of a part, or with `None` that the part works.
-    pub(crate) fn set(&self, part: Part, error: Option<&Cause>) {
+    pub(crate) fn set(&self, part: LinkComponent, error: Option<&Cause>) {
         let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
         let previous = errors.remove(&part);
 

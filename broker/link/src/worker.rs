@@ -11,7 +11,7 @@ use millrace_service::{BatchResult, Pace, Refused, Service, Task};
 
 use crate::client::Client;
 use crate::failure::{Backoff, Failure};
-use crate::status::{Part, Status};
+use crate::status::{LinkComponent, Status};
 
 pub(crate) struct Worker {
     pub(crate) service: Service,
@@ -56,7 +56,12 @@ impl Worker {
     }
 
     /// Records a failure, and returns the time until the next try.
-    pub(crate) fn failed(&self, part: Part, failure: &Failure, backoff: &mut Backoff) -> Duration {
+    pub(crate) fn failed(
+        &self,
+        part: LinkComponent,
+        failure: &Failure,
+        backoff: &mut Backoff,
+    ) -> Duration {
         self.status.set(part, Some(&failure.cause));
         backoff.after(failure, self.service.context().entropy())
     }

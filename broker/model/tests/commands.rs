@@ -2,14 +2,14 @@
 
 use millrace_model::document::JsonDocument;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{Name, TopicConfig, limit};
 use serde_json::json;
 
 #[test]
 fn a_command_that_replicas_could_not_read_is_noticed() {
     let put = |levels: usize| CatalogCommand::PutTopic {
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         name: Name::new("t").expect("a name"),
         config: TopicConfig {
             schema: Some(JsonDocument(

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use millrace_model::limit;
 
-use crate::health::Blame;
+use crate::health::FailureCause;
 
 /// Longest pause that an endpoint may ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
@@ -20,13 +20,13 @@ const BODY_MAX: Duration = Duration::from_secs(1);
 
 /// The result of a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum PushResult {
     /// The endpoint has the messages.
     Taken,
     /// The endpoint refused the messages.
     Refused {
         /// The cause: the endpoint, or the messages.
-        blame: Blame,
+        blame: FailureCause,
         /// In words, for people.
         reason: String,
         /// The pause that the endpoint asked for with `Retry-After`.
@@ -40,11 +40,11 @@ pub(crate) enum Verdict {
     Gone,
 }
 
-impl Verdict {
+impl PushResult {
     /// Whether one message of a batch may have caused it.
     pub(crate) fn may_be_due_to_message(&self) -> bool {
         match self {
-            Self::Refused { blame, .. } => *blame != Blame::Endpoint,
+            Self::Refused { blame, .. } => *blame != FailureCause::Endpoint,
             Self::Rejected(_) => true,
             Self::Taken | Self::Silent(_) | Self::Gone => false,
         }
@@ -59,7 +59,7 @@ pub(crate) async fn read(
     response: http::Response<Incoming>,
     has_credentials: bool,
     reject_statuses: &[u16],
-) -> (Verdict, String) {
+) -> (PushResult, String) {
     let (head, body) = response.into_parts();
     let is_quoted = !has_credentials && !head.status.is_success();
 
@@ -76,12 +76,12 @@ pub(crate) async fn read(
     .await;
 
     let verdict = match head.status {
-        status if status.is_success() => Verdict::Taken,
+        status if status.is_success() => PushResult::Taken,
         status if reject_statuses.contains(&status.as_u16()) => {
-            Verdict::Rejected(reason(status, &quoted))
+            PushResult::Rejected(reason(status, &quoted))
         }
-        StatusCode::GONE => Verdict::Gone,
-        status => Verdict::Refused {
+        StatusCode::GONE => PushResult::Gone,
+        status => PushResult::Refused {
             blame: blame(status),
             reason: reason(status, &quoted),
             retry_after: retry_after(status, &head.headers),
@@ -97,11 +97,11 @@ pub(crate) async fn read(
 
 /// The likely cause of a refusal. Many endpoints respond with 500 to a message that they cannot
 /// read.
-fn blame(status: StatusCode) -> Blame {
+fn blame(status: StatusCode) -> FailureCause {
     match status.as_u16() {
-        400 | 413 | 415 | 422 => Blame::Message,
-        500 => Blame::Either,
-        _ => Blame::Endpoint,
+        400 | 413 | 415 | 422 => FailureCause::Message,
+        500 => FailureCause::Either,
+        _ => FailureCause::Endpoint,
     }
 }
 

@@ -9,7 +9,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use millrace_model::Event;
 use millrace_model::config::push::{Push, PushFormat};
 use millrace_model::event::Data;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 pub(crate) use sns::{signature_version, signed};
@@ -23,9 +23,9 @@ const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
 
 /// One request to an endpoint: its headers, its body, and the messages that it carries.
 #[derive(Debug)]
-pub(crate) struct Parcel {
+pub(crate) struct PushRequest {
     /// Its messages: one, or several of a batch.
-    pub(crate) messages: Vec<Message>,
+    pub(crate) messages: Vec<LeasedEvent>,
     /// The media type and, depending on the form, the attributes of the event.
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -36,11 +36,11 @@ pub(crate) type IsStamped<'a> = &'a dyn Fn(&str, &str) -> bool;
 
 /// Puts messages of a queue into requests.
 pub(crate) fn parcels(
-    messages: Vec<Message>,
+    messages: Vec<LeasedEvent>,
     push: &Push,
     queue: &str,
     is_stamped: IsStamped<'_>,
-) -> Vec<Parcel> {
+) -> Vec<PushRequest> {
     let messages = messages.into_iter();
     match push.format {
         PushFormat::Cmq => messages.map(|message| cmq::whole(message, queue)).collect(),
@@ -56,7 +56,7 @@ pub(crate) fn parcels(
 }
 
 /// The headers that say why a message is a dead letter; none for another message.
-pub(crate) fn dead_letter_headers(message: &Message) -> HeaderMap {
+pub(crate) fn dead_letter_headers(message: &LeasedEvent) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let Some(origin) = &message.lease.dead_letter else {
         return headers;
@@ -64,7 +64,7 @@ pub(crate) fn dead_letter_headers(message: &Message) -> HeaderMap {
 
     let fields = [
         ("millrace-dead-letter-queue", Some(origin.name.as_str())),
-        ("millrace-dead-letter-reason", Some(origin.death.as_str())),
+        ("millrace-dead-letter-reason", Some(origin.cause.as_str())),
         ("millrace-dead-letter-detail", origin.reason.as_deref()),
     ];
     for (name, text) in fields {
@@ -76,23 +76,23 @@ pub(crate) fn dead_letter_headers(message: &Message) -> HeaderMap {
     headers
 }
 
-fn parcel(messages: Vec<Message>, media_type: &'static str, body: Bytes) -> Parcel {
+fn parcel(messages: Vec<LeasedEvent>, media_type: &'static str, body: Bytes) -> PushRequest {
     let media_type = HeaderValue::from_static(media_type);
-    Parcel {
+    PushRequest {
         messages,
         headers: HeaderMap::from_iter([(CONTENT_TYPE, media_type)]),
         body,
     }
 }
 
-fn structured(message: Message) -> Parcel {
+fn structured(message: LeasedEvent) -> PushRequest {
     let media_type = "application/cloudevents+json; charset=utf-8";
     let body = message.event.clone();
     parcel(vec![message], media_type, body)
 }
 
 /// Puts all messages into one request, as a JSON array. `messages` must not be empty.
-pub(crate) fn batch(messages: Vec<Message>) -> Parcel {
+pub(crate) fn batch(messages: Vec<LeasedEvent>) -> PushRequest {
     let bytes = messages.iter().map(|message| message.event.len() + 1);
     let mut body = Vec::with_capacity(bytes.sum::<usize>() + 1);
     for (at, message) in messages.iter().enumerate() {
@@ -106,11 +106,11 @@ pub(crate) fn batch(messages: Vec<Message>) -> Parcel {
 
 /// The binary form: the data of the event is the body, and its attributes are headers. An event
 /// that cannot be parsed is sent in the structured form.
-fn binary(message: Message) -> Parcel {
+fn binary(message: LeasedEvent) -> PushRequest {
     let Ok(event) = Event::from_json(message.event.clone()) else {
         return structured(message);
     };
-    Parcel {
+    PushRequest {
         messages: vec![message],
         headers: headers(&event),
         body: event.data.bytes(),
@@ -163,11 +163,11 @@ mod tests {
 
     use super::*;
 
-    fn unstamped(messages: Vec<Message>, push: &Push, queue: &str) -> Vec<Parcel> {
+    fn unstamped(messages: Vec<LeasedEvent>, push: &Push, queue: &str) -> Vec<PushRequest> {
         parcels(messages, push, queue, &|_, _| false)
     }
 
-    pub(super) fn message(event: &Value) -> Message {
+    pub(super) fn message(event: &Value) -> LeasedEvent {
         let receipt = Receipt {
             queue: QueueId(1),
             sequence: 1,
@@ -188,7 +188,7 @@ mod tests {
             stamp: Stamp::None,
         };
         let event = event.to_string().into();
-        Message { lease, event }
+        LeasedEvent { lease, event }
     }
 
     /// How a queue pushes in this format.
@@ -204,21 +204,21 @@ mod tests {
         event
     }
 
-    fn header<'a>(parcel: &'a Parcel, name: &str) -> &'a str {
-        let value = parcel.headers.get(name);
+    fn header<'a>(request: &'a PushRequest, name: &str) -> &'a str {
+        let value = request.headers.get(name);
         value.map_or("", |value| value.to_str().expect("text"))
     }
 
     #[test]
     fn a_binary_request_has_the_data_alone_as_its_body() {
         let event = event(&json!({"data": {"a": 1}, "subject": "Euro € 50%", "number": 7}));
-        let parcels = unstamped(vec![message(&event)], &push("binary"), "q");
-        let parcel = &parcels[0];
-        assert_eq!(parcel.body, r#"{"a":1}"#);
-        assert_eq!(header(parcel, "content-type"), "application/json");
-        assert_eq!(header(parcel, "ce-subject"), "Euro%20%E2%82%AC%2050%25");
-        assert_eq!(header(parcel, "ce-number"), "7");
-        assert_eq!(header(parcel, "ce-specversion"), "1.0");
+        let requests = unstamped(vec![message(&event)], &push("binary"), "q");
+        let request = &requests[0];
+        assert_eq!(request.body, r#"{"a":1}"#);
+        assert_eq!(header(request, "content-type"), "application/json");
+        assert_eq!(header(request, "ce-subject"), "Euro%20%E2%82%AC%2050%25");
+        assert_eq!(header(request, "ce-number"), "7");
+        assert_eq!(header(request, "ce-specversion"), "1.0");
     }
 
     #[test]
@@ -233,10 +233,10 @@ mod tests {
         assert_eq!(body, expected);
         let simplified = unstamped(messages(), &push("cmq-simplified"), "orders.hook");
         assert_eq!(simplified[0].body, "a\"b");
-        for parcel in [&whole[0], &simplified[0]] {
-            assert_eq!(header(parcel, "content-type"), "text/plain");
-            assert_eq!(header(parcel, "x-cmq-message-id"), "1");
-            assert_eq!(header(parcel, "x-cmq-message-tag"), "x, y");
+        for request in [&whole[0], &simplified[0]] {
+            assert_eq!(header(request, "content-type"), "text/plain");
+            assert_eq!(header(request, "x-cmq-message-id"), "1");
+            assert_eq!(header(request, "x-cmq-message-tag"), "x, y");
         }
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::header::{HeaderMap, HeaderValue};
 use http::{Method, Response, Uri};
 
-use crate::post::Poster;
+use crate::post::PushClient;
 
 /// The header in which the broker names itself, in the handshake and in each delivery.
 pub(crate) const REQUEST_ORIGIN: &str = "webhook-request-origin";
@@ -36,7 +36,7 @@ pub(crate) fn origin(public_url: Option<&str>) -> HeaderValue {
 /// # Errors
 /// A message with the reason, if the endpoint does not respond or does not agree.
 pub(crate) async fn ask(
-    poster: &Poster,
+    client: &PushClient,
     url: &Uri,
     origin: &HeaderValue,
     custom: &HeaderMap,
@@ -45,7 +45,7 @@ pub(crate) async fn ask(
     let send = |origin: &HeaderValue| {
         let mut headers = custom.clone();
         headers.insert(REQUEST_ORIGIN, origin.clone());
-        poster.send(Method::OPTIONS, url, headers, Bytes::new(), timeout)
+        client.send(Method::OPTIONS, url, headers, Bytes::new(), timeout)
     };
     let default = HeaderValue::from_static(DEFAULT_ORIGIN);
     let agreed = agreement(&send(origin).await?, origin);

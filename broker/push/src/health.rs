@@ -39,7 +39,7 @@ pub(crate) enum Attempt {
 
 /// The likely cause of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Blame {
+pub(crate) enum FailureCause {
     /// The message: the endpoint may take other messages.
     Message,
     /// The message or the endpoint: the response does not tell which.
@@ -111,10 +111,10 @@ impl State {
 }
 
 /// The pause after so many doublings. It grows only if the endpoint is surely at fault.
-fn backoff(blame: Blame, doublings: u32) -> Duration {
-    match blame {
-        Blame::Endpoint => (PAUSE_MIN * 2_u32.pow(doublings.min(10))).min(PAUSE_MAX),
-        Blame::Message | Blame::Either => PAUSE_MIN,
+fn backoff(cause: FailureCause, doublings: u32) -> Duration {
+    match cause {
+        FailureCause::Endpoint => (PAUSE_MIN * 2_u32.pow(doublings.min(10))).min(PAUSE_MAX),
+        FailureCause::Message | FailureCause::Either => PAUSE_MIN,
     }
 }
 
@@ -136,13 +136,18 @@ impl Health {
 
     /// Notes that the endpoint refused a request, and how long it asked to wait, if it did. Returns
     /// whether this failure makes the endpoint count as down.
-    pub(crate) fn failed(&self, blame: Blame, attempt: Attempt, asked: Option<Duration>) -> bool {
+    pub(crate) fn failed(
+        &self,
+        cause: FailureCause,
+        attempt: Attempt,
+        asked: Option<Duration>,
+    ) -> bool {
         let mut state = self.lock();
         let has_just_succeeded = state
             .succeeded_at
             .is_some_and(|at| at.elapsed() < SUCCESS_COUNTS_FOR);
         let is_due_to_message =
-            blame == Blame::Message || (attempt == Attempt::Retry && has_just_succeeded);
+            cause == FailureCause::Message || (attempt == Attempt::Retry && has_just_succeeded);
 
         // Requests that were under way when a pause began tell nothing new.
         let counts = !is_due_to_message && !state.is_paused();
@@ -154,8 +159,8 @@ impl Health {
         // off only with the failures of untried messages.
         let mut pause = None;
         if counts && let Some(doublings) = state.failures.checked_sub(FAILURES_MAX) {
-            state.retries_resume_at = Some(Instant::now() + backoff(blame, doublings));
-            pause = Some(backoff(blame, state.first_failures / FIRSTS_PER_DOUBLING));
+            state.retries_resume_at = Some(Instant::now() + backoff(cause, doublings));
+            pause = Some(backoff(cause, state.first_failures / FIRSTS_PER_DOUBLING));
             state.first_failures += match attempt {
                 Attempt::First => 1,
                 Attempt::Only => FIRSTS_PER_DOUBLING,
@@ -182,7 +187,7 @@ impl Health {
         self.resumes.notify_waiters();
     }
 
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn is_endpoint_down(&self) -> bool {
         self.lock().failures >= FAILURES_MAX
     }
 
@@ -250,38 +255,43 @@ mod tests {
     async fn an_endpoint_that_is_away_is_tried_ever_more_rarely() {
         let (health, began) = (Health::default(), Instant::now());
         for _ in 1..FAILURES_MAX {
-            assert!(!health.failed(Blame::Endpoint, Attempt::Only, None) && !health.is_away());
+            assert!(
+                !health.failed(FailureCause::Endpoint, Attempt::Only, None)
+                    && !health.is_endpoint_down()
+            );
         }
-        assert!(health.failed(Blame::Endpoint, Attempt::Only, None) && health.is_away());
+        assert!(
+            health.failed(FailureCause::Endpoint, Attempt::Only, None) && health.is_endpoint_down()
+        );
         // Those that were under way are no reason for a longer pause.
-        (0..100).for_each(|_| assert!(!health.failed(Blame::Endpoint, Attempt::Only, None)));
+        (0..100).for_each(|_| assert!(!health.failed(FailureCause::Endpoint, Attempt::Only, None)));
         health.rested(true).await;
         assert_eq!(began.elapsed(), PAUSE_MIN);
         let mut tries = 0;
         while began.elapsed() < Duration::from_secs(3_600) {
             health.rested(true).await;
             assert!(
-                !health.failed(Blame::Endpoint, Attempt::Only, None),
+                !health.failed(FailureCause::Endpoint, Attempt::Only, None),
                 "that it is away is told once"
             );
             tries += 1;
         }
         assert!((120..=130).contains(&tries), "{tries} in an hour");
-        assert!(health.succeeded() && !health.is_away() && !health.succeeded());
+        assert!(health.succeeded() && !health.is_endpoint_down() && !health.succeeded());
     }
 
     #[tokio::test(start_paused = true)]
     async fn messages_that_are_refused_do_not_hold_up_the_others() {
         let (health, began) = (Health::default(), Instant::now());
-        (0..100).for_each(|_| assert!(!health.failed(Blame::Message, Attempt::Only, None)));
+        (0..100).for_each(|_| assert!(!health.failed(FailureCause::Message, Attempt::Only, None)));
         health.rested(true).await;
-        assert!(!health.is_away() && began.elapsed().is_zero());
+        assert!(!health.is_endpoint_down() && began.elapsed().is_zero());
         // An endpoint that answers is asked again soon, however often it fails.
         for _ in 0..100 {
-            health.failed(Blame::Either, Attempt::Only, None);
+            health.failed(FailureCause::Either, Attempt::Only, None);
             health.rested(true).await;
         }
-        assert!(health.is_away());
+        assert!(health.is_endpoint_down());
         assert!(began.elapsed() <= PAUSE_MIN * 100);
     }
 
@@ -289,9 +299,13 @@ mod tests {
     async fn an_endpoint_can_ask_for_a_pause() {
         let (health, began) = (Health::default(), Instant::now());
         let (asked, ()) = tokio::join!(health.pauses(), async {
-            health.failed(Blame::Endpoint, Attempt::Only, Some(Duration::from_secs(7)));
+            health.failed(
+                FailureCause::Endpoint,
+                Attempt::Only,
+                Some(Duration::from_secs(7)),
+            );
         });
-        health.failed(Blame::Message, Attempt::Only, None);
+        health.failed(FailureCause::Message, Attempt::Only, None);
         health.pauses().await;
         health.rested(true).await;
         assert_eq!((asked, began.elapsed().as_secs()), ((), 7));
@@ -302,7 +316,7 @@ mod tests {
         let health = Health::default();
         for _ in 0..20 {
             health.rested(true).await;
-            health.failed(Blame::Endpoint, Attempt::Retry, None);
+            health.failed(FailureCause::Endpoint, Attempt::Retry, None);
         }
         assert_eq!(health.retry_pause(), PAUSE_MAX);
         let began = Instant::now();

@@ -1,10 +1,10 @@
 //! The `webhook-id` of a request: the same for the same messages, and different for all others.
 
 use millrace_model::base::digest::Digester;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 
 /// The id of a request that carries one message in a format other than `batch`.
-pub(crate) fn of_message(message: &Message) -> String {
+pub(crate) fn of_message(message: &LeasedEvent) -> String {
     let queue = message.lease.receipt.queue;
     let sequence = message.lease.receipt.sequence;
     match message.lease.stamp.id(queue, sequence, &message.event) {
@@ -14,7 +14,7 @@ pub(crate) fn of_message(message: &Message) -> String {
 }
 
 /// The id of a request in the format `batch`, which covers all its messages in their order.
-pub(crate) fn of_batch(messages: &[Message]) -> String {
+pub(crate) fn of_batch(messages: &[LeasedEvent]) -> String {
     let mut digester = Digester::default();
     for message in messages {
         // The id of a message without a stamp can repeat.

@@ -30,15 +30,15 @@ pub struct Mailer {
 
 /// The reason why an e-mail was not delivered to the server.
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct MailError {
     /// The reason, as a message.
     pub(crate) reason: String,
-    pub(crate) scope: Scope,
+    pub(crate) scope: FailureScope,
 }
 
 /// What a refusal applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum FailureScope {
     /// This address, for good.
     Final,
     /// This address, for now.
@@ -47,7 +47,7 @@ pub(crate) enum Scope {
     Server,
 }
 
-impl Scope {
+impl FailureScope {
     fn of(error: &smtp::Error) -> Self {
         let is_closing = error.status().map(u16::from) == Some(421);
         if wants_login(error) || is_closing {
@@ -98,26 +98,26 @@ impl Mailer {
     }
 
     /// Sends an e-mail to one address, so that a bad address does not block the others.
-    pub(crate) async fn send(&self, to: &Address, text: &[u8]) -> Result<(), Refusal> {
+    pub(crate) async fn send(&self, to: &Address, text: &[u8]) -> Result<(), MailError> {
         let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.clone()]);
-        let envelope = envelope.map_err(|error| Refusal {
+        let envelope = envelope.map_err(|error| MailError {
             reason: format!("{to}: {error}"),
-            scope: Scope::Final,
+            scope: FailureScope::Final,
         })?;
         let _connection = self.connections.acquire().await;
         let sending = tokio::time::timeout(TIMEOUT, self.server.send_raw(&envelope, text));
         match sending.await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(Refusal {
+            Ok(Err(error)) => Err(MailError {
                 reason: shortened(format!("{to}: {}", told(&error))),
-                scope: Scope::of(&error),
+                scope: FailureScope::of(&error),
             }),
-            Err(_) => Err(Refusal {
+            Err(_) => Err(MailError {
                 reason: format!(
                     "the mail server did not respond within {} s",
                     TIMEOUT.as_secs()
                 ),
-                scope: Scope::Server,
+                scope: FailureScope::Server,
             }),
         }
     }

@@ -11,7 +11,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use crate::answer::Verdict;
+use crate::answer::PushResult;
 
 /// Counts of pushes.
 #[derive(Debug)]
@@ -59,12 +59,12 @@ impl Metrics {
     }
 
     /// Counts a request that took so long.
-    pub(crate) fn count(&self, verdict: &Verdict, took: Duration) {
+    pub(crate) fn count(&self, verdict: &PushResult, took: Duration) {
         self.times.observe(took.as_secs_f64());
         let outcome = match verdict {
-            Verdict::Taken => "taken",
-            Verdict::Refused { .. } | Verdict::Rejected(_) | Verdict::Gone => "refused",
-            Verdict::Silent(_) => "silent",
+            PushResult::Taken => "taken",
+            PushResult::Refused { .. } | PushResult::Rejected(_) | PushResult::Gone => "refused",
+            PushResult::Silent(_) => "silent",
         };
         self.requests.get_or_create(&[("outcome", outcome)]).inc();
     }

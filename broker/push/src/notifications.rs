@@ -19,7 +19,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Uri};
 use millrace_model::config::push::Secret;
 use millrace_model::config::subscription::Destination;
-use millrace_model::observe::alarm::{NewsKind, Record, Slack, Target, Webhook};
+use millrace_model::observe::alarm::{AlarmLogEntry, NewsKind, Slack, Target, Webhook};
 use millrace_model::{Event, Name, limit};
 use millrace_service::{Leadership, Service, ServiceError, Stop, Supervisor};
 use millrace_trust::{open, webhook};
@@ -29,14 +29,14 @@ use prometheus_client::registry::Registry;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::answer::{self, Verdict};
-use crate::health::Blame;
+use crate::answer::{self, PushResult};
+use crate::health::FailureCause;
 use crate::mailer::Mailer;
-use crate::notifications::alone::Alone;
+use crate::notifications::alone::QuorumLossState;
 use crate::notifications::origin::Origin;
 use crate::notifications::progress::Progress;
 use crate::outgoing::Outgoing;
-use crate::post::Poster;
+use crate::post::PushClient;
 
 /// How often the node checks for new notifications.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -63,7 +63,7 @@ pub struct NotificationSettings {
 /// Sends notifications to this broker's notifiers.
 pub struct NotificationSender {
     service: Service,
-    poster: Poster,
+    client: PushClient,
     mailer: Option<Mailer>,
     settings: NotificationSettings,
     told: Counts,
@@ -82,7 +82,7 @@ struct Failure {
     /// Whether another try is of no use.
     is_final: bool,
     /// The likely cause. Unless it is the endpoint, later records are still tried.
-    blame: Blame,
+    blame: FailureCause,
 }
 
 impl Failure {
@@ -90,7 +90,7 @@ impl Failure {
         Self {
             reason: reason.to_owned(),
             is_final: true,
-            blame: Blame::Endpoint,
+            blame: FailureCause::Endpoint,
         }
     }
 }
@@ -114,7 +114,7 @@ impl NotificationSender {
         registry.register("millrace_alarm_notifications", about, told.clone());
         Self {
             service: service.clone(),
-            poster: Poster::new(outgoing.route()),
+            client: PushClient::new(outgoing.route()),
             mailer,
             settings,
             told,
@@ -149,7 +149,7 @@ async fn run_notifier(sender: Arc<NotificationSender>, task: Task) {
 
 /// Sends heartbeats and emergencies. A newer one replaces one that still waits for its notifier.
 async fn run_alerts(sender: Arc<NotificationSender>) {
-    let mut quorum_loss = Alone::default();
+    let mut quorum_loss = QuorumLossState::default();
     let mut tasks = JoinSet::new();
     let mut latest_by_notifier = BTreeMap::new();
     while !sender.service.context().is_stopping() {
@@ -168,8 +168,8 @@ async fn run_alerts(sender: Arc<NotificationSender>) {
 }
 
 /// The number of the record, if it is a test notification.
-fn trial(record: &Record) -> Option<u64> {
-    (record.news.kind == NewsKind::Test).then_some(record.number)
+fn trial(record: &AlarmLogEntry) -> Option<u64> {
+    (record.transition.kind == NewsKind::Test).then_some(record.number)
 }
 
 impl NotificationSender {
@@ -183,7 +183,8 @@ impl NotificationSender {
                 .map(|(_, record)| Arc::clone(record))
                 .collect::<Vec<_>>()
         };
-        let newest = |records: &[Arc<Record>]| records.iter().map(|record| record.number).max();
+        let newest =
+            |records: &[Arc<AlarmLogEntry>]| records.iter().map(|record| record.number).max();
 
         let mut pause = PAUSE_MIN;
         let mut progress = Progress::default();
@@ -213,7 +214,7 @@ impl NotificationSender {
     async fn send_records(
         &self,
         notifier: &Name,
-        records: &[Arc<Record>],
+        records: &[Arc<AlarmLogEntry>],
         progress: &mut Progress,
     ) -> bool {
         let mut is_done = true;
@@ -229,7 +230,7 @@ impl NotificationSender {
                     let reason = &failed.reason;
                     tracing::warn!(%notifier, reason, "cannot send alarm notification; retrying");
                     is_done = false;
-                    if failed.blame == Blame::Endpoint {
+                    if failed.blame == FailureCause::Endpoint {
                         *progress.failures.entry(record.alarm.clone()).or_default() += 1;
                         return false;
                     }
@@ -255,7 +256,7 @@ impl NotificationSender {
     }
 
     /// Sends a notification that is not in the log of alarms, and retries for an hour.
-    async fn alert(&self, notifier: &Name, record: &Record) {
+    async fn alert(&self, notifier: &Name, record: &AlarmLogEntry) {
         let mut pause = PAUSE_MIN;
         let mut progress = Progress::default();
         while let Err(failure) = self.tell(notifier, record, &mut progress).await {
@@ -290,7 +291,7 @@ impl NotificationSender {
     async fn tell(
         &self,
         notifier: &Name,
-        record: &Record,
+        record: &AlarmLogEntry,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         if self.settings.is_muted {
@@ -308,7 +309,7 @@ impl NotificationSender {
         }
     }
 
-    async fn announce(&self, to: &Destination, record: &Record) -> Result<(), Failure> {
+    async fn announce(&self, to: &Destination, record: &AlarmLogEntry) -> Result<(), Failure> {
         let event = Event::from_json(form::event(record, &self.origin()).to_string().into());
         let event = event.map_err(|_| Failure::last("the notification is not a valid event"))?;
         let announced = self.service.observe().announce_alarm(to, event).await;
@@ -316,8 +317,8 @@ impl NotificationSender {
             reason: denied.to_string(),
             is_final: false,
             blame: match denied {
-                ServiceError::Unavailable(_) => Blame::Endpoint,
-                _ => Blame::Message,
+                ServiceError::Unavailable(_) => FailureCause::Endpoint,
+                _ => FailureCause::Message,
             },
         })
     }
@@ -325,7 +326,7 @@ impl NotificationSender {
     async fn post_event(
         &self,
         webhook: &Webhook,
-        record: &Record,
+        record: &AlarmLogEntry,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         let sealing = self.service.auth().sealing_keys();
@@ -344,7 +345,7 @@ impl NotificationSender {
     async fn post_text(
         &self,
         slack: &Slack,
-        record: &Record,
+        record: &AlarmLogEntry,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         let no_url = || Failure::last("the notifier has no URL");
@@ -364,7 +365,7 @@ impl NotificationSender {
         &self,
         url: &str,
         media_type: &'static str,
-        (record, body, keys): (&Record, String, &[Vec<u8>]),
+        (record, body, keys): (&AlarmLogEntry, String, &[Vec<u8>]),
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         let url: Uri = url
@@ -374,13 +375,13 @@ impl NotificationSender {
         let headers = headers(media_type, id, &body, keys);
 
         let request = self
-            .poster
+            .client
             .send(Method::POST, &url, headers, Bytes::from(body), TIMEOUT);
         let (reason, blame, is_final) = match request.await {
-            Err(reason) => (reason, Blame::Endpoint, false),
+            Err(reason) => (reason, FailureCause::Endpoint, false),
             Ok(response) => match answer::read(response, false, &[]).await.0 {
-                Verdict::Taken => return Ok(()),
-                Verdict::Refused {
+                PushResult::Taken => return Ok(()),
+                PushResult::Refused {
                     blame,
                     reason,
                     retry_after,
@@ -388,11 +389,11 @@ impl NotificationSender {
                     progress.retry_after = retry_after.unwrap_or_default();
                     (reason, blame, false)
                 }
-                Verdict::Silent(reason) => (reason, Blame::Endpoint, false),
-                Verdict::Rejected(reason) => (reason, Blame::Message, true),
-                Verdict::Gone => (
+                PushResult::Silent(reason) => (reason, FailureCause::Endpoint, false),
+                PushResult::Rejected(reason) => (reason, FailureCause::Message, true),
+                PushResult::Gone => (
                     "the endpoint answered 410 Gone".into(),
-                    Blame::Endpoint,
+                    FailureCause::Endpoint,
                     true,
                 ),
             },
@@ -414,7 +415,7 @@ fn unsealed(keys: &[[u8; 32]], sealed: &[u8]) -> Result<Vec<u8>, Failure> {
                  with --shared-secrets FILE"
             .to_owned(),
         is_final: false,
-        blame: Blame::Endpoint,
+        blame: FailureCause::Endpoint,
     })
 }
 

@@ -22,13 +22,13 @@ const AGENT: &str = concat!("millrace/", env!("CARGO_PKG_VERSION"));
 
 /// Posts to the endpoints that the guard allows. Redirects are not followed.
 #[derive(Clone, Debug)]
-pub(crate) struct Poster {
+pub(crate) struct PushClient {
     /// Opened at the first request, because the system's certificates take a moment to read.
     client: Arc<OnceLock<Client>>,
     route: Route,
 }
 
-impl Poster {
+impl PushClient {
     /// Trusts the authorities of the system.
     pub(crate) fn new(route: Route) -> Self {
         let client = Arc::default();

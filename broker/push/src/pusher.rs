@@ -14,8 +14,8 @@ use crate::handshake;
 use crate::health::AskedPause;
 use crate::metrics::Metrics;
 use crate::outgoing::Outgoing;
-use crate::post::Poster;
-use crate::queue::{Pushed, Shared};
+use crate::post::PushClient;
+use crate::queue::{PushQueue, Shared};
 
 /// How long requests in flight may take when the node stops. Later ones are delivered again.
 const STOP_MAX: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ impl Pusher {
     ) -> Self {
         Self(Arc::new(Shared {
             service: service.isolated(limit::PUSH_BYTES_IN_FLIGHT_MAX + RESERVED_BYTES),
-            poster: Poster::new(outgoing.route()),
+            client: PushClient::new(outgoing.route()),
             origin: handshake::origin(outgoing.public_url.as_deref()),
             metrics: Arc::new(Metrics::new(failing, registry)),
         }))
@@ -77,7 +77,7 @@ impl Pusher {
 
 async fn push(shared: Arc<Shared>, (queue, asked): (Arc<Queue>, AskedPause), task: Task) {
     let id = queue.id;
-    match Pushed::new(&shared, queue, asked) {
+    match PushQueue::new(&shared, queue, asked) {
         Some(pushed) => pushed.run(&task).await,
         None => tracing::error!(queue = %id, "cannot push: the URL or `ca` is invalid"),
     }

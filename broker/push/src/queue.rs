@@ -14,16 +14,16 @@ use millrace_model::Feature;
 use millrace_model::catalog::Queue;
 use millrace_model::config::push::{Push, PushFormat};
 use millrace_model::observe::push_status::ResumePush;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError, Task};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
 use crate::form::{BATCH_MAX, parcels};
 use crate::handshake;
-use crate::health::{AskedPause, Attempt, Blame, Health};
+use crate::health::{AskedPause, Attempt, FailureCause, Health};
 use crate::metrics::Metrics;
-use crate::post::Poster;
+use crate::post::PushClient;
 use crate::rotation::{Pick, Rotation};
 use crate::settler::{self, Done, SETTLE_MAX};
 use crate::throttle::Throttle;
@@ -53,19 +53,19 @@ const LOOK_AHEAD: u32 = 100;
 /// The state that the tasks of all queues share.
 pub(crate) struct Shared {
     pub(crate) service: Service,
-    pub(crate) poster: Poster,
+    pub(crate) client: PushClient,
     /// The name by which the broker introduces itself to endpoints.
     pub(crate) origin: HeaderValue,
     pub(crate) metrics: Arc<Metrics>,
 }
 
 /// A queue that is pushed.
-pub(crate) struct Pushed {
+pub(crate) struct PushQueue {
     shared: Arc<Shared>,
     queue: Arc<Queue>,
     push: Push,
     url: Uri,
-    poster: Poster,
+    client: PushClient,
     /// The signing keys and custom headers, set before the first push.
     keys: OnceLock<Credentials>,
     /// Set if the push uses OAuth.
@@ -80,21 +80,21 @@ pub(crate) struct Pushed {
     pace: tokio::sync::Mutex<Pace>,
 }
 
-impl Pushed {
+impl PushQueue {
     /// The queue with its endpoint; `None` when it has none.
     pub(crate) fn new(shared: &Arc<Shared>, queue: Arc<Queue>, asked: AskedPause) -> Option<Self> {
         let push = *queue.settings.config.push.clone()?;
         Some(Self {
             shared: Arc::clone(shared),
             url: push.url.parse().ok()?,
-            poster: match &push.ca {
-                Some(ca) => shared.poster.trusting(ca).ok()?,
-                None => shared.poster.clone(),
+            client: match &push.ca {
+                Some(ca) => shared.client.trusting(ca).ok()?,
+                None => shared.client.clone(),
             },
             keys: OnceLock::new(),
             tokens: match &push.oauth {
                 Some(oauth) => {
-                    Some(Tokens::new(oauth, &shared.poster, push.timeout_seconds)?.into())
+                    Some(Tokens::new(oauth, &shared.client, push.timeout_seconds)?.into())
                 }
                 None => None,
             },
@@ -137,7 +137,7 @@ impl Pushed {
         let _ = settler.await;
 
         status.unregister(pushed.queue.id, &registered);
-        if pushed.health.is_away() {
+        if pushed.health.is_endpoint_down() {
             pushed.shared.metrics.note_away(pushed.queue.id, false);
         }
     }
@@ -206,7 +206,7 @@ impl Pushed {
             let origin = &self.shared.origin;
             let began = Instant::now();
             let response =
-                handshake::ask(&self.poster, &self.url, origin, &custom, self.timeout()).await;
+                handshake::ask(&self.client, &self.url, origin, &custom, self.timeout()).await;
             match response.inspect_err(|reason| self.record_obstacle(began, reason)) {
                 Ok(agreed) => {
                     self.agreed_origin.get_or_init(|| agreed.origin);
@@ -217,7 +217,7 @@ impl Pushed {
                     return Pace::new(lowest_rate);
                 }
                 Err(reason) => self.failed(
-                    Blame::Endpoint,
+                    FailureCause::Endpoint,
                     Attempt::Only,
                     &reason,
                     Some(TRY_AGAIN_AFTER),
@@ -245,7 +245,7 @@ impl Pushed {
             Err(reason) => {
                 self.record_obstacle(began, &reason);
                 self.failed(
-                    Blame::Endpoint,
+                    FailureCause::Endpoint,
                     Attempt::Only,
                     &reason,
                     Some(TRY_AGAIN_AFTER),
@@ -310,10 +310,10 @@ impl Pushed {
             // The acks that arrive while waiting for permits go out with the next receive.
             let mut carried = self.accepted.open(done);
             // A probe waits for all open requests, and acks must not wait that long.
-            if self.health.is_away() {
+            if self.health.is_endpoint_down() {
                 carried.close();
             }
-            let (mut permits, message_limit) = self.room(permits, allowed).await;
+            let (mut permits, message_limit) = self.acquire_permits(permits, allowed).await;
             carried.close();
             if !self.is_current() {
                 return None;
@@ -383,11 +383,11 @@ impl Pushed {
     /// else the first. The others go back to the queue.
     fn keep_only_probe(
         self: &Arc<Self>,
-        messages: &mut Vec<Message>,
+        messages: &mut Vec<LeasedEvent>,
         permits: &mut OwnedSemaphorePermit,
         done: &mpsc::Sender<Done>,
     ) {
-        let is_untried = |message: &Message| message.lease.receipt.receive_count == 1;
+        let is_untried = |message: &LeasedEvent| message.lease.receipt.receive_count == 1;
         let index = messages.iter().rposition(is_untried).unwrap_or(0);
         let probe = messages.remove(index);
         let skipped = std::mem::replace(messages, vec![probe]);
@@ -400,13 +400,17 @@ impl Pushed {
 
     /// Takes permits for the next requests. Returns them with the number of messages to receive,
     /// which is at most `allowed`.
-    async fn room(&self, permits: &Arc<Semaphore>, allowed: u32) -> (OwnedSemaphorePermit, u32) {
+    async fn acquire_permits(
+        &self,
+        permits: &Arc<Semaphore>,
+        allowed: u32,
+    ) -> (OwnedSemaphorePermit, u32) {
         let take = |count| {
             let taken = Arc::clone(permits).acquire_many_owned(count);
             async { taken.await.expect("the semaphore is never closed") }
         };
 
-        if self.health.is_away() {
+        if self.health.is_endpoint_down() {
             // One message at a time: wait until all running requests have ended.
             let mut all_permits = take(self.push.max_in_flight).await;
             let permit = all_permits.split(1).expect("there is one place at least");
@@ -511,13 +515,13 @@ impl Pushed {
         let is_stamped =
             |text: &str, stamp: &str| service.auth().is_stamped(&account.full(text), stamp);
 
-        for parcel in parcels(received.messages, &self.push, queue, &is_stamped) {
+        for request in parcels(received.messages, &self.push, queue, &is_stamped) {
             let permit = permits.split(1);
             let pushed = Arc::clone(self);
             let charge = Arc::clone(&charge);
             let done = done.clone();
             tokio::spawn(async move {
-                pushed.post(parcel, &done).await;
+                pushed.post(request, &done).await;
                 drop((permit, charge));
             });
         }
@@ -526,7 +530,7 @@ impl Pushed {
     /// Returns messages to their queue unposted, and then releases `permits`.
     fn return_all(
         self: &Arc<Self>,
-        messages: Vec<Message>,
+        messages: Vec<LeasedEvent>,
         permits: OwnedSemaphorePermit,
         done: &mpsc::Sender<Done>,
     ) {
@@ -545,8 +549,14 @@ impl Pushed {
     }
 
     /// Counts a failed request, and reports it if the endpoint is down from now on.
-    fn failed(&self, blame: Blame, attempt: Attempt, reason: &str, retry_after: Option<Duration>) {
-        if self.health.failed(blame, attempt, retry_after) {
+    fn failed(
+        &self,
+        cause: FailureCause,
+        attempt: Attempt,
+        reason: &str,
+        retry_after: Option<Duration>,
+    ) {
+        if self.health.failed(cause, attempt, retry_after) {
             self.shared.metrics.note_away(self.queue.id, true);
             let queue = &self.queue.name;
             tracing::warn!(%queue, reason, "pushes keep failing; retrying with backoff");
@@ -554,7 +564,7 @@ impl Pushed {
     }
 }
 
-impl ResumePush for Pushed {
+impl ResumePush for PushQueue {
     fn resume(&self) {
         if let Some(tokens) = &self.tokens {
             tokens.end_backoff();

@@ -17,7 +17,7 @@ use crate::auth::AuthState;
 use crate::base::feature::check_feature;
 use crate::catalog::CatalogState;
 use crate::jobs::JobsState;
-use crate::limits::memory::admission::Admission;
+use crate::limits::memory::admission::RequestBudgets;
 use crate::limits::quotas::{self, Quotas};
 use crate::messaging::MessagingState;
 use crate::messaging::metrics::Metrics;
@@ -25,7 +25,8 @@ use crate::observe::{ObserveState, Sources};
 use crate::rollout::RolloutState;
 use crate::{
     Admin, Auth, Backtests, CatalogApi, ClientConnection, Clock, Context, Entropy, Jobs,
-    MemoryBudget, Messaging, Observe, Part, Principal, Rollout, ServiceError, ShippedPlugins,
+    MemoryBudget, Messaging, Observe, Principal, Rollout, ServiceError, ServiceHandle,
+    ShippedPlugins,
 };
 
 /// How much load a node accepts. The defaults suit most uses; each can be lowered.
@@ -191,50 +192,50 @@ impl Service {
     /// Authentication and authorization; keys, resource policies and the audit log.
     #[must_use]
     pub fn auth(&self) -> Auth<'_> {
-        Part::new(&self.context, &self.parts.auth)
+        ServiceHandle::new(&self.context, &self.parts.auth)
     }
 
     /// Publishing, sending, receiving and settling; access to stored events.
     #[must_use]
     pub fn messaging(&self) -> Messaging<'_> {
-        Part::new(&self.context, &self.parts.messaging)
+        ServiceHandle::new(&self.context, &self.parts.messaging)
     }
 
     /// Named resources (topics, queues, users, alarms and others), subscriptions and plugins.
     #[must_use]
     pub fn catalog(&self) -> CatalogApi<'_> {
-        Part::new(&self.context, &self.parts.catalog)
+        ServiceHandle::new(&self.context, &self.parts.catalog)
     }
 
     /// Trials, backtests, deployments and redos of plugin versions.
     #[must_use]
     pub fn rollout(&self) -> Rollout<'_> {
-        Part::new(&self.context, &self.parts.rollout)
+        ServiceHandle::new(&self.context, &self.parts.rollout)
     }
 
     /// Cursors, schedules, redrives and the deletion of idle queues.
     #[must_use]
     pub fn jobs(&self) -> Jobs<'_> {
-        Part::new(&self.context, &self.parts.jobs)
+        ServiceHandle::new(&self.context, &self.parts.jobs)
     }
 
     /// Stats, diagnoses, explanations, plugin logs and alarms.
     #[must_use]
     pub fn observe(&self) -> Observe<'_> {
-        Part::new(&self.context, &self.parts.observe)
+        ServiceHandle::new(&self.context, &self.parts.observe)
     }
 
     /// Readiness, cluster membership and backups.
     #[must_use]
     pub fn admin(&self) -> Admin<'_> {
-        Part::new(&self.context, &self.parts.admin)
+        ServiceHandle::new(&self.context, &self.parts.admin)
     }
 }
 
 fn new_context(ports: &Ports, clock: Clock, entropy: Entropy, limits: Limits) -> Context {
     let log = Arc::clone(&ports.log);
     let router = Arc::clone(&ports.router);
-    let admission = Admission::new(limits.requests, limits.request_bytes);
+    let admission = RequestBudgets::new(limits.requests, limits.request_bytes);
     let responses = MemoryBudget::new(limits.answer_bytes);
     let shipped = ports.shipped;
     Context::new(log, router, shipped, clock, entropy, admission, responses)

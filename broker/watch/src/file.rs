@@ -9,8 +9,8 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::Path;
 
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, Object, QueueFigures, TopicFigures};
-use millrace_model::{GroupId, QueueId, SubscriptionId, TopicId, with_figures};
+use millrace_model::observe::metric::{Object, QueueStats, Stats, TopicStats};
+use millrace_model::{GroupId, QueueId, SubscriptionId, TopicId, with_stats};
 
 use crate::history::{History, Period};
 use crate::series::Series;
@@ -133,7 +133,7 @@ fn stat_counts() -> impl Iterator<Item = (Object, u64)> {
         .into_iter()
         .filter(|object| !matches!(object, Object::Link | Object::User));
     objects.map(|object| {
-        let count = with_figures!(object, F => <F as Figures>::COUNT as u64);
+        let count = with_stats!(object, F => <F as Stats>::COUNT as u64);
         (object, count)
     })
 }
@@ -258,8 +258,8 @@ fn read(reader: &mut Reader<'_>, mut history: History) -> Option<History> {
         });
     }
     history.deleted = Sums {
-        queues: QueueFigures::read(&reader.stats(StatsKey::Queues, &stored_counts)?)?,
-        topics: TopicFigures::read(&reader.stats(StatsKey::Topics, &stored_counts)?)?,
+        queues: QueueStats::read(&reader.stats(StatsKey::Queues, &stored_counts)?)?,
+        topics: TopicStats::read(&reader.stats(StatsKey::Topics, &stored_counts)?)?,
     };
     history.absent = history.deleted;
     while !reader.0.is_empty() {
@@ -281,7 +281,7 @@ mod tests {
             let is_shorter = matches!(object, Object::Topic | Object::Node);
             varint::put(&mut file, count - u64::from(is_shorter));
         }
-        (0..QueueFigures::COUNT + TopicFigures::COUNT).for_each(|_| varint::put(&mut file, 0));
+        (0..QueueStats::COUNT + TopicStats::COUNT).for_each(|_| varint::put(&mut file, 0));
         put_series(&mut file, StatsKey::Node(1), &Series::new(1_000, &[7; 9]));
 
         let history = read(&mut Reader(&file), History::new(1 << 20)).expect("a history");
@@ -297,7 +297,7 @@ mod tests {
             varint::put(&mut file, if is_shorter { 8 } else { count });
         }
         // No sampled periods, and zero sums for deleted queues and topics.
-        (0..=QueueFigures::COUNT + TopicFigures::COUNT).for_each(|_| varint::put(&mut file, 0));
+        (0..=QueueStats::COUNT + TopicStats::COUNT).for_each(|_| varint::put(&mut file, 0));
         put_series(&mut file, key, &Series::new(1_000, &old));
         let history = read(&mut Reader(&file), History::new(1 << 20)).expect("a history");
         assert_eq!(

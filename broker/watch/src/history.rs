@@ -1,6 +1,7 @@
 //! The metric history of all resources, within a memory limit.
 //!
-//! Samples come from *boards*, on which the groups publish their current stats. Each resource has a
+//! Samples come from *registries*, in which the groups publish their current stats. Each resource
+//! has a
 //! *series* with three *tiers* of resolution. A *tick* is one step of a tier.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,8 +13,8 @@ use millrace_model::watch;
 use crate::series::{Series, TIERS, tick};
 use crate::sums::{Sums, to_values};
 
-/// A resource that is on no board for this many seconds counts as deleted. A resource that moves to
-/// another group is absent for less.
+/// A resource that is in no registry for this many seconds counts as deleted. A resource that moves
+/// to another group is absent for less.
 const DELETED_AFTER: u64 = 600;
 
 /// A longer time between two samples, in seconds, means that the node was not running.
@@ -45,7 +46,7 @@ pub(crate) struct History {
     pub(crate) periods: VecDeque<Period>,
     /// The final totals of deleted resources, which stay part of the overall sums.
     pub(crate) deleted: Sums,
-    /// `deleted`, plus the resources that were on no board at the last sample.
+    /// `deleted`, plus the resources that were in no registry at the last sample.
     pub(crate) absent: Sums,
     /// The running sums of the current sample.
     sum: Sums,

@@ -1,7 +1,7 @@
 //! Two weeks of metric history on each node, and the export of traces (`traces`).
 //!
-//! A [`Watcher`] samples the node's stats boards every ten seconds. For each resource, it keeps an
-//! hour at a resolution of ten seconds, a day at two minutes, and two weeks at half an hour
+//! A [`Watcher`] samples the node's stats registries every ten seconds. For each resource, it keeps
+//! an hour at a resolution of ten seconds, a day at two minutes, and two weeks at half an hour
 //! (`series`, `tier`). The history has a memory limit (`history`), and is saved periodically
 //! (`file`).
 //!

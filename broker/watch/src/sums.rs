@@ -2,12 +2,12 @@
 
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::board::is_blank;
-use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
+use millrace_model::observe::metric::{QueueStats, Stats, TopicStats};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sums {
-    pub(crate) queues: QueueFigures,
-    pub(crate) topics: TopicFigures,
+    pub(crate) queues: QueueStats,
+    pub(crate) topics: TopicStats,
 }
 
 impl Sums {
@@ -26,8 +26,8 @@ impl Sums {
     /// Adds the counters of a deleted resource, but not its gauges.
     pub(crate) fn add_ended(&mut self, key: StatsKey, stats: &[u64]) {
         match key {
-            StatsKey::Queue(_) => add(&mut self.queues, stats, Figures::ended),
-            StatsKey::Topic(_) => add(&mut self.topics, stats, Figures::ended),
+            StatsKey::Queue(_) => add(&mut self.queues, stats, Stats::ended),
+            StatsKey::Topic(_) => add(&mut self.topics, stats, Stats::ended),
             _ => {}
         }
     }
@@ -41,14 +41,14 @@ impl Sums {
     }
 }
 
-fn add<F: Figures>(sum: &mut F, stats: &[u64], select: fn(F) -> F) {
+fn add<F: Stats>(sum: &mut F, stats: &[u64], select: fn(F) -> F) {
     if let Some(stats) = F::read(stats) {
         *sum = sum.with(select(stats));
     }
 }
 
 /// Flattens typed stats into a list of numbers.
-pub(crate) fn to_values<F: Figures>(stats: &F) -> Vec<u64> {
+pub(crate) fn to_values<F: Stats>(stats: &F) -> Vec<u64> {
     let mut values = vec![0; F::COUNT];
     stats.write(&mut values);
     values

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use millrace_model::QueueId;
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, QueueFigures, QueueState};
+use millrace_model::observe::metric::{QueueState, QueueStats, Stats};
 use millrace_model::watch::Range;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -23,9 +23,9 @@ fn stats(ready: u64) -> Vec<u64> {
         ready,
         ..QueueState::default()
     };
-    sums::to_values(&QueueFigures {
+    sums::to_values(&QueueStats {
         state,
-        ..QueueFigures::default()
+        ..QueueStats::default()
     })
 }
 
@@ -38,7 +38,7 @@ fn sample(history: &mut History, at: u64, ready: u64) {
 
 fn ready(history: &mut History, range: Range, now: u64) -> (u64, u64, Vec<Option<u64>>) {
     let actual = history.view(QUEUE, range, now);
-    let ready = |stats: Vec<u64>| QueueFigures::read(&stats).expect("figures").state.ready;
+    let ready = |stats: Vec<u64>| QueueStats::read(&stats).expect("figures").state.ready;
     let points = actual.points.into_iter().map(|point| point.map(ready));
     (actual.from, actual.step, points.collect())
 }
@@ -192,13 +192,13 @@ fn totals_of_all_queues_never_fall() {
     let total = |history: &mut History, at| {
         let range = fine_range(at, at);
         let actual = history.view(StatsKey::Queues, range, at).points.remove(0);
-        QueueFigures::read(&actual.expect("known"))
+        QueueStats::read(&actual.expect("known"))
             .expect("figures")
             .totals
             .sent
     };
     let sent = |sent| {
-        let mut stats = QueueFigures::default();
+        let mut stats = QueueStats::default();
         stats.totals.sent = sent;
         sums::to_values(&stats)
     };

@@ -1,7 +1,7 @@
 //! Samples the stats of all resources, saves their history, and serves current and past stats.
 //!
-//! A *board* is a table in memory on which current stats are published. It keeps queues in *blocks*
-//! of consecutive ids, so that unchanged blocks can be skipped.
+//! A *registry* is a table in memory in which current stats are published. It keeps queues in
+//! *blocks* of consecutive ids, so that unchanged blocks can be skipped.
 
 mod scan;
 
@@ -14,7 +14,7 @@ use millrace_model::QueueId;
 use millrace_model::Watch;
 use millrace_model::catalog::SharedMap;
 use millrace_model::observe::board::is_blank;
-use millrace_model::observe::board::{Board, StatsKey};
+use millrace_model::observe::board::{StatsKey, StatsRegistry};
 use millrace_model::watch;
 
 use crate::file;
@@ -38,11 +38,11 @@ type Partitions = SharedMap<QueueId, Vec<QueueId>>;
 /// Records the metric history of this node's resources. Every replica records the same values, so a
 /// new leader has the history too.
 pub struct Watcher {
-    /// Returns each group's board, with the stats of its queues and topics.
-    boards: Box<dyn Fn() -> Vec<Arc<Board>> + Send + Sync>,
+    /// Returns each group's registry, with the stats of its queues and topics.
+    registries: Box<dyn Fn() -> Vec<Arc<StatsRegistry>> + Send + Sync>,
     /// The stats that nodes report to each other: those of other resources, and the stats of queues
     /// and topics that groups do not track.
-    reports: Arc<Board>,
+    reports: Arc<StatsRegistry>,
     partitions: Box<dyn Fn() -> Partitions + Send + Sync>,
     history: Mutex<History>,
     /// The blocks of queues at the last sample.
@@ -65,14 +65,14 @@ impl Watcher {
     /// Loads the history from the data directory `dir`. A damaged file is discarded with a warning,
     /// so that the node still starts. If `bytes_max` is 0, no history is kept.
     ///
-    /// `boards` returns the current board of each group, and `reports` is the board of node
-    /// reports.
+    /// `registries` returns the current registry of each group, and `reports` is the registry of
+    /// node reports.
     #[must_use]
     pub fn open(
         dir: &Path,
         bytes_max: usize,
-        boards: impl Fn() -> Vec<Arc<Board>> + Send + Sync + 'static,
-        reports: Arc<Board>,
+        registries: impl Fn() -> Vec<Arc<StatsRegistry>> + Send + Sync + 'static,
+        reports: Arc<StatsRegistry>,
     ) -> Self {
         let path = dir.join(FILE);
         let history = match bytes_max {
@@ -83,7 +83,7 @@ impl Watcher {
             }),
         };
         Self {
-            boards: Box::new(boards),
+            registries: Box::new(registries),
             partitions: Box::new(Partitions::new),
             reports,
             history: Mutex::new(history),
@@ -185,10 +185,10 @@ impl Watcher {
         history.end(at);
     }
 
-    /// Returns a resource's stats from its group's board. A queue's partitions are included.
+    /// Returns a resource's stats from its group's registry. A queue's partitions are included.
     fn group_stats(&self, key: StatsKey) -> Option<Vec<u64>> {
-        let boards = (self.boards)();
-        let find = |key| boards.iter().find_map(|board| board.get(key));
+        let registries = (self.registries)();
+        let find = |key| registries.iter().find_map(|registry| registry.get(key));
         let group_stats = find(key)?;
         if let StatsKey::Queue(id) = key
             && let Some(partitions) = (self.partitions)().get(&id)
@@ -288,56 +288,55 @@ fn until_next(now: SystemTime) -> Duration {
 #[cfg(test)]
 mod tests {
     use millrace_model::TopicId;
-    use millrace_model::observe::board::BoardWriter;
+    use millrace_model::observe::board::StatsWriter;
     use millrace_model::observe::metric::{
-        ArrivalFigures, Figures as _, QueueFigures, QueueState, ReceiverFigures, TopicFigures,
-        TopicState,
+        ArrivalStats, QueueState, QueueStats, ReceiverStats, Stats as _, TopicState, TopicStats,
     };
 
     use super::*;
 
-    fn new_board() -> (Arc<Board>, BoardWriter) {
-        let board = Arc::new(Board::default());
-        (Arc::clone(&board), BoardWriter::new(board))
+    fn new_registry() -> (Arc<StatsRegistry>, StatsWriter) {
+        let registry = Arc::new(StatsRegistry::default());
+        (Arc::clone(&registry), StatsWriter::new(registry))
     }
 
-    fn sample_once(boards: Vec<Arc<Board>>, reports: Arc<Board>) -> Watcher {
+    fn sample_once(registries: Vec<Arc<StatsRegistry>>, reports: Arc<StatsRegistry>) -> Watcher {
         let folder = tempfile::tempdir().expect("a folder");
-        let watcher = Watcher::open(folder.path(), 1 << 20, move || boards.clone(), reports);
+        let watcher = Watcher::open(folder.path(), 1 << 20, move || registries.clone(), reports);
         watcher.sample(1_800_000_000);
         watcher
     }
 
     #[test]
     fn queue_stats_include_the_receivers_that_nodes_report() {
-        let ((board, mut group), (reports, mut nodes)) = (new_board(), new_board());
+        let ((registry, mut group), (reports, mut nodes)) = (new_registry(), new_registry());
         let (queue, gone) = (StatsKey::Queue(QueueId(1)), StatsKey::Queue(QueueId(2)));
         let state = QueueState {
             ready: 3,
             ..QueueState::default()
         };
-        let receivers = ReceiverFigures {
+        let receivers = ReceiverStats {
             waiting: 5,
-            ..ReceiverFigures::default()
+            ..ReceiverStats::default()
         };
-        let from_group = QueueFigures {
+        let from_group = QueueStats {
             state,
-            ..QueueFigures::default()
+            ..QueueStats::default()
         };
-        let from_nodes = QueueFigures {
+        let from_nodes = QueueStats {
             receivers,
-            ..QueueFigures::default()
+            ..QueueStats::default()
         };
         group.write(queue, Some(&from_group));
         nodes.write(queue, Some(&from_nodes));
         nodes.write(gone, Some(&from_nodes));
-        let watcher = sample_once(vec![board], reports);
-        let whole = QueueFigures {
+        let watcher = sample_once(vec![registry], reports);
+        let whole = QueueStats {
             receivers,
             ..from_group
         };
         for stats in [watcher.now(queue), watcher.last(queue)] {
-            let stats = stats.and_then(|stats| QueueFigures::read(&stats));
+            let stats = stats.and_then(|stats| QueueStats::read(&stats));
             assert_eq!(stats, Some(whole));
         }
         assert_eq!((watcher.now(gone), watcher.last(gone)), (None, None));
@@ -345,40 +344,40 @@ mod tests {
 
     #[test]
     fn topic_stats_include_node_reports_even_without_events() {
-        let ((board, mut group), (reports, mut nodes)) = (new_board(), new_board());
+        let ((registry, mut group), (reports, mut nodes)) = (new_registry(), new_registry());
         let state = TopicState {
             published: 3,
             ..TopicState::default()
         };
-        let arrivals = ArrivalFigures {
+        let arrivals = ArrivalStats {
             refused: 5,
-            ..ArrivalFigures::default()
+            ..ArrivalStats::default()
         };
-        let from_nodes = TopicFigures {
+        let from_nodes = TopicStats {
             arrivals,
-            ..TopicFigures::default()
+            ..TopicStats::default()
         };
-        let whole = TopicFigures {
+        let whole = TopicStats {
             state,
             ..from_nodes
         };
-        let from_group = TopicFigures {
+        let from_group = TopicStats {
             state,
-            ..TopicFigures::default()
+            ..TopicStats::default()
         };
         let (used, empty) = (StatsKey::Topic(TopicId(1)), StatsKey::Topic(TopicId(2)));
         group.write(used, Some(&from_group));
         nodes.write(used, Some(&from_nodes));
         nodes.write(empty, Some(&from_nodes));
-        let watcher = sample_once(vec![board], reports);
+        let watcher = sample_once(vec![registry], reports);
         for (topic, expected) in [(used, whole), (empty, from_nodes)] {
             for stats in [watcher.now(topic), watcher.last(topic)] {
-                let stats = stats.and_then(|stats| TopicFigures::read(&stats));
+                let stats = stats.and_then(|stats| TopicStats::read(&stats));
                 assert_eq!(stats, Some(expected));
             }
         }
         let all = watcher.now(StatsKey::Topics);
-        let all = all.and_then(|stats| TopicFigures::read(&stats));
+        let all = all.and_then(|stats| TopicStats::read(&stats));
         assert_eq!(all, Some(whole.with(from_nodes)));
     }
 
@@ -388,20 +387,23 @@ mod tests {
             ready: 3,
             ..QueueState::default()
         };
-        let stats = QueueFigures {
+        let stats = QueueStats {
             state,
-            ..QueueFigures::default()
+            ..QueueStats::default()
         };
-        let boards = vec![Arc::new(Board::default()), Arc::new(Board::default())];
-        for board in &boards {
-            BoardWriter::new(Arc::clone(board)).write(StatsKey::Queue(QueueId(1)), Some(&stats));
+        let registries = vec![
+            Arc::new(StatsRegistry::default()),
+            Arc::new(StatsRegistry::default()),
+        ];
+        for registry in &registries {
+            StatsWriter::new(Arc::clone(registry)).write(StatsKey::Queue(QueueId(1)), Some(&stats));
         }
-        let watcher = sample_once(boards, Arc::default());
+        let watcher = sample_once(registries, Arc::default());
         for all in [
             watcher.now(StatsKey::Queues),
             watcher.last(StatsKey::Queues),
         ] {
-            let all = all.and_then(|all| QueueFigures::read(&all));
+            let all = all.and_then(|all| QueueStats::read(&all));
             assert_eq!(all.map(|all| all.state.ready), Some(3));
         }
     }
@@ -410,13 +412,13 @@ mod tests {
     fn concurrent_saves_leave_an_intact_file() {
         const BYTES: usize = 16 << 20;
         let folder = tempfile::tempdir().expect("a folder");
-        let (board, mut writer) = new_board();
+        let (registry, mut writer) = new_registry();
         for id in 0..2_000 {
-            let stats = QueueFigures::default();
+            let stats = QueueStats::default();
             writer.write(StatsKey::Queue(QueueId(id)), Some(&stats));
         }
-        let boards = move || vec![Arc::clone(&board)];
-        let watcher = Watcher::open(folder.path(), BYTES, boards, Arc::default());
+        let registries = move || vec![Arc::clone(&registry)];
+        let watcher = Watcher::open(folder.path(), BYTES, registries, Arc::default());
         watcher.sample(1_800_000_000);
         std::thread::scope(|scope| {
             for _ in 0..4 {

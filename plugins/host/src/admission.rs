@@ -51,7 +51,7 @@ pub(crate) async fn run(
         check: rules.map(|rules| AdmissionCheck { rules, accepted_at }),
     };
     let Some((trial, comparison)) = &admission.trial else {
-        return admitter.admit(&admission.present, &events, None).await;
+        return admitter.admit(&admission.current, &events, None).await;
     };
 
     // The events of a repeated request have been scored already.
@@ -61,7 +61,7 @@ pub(crate) async fn run(
         Some(comparison)
     };
     if comparison.is_shadow() {
-        admitter.admit(&admission.present, &events, scoring).await
+        admitter.admit(&admission.current, &events, scoring).await
     } else {
         admitter
             .admit_with_canary(admission, trial, &events, scoring)
@@ -110,7 +110,7 @@ impl Admitter<'_> {
         // Apply each verdict to its event, and count the outcome in the plugins' stats.
         let results = events.iter().zip(verdicts).map(|(event, verdict)| {
             let redact = |failure| failure_for_publisher(version, verdict.stage, failure);
-            let result = apply_decision(event, verdict.said, redact);
+            let result = apply_decision(event, verdict.result, redact);
             let outcome = match result {
                 Ok(_) => Outcome::Delivered,
                 Err(_) => Outcome::Rejected,
@@ -143,7 +143,7 @@ impl Admitter<'_> {
             }
         }
 
-        let current = &admission.present;
+        let current = &admission.current;
         let current_results = self.admit(current, &current_events, None).await?;
         let mut canary_results = self.admit(canary, &canary_events, scoring).await?;
         if admission.has_fallback() {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_model::catalog::Catalog;
 use millrace_model::config::plugin::{PluginVersion, Wishes};
 use millrace_model::config::subscription::PluginBinding;
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
@@ -255,7 +255,7 @@ impl Router for Host {
     fn migrate(
         &self,
         request: MigrateRequest,
-    ) -> BoxFuture<'_, Result<Result<Migrated, Obstacle>, PlanError>> {
+    ) -> BoxFuture<'_, Result<Result<Migrated, BlockReason>, PlanError>> {
         Box::pin(async move { migration::run(&self.shared, &self.routes, &request).await })
     }
 

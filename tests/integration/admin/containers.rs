@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::scene::{counter, queue, send};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn a_draining_node_is_not_ready_but_serves_until_the_time_ends_or_a_second_signal() {
@@ -17,22 +17,22 @@ fn a_draining_node_is_not_ready_but_serves_until_the_time_ends_or_a_second_signa
     queue(&broker.client(), "q");
     broker.ask_to_stop();
     let ready = || broker.client().get("/readyz");
-    eventually("the node is not ready", PATIENCE, || ready().status == 503);
+    eventually("the node is not ready", TIMEOUT, || ready().status == 503);
     assert!(ready().text().contains("stopping"));
     broker.client().get("/livez").expect(200);
     send(&broker.client(), "q", &json!(1));
     broker.ask_to_stop();
-    assert!(broker.wait_for_end(PATIENCE).success());
+    assert!(broker.wait_for_end(TIMEOUT).success());
 
     broker.restart();
     assert_eq!(counter(&broker.client(), "q", "ready"), 1);
     broker.signal("INT");
-    assert!(broker.wait_for_end(PATIENCE).success());
+    assert!(broker.wait_for_end(TIMEOUT).success());
 
     broker.set("MILLRACE_DRAIN_SECONDS", "1");
     broker.restart();
     broker.ask_to_stop();
-    assert!(broker.wait_for_end(PATIENCE).success());
+    assert!(broker.wait_for_end(TIMEOUT).success());
     assert!(broker.log().contains("draining"));
 }
 

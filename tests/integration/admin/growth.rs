@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::scene::{get, ready};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const BALANCING: &str = "/v1/cluster/balancing";
 const QUEUES: [&str; 3] = ["red", "green", "blue"];
 

@@ -18,7 +18,7 @@ use crate::scene::{
     post_all, publish, queue, queue_with, receive, receive_with, send, settle, subscribe, topic,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn command(from: &str, to: &Broker) -> Cli {
     cli("import --from").arg(from).server(to.url())
@@ -78,7 +78,7 @@ fn send_numbers(client: &Client, queue: &str, numbers: std::ops::Range<u64>, mor
 fn move_queue(client: &Client, queue: &str) {
     let group = client.get(&format!("/v1/queues/{queue}")).json()["group"].as_u64();
     let body = json!({"queue": queue, "group": 3 - group.unwrap()});
-    await_move(client, &body, PATIENCE);
+    await_move(client, &body, TIMEOUT);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn an_interrupted_import_continues_after_a_restart_a_move_and_a_purge() {
     queue_with(&from, "q", &json!({"deduplication_seconds": 0}));
     send_numbers(&from, "q", 0..4_000, &json!({}));
     let mut first = command(source.url(), &target).spawn();
-    eventually("the first messages arrive", PATIENCE, || {
+    eventually("the first messages arrive", TIMEOUT, || {
         let ready = target.client().get("/v1/queues/q").json()["counters"]["ready"].as_u64();
         ready.is_some_and(|ready| ready > 0)
     });
@@ -273,7 +273,7 @@ fn a_message_whose_last_lease_ends_in_the_source_is_not_copied_again() {
             counter(&to, "q", "ready") + counter(&to, "dead", "ready"),
             1
         );
-        await_counter(&from, "dead", "ready", 1, PATIENCE);
+        await_counter(&from, "dead", "ready", 1, TIMEOUT);
     }
 }
 

@@ -14,7 +14,7 @@ use crate::scene::{
     topic,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Folder(TempDir);
 
@@ -143,7 +143,7 @@ fn a_hold_suspends_expiry_pushes_and_schedules_until_it_is_ended() {
     assert_eq!(get(&client, "cluster")["on_hold"], true);
 
     second.run(&["cluster", "end-hold", "--server", broker.url()]);
-    eventually("all resumes", PATIENCE, || state() == (false, true, 1));
+    eventually("all resumes", TIMEOUT, || state() == (false, true, 1));
     broker.kill_and_restart();
     assert_eq!(get(&broker.client(), "cluster")["on_hold"], false);
 }
@@ -281,7 +281,7 @@ fn a_restored_node_takes_its_peer_address_without_an_error() {
         "--cluster",
         &format!("1={address}"),
     ]);
-    eventually("the address", PATIENCE, || {
+    eventually("the address", TIMEOUT, || {
         get(&broker.client(), "cluster")["nodes"][0]["address"] == *address
     });
     assert!(!broker.log().contains("ERROR"), "{}", broker.log());

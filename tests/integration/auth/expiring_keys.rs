@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, Cluster, assert_contains, cli, eventually};
 use serde_json::{Value, json};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const DAY: u64 = 86_400;
 
 /// Creates a user with a key, and returns a client that has not used the key yet.
@@ -45,7 +45,7 @@ fn a_key_that_is_used_on_another_node_warns_until_it_is_deleted() {
     application(&follower, "lasting", 90 * DAY).read("/v1/me");
     application(&follower, "shop", 3 * DAY).read("/v1/me");
 
-    eventually("the alarm", PATIENCE, || firing(&client) == ["shop"]);
+    eventually("the alarm", TIMEOUT, || firing(&client) == ["shop"]);
     let findings = user_findings(&client);
     assert_eq!(findings.len(), 1, "{findings:?}");
     assert_eq!(findings[0]["severity"], "info");
@@ -55,7 +55,7 @@ fn a_key_that_is_used_on_another_node_warns_until_it_is_deleted() {
     cli(advice.strip_prefix("millrace ").unwrap())
         .server(&url)
         .ok();
-    eventually("its end", PATIENCE, || firing(&client).is_empty());
+    eventually("its end", TIMEOUT, || firing(&client).is_empty());
     assert!(user_findings(&client).is_empty());
 }
 
@@ -64,7 +64,7 @@ fn a_refused_key_is_a_warning_for_those_who_may_see_its_user() {
     let broker = Broker::start();
     let client = broker.client();
     let shop = application(&client, "shop", 2);
-    eventually("a warning", PATIENCE, || {
+    eventually("a warning", TIMEOUT, || {
         shop.get("/v1/me").status == 401 && user_findings(&client)[0]["severity"] == "warn"
     });
     assert_contains(&broker.cli("doctor").run().text(), "user shop has expired");
@@ -89,7 +89,7 @@ fn an_upgrade_to_format_6_adds_the_alarm() {
 
     broker.set("MILLRACE_FORMAT_VERSION_MAX", "6");
     let client = broker.kill_and_restart();
-    eventually("the upgrade", PATIENCE, || {
+    eventually("the upgrade", TIMEOUT, || {
         client.get("/v1/alarms/key-ends").status == 200
     });
     let alarm = client.read("/v1/alarms/key-ends");

@@ -10,7 +10,9 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use millrace_tests::{Answer, Broker, Cli, Client, Endpoint, Wait, closed_address, eventually};
+use millrace_tests::{
+    Broker, Cli, Client, Endpoint, TestResponse, Wait, closed_address, eventually,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -96,7 +98,7 @@ impl Provider<'_> {
     }
 }
 
-fn ask(broker: &Broker, token: &str, method: &str, path: &str) -> Answer {
+fn ask(broker: &Broker, token: &str, method: &str, path: &str) -> TestResponse {
     broker
         .client()
         .with_token(token)

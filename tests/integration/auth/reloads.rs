@@ -8,7 +8,7 @@ use millrace_tests::{Broker, Certificates, Cli, eventually, millrace};
 
 use crate::scene::{TOKEN, file_of_tokens, guarded};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Always sets the same modification time, so that a second call is as invisible as a `chmod`.
 fn replace(file: &Path, text: &str) {
@@ -22,7 +22,7 @@ fn replace(file: &Path, text: &str) {
 }
 
 fn wait_for_lines(broker: &Broker, text: &str, count: usize) {
-    eventually(text, PATIENCE, || {
+    eventually(text, TIMEOUT, || {
         broker.log().matches(text).count() >= count
     });
 }

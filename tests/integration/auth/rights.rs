@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, awaited};
+use millrace_tests::{Broker, TestResponse, awaited};
 use serde_json::{Value, json};
 
 use crate::auth::accounts::{Person, root};
@@ -39,7 +39,7 @@ fn with_key<'a>(maker: &Person<'a>) -> Person<'a> {
     }
 }
 
-fn ask(person: &Person<'_>, method: &str, path: &str, body: &Value) -> Answer {
+fn ask(person: &Person<'_>, method: &str, path: &str, body: &Value) -> TestResponse {
     let headers = [("content-type", "application/json")];
     let body = (!body.is_null()).then(|| body.to_string());
     let client = person.client();

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millrace_tests::{Answer, Broker, Cli, closed_address};
+use millrace_tests::{Broker, Cli, TestResponse, closed_address};
 use serde_json::{Value, json};
 
 use crate::scene::{TOKEN, file_of_tokens, guarded};
@@ -27,7 +27,7 @@ struct Watched {
 }
 
 impl Watched {
-    fn ask(&self, authorization: &str, (method, path): (&str, &str), body: &Value) -> Answer {
+    fn ask(&self, authorization: &str, (method, path): (&str, &str), body: &Value) -> TestResponse {
         let headers = [
             ("authorization", authorization),
             ("content-type", "application/json"),

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use millrace_tests::{Answer, Broker, Client, Cluster, assert_contains_all, cli};
+use millrace_tests::{Broker, Client, Cluster, TestResponse, assert_contains_all, cli};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -118,7 +118,7 @@ fn the_commands_create_a_user_under_its_policies() {
     );
 }
 
-fn ask(client: &Client, token: &str, method: &str, path: &str, body: &[u8]) -> Answer {
+fn ask(client: &Client, token: &str, method: &str, path: &str, body: &[u8]) -> TestResponse {
     let headers = [("content-type", "application/json")];
     client.with_token(token).send(method, path, &headers, body)
 }
@@ -199,7 +199,7 @@ fn changes_that_can_shut_out_others_than_users_wait_for_all_nodes() {
 
 /// The change is answered with this status, and not before old rights have ended.
 #[track_caller]
-fn waits(status: u16, change: impl FnOnce() -> Answer) {
+fn waits(status: u16, change: impl FnOnce() -> TestResponse) {
     let began = Instant::now();
     change().expect(status);
     assert!(began.elapsed() >= Duration::from_secs(3), "too early");

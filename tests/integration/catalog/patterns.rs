@@ -1,9 +1,9 @@
 //! The patterns of schemas are ECMA-262.
 
-use millrace_tests::{Answer, Broker, Client, assert_contains_all};
+use millrace_tests::{Broker, Client, TestResponse, assert_contains_all};
 use serde_json::{Value, json};
 
-fn put(client: &Client, schema: &Value) -> Answer {
+fn put(client: &Client, schema: &Value) -> TestResponse {
     client.put("/v1/topics/t", &json!({ "schema": schema }))
 }
 

@@ -3,7 +3,7 @@
 use millrace_tests::Broker;
 use serde_json::{Value, json};
 
-use crate::scene::{refused, said, words};
+use crate::scene::{cli_stdout, refused, words};
 
 /// Things with settings that are not the defaults, by their paths below `/v1`.
 fn things() -> Vec<(&'static str, Value)> {
@@ -51,7 +51,7 @@ fn scene() -> Broker {
 }
 
 fn exported(broker: &Broker) -> Value {
-    serde_json::from_str(&said(broker, &["config", "export"])).expect("JSON")
+    serde_json::from_str(&cli_stdout(broker, &["config", "export"])).expect("JSON")
 }
 
 #[test]
@@ -65,16 +65,16 @@ fn an_update_keeps_every_setting_that_the_broker_shows() {
     ] {
         for (name, config) in expected[kind].as_object_mut().expect("things") {
             let name = name.replace('/', " ");
-            said(
+            cli_stdout(
                 &broker,
                 &words(&format!("{noun} update {name} --label new=yes")),
             );
             config["labels"] = json!({"new": "yes"});
         }
     }
-    said(&broker, &words("user update ann --disabled"));
+    cli_stdout(&broker, &words("user update ann --disabled"));
     expected["users"]["ann"]["disabled"] = json!(true);
-    said(&broker, &words("alarm update backlog --note Look"));
+    cli_stdout(&broker, &words("alarm update backlog --note Look"));
     expected["alarms"]["backlog"]["note"] = json!("Look");
     assert_eq!(exported(&broker), expected);
 }
@@ -107,7 +107,7 @@ fn an_update_knows_every_setting_of_the_contract() {
 #[test]
 fn an_option_does_not_bring_back_the_rest_of_an_unset_setting() {
     let broker = scene();
-    said(
+    cli_stdout(
         &broker,
         &words("user update ann --unset limits --requests-per-second 9"),
     );

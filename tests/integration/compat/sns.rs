@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millrace_tests::{Answer, Broker, Client, Endpoint, Posted, eventually};
+use millrace_tests::{Broker, Client, Endpoint, Posted, TestResponse, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{counter, queue, queue_with};
@@ -28,7 +28,7 @@ impl Sns {
         self.broker.client()
     }
 
-    fn call(&self, action: &str, parameters: &[(&str, &str)]) -> Answer {
+    fn call(&self, action: &str, parameters: &[(&str, &str)]) -> TestResponse {
         let mut form = format!("Action={action}&Version=2010-03-31");
         for (name, value) in parameters {
             write!(form, "&{name}=").unwrap();
@@ -55,7 +55,7 @@ impl Sns {
         between(&created.with(200).text(), "<TopicArn>", "<").unwrap()
     }
 
-    fn try_subscribe(&self, topic: &str, endpoint: &str, more: &[(&str, &str)]) -> Answer {
+    fn try_subscribe(&self, topic: &str, endpoint: &str, more: &[(&str, &str)]) -> TestResponse {
         let protocol = if endpoint.starts_with("arn") {
             "sqs"
         } else {
@@ -77,7 +77,7 @@ impl Sns {
     }
 
     /// Sets an attribute of a topic or subscription.
-    fn set(&self, arn: &str, name: &str, value: &str) -> Answer {
+    fn set(&self, arn: &str, name: &str, value: &str) -> TestResponse {
         let kind = kind(arn);
         let own = format!("{kind}Arn");
         let parameters = [
@@ -103,7 +103,7 @@ impl Sns {
         serde_json::from_str(&self.get(arn, name).unwrap()).unwrap()
     }
 
-    fn publish(&self, topic: &str, more: &[(&str, &str)]) -> Answer {
+    fn publish(&self, topic: &str, more: &[(&str, &str)]) -> TestResponse {
         let own = [("TopicArn", topic), ("Message", "x")];
         self.call("Publish", &[&own[..], more].concat())
     }

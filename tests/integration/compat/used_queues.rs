@@ -1,6 +1,6 @@
 //! `DeleteQueue` of SQS, for a queue that another resource refers to.
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::json;
 
 use crate::scene::{create_token, queue, queue_with, subscribe, topic};
@@ -18,7 +18,7 @@ fn scene() -> (Broker, Client) {
 }
 
 /// Asks to delete `dead`, as a new user who may take these actions.
-fn delete(client: &Client, actions: &[&str]) -> Answer {
+fn delete(client: &Client, actions: &[&str]) -> TestResponse {
     let policy = json!({"statements": [{"actions": actions, "resources": ["*"]}]});
     client.create("/v1/policies/own", &policy);
     let user = json!({"policies": ["own"]});

@@ -18,7 +18,7 @@ use crate::scene::{
     consume, get, numbered, numbers, post_all, queue, relocate, subscribe, three_groups, topic,
 };
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--push-allow", "127.0.0.0/8"];
 
 /// A broker whose topic `t` delivers to its queue `q`, at an address that outlasts restarts.
@@ -110,7 +110,7 @@ impl Site {
     #[track_caller]
     fn until_at(&self, path: &str, pointer: &str, value: impl Into<Value>) -> Value {
         let (value, shown) = (value.into(), || get(&self.client, path));
-        awaited(&format!("{pointer} is {value}"), PATIENCE, shown, |it| {
+        awaited(&format!("{pointer} is {value}"), TIMEOUT, shown, |it| {
             it.pointer(pointer) == Some(&value)
         })
     }

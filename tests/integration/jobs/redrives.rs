@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use millrace_tests::{Broker, eventually};
 use serde_json::json;
 
-use crate::scene::{counter, queue, queue_with, receive, said, send, settle, words};
+use crate::scene::{cli_stdout, counter, queue, queue_with, receive, send, settle, words};
 
 /// A queue with so many dead letters in another one.
 fn dead_letters(broker: &Broker, count: u32) {
@@ -73,15 +73,18 @@ fn a_redrive_can_be_cancelled_and_commands_show_how_it_ends() {
     let client = broker.client();
     let slow = client.post("/v1/queues/dead/redrives", &json!({"per_second": 1}));
     let id = slow.with(202).json()["id"].to_string();
-    let stopped = said(&broker, &["queue", "redrive", "dead", "--cancel", &id]);
+    let stopped = cli_stdout(&broker, &["queue", "redrive", "dead", "--cancel", &id]);
     assert!(
         stopped.ends_with(" of 30 events moved from dead; cancelled\n"),
         "{stopped}"
     );
     let line = words("queue redrive dead --max 5 --per-second 100");
-    assert_eq!(said(&broker, &line), "5 of 5 events moved from dead\n");
+    assert_eq!(
+        cli_stdout(&broker, &line),
+        "5 of 5 events moved from dead\n"
+    );
     let rest = counter(&client, "dead", "ready");
-    let all = said(&broker, &["queue", "redrive", "dead"]);
+    let all = cli_stdout(&broker, &["queue", "redrive", "dead"]);
     assert_eq!(all, format!("{rest} events moved from dead\n"));
     let wrong = client.post("/v1/queues/dead/redrives", &json!({"per_second": 0}));
     wrong.refused(422, "out_of_range");

@@ -6,7 +6,7 @@ use millrace_tests::{Broker, Client, eventually, faketime};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    await_counter, counter, drain, queue, queue_with, receive, said, settle, topic,
+    await_counter, cli_stdout, counter, drain, queue, queue_with, receive, settle, topic,
 };
 
 /// The times of events, in seconds; each id is that of its time.
@@ -88,9 +88,12 @@ fn a_topic_of_a_schedule_stays_until_the_schedule_goes() {
         &["Europe/Berlin", "--to", "topic:t", "--type", "day.began"],
     ]
     .concat();
-    assert_eq!(said(&broker, &line), "schedule daily created\n");
-    assert_eq!(said(&broker, &line), "schedule daily already exists\n");
-    let listed = said(&broker, &["schedule", "list"]);
+    assert_eq!(cli_stdout(&broker, &line), "schedule daily created\n");
+    assert_eq!(
+        cli_stdout(&broker, &line),
+        "schedule daily already exists\n"
+    );
+    let listed = cli_stdout(&broker, &["schedule", "list"]);
     assert!(listed.contains("0 9 * * MON-FRI"), "{listed}");
     client.delete("/v1/topics/t").refused(409, "in_use");
     broker.cli("schedule update daily --every-seconds 60").ok();
@@ -99,7 +102,7 @@ fn a_topic_of_a_schedule_stays_until_the_schedule_goes() {
         (&shown["every_seconds"], shown.get("cron")),
         (&json!(60), None)
     );
-    said(&broker, &["schedule", "delete", "daily"]);
+    cli_stdout(&broker, &["schedule", "delete", "daily"]);
     client.delete("/v1/topics/t").expect(204);
 }
 

@@ -1,7 +1,7 @@
 //! Bad requests that need a running broker: documents that every node must read again, and broken
 //! HTTP. `broker/admin` tests the validation of names, fields and values in process.
 
-use millrace_tests::{Answer, raw};
+use millrace_tests::{TestResponse, raw};
 use serde_json::json;
 
 use crate::limits::probe::{JSON, Probe, SEND};
@@ -12,7 +12,7 @@ fn nested(levels: usize, inner: &str) -> String {
     format!("{}{inner}{}", "[".repeat(levels), "]".repeat(levels))
 }
 
-fn put_text(probe: &Probe, path: &str, body: &str) -> Answer {
+fn put_text(probe: &Probe, path: &str, body: &str) -> TestResponse {
     let headers = [("content-type", JSON)];
     probe.client.send("PUT", path, &headers, body.as_bytes())
 }

@@ -18,7 +18,7 @@ const DISK_MEBIBYTES: u32 = 512;
 const EMPTY_BYTES_MAX: u64 = 100 << 20;
 static EVENT: [u8; 64 * 1024] = [b'x'; 64 * 1024];
 
-fn send(client: &Client) -> millrace_tests::Answer {
+fn send(client: &Client) -> millrace_tests::TestResponse {
     client.post_as("/v1/queues/q/messages", "text/plain", &EVENT)
 }
 

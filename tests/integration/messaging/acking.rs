@@ -12,7 +12,7 @@ use crate::scene::{
     await_counter, await_move, counter, queue, queue_with, receive, receive_with, send,
 };
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn send_keyed(client: &Client, queue: &str, count: u64) {
     let event = |it| {
@@ -49,7 +49,7 @@ fn commits(client: &Client) -> u64 {
 fn an_ack_releases_a_fifo_key_for_the_same_commit_through_any_node() {
     let cluster = Cluster::start(3);
     let clients = [1, 2, 3].map(|it| cluster.client(it));
-    eventually("format 2", PATIENCE, || {
+    eventually("format 2", TIMEOUT, || {
         clients
             .iter()
             .all(|it| it.get("/v1/cluster/plan").status == 200)
@@ -93,7 +93,7 @@ fn acks_hold_with_partitions_rate_limits_moves_restarts_and_format_1() {
         queue_with(&client, "q", &config);
         send_keyed(&client, "q", 3);
         let second = exchange(&client, "q", &receive(&client, "q", 1)[0]);
-        await_move(&client, &json!({"queue": "q", "group": 2}), PATIENCE);
+        await_move(&client, &json!({"queue": "q", "group": 2}), TIMEOUT);
         let third = exchange(&client, "q", &second);
         assert_eq!(third["event"]["data"], 2, "{config}");
         broker.kill_and_restart();
@@ -126,7 +126,7 @@ fn acks_commit_before_the_wait_and_each_receipt_is_reported() {
         json!({"ack": [receipt, receipt], "wait_seconds": 30}),
     );
     let poll = thread::spawn(move || other.post(path, &body).with(200).json());
-    await_counter(&client, "q", "leased", 0, PATIENCE);
+    await_counter(&client, "q", "leased", 0, TIMEOUT);
     send(&client, "q", &json!(2));
     let response = poll.join().unwrap();
     assert_eq!(response["messages"][0]["event"]["data"], 2);
@@ -166,8 +166,8 @@ fn a_long_poll_frees_a_full_queue_and_follows_its_move_in_another_account() {
         let body = json!({"ack": [message["receipt"]], "wait_seconds": 30});
         let poll = thread::spawn(move || other.post(&path, &body).with(200).json());
         let body = json!({"queue": name, "group": group});
-        await_move(&client, &body, PATIENCE);
-        await_counter(&client, name, "leased", 0, PATIENCE);
+        await_move(&client, &body, TIMEOUT);
+        await_counter(&client, name, "leased", 0, TIMEOUT);
         send(&client, name, &json!(group));
         let mut response = poll.join().unwrap();
         assert_eq!(response["acked"], 1, "{response}");
@@ -197,7 +197,7 @@ fn a_long_poll_whose_client_leaves_during_the_commit_acks_and_costs_no_attempt()
     for node in [2, 3] {
         cluster.node(node).signal("CONT");
     }
-    await_counter(&client, "jobs", "leased", 0, PATIENCE);
+    await_counter(&client, "jobs", "leased", 0, TIMEOUT);
     let second = receive_with(&client, "jobs", &json!({"wait_seconds": 30}));
     assert_eq!(
         (&second[0]["event"]["data"], &second[0]["receive_count"]),

@@ -1,6 +1,6 @@
 //! Batches return one result per event, and requests can be repeated safely.
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::{Value, json};
 
 use crate::scene::{drain, queue, receive, subscribe, topic};
@@ -9,7 +9,7 @@ fn event(id: &str) -> Value {
     json!({"specversion": "1.0", "id": id, "source": "/s", "type": "t", "data": id})
 }
 
-fn post(client: &Client, path: &str, events: &Value, key: Option<&str>) -> Answer {
+fn post(client: &Client, path: &str, events: &Value, key: Option<&str>) -> TestResponse {
     let mut headers = vec![("content-type", "application/cloudevents-batch+json")];
     headers.extend(key.map(|key| ("idempotency-key", key)));
     client.send("POST", path, &headers, events.to_string().as_bytes())

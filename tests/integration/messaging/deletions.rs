@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::{Value, json};
 
 use crate::scene::{await_counter, counter, drain, queue, queue_with, send};
@@ -15,7 +15,7 @@ fn broker_at_format(format: &str) -> Broker {
     broker
 }
 
-fn end(client: &Client, queue: &str, sequence: u64, how: &str) -> Answer {
+fn end(client: &Client, queue: &str, sequence: u64, how: &str) -> TestResponse {
     let path = format!("/v1/queues/{queue}/transactions/{sequence}/{how}");
     client.post(&path, &Value::Null)
 }

@@ -2,21 +2,23 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, Cluster, Endpoint, assert_contains, eventually};
+use millrace_tests::{
+    Broker, Client, Cluster, Endpoint, TestResponse, assert_contains, eventually,
+};
 use serde_json::{Value, json};
 
 use crate::scene::{
     counter, get, queue, queue_with, receive, receive_with, settle, subscribe, topic,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An event whose key is the first letter of its id.
 fn event(id: &str) -> Value {
     json!({"specversion": "1.0", "id": id, "source": "/", "type": "t", "partitionkey": &id[..1]})
 }
 
-fn post_batch(client: &Client, path: &str, key: Option<&str>, events: &[Value]) -> Answer {
+fn post_batch(client: &Client, path: &str, key: Option<&str>, events: &[Value]) -> TestResponse {
     let mut headers = vec![("content-type", "application/cloudevents-batch+json")];
     headers.extend(key.map(|key| ("idempotency-key", key)));
     client.send("POST", path, &headers, json!(events).to_string().as_bytes())
@@ -48,7 +50,7 @@ fn consume(client: &Client, queue: &str) -> Vec<Value> {
 }
 
 /// The id of each event of a batch, with its error code if it was refused.
-fn results(response: &Answer) -> String {
+fn results(response: &TestResponse) -> String {
     let result = |it: &Value| {
         let code = it["error"]["code"].as_str().unwrap_or("ok");
         format!("{}:{code}", it["id"].as_str().unwrap())
@@ -101,15 +103,11 @@ fn a_paused_queue_accepts_messages_and_a_resume_wakes_its_consumers() {
         );
         let empty = broker.cli(&format!("receive {name}")).run().text();
         assert!(empty.contains("is paused"), "{empty}");
-        eventually(
-            "the account's diagnosis to list the pause",
-            PATIENCE,
-            || {
-                let findings = get(&client, "diagnosis")["findings"].clone();
-                let is_it = |it: &Value| it["code"] == "queue_paused" && it["name"] == name;
-                findings.as_array().unwrap().iter().any(is_it)
-            },
-        );
+        eventually("the account's diagnosis to list the pause", TIMEOUT, || {
+            let findings = get(&client, "diagnosis")["findings"].clone();
+            let is_it = |it: &Value| it["code"] == "queue_paused" && it["name"] == name;
+            findings.as_array().unwrap().iter().any(is_it)
+        });
         let resume = || drop(broker.cli(&format!("queue resume {name}")).ok());
         assert_eq!(ids(&woken_by(&client, name, resume)), "a1");
     }

@@ -20,7 +20,7 @@ fn numbers(range: std::ops::Range<u64>) -> String {
     range.map(|it| it.to_string() + "\n").collect()
 }
 
-fn follower(urls: &str, line: &str) -> std::process::Child {
+fn start_following(urls: &str, line: &str) -> std::process::Child {
     let command = cli(line).server(urls);
     command.stdin(Stdio::piped()).spawn()
 }
@@ -34,7 +34,7 @@ fn a_line_is_sent_while_the_pipe_is_open() {
     let broker = Broker::start();
     let client = broker.client();
     topic(&client, "t");
-    let mut child = follower(broker.url(), "publish t --follow --batch-file -");
+    let mut child = start_following(broker.url(), "publish t --follow --batch-file -");
     let event = json!({"specversion": "1.0", "id": "a", "source": "/", "type": "row"});
     writeln!(child.stdin.as_mut().unwrap(), "{event}").unwrap();
     eventually("the event is stored", TIMEOUT, || {
@@ -47,7 +47,7 @@ fn a_line_is_sent_while_the_pipe_is_open() {
 fn lines_arrive_once_and_in_order_through_failovers() {
     let mut cluster = Cluster::start(3);
     queue(&cluster.client(1), "q");
-    let mut child = follower(&cluster.urls().join(","), "send q --follow");
+    let mut child = start_following(&cluster.urls().join(","), "send q --follow");
     let mut pipe = child.stdin.take().unwrap();
     // Each node leads, or takes the requests, when it is killed with lines under way.
     for node in 1..=3 {
@@ -76,7 +76,7 @@ fn a_full_queue_holds_the_pipe_back() {
     let broker = Broker::start();
     let client = broker.client();
     queue_with(&client, "q", &json!({"max_entries": 10}));
-    let mut child = follower(broker.url(), "send q --follow");
+    let mut child = start_following(broker.url(), "send q --follow");
     let lines = numbers(0..35);
     child
         .stdin

@@ -103,8 +103,9 @@ fn repeated_requests_about_a_subscription_run_once() {
         let path = format!("/v1/topics/{path}");
         keyed(&client, &path, "k", body).json()
     };
-    let follower = json!({"to": {"queue": "q"}, "run": "from_events", "start": {"sequence": 0}});
-    subscribe(&client, "t", "follower", &follower);
+    let subscription =
+        json!({"to": {"queue": "q"}, "run": "from_events", "start": {"sequence": 0}});
+    subscribe(&client, "t", "follower", &subscription);
     publish(&client, "t", &json!(1));
     let delivered = |count| {
         await_counter(&client, "q", "ready", count, HANG);

@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use aws_lc_rs::hmac::{self, HMAC_SHA256, HMAC_SHA512, Key};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use millrace_tests::{Answer, Broker, Client, Cluster, eventually};
+use millrace_tests::{Broker, Client, Cluster, TestResponse, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{TOKEN, file_of_tokens, get, guarded, refused, said, topic};
+use crate::scene::{TOKEN, cli_stdout, file_of_tokens, get, guarded, refused, topic};
 
 const SECRET: &str = "a secret with spaces";
 
@@ -24,17 +24,17 @@ fn now() -> u64 {
     since.unwrap().as_secs()
 }
 
-fn open(client: &Client, webhook: &Value) -> Answer {
+fn open(client: &Client, webhook: &Value) -> TestResponse {
     client.put("/v1/topics/t", &json!({ "webhook": webhook }))
 }
 
-fn deliver(client: &Client, topic: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+fn deliver(client: &Client, topic: &str, headers: &[(&str, &str)], body: &str) -> TestResponse {
     let path = format!("/v1/topics/{topic}/webhook");
     let headers = [headers, &[("content-type", "application/json")]].concat();
     client.send("POST", &path, &headers, body.as_bytes())
 }
 
-fn from_github(client: &Client, topic: &str, secret: &str, id: &str, body: &str) -> Answer {
+fn from_github(client: &Client, topic: &str, secret: &str, id: &str, body: &str) -> TestResponse {
     let signature = format!("sha256={}", hex(secret, body));
     let headers = [
         ("x-hub-signature-256", &*signature),
@@ -176,7 +176,7 @@ fn secrets_are_rotated_and_survive_other_changes() {
     let set = |secrets: &str, more: &[&str]| {
         let (_folder, file) = file_of_tokens(secrets);
         let line = ["topic", "update", "t", "--webhook-secret-file"];
-        said(
+        cli_stdout(
             &broker,
             &[&line, &[file.to_str().unwrap()][..], more].concat(),
         );
@@ -187,7 +187,7 @@ fn secrets_are_rotated_and_survive_other_changes() {
     set("old\r\n", &["--webhook", "github"]);
     assert_eq!(accepted(), [200, 401]);
     set("new\nold\n", &[]);
-    said(&broker, &["topic", "update", "t", "--admission-jq", "{}"]);
+    cli_stdout(&broker, &["topic", "update", "t", "--admission-jq", "{}"]);
     assert_eq!(accepted(), [200, 200]);
     let shown = get(&client, "topics/t");
     assert_eq!(shown["webhook"], json!({"scheme": "github"}));
@@ -200,7 +200,7 @@ fn secrets_are_rotated_and_survive_other_changes() {
         open(&client, &json!({"scheme": "stripe"})).code(),
         "missing_field"
     );
-    said(&broker, &["topic", "update", "t", "--unset", "webhook"]);
+    cli_stdout(&broker, &["topic", "update", "t", "--unset", "webhook"]);
     open(&client, &json!({"scheme": "github"})).expect(200);
     assert_eq!(accepted(), [401, 401]);
     let findings = get(&client, "diagnosis").to_string();

@@ -12,7 +12,7 @@ use crate::scene::{
     get, move_to, post_all, queue, queue_with, receive, settle, shipped, subscribe, topic, upload,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const OFFERED: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -107,7 +107,7 @@ impl Cell<'_> {
 
     fn wait(&self, what: &str, holds: impl FnMut() -> bool) {
         let what = format!("{what}: {:?} in group {}", self.rule, self.group);
-        eventually(&what, PATIENCE, holds);
+        eventually(&what, TIMEOUT, holds);
     }
 
     /// Turns the offered events into dead letters in the queue with this role.
@@ -275,7 +275,7 @@ impl Cell<'_> {
         let cell = (self.way, self.rule, self.group);
         let what = format!("{cell:?} holds {live}, {offered}");
         let held = || self.held("target");
-        awaited(&what, PATIENCE / 4, held, |it| *it == (live, offered));
+        awaited(&what, TIMEOUT / 4, held, |it| *it == (live, offered));
         let left = match self.way {
             Way::Redrive | Way::SelectiveRedrive | Way::BackgroundRedrive => self.held("dead").1,
             Way::ParkedRedrive | Way::Redo => {
@@ -319,7 +319,7 @@ fn check_row(way: Way) {
             let target = cell.name("target");
             queue_with(&client, &target, &json!({"rewind_seconds": 600}));
             move_to(&client, ("queue", &target), group);
-            eventually("the queues that are tied to it", PATIENCE, || {
+            eventually("the queues that are tied to it", TIMEOUT, || {
                 get(&client, "cluster/plan")["moves"] == json!([])
             });
             cell.prepare();

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::scene::{get, queue, queue_with, topic};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn hint(client: &Client, path: &str) -> Option<u64> {
     let body = match path.rsplit('/').next() {
@@ -38,7 +38,7 @@ fn only_followers_name_the_leader_and_never_for_partitions() {
             "queues/jobs/ack",
         ] {
             // Leaders move while a new cluster is balanced.
-            eventually(path, PATIENCE, || {
+            eventually(path, TIMEOUT, || {
                 let group = get(&client, path.rsplit_once('/').unwrap().0)["group"].as_u64();
                 let leader = cluster.leader(group.unwrap());
                 leader.is_some() && hint(&client, path) == leader.filter(|it| *it != node)

@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, Cluster, Setting, eventually};
+use millrace_tests::{Broker, Client, Cluster, Setting, TestResponse, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
     await_counter, await_move, drain, queue_with, receive, settle, subscribe, topic,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node with three data groups.
 fn broker() -> Broker {
@@ -36,14 +36,14 @@ fn event(number: u64, padding: usize) -> Value {
     })
 }
 
-fn post(client: &Client, to: &str, events: &[Value]) -> Answer {
+fn post(client: &Client, to: &str, events: &[Value]) -> TestResponse {
     client.post_batch(&format!("/v1/{to}/messages"), &json!(events))
 }
 
 /// Asserts that `ledger` holds exactly the events numbered from 0 to before `count`, in order.
 fn assert_in_order(client: &Client, count: u64) {
     let mut numbers = Vec::new();
-    eventually("all events are consumed", PATIENCE, || {
+    eventually("all events are consumed", TIMEOUT, || {
         let drained = drain(client, "ledger");
         numbers.extend(drained.iter().map(|data| data["n"].as_u64().unwrap()));
         numbers.len() as u64 >= count
@@ -53,7 +53,7 @@ fn assert_in_order(client: &Client, count: u64) {
 
 fn move_to(client: &Client, group: u64) {
     let request = json!({"queue": "ledger", "group": group});
-    await_move(client, &request, PATIENCE);
+    await_move(client, &request, TIMEOUT);
 }
 
 /// Alternates between large publishes and direct sends, each through the next client.
@@ -144,7 +144,7 @@ fn a_message_whose_delay_ends_waits_for_the_leased_one_of_its_key() {
     post(&client, "queues/ledger", &[event(1, 0)]).expect(200);
     let leased = receive(&client, "ledger", 1);
     assert_eq!(leased[0]["event"]["id"], "1");
-    await_counter(&client, "ledger", "delayed", 0, PATIENCE);
+    await_counter(&client, "ledger", "delayed", 0, TIMEOUT);
     assert_eq!(receive(&client, "ledger", 10), Vec::<Value>::new());
     settle(&client, "ledger", "ack", &leased, json!({})).expect(200);
     assert_in_order(&client, 1);

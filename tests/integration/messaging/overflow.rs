@@ -6,8 +6,8 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    counter, drain, get, publish, queue, queue_with, receive, relocate, said, send, subscribe,
-    three_groups, topic,
+    cli_stdout, counter, drain, get, publish, queue, queue_with, receive, relocate, send,
+    subscribe, three_groups, topic,
 };
 
 const SOON: Duration = Duration::from_secs(30);
@@ -42,7 +42,7 @@ fn each_delivery_enters_the_queue_or_its_dead_letter_queue_in_any_group() {
         eventually("the deliveries", SOON, || {
             counter(&client, "ledger", "ready") == 5 && counter(&client, "dead", "ready") == 3
         });
-        let explained = said(&broker, &["explain", "t", "4"]);
+        let explained = cli_stdout(&broker, &["explain", "t", "4"]);
         assert!(explained.contains("a dead letter in dead 2"), "{explained}");
         let diagnosis = get(&client, "queues/hook/diagnosis").to_string();
         assert!(diagnosis.contains("\"overflows\""), "{diagnosis}");

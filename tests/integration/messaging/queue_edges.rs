@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::scene::{await_move, counter, queue, queue_with, receive, receive_with, send, settle};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends `count` events with additional `attributes`, and returns the result of the first one.
 fn send_events(client: &Client, queue: &str, count: usize, attributes: &Value) -> Value {
@@ -96,7 +96,7 @@ fn a_redrive_gets_past_more_stuck_messages_than_one_step_examines() {
         .post("/v1/queues/dead/redrives", &json!({}))
         .expect(202);
     let task = || client.read("/v1/queues/dead/redrives/1");
-    eventually("the task ends", PATIENCE, || task()["state"] != "running");
+    eventually("the task ends", TIMEOUT, || task()["state"] != "running");
     assert_eq!(task()["state"], "failed");
     assert_eq!(counter(&client, "work", "ready"), 10);
 }
@@ -115,10 +115,10 @@ fn a_move_keeps_the_running_redrive_and_the_acked_messages() {
 
     let group = client.read("/v1/queues/work")["group"].clone();
     let request = json!({"queue": "work", "group": 3 - group.as_u64().unwrap()});
-    await_move(&client, &request, PATIENCE);
+    await_move(&client, &request, TIMEOUT);
     let task = || client.read("/v1/queues/dead/redrives/1");
     let before = task()["processed"].as_u64();
-    eventually("the redrive goes on", PATIENCE, || {
+    eventually("the redrive goes on", TIMEOUT, || {
         task()["processed"].as_u64() > before
     });
     let rewound = client.post("/v1/queues/work/rewind", &json!({"sequence": 1}));

@@ -8,8 +8,8 @@ use millrace_tests::{Broker, Client, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    await_counter, await_waiting_receives, counter, drain, outrun, queue, queue_with, receive,
-    receive_with, send, settle, subscribe, topic,
+    await_counter, await_waiting_receives, counter, drain, queue, queue_with, receive,
+    receive_with, send, settle, subscribe, topic, with_growing_timeout,
 };
 
 /// Shorter than the default lease and the longest poll.
@@ -62,7 +62,7 @@ fn a_forged_receipt_acks_no_message_that_was_never_received() {
 fn extend_keeps_a_lease_and_nack_ends_it() {
     let broker = Broker::start();
     let client = broker.client();
-    let (name, seconds, leased, answer) = outrun(|seconds| {
+    let (name, seconds, leased, answer) = with_growing_timeout(|seconds| {
         let name = format!("q{seconds}");
         queue(&client, &name);
         send(&client, &name, &json!("x"));

@@ -2,7 +2,7 @@
 
 mod shippers;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::{Value, json};
 
 use crate::scene::{BATCH, get, jq, queue, queue_with, receive, subscribe, topic};
@@ -10,7 +10,7 @@ use crate::scene::{BATCH, get, jq, queue, queue_with, receive, subscribe, topic}
 const TOPIC: &str = "/v1/topics/t/messages?split=true";
 const QUEUE: &str = "/v1/queues/q/messages?split=true";
 
-fn post(client: &Client, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+fn post(client: &Client, path: &str, headers: &[(&str, &str)], body: &str) -> TestResponse {
     client.send("POST", path, headers, body.as_bytes())
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::jobs::push;
 use crate::messaging::idempotency::move_to;
 use crate::scene::{
-    counter, drain, queue, queue_with, receive, said, send, settle, subscribe, topic,
+    cli_stdout, counter, drain, queue, queue_with, receive, send, settle, subscribe, topic,
 };
 
 /// A queue for transactions, a topic with a subscribed queue, and another queue.
@@ -51,7 +51,7 @@ fn prepare(client: &Client, number: u32) -> u64 {
     answer["id"].as_u64().expect("a number")
 }
 
-fn end(client: &Client, id: u64, end: &str) -> millrace_tests::Answer {
+fn end(client: &Client, id: u64, end: &str) -> millrace_tests::TestResponse {
     let path = format!("/v1/queues/tx/transactions/{id}/{end}");
     client.post(&path, &Value::Null)
 }
@@ -292,9 +292,9 @@ fn the_command_prepares_data_as_it_was_typed() {
     let data = r#"{"id":12345678901234567890123}"#;
     let line = format!("queue prepare tx {data} --to credits --output json");
     let line: Vec<_> = line.split(' ').collect();
-    let prepared: Value = serde_json::from_str(&said(&broker, &line)).expect("JSON");
+    let prepared: Value = serde_json::from_str(&cli_stdout(&broker, &line)).expect("JSON");
     let id = prepared["id"].to_string();
-    said(&broker, &["queue", "commit", "tx", &id]);
+    cli_stdout(&broker, &["queue", "commit", "tx", &id]);
     let received = client.post("/v1/queues/credits/receive", &json!({"wait_seconds": 20}));
     let received = received.with(200).text();
     assert!(received.contains(data), "{received}");

@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, publish, queue, said, shipped, subscribe, topic, upload};
+use crate::scene::{cli_stdout, drain, publish, queue, shipped, subscribe, topic, upload};
 
 /// Known fault: `explain` does not follow an event into another group.
 fn unmoved() -> Broker {
@@ -153,7 +153,7 @@ fn the_command_finds_an_event_by_its_number_and_by_its_id() {
     let id = publish(&client, "t", &json!(1))["id"].clone();
     let id = id.as_str().expect("an id");
     for event in ["1", id] {
-        let told = said(&broker, &["explain", "t", event]);
+        let told = cli_stdout(&broker, &["explain", "t", event]);
         assert!(told.contains("q 1 (ready)"), "{told}");
     }
 }

@@ -3,7 +3,9 @@
 use millrace_tests::{Broker, Client};
 use serde_json::{Value, json};
 
-use crate::scene::{drain, get, queue, queue_with, receive, refused, run, said, subscribe, topic};
+use crate::scene::{
+    cli_stdout, drain, get, queue, queue_with, receive, refused, run, subscribe, topic,
+};
 
 fn publish_event(client: &Client, topic: &str, id: &str, attributes: &Value) {
     let mut event = json!({"specversion": "1.0", "id": id, "source": "/", "type": "t"});
@@ -85,7 +87,7 @@ fn it_shows_where_each_event_is_and_names_the_topics_that_it_could_not_search() 
         &json!({"receipts": [receipt], "reason": "no VAT"}),
     );
 
-    let output = said(&broker, &["find", "ann"]);
+    let output = cli_stdout(&broker, &["find", "ann"]);
     assert!(
         output.contains("a dead letter in dead 1 (ready): no VAT"),
         "{output}"
@@ -94,7 +96,7 @@ fn it_shows_where_each_event_is_and_names_the_topics_that_it_could_not_search() 
         output.contains("topic brief was not searched fully: it retains no"),
         "{output}"
     );
-    let output = said(&broker, &["find", "ann", "--topic", "t,missing"]);
+    let output = cli_stdout(&broker, &["find", "ann", "--topic", "t,missing"]);
     assert!(
         output.contains("topic missing was not searched fully"),
         "{output}"
@@ -119,11 +121,11 @@ fn only_a_changed_dead_letter_queue_casts_doubt_on_a_delivered_event() {
     let config = |target| json!({"dead_letter": {"queue": target, "max_receives": 3}});
 
     client.update("/v1/queues/q", &config("dead"));
-    said(&broker, &["queue", "pause", "q"]);
+    cli_stdout(&broker, &["queue", "pause", "q"]);
     let client = broker.kill_and_restart();
     assert!(!is_in_doubt(&client));
 
     client.update("/v1/queues/q", &config("other"));
-    said(&broker, &["queue", "pause", "q"]);
+    cli_stdout(&broker, &["queue", "pause", "q"]);
     assert!(is_in_doubt(&client));
 }

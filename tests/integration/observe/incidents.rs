@@ -14,7 +14,7 @@ use std::time::Duration;
 use millrace_tests::{Cli, Client};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The output of a command, as an error if it has failed.
 fn cli(server: &str, args: &[&str]) -> Result<String, String> {

@@ -6,13 +6,13 @@ mod stages;
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, eventually};
+use millrace_tests::{Broker, Client, TestResponse, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{publish, queue, queue_with, receive, shipped, subscribe, upload};
 
 /// Gives the topic `orders` a plugin that fills `attribute` from this field of the data.
-fn admits(client: &Client, attribute: &str, field: &str) -> Answer {
+fn admits(client: &Client, attribute: &str, field: &str) -> TestResponse {
     let config = json!({"attributes": {attribute: field}});
     let plugin = json!({"name": "filler", "version": "1.0.0", "config": config});
     client.put(

@@ -5,7 +5,9 @@ use std::time::Duration;
 use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{BATCH, counter, drain, jq, publish, queue, receive, said, topic, wait_for_job};
+use crate::scene::{
+    BATCH, cli_stdout, counter, drain, jq, publish, queue, receive, topic, wait_for_job,
+};
 
 const BY_TOTAL: &str = r#"{id, total} | to(if .total > 100 then "large" else "small" end)"#;
 
@@ -164,7 +166,11 @@ fn the_doctor_advises_a_backtest_of_the_corrected_version() {
     assert_eq!(drain(&client, "q"), [json!({"user": {"email": null}})]);
 
     let json_of = |words: &[&str]| -> Value {
-        serde_json::from_str(&said(&broker, &[words, &["--output", "json"]].concat())).unwrap()
+        serde_json::from_str(&cli_stdout(
+            &broker,
+            &[words, &["--output", "json"]].concat(),
+        ))
+        .unwrap()
     };
     let advice = || {
         let found = json_of(&["doctor"]);

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, assert_contains, eventually};
+use millrace_tests::{Broker, Client, TestResponse, assert_contains, eventually};
 use serde_json::json;
 
 use crate::scene::{
     BATCH, drain, french, moody_text, orders, publish, queue, shipped, subscribe, topic, upload,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A router plugin that does what the first letter of an event's type says: see its text.
 pub(crate) fn moody() -> Vec<u8> {
@@ -30,7 +30,7 @@ pub(crate) fn set_up(client: &Client) {
 }
 
 /// Publishes an event of each type to `stuck`; their ids are 0, 1 and so on.
-pub(crate) fn publish_kinds(client: &Client, kinds: &[&str]) -> Answer {
+pub(crate) fn publish_kinds(client: &Client, kinds: &[&str]) -> TestResponse {
     let events = kinds.iter().enumerate().map(|(at, kind)| {
         json!({"specversion": "1.0", "id": at.to_string(), "source": "/s", "type": kind, "data": kind})
     });
@@ -120,7 +120,7 @@ fn a_plugin_that_never_returns_delays_no_other_topic() {
 /// parked; the others are refused as overloaded.
 fn publish_loops(client: &Client, served: &AtomicUsize) -> usize {
     let mut parked = 0;
-    eventually("the other topic is served", PATIENCE, || {
+    eventually("the other topic is served", TIMEOUT, || {
         let answer = publish_kinds(client, &["loop"]);
         assert!([200, 429].contains(&answer.status), "{}", answer.text());
         parked += usize::from(answer.status == 200);

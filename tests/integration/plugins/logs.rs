@@ -7,7 +7,7 @@ use millrace_tests::{Broker, Client, Cluster, awaited, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::{publish_kinds, set_up};
-use crate::scene::said;
+use crate::scene::cli_stdout;
 
 const LOGS: &str = "/v1/plugins/moody/versions/1.0.0/logs";
 
@@ -78,14 +78,14 @@ fn following_a_plugin_log_shows_new_lines_at_once() {
         before["next"].as_str().expect("a text")
     );
     let url = broker.url().to_owned();
-    let follower = thread::spawn(move || log(&Client::new(&url), &path).1);
+    let reader = thread::spawn(move || log(&Client::new(&url), &path).1);
     thread::sleep(Duration::from_secs(1));
     publish_kinds(&client, &["xylophone"]).expect(200);
     // A request that follows would wait for 20 seconds.
     eventually("the response", Duration::from_secs(15), || {
-        follower.is_finished()
+        reader.is_finished()
     });
-    let lines = follower.join().expect("an answer");
+    let lines = reader.join().expect("an answer");
     assert_eq!(lines.len(), 1, "{lines:?}");
 }
 
@@ -147,7 +147,7 @@ fn an_event_that_is_explained_shows_what_its_plugin_wrote() {
     );
     let own: Vec<&Value> = bad["log"].as_array().expect("lines").iter().collect();
     assert_eq!((own.len(), &own[1]["event"]), (3, &json!("1")), "{bad}");
-    let told = said(&broker, &["explain", "stuck", "2"]);
+    let told = cli_stdout(&broker, &["explain", "stuck", "2"]);
     assert!(told.ends_with(" error stuck/s 1: Sorry.\n"), "{told}");
 }
 

@@ -6,22 +6,22 @@ mod secrets;
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::{Value, json};
 
 use crate::scene::{audit, drain, publish, queue, subscribe, topic, wait_for_job};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUTE: &str = "/v1/topics/orders/subscriptions/route";
 const PLAN_OF_CUSTOMER: &str = r#"{plan: lookup("customers"; .customer).plan}"#;
 
-fn put_lines(client: &Client, path: &str, lines: &[u8]) -> Answer {
+fn put_lines(client: &Client, path: &str, lines: &[u8]) -> TestResponse {
     let headers = [("content-type", "application/x-ndjson")];
     client.send("PUT", &format!("/v1/lookups/{path}"), &headers, lines)
 }
 
 /// Uploads the members of an object as rows.
-fn put_rows(client: &Client, path: &str, rows: &Value) -> Answer {
+fn put_rows(client: &Client, path: &str, rows: &Value) -> TestResponse {
     let rows = rows.as_object().unwrap().iter();
     let lines = rows.map(|(key, value)| format!("{}\n", json!({"key": key, "value": value})));
     put_lines(client, path, String::from_iter(lines).as_bytes())
@@ -61,7 +61,7 @@ fn routed_plan(client: &Client) -> Value {
     output["plan"].take()
 }
 
-fn deploy_pin(client: &Client, version: &str) -> Answer {
+fn deploy_pin(client: &Client, version: &str) -> TestResponse {
     let plugin = json!({"name": "jq", "version": "1.2.0", "lookups": {"customers": version}});
     client.post(&format!("{ROUTE}/deployments"), &json!({"plugin": plugin}))
 }
@@ -144,7 +144,7 @@ fn a_pin_is_part_of_a_version() {
     let changes_from = |sequence: u64| {
         let request = json!({"from": {"sequence": sequence}, "dry_run": true});
         client.post(&redo_path, &request).expect(202);
-        wait_for_job(&client, &redo_path, PATIENCE)["lookup_changes"].take()
+        wait_for_job(&client, &redo_path, TIMEOUT)["lookup_changes"].take()
     };
     let update = json!([{"lookup": "customers", "from": "1", "to": "2"}]);
     assert_eq!(changes_from(1), update);

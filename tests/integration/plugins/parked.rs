@@ -3,7 +3,9 @@
 use millrace_tests::{Broker, Client, assert_contains_all};
 use serde_json::{Value, json};
 
-use crate::scene::{SHOP, counter, drain, publish, queue, said, shipped, subscribe, topic, upload};
+use crate::scene::{
+    SHOP, cli_stdout, counter, drain, publish, queue, shipped, subscribe, topic, upload,
+};
 
 /// A batch of events that differ in their tags.
 fn publish_tagged(client: &Client, tags: &[&str]) -> Value {
@@ -44,7 +46,7 @@ fn set_up(client: &Client, policy: &str) {
     subscribe(client, "t", "s", &redacting(policy));
 }
 
-fn publish_text(client: &Client, query: &str) -> millrace_tests::Answer {
+fn publish_text(client: &Client, query: &str) -> millrace_tests::TestResponse {
     let path = format!("/v1/topics/t/messages{query}");
     client.post_as(&path, "text/plain", b"no JSON")
 }
@@ -299,7 +301,7 @@ fn parked_events_are_chosen_by_reason_plugin_and_sequence() {
         shown.contains("plugin_trap") && !shown.contains("plugin_contract"),
         "{shown}"
     );
-    let one = said(&broker, &["parked", "show", "stuck/s", "3"]);
+    let one = cli_stdout(&broker, &["parked", "show", "stuck/s", "3"]);
     assert_contains_all(&one, &["plugin_trap", "moody@1.0.0", "fuel"]);
     broker.cli("parked discard stuck/s --code plugin_trap").ok();
     assert_eq!(sequences(""), [6]);

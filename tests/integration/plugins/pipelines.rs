@@ -8,13 +8,13 @@ mod versions;
 use std::fs;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, eventually, repository};
+use millrace_tests::{Broker, Client, TestResponse, eventually, repository};
 use serde_json::{Value, json};
 
 use crate::scene::{queue, receive, settle, shipped, topic, upload, upload_version};
 
 /// How long a test waits before it takes the broker for stuck.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A topic with the subscription `s`, and the queues of its destinations `a` and `b`.
 struct Scene<'s> {
@@ -42,12 +42,12 @@ impl<'s> Scene<'s> {
         self.client.read(&self.at(path))
     }
 
-    fn post(&self, path: &str, body: &Value) -> Answer {
+    fn post(&self, path: &str, body: &Value) -> TestResponse {
         self.client.post(&self.at(path), body)
     }
 
     /// Puts the subscription with these settings beside its destinations.
-    fn put(&self, mut config: Value) -> Answer {
+    fn put(&self, mut config: Value) -> TestResponse {
         let queue = |name| json!({"queue": format!("{}-{name}", self.topic)});
         config["to"] = json!({"destinations": {"a": queue("a"), "b": queue("b")}});
         self.client.put(&self.at(""), &config)
@@ -79,7 +79,7 @@ impl<'s> Scene<'s> {
 
     /// Waits until a deployment or a job has ended.
     fn ended(&self, path: &str) -> Value {
-        eventually(path, PATIENCE, || self.get(path)["state"] != "running");
+        eventually(path, TIMEOUT, || self.get(path)["state"] != "running");
         self.get(path)
     }
 }

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 
 /// How long a test waits before it takes the broker for stuck.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A path below the subscription.
 fn at(path: &str) -> String {
@@ -46,7 +46,7 @@ fn publish_events(client: &Client, events: &Value) {
 
 /// Waits until the subscription has handled all events of its topic.
 fn wait_for_cursor(client: &Client) {
-    eventually("the cursor", PATIENCE, || get(client, "cursor")["lag"] == 0);
+    eventually("the cursor", TIMEOUT, || get(client, "cursor")["lag"] == 0);
 }
 
 /// Deploys a version, with consent to whatever it may do.
@@ -59,7 +59,7 @@ fn deploy(client: &Client, mut deployment: Value) {
 /// The score of the newest deployment, as soon as so many events were compared.
 fn score_of(client: &Client, events: u64) -> Value {
     let mut score = Value::Null;
-    eventually("the score", PATIENCE, || {
+    eventually("the score", TIMEOUT, || {
         score = get(client, "deployments/latest")["score"].take();
         score["events"].as_u64() >= Some(events)
     });

@@ -13,7 +13,7 @@ use crate::scene::{
 };
 
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Longer than any test, so that such a timer fires only when the test makes it due.
 const LONG_SECONDS: u64 = 3_600;
@@ -59,7 +59,7 @@ fn read(client: &Client, path: &str) -> Value {
 }
 
 fn wait_for_timers(client: &Client, pending: u64) {
-    eventually("the timers", PATIENCE, || {
+    eventually("the timers", TIMEOUT, || {
         let cursor = read(client, "cursor");
         cursor["lag"] == 0 && cursor["timers"]["pending"].as_u64().unwrap_or(0) == pending
     });
@@ -74,7 +74,7 @@ fn data(messages: &[Value]) -> Value {
 
 fn backtest(client: &Client, subscription: &str, plugins: &[Value]) -> Value {
     let path = format!("/v1/topics/t/subscriptions/{subscription}/backtests");
-    backtest_report(client, &path, &json!({"plugins": plugins}), PATIENCE)
+    backtest_report(client, &path, &json!({"plugins": plugins}), TIMEOUT)
 }
 
 #[test]
@@ -126,11 +126,11 @@ fn timers_wait_for_a_full_queue_and_show_as_overdue() {
     let small = json!({"max_entries": 2});
     client.update("/v1/queues/q", &small);
     publish(&client, &[("a", 1), ("b", 2), ("c", 3), ("d", 4)]);
-    eventually("overdue timers", PATIENCE, || {
+    eventually("overdue timers", TIMEOUT, || {
         let cursor = read(&client, "cursor");
         cursor["timers"]["overdue"] == 2 && cursor["obstacle"]["code"] == "queue_full"
     });
-    eventually("their series", PATIENCE, || {
+    eventually("their series", TIMEOUT, || {
         let metrics = client.get("/metrics/objects?kind=subscription").text();
         ["timers{", "timers_overdue{", "lag_events{"]
             .iter()
@@ -183,7 +183,7 @@ fn a_batch_that_fails_takes_no_later_event_with_it() {
     let (broker, client) = start(&config);
     publish(&client, &[("a", 1), ("a", 2), ("a", 3), ("a", 4)]);
     let obstacle = || read(&client, "cursor")["obstacle"]["detail"].take();
-    eventually("the failure", PATIENCE, || obstacle().is_string());
+    eventually("the failure", TIMEOUT, || obstacle().is_string());
     let key = read(&client, "state?timers=true")["items"][0]["key"].take();
     let key = key.as_str().expect("a key");
     assert!(obstacle().to_string().contains(key), "{}", obstacle());

@@ -6,10 +6,10 @@ use millrace_tests::{Broker, Client, assert_contains_all, eventually};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
-use crate::rollout::guards::Follower;
+use crate::rollout::guards::ProgressWatcher;
 use crate::scene::{
-    BATCH, counter, french, orders, publish, queue, rules, run, said, shipped, subscribe, topic,
-    upload, wait_for_job, words,
+    BATCH, cli_stdout, counter, french, orders, publish, queue, rules, run, shipped, subscribe,
+    topic, upload, wait_for_job, words,
 };
 
 const BACKTESTS: &str = "/v1/topics/orders/subscriptions/route/backtests";
@@ -206,7 +206,7 @@ fn the_command_judges_what_would_change() {
     let rules = rules(&["fr"]).to_string();
     let line = format!("plugin backtest router@1.1.0 --on orders/route --config {rules}");
     let line = words(&line);
-    let told = said(&broker, &line);
+    let told = cli_stdout(&broker, &line);
     assert_contains_all(
         &told,
         &[
@@ -215,14 +215,14 @@ fn the_command_judges_what_would_change() {
             "4, 5",
         ],
     );
-    let listed = said(&broker, &["plugin", "backtests", "orders/route"]);
+    let listed = cli_stdout(&broker, &["plugin", "backtests", "orders/route"]);
     assert_contains_all(&listed, &["router@1.1.0", "done", " 5 "]);
     let held = [
         &line[..],
         &["--fail-if", "newly_failing>0", "--fail-if", "changed>50%"],
     ]
     .concat();
-    said(&broker, &held);
+    cli_stdout(&broker, &held);
     let broken = [&line[..], &["--fail-if", "changed>49%"]].concat();
     let complaint = run(&broker, &broken).exits(3).stderr;
     assert_eq!(complaint.trim(), "millrace: condition changed>49% is met");
@@ -257,7 +257,7 @@ fn backtests_go_on_by_themselves_until_they_are_cancelled() {
     );
 
     let url = format!("{}{}", broker.url(), place(&tasks[0]));
-    let follower = Follower::start(&url);
+    let watcher = ProgressWatcher::start(&url);
     for task in &tasks {
         let cancelled = client.delete(&place(task)).with(200).json();
         assert_eq!(cancelled["state"], "cancelled", "{cancelled}");
@@ -267,7 +267,7 @@ fn backtests_go_on_by_themselves_until_they_are_cancelled() {
         );
         assert_eq!(client.read(&place(task)), cancelled);
     }
-    let events = follower.finish();
+    let events = watcher.finish();
     assert!(events.starts_with("event: progress\ndata: {"), "{events}");
     let last = events.rsplit("event: ").next().expect("an event");
     assert!(

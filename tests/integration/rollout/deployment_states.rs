@@ -9,11 +9,11 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use crate::scene::{
-    drain, gate_text, jq, publish, queue, queue_with, refused, said, send, subscribe, topic,
+    cli_stdout, drain, gate_text, jq, publish, queue, queue_with, refused, send, subscribe, topic,
     upload_version,
 };
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The mode of the open trial, the version in force, and whether it handles all events.
 const STATES: [(&str, u64, bool); 4] = [
@@ -45,11 +45,11 @@ fn commands_use_the_version_in_force() {
             assert_eq!(exported["canary"].is_object(), is_exported(mode), "{name}");
             check_redo(&client, &name, is_sole.then_some(in_force));
             let update = ["subscription", "update", &name, "s"];
-            said(&broker, &[&update[..], &["--on-failure", "skip"]].concat());
+            cli_stdout(&broker, &[&update[..], &["--on-failure", "skip"]].concat());
             assert_eq!(client.read(&path)["canary"].is_null(), mode == "none");
             let update = [&update[..], &["--jq", "{v: 3}"]].concat();
             if mode == "none" {
-                said(&broker, &update);
+                cli_stdout(&broker, &update);
                 assert_eq!(client.read(&path)["plugin"], version(3));
             } else {
                 assert!(refused(&broker, &update).contains("deployment_open"));
@@ -118,7 +118,7 @@ fn a_file_with_a_migration_converts_the_state_once() {
     config["canary"] = json!({"plugin": counter(true), "share_percent": 0, "migrates": true});
     for _ in 0..2 {
         client.update(&path, &config);
-        eventually("the migration", PATIENCE, || {
+        eventually("the migration", TIMEOUT, || {
             client.read(&path)["canary"].is_null()
         });
         assert_eq!(client.read(&path)["plugin"], counter(true));
@@ -156,17 +156,17 @@ fn deploy(client: &Client, path: &str, request: &Value) {
 }
 
 fn export(broker: &Broker) -> Value {
-    serde_json::from_str(&said(broker, &["config", "export"])).unwrap()
+    serde_json::from_str(&cli_stdout(broker, &["config", "export"])).unwrap()
 }
 
 fn finished(client: &Client, path: &str) -> Value {
-    eventually(path, PATIENCE, || client.read(path)["state"] != "running");
+    eventually(path, TIMEOUT, || client.read(path)["state"] != "running");
     client.read(path)
 }
 
 fn delivered(client: &Client, queue: &str, count: usize) -> Vec<Value> {
     let mut all = Vec::new();
-    eventually("the messages", PATIENCE, || {
+    eventually("the messages", TIMEOUT, || {
         all.extend(drain(client, queue));
         all.len() >= count
     });
@@ -208,7 +208,7 @@ fn a_rollback_ends_the_redo_of_its_version(client: &Client) {
     let redo = format!("{path}/redo");
     let request = json!({"from": {"sequence": 1}});
     client.post(&redo, &request).expect(202);
-    eventually("the wait", PATIENCE, || {
+    eventually("the wait", TIMEOUT, || {
         client.read(&redo)["obstacle"].is_object()
     });
     let rollback = format!("{path}/deployments/latest/rollback");

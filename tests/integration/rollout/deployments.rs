@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::scene::{
-    BATCH, counter, french, orders, publish, queue, refused, rules, run, said, shipped, subscribe,
-    topic, upload_version, words,
+    BATCH, cli_stdout, counter, french, orders, publish, queue, refused, rules, run, shipped,
+    subscribe, topic, upload_version, words,
 };
 
 pub(crate) const SUBSCRIPTION: &str = "/v1/topics/orders/subscriptions/route";
@@ -186,7 +186,7 @@ fn the_command_deploys_only_what_passes() {
     let complaint = run(&broker, &careful("changed>1%")).exits(3).stderr;
     assert_eq!(complaint.trim(), "millrace: condition changed>1% is met");
     assert_eq!(history(&client).len(), 1);
-    let told = said(&broker, &careful("newly_failing>0"));
+    let told = cli_stdout(&broker, &careful("newly_failing>0"));
     let deployed = "version 2 (router@1.1.0) is deployed (deployment 2)\n";
     assert!(told.ends_with(deployed), "no new permissions: {told}");
     let back = broker
@@ -197,7 +197,7 @@ fn the_command_deploys_only_what_passes() {
         back,
         "version 1 (router@1.0.0) is deployed (deployment 3)\n"
     );
-    let told = said(&broker, &["plugin", "history", "orders/route"]);
+    let told = cli_stdout(&broker, &["plugin", "history", "orders/route"]);
     assert_contains_all(&told, &["eu is missed", "1.1.0", "router"]);
     let wrong = refused(&broker, &["plugin", "rollback", "orders"]);
     assert!(wrong.contains("TOPIC/SUBSCRIPTION"), "{wrong}");
@@ -300,7 +300,7 @@ fn a_version_that_may_do_more_needs_consent() {
     client.post(&at("deployments"), &accepted).expect(201);
     client.post(&at(ROLLBACK), &json!({})).expect(200);
     let shown = ["plugin", "show", "router@1.1.0", "--on", "orders/route"];
-    let shown = said(&broker, &shown);
+    let shown = cli_stdout(&broker, &shown);
     assert!(shown.contains("attributes"), "{shown}");
 
     client.post(&at("deployments"), &accepted).expect(201);

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::rollout::deployments::{PROMOTE, SUBSCRIPTION, at, history, publish_many};
-use crate::scene::{orders, queue, rules, run, said, shipped, subscribe, topic, upload_version};
+use crate::scene::{
+    cli_stdout, orders, queue, rules, run, shipped, subscribe, topic, upload_version,
+};
 
 #[test]
 fn a_canary_that_fails_ends_by_itself() {
@@ -104,15 +106,15 @@ fn a_shadow_handles_nothing_and_keeps_score() {
         (&json!(400), &json!(400))
     );
     assert_eq!(score["failed"], json!({"from": 0, "to": 0}));
-    let line = said(&broker, &["plugin", "progress", "orders/route", "--once"]);
+    let line = cli_stdout(&broker, &["plugin", "progress", "orders/route", "--once"]);
     assert!(
         line.starts_with("running: 400 events compared, 400 differed"),
         "{line}"
     );
 
     let path = format!("{}{}", broker.url(), at("deployments/2"));
-    let follower = Follower::start(&path);
-    let events = &follower.events;
+    let watcher = ProgressWatcher::start(&path);
+    let events = &watcher.events;
     assert!(events.starts_with("event: progress\ndata: {"), "{events}");
 
     let promoted = client.invoke(&at(PROMOTE), &json!({}));
@@ -138,19 +140,19 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
         if mode == "canary" {
             deploy.extend(["--share", "50"]);
         }
-        said(&broker, &deploy);
+        cli_stdout(&broker, &deploy);
         let running = client.read(&at("deployments/latest"));
         assert_eq!(running["share_percent"], handled, "{running}");
         let id = running["id"].to_string();
         let path = format!("{url}{}", at(&format!("deployments/{id}")));
-        let follower = Follower::start(&path);
+        let watcher = ProgressWatcher::start(&path);
         publish_many(&client);
         let progress = ["plugin", "progress", "orders/route", "--deployment", &id];
         let complaint = run(&broker, &progress).exits(3).stderr;
         let code = run(&broker, &progress[..3]).code;
         assert_eq!(code, Some(3), "the rollback is not reported as a promotion");
         assert_contains(&complaint, "events had different results");
-        let events = follower.finish();
+        let events = watcher.finish();
         let last = events.rsplit("event: ").next().expect("an event");
         assert!(last.starts_with("ended\n"), "{events}");
         assert!(last.contains(r#""state":"rolled_back""#), "{last}");
@@ -163,13 +165,13 @@ fn a_version_that_drifts_too_far_is_taken_back_by_itself() {
 }
 
 /// curl, reading a stream of Server-Sent Events.
-pub(crate) struct Follower {
+pub(crate) struct ProgressWatcher {
     curl: Child,
     stream: BufReader<ChildStdout>,
     events: String,
 }
 
-impl Follower {
+impl ProgressWatcher {
     /// Waits for the name and the data of the first event.
     pub(crate) fn start(url: &str) -> Self {
         let accept = "accept: text/event-stream";
@@ -195,7 +197,7 @@ impl Follower {
     }
 }
 
-impl Drop for Follower {
+impl Drop for ProgressWatcher {
     fn drop(&mut self) {
         let _ = self.curl.kill();
         let _ = self.curl.wait();
@@ -212,7 +214,7 @@ fn a_version_that_holds_is_promoted_by_itself() {
     let asked = json!({"plugin": same, "mode": "canary", "share_percent": 100, "guard": guard});
     client.post(&at("deployments"), &asked).expect(201);
     publish_many(&client);
-    said(&broker, &["plugin", "progress", "orders/route"]);
+    cli_stdout(&broker, &["plugin", "progress", "orders/route"]);
     let shown = client.read(SUBSCRIPTION);
     assert_eq!(
         (&shown["plugin"]["version"], shown.get("canary")),

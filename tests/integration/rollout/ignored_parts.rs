@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, eventually, repository};
+use millrace_tests::{Broker, TestResponse, eventually, repository};
 use serde_json::{Value, json};
 
 use crate::scene::{publish, queue, refused, subscribe, topic, upload, words};
@@ -10,7 +10,7 @@ use crate::scene::{publish, queue, refused, subscribe, topic, upload, words};
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 
 #[track_caller]
-fn names(response: Answer, (status, code): (u16, &str), pointer: &str) {
+fn names(response: TestResponse, (status, code): (u16, &str), pointer: &str) {
     let problem = response.refused(status, code);
     assert_eq!(problem["pointer"], pointer, "{problem}");
 }

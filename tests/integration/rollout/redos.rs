@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::scene::{
-    BATCH, await_counter, await_move, counter, drain, french, move_to, orders, publish, queue,
-    receive, rules, said, settle, shipped, subscribe, topic, upload, upload_version, wait_for_job,
+    BATCH, await_counter, await_move, cli_stdout, counter, drain, french, move_to, orders, publish,
+    queue, receive, rules, settle, shipped, subscribe, topic, upload, upload_version, wait_for_job,
     words,
 };
 
@@ -328,9 +328,9 @@ fn the_redo_command_prints_its_changes() {
     let rules = rules(&["fr"]).to_string();
     let line = format!("plugin redo router@1.1.0 --on orders/route --config {rules} --from 1");
     let line = words(&line);
-    let told = said(&broker, &[&line[..], &["--dry-run"]].concat());
+    let told = cli_stdout(&broker, &[&line[..], &["--dry-run"]].concat());
     assert!(told.contains("would change 2 of 5 events"), "{told}");
-    let told = said(&broker, &line);
+    let told = cli_stdout(&broker, &line);
     assert_contains(&told, "router@1.1.0 changed 2 of 5 events");
     assert_eq!(counter(&client, "rest", "ready"), 3);
 }

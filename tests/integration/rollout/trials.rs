@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use millrace_tests::{Answer, Broker, Client, assert_contains};
+use millrace_tests::{Broker, Client, TestResponse, assert_contains};
 use serde_json::{Value, json};
 
 use crate::plugins::hostile::moody;
 use crate::scene::{
-    publish, queue, refused, rules, said, shipped, subscribe, topic, upload, words,
+    cli_stdout, publish, queue, refused, rules, shipped, subscribe, topic, upload, words,
 };
 
 const TRY: &str = "/v1/plugins/router/versions/1.0.0/try";
@@ -17,7 +17,7 @@ fn order(country: &str) -> Value {
 }
 
 #[track_caller]
-fn tried(client: &Client, trial: &Value) -> Answer {
+fn tried(client: &Client, trial: &Value) -> TestResponse {
     client.post(TRY, trial)
 }
 
@@ -155,7 +155,7 @@ fn the_command_tries_a_file_and_the_events_of_a_topic() {
     let file = broker.data().join("orders.json");
     fs::write(&file, trial.to_string()).expect("a file");
     let file = file.to_str().expect("text");
-    said(
+    cli_stdout(
         &broker,
         &["plugin", "try", "router@1.0.0", file, "--update"],
     );
@@ -166,7 +166,7 @@ fn the_command_tries_a_file_and_the_events_of_a_topic() {
         &written["cases"][1]["expect"],
     ];
     assert_eq!(expected, [&json!({"to": ["eu"]}), &json!({"to": ["rest"]})]);
-    said(&broker, &["plugin", "try", "router@1.0.0", file]);
+    cli_stdout(&broker, &["plugin", "try", "router@1.0.0", file]);
     let other = written
         .to_string()
         .replace(r#""to":["rest"]"#, r#""to":["eu"]"#);
@@ -183,7 +183,7 @@ fn the_command_tries_a_file_and_the_events_of_a_topic() {
     let config = rules(&["fr"]).to_string();
     let line = format!("plugin try router@1.0.0 --topic orders --config {config}");
     let line = words(&line);
-    let told = said(&broker, &[&line[..], &["--output", "json"]].concat());
+    let told = cli_stdout(&broker, &[&line[..], &["--output", "json"]].concat());
     let told: Value = serde_json::from_str(&told).expect("JSON");
     let answers = [&told["results"][0]["answer"], &told["results"][1]["answer"]];
     assert_eq!(answers, [&json!({"to": ["eu"]}), &json!({"to": ["rest"]})]);

@@ -15,7 +15,7 @@ use crate::scene::{
 const SUBSCRIPTION: &str = "/v1/topics/t/subscriptions/s";
 const DEPLOYMENTS: &str = "/v1/topics/t/subscriptions/s/deployments";
 const ROLLBACK: &str = "/v1/topics/t/subscriptions/s/deployments/latest/rollback";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn start_with(flags: &[&str], mut config: Value) -> (Broker, Client) {
     let broker = Broker::start_with_flags(flags);
@@ -59,7 +59,7 @@ fn a_filter_is_backtested_shadowed_deployed_and_rolled_back() {
     assert_eq!(numbers(&consume(&client, "q", 2)), [0, 1]);
     let path = format!("{SUBSCRIPTION}/backtests");
     let task = client.post(&path, &json!({"filter": new})).with(202).json();
-    let report = &wait_for_job(&client, &format!("{path}/{}", task["id"]), PATIENCE)["report"];
+    let report = &wait_for_job(&client, &format!("{path}/{}", task["id"]), TIMEOUT)["report"];
     let counts = ["same", "changed", "filtered", "from_version"].map(|it| &report[it]);
     assert_eq!(counts, [1, 3, 12, 1], "{report}");
 
@@ -68,7 +68,7 @@ fn a_filter_is_backtested_shadowed_deployed_and_rolled_back() {
     publish(&client, 16..32);
     assert_eq!(numbers(&consume(&client, "q", 2)), [16, 17]);
     let score = || read(&client, "/deployments/latest")["score"].take();
-    eventually("the score", PATIENCE, || score()["events"] == 4);
+    eventually("the score", TIMEOUT, || score()["events"] == 4);
     assert_eq!(score()["drifted"], 3);
     let mut update = read(&client, "");
     update["filter"] = keys(&["9"]);
@@ -138,7 +138,7 @@ fn the_guard_counts_a_failure_that_falls_back_and_the_explanation_names_the_vers
     let explained = get(&client, "topics/t/events/1?explain=true").to_string();
     assert!(explained.contains("version 1: "), "{explained}");
     let is_back = || states(&client) == json!(["in_force", "rolled_back"]);
-    eventually("the rollback", PATIENCE, is_back);
+    eventually("the rollback", TIMEOUT, is_back);
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn steps_raise_the_share_and_promote() {
     let steps = json!({"plugin": jq(". + 0"), "steps": [50, 100], "guard": guard});
     client.post(DEPLOYMENTS, &steps).expect(201);
     let mut next = 0;
-    eventually("the promotion", PATIENCE, || {
+    eventually("the promotion", TIMEOUT, || {
         next += 16;
         publish(&client, next - 16..next);
         states(&client) == json!(["replaced", "in_force"])

@@ -4,17 +4,17 @@ use millrace_tests::{
     Broker, Cli, Terminal, assert_contains, assert_contains_all, cli, closed_address, millrace,
 };
 
-use crate::scene::{refused, said};
+use crate::scene::{cli_stdout, refused};
 
 #[test]
 fn the_first_commands_work_without_flags() {
     let broker = Broker::start();
-    said(&broker, &["topic", "create", "t"]);
-    said(&broker, &["queue", "create", "q"]);
-    said(&broker, &["subscription", "create", "t", "s", "--to", "q"]);
-    said(&broker, &["publish", "t", "{\"a\":1}"]);
-    said(&broker, &["send", "q", "two words"]);
-    let shown = said(&broker, &["queue", "show", "q"]);
+    cli_stdout(&broker, &["topic", "create", "t"]);
+    cli_stdout(&broker, &["queue", "create", "q"]);
+    cli_stdout(&broker, &["subscription", "create", "t", "s", "--to", "q"]);
+    cli_stdout(&broker, &["publish", "t", "{\"a\":1}"]);
+    cli_stdout(&broker, &["send", "q", "two words"]);
+    let shown = cli_stdout(&broker, &["queue", "show", "q"]);
     assert!(
         shown.starts_with("q: 2 ready, 0 leased, 0 delayed"),
         "{shown}"
@@ -38,36 +38,39 @@ fn the_first_commands_work_without_flags() {
 fn a_thing_that_exists_is_not_changed_by_its_creation() {
     let broker = Broker::start();
     let create = ["queue", "create", "q", "--visibility-seconds", "60"];
-    assert_eq!(said(&broker, &create), "queue q created\n");
-    assert_eq!(said(&broker, &create), "queue q already exists\n");
-    assert_eq!(said(&broker, &create[..3]), "queue q already exists\n");
+    assert_eq!(cli_stdout(&broker, &create), "queue q created\n");
+    assert_eq!(cli_stdout(&broker, &create), "queue q already exists\n");
+    assert_eq!(
+        cli_stdout(&broker, &create[..3]),
+        "queue q already exists\n"
+    );
     let other = ["queue", "create", "q", "--visibility-seconds", "5"];
     let refusal = refused(&broker, &other);
     assert_contains(&refusal, "visibility_seconds is 60, not 5");
-    let shown = said(&broker, &["queue", "show", "q", "--output", "json"]);
+    let shown = cli_stdout(&broker, &["queue", "show", "q", "--output", "json"]);
     assert!(shown.contains("\"visibility_seconds\": 60"), "{shown}");
 }
 
 #[test]
 fn the_command_that_acknowledges_is_printed_to_be_copied() {
     let broker = Broker::start();
-    said(&broker, &["queue", "create", "q"]);
-    said(&broker, &["send", "q", "1"]);
-    said(&broker, &["send", "q", "2"]);
-    let received = said(&broker, &["receive", "q", "--max", "2"]);
+    cli_stdout(&broker, &["queue", "create", "q"]);
+    cli_stdout(&broker, &["send", "q", "1"]);
+    cli_stdout(&broker, &["send", "q", "2"]);
+    let received = cli_stdout(&broker, &["receive", "q", "--max", "2"]);
     let start = "Acknowledge: millrace ";
     let line = received.lines().find_map(|line| line.strip_prefix(start));
     let words: Vec<&str> = line.expect("a command").split(' ').collect();
-    assert_eq!(said(&broker, &words), "2 acked\n");
+    assert_eq!(cli_stdout(&broker, &words), "2 acked\n");
 }
 
 #[test]
 fn a_content_type_given_as_a_header_is_the_only_one() {
     let broker = Broker::start();
-    said(&broker, &["queue", "create", "q"]);
+    cli_stdout(&broker, &["queue", "create", "q"]);
     let xml = "content-type=application/xml";
-    said(&broker, &["send", "q", "<a/>", "--header", xml]);
-    let received = said(&broker, &["receive", "q", "--output", "json"]);
+    cli_stdout(&broker, &["send", "q", "<a/>", "--header", xml]);
+    let received = cli_stdout(&broker, &["receive", "q", "--output", "json"]);
     let received: serde_json::Value = serde_json::from_str(&received).expect("JSON");
     let event = &received["messages"][0]["event"];
     assert_eq!(event["datacontenttype"], "application/xml", "{received}");
@@ -76,8 +79,8 @@ fn a_content_type_given_as_a_header_is_the_only_one() {
 #[test]
 fn an_empty_listing_prints_a_sentence() {
     let broker = Broker::start();
-    said(&broker, &["topic", "create", "empty"]);
-    said(&broker, &["queue", "create", "empty"]);
+    cli_stdout(&broker, &["topic", "create", "empty"]);
+    cli_stdout(&broker, &["queue", "create", "empty"]);
     let cases: [(&[&str], &str); 6] = [
         (
             &["plugin", "list", "--prefix", "x"],
@@ -96,7 +99,7 @@ fn an_empty_listing_prints_a_sentence() {
         ),
     ];
     for (line, words) in cases {
-        let text = said(&broker, line);
+        let text = cli_stdout(&broker, line);
         assert!(text.contains(words), "{line:?}: {text}");
         assert!(!text.contains('│'), "{line:?}: {text}");
     }
@@ -105,8 +108,8 @@ fn an_empty_listing_prints_a_sentence() {
 #[test]
 fn the_token_of_a_key_can_go_into_a_file() {
     let broker = Broker::start();
-    said(&broker, &["user", "create", "ann"]);
-    let token = said(&broker, &["key", "create", "ann"]);
+    cli_stdout(&broker, &["user", "create", "ann"]);
+    let token = cli_stdout(&broker, &["key", "create", "ann"]);
     assert!(token.starts_with("mrt_"), "{token}");
     assert_eq!(token.split_whitespace().count(), 1, "{token}");
 }
@@ -115,18 +118,18 @@ fn the_token_of_a_key_can_go_into_a_file() {
 fn subscriptions_are_listed_with_and_without_a_topic() {
     let broker = Broker::start();
     let list = ["subscription", "list"];
-    assert!(said(&broker, &list).starts_with("there are no subscriptions"));
-    said(&broker, &["queue", "create", "q"]);
+    assert!(cli_stdout(&broker, &list).starts_with("there are no subscriptions"));
+    cli_stdout(&broker, &["queue", "create", "q"]);
     for topic in ["news", "orders"] {
-        said(&broker, &["topic", "create", topic]);
-        said(
+        cli_stdout(&broker, &["topic", "create", topic]);
+        cli_stdout(
             &broker,
             &["subscription", "create", topic, "all", "--to", "q"],
         );
     }
-    let all = said(&broker, &list);
+    let all = cli_stdout(&broker, &list);
     assert!(all.contains("news") && all.contains("orders"), "{all}");
-    let of_one = said(&broker, &["subscription", "list", "news"]);
+    let of_one = cli_stdout(&broker, &["subscription", "list", "news"]);
     assert!(!of_one.contains("orders"), "{of_one}");
 }
 
@@ -142,7 +145,7 @@ fn a_closed_stderr_changes_no_exit_code() {
 #[test]
 fn usage_errors_suggest_a_remedy() {
     let broker = Broker::start();
-    said(&broker, &["queue", "create", "q"]);
+    cli_stdout(&broker, &["queue", "create", "q"]);
     let secure = format!("https://{}", closed_address());
     let cases: [(&[&str], &str); 10] = [
         (&["publish", "q", "x"], "millrace send"),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use millrace_tests::{Cli, Client, Endpoint, Posted, cli};
 use serde_json::{Value, json};
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Passes requests on to a broker, and changes what goes through.
 struct Proxy(Endpoint);
@@ -34,7 +34,7 @@ impl Proxy {
             let passed = Vec::from_iter(passed.filter(|(name, _)| !own.contains(name)));
             let body = edited(posted.bytes.clone(), request);
             let body = Some(&body[..]).filter(|it| !it.is_empty());
-            let client = Client::patient(&broker, PATIENCE);
+            let client = Client::patient(&broker, TIMEOUT);
             let answer = client.call(method, target, &passed, body);
             let answer = answer.map_err(std::io::Error::other)?;
             let (path, mut status) = (target.split('?').next().unwrap(), answer.status);

@@ -87,7 +87,7 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
         body: Option<&[u8]>,
-    ) -> Result<Answer, ureq::Error> {
+    ) -> Result<TestResponse, ureq::Error> {
         let began = Instant::now();
         loop {
             let send = || self.call_once(method, path, headers, body);
@@ -104,14 +104,14 @@ impl Client {
         &self,
         method: &str,
         path: &str,
-        send: impl Fn() -> Result<Answer, ureq::Error>,
-    ) -> Result<Answer, ureq::Error> {
+        send: impl Fn() -> Result<TestResponse, ureq::Error>,
+    ) -> Result<TestResponse, ureq::Error> {
         let interceptor = intercept::find(&self.url);
         let locked = interceptor.as_ref().and_then(|it| it.try_lock().ok());
         let acting = locked.and_then(|mut it| it.before(method, path).then_some(it));
         let response = send();
         let refusal = response.as_ref().ok().filter(|it| it.status >= 400);
-        if acting.is_some_and(|mut it| it.after(path, refusal.map(Answer::text).as_deref())) {
+        if acting.is_some_and(|mut it| it.after(path, refusal.map(TestResponse::text).as_deref())) {
             return send();
         }
         response
@@ -123,7 +123,7 @@ impl Client {
         path: &str,
         headers: &[(&str, &str)],
         body: Option<&[u8]>,
-    ) -> Result<Answer, ureq::Error> {
+    ) -> Result<TestResponse, ureq::Error> {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.url));
@@ -139,7 +139,7 @@ impl Client {
         }?;
         let (head, mut body) = response.into_parts();
         let body = body.with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
-        Ok(Answer {
+        Ok(TestResponse {
             request: format!("{method} {path}"),
             status: head.status.as_u16(),
             headers: head.headers,
@@ -149,7 +149,13 @@ impl Client {
 
     /// As [`Client::call`], for a request that must be answered.
     #[track_caller]
-    pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    pub fn send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> TestResponse {
         match self.call(method, path, headers, Some(body)) {
             Ok(answer) => answer,
             Err(error) => panic!("{method} {path}: no answer: {error}"),
@@ -158,7 +164,7 @@ impl Client {
 
     /// GET.
     #[track_caller]
-    pub fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> TestResponse {
         match self.call("GET", path, &[], None) {
             Ok(answer) => answer,
             Err(error) => panic!("GET {path}: no answer: {error}"),
@@ -167,7 +173,7 @@ impl Client {
 
     /// DELETE.
     #[track_caller]
-    pub fn delete(&self, path: &str) -> Answer {
+    pub fn delete(&self, path: &str) -> TestResponse {
         match self.call("DELETE", path, &[], None) {
             Ok(answer) => answer,
             Err(error) => panic!("DELETE {path}: no answer: {error}"),
@@ -176,37 +182,37 @@ impl Client {
 
     /// PUT of a JSON document.
     #[track_caller]
-    pub fn put(&self, path: &str, body: &Value) -> Answer {
+    pub fn put(&self, path: &str, body: &Value) -> TestResponse {
         self.send("PUT", path, &JSON, body.to_string().as_bytes())
     }
 
     /// POST of a JSON document.
     #[track_caller]
-    pub fn post(&self, path: &str, body: &Value) -> Answer {
+    pub fn post(&self, path: &str, body: &Value) -> TestResponse {
         self.send("POST", path, &JSON, body.to_string().as_bytes())
     }
 
     /// Posts a body of any media type.
     #[track_caller]
-    pub fn post_as(&self, path: &str, media_type: &str, body: &[u8]) -> Answer {
+    pub fn post_as(&self, path: &str, media_type: &str, body: &[u8]) -> TestResponse {
         self.send("POST", path, &[("content-type", media_type)], body)
     }
 
     /// Posts a CloudEvent in the structured mode.
     #[track_caller]
-    pub fn post_event(&self, path: &str, event: &Value) -> Answer {
+    pub fn post_event(&self, path: &str, event: &Value) -> TestResponse {
         self.post_as(path, STRUCTURED, event.to_string().as_bytes())
     }
 
     /// Posts an array of CloudEvents in the batched mode.
     #[track_caller]
-    pub fn post_batch(&self, path: &str, events: &Value) -> Answer {
+    pub fn post_batch(&self, path: &str, events: &Value) -> TestResponse {
         self.post_as(path, BATCH, events.to_string().as_bytes())
     }
 
     /// Calls an SQS action in the JSON protocol.
     #[track_caller]
-    pub fn sqs(&self, action: &str, input: &Value) -> Answer {
+    pub fn sqs(&self, action: &str, input: &Value) -> TestResponse {
         let headers = [
             ("x-amz-target", &*format!("AmazonSQS.{action}")),
             ("content-type", "application/x-amz-json-1.0"),
@@ -258,7 +264,7 @@ const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 
 /// An answer, whatever its status.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct TestResponse {
     /// The method and path of its request, for failure messages.
     pub request: String,
     /// Its status.
@@ -269,7 +275,7 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl TestResponse {
     /// The answer, if it has this status.
     ///
     /// # Panics
@@ -287,7 +293,7 @@ impl Answer {
         self
     }
 
-    /// As [`Answer::with`], for an answer of which nothing more is asked.
+    /// As [`TestResponse::with`], for an answer of which nothing more is asked.
     #[track_caller]
     pub fn expect(self, status: u16) {
         let _ = self.with(status);
@@ -311,7 +317,7 @@ impl Answer {
         response
     }
 
-    /// As [`Answer::fails`], but returns the problem document.
+    /// As [`TestResponse::fails`], but returns the problem document.
     #[track_caller]
     pub fn refused(self, status: u16, code: &str) -> Value {
         self.fails(status, code).json()

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::history::History;
-use crate::machine::Machine;
+use crate::machine::HostLoadMonitor;
 use caller::Caller;
 use publisher::Publisher;
 
@@ -36,7 +36,7 @@ pub struct Load {
     shared: Arc<Shared>,
     publishers: Vec<JoinHandle<()>>,
     consumers: Vec<JoinHandle<()>>,
-    machine: Machine,
+    machine: HostLoadMonitor,
 }
 
 #[derive(Debug)]
@@ -119,13 +119,13 @@ impl Load {
             consumers: consumers.collect(),
             publishers,
             shared,
-            machine: Machine::watch(),
+            machine: HostLoadMonitor::watch(),
         }
     }
 
     /// The machine that all runs on, watched from the start of the load.
     #[must_use]
-    pub fn machine(&self) -> &Machine {
+    pub fn machine(&self) -> &HostLoadMonitor {
         &self.machine
     }
 

@@ -1,4 +1,4 @@
-//! [`Machine`] measures how much time a test lost to other load on its host.
+//! [`HostLoadMonitor`] measures how much time a test lost to other load on its host.
 //!
 //! A deadline assumes an idle machine, so tests extend it by the lost time. A background thread
 //! takes a sample about every 200 ms, and estimates the loss in that interval in two ways:
@@ -28,7 +28,7 @@ const TICK: Duration = Duration::from_millis(10);
 
 /// Monitors the host's load until it is dropped.
 #[derive(Debug)]
-pub struct Machine {
+pub struct HostLoadMonitor {
     lost: Arc<Mutex<Vec<Lost>>>,
     is_over: Arc<AtomicBool>,
     watch: Option<JoinHandle<()>>,
@@ -59,7 +59,7 @@ struct Process {
     ticks: u64,
 }
 
-impl Machine {
+impl HostLoadMonitor {
     /// Starts the monitor thread.
     #[must_use]
     pub fn watch() -> Self {
@@ -86,7 +86,7 @@ impl Machine {
     }
 }
 
-impl Drop for Machine {
+impl Drop for HostLoadMonitor {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::Relaxed);
         if let Some(watch) = self.watch.take() {

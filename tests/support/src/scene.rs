@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::{Answer, Client, awaited, eventually};
+use crate::{Client, TestResponse, awaited, eventually};
 
 pub use self::batches::{assert_in_key_order, consume, numbered, numbers, post_all};
 pub use self::brokers::{
-    TOKEN, audit, file_of_tokens, guarded, refused, run, said, three_groups, words,
+    TOKEN, audit, cli_stdout, file_of_tokens, guarded, refused, run, three_groups, words,
 };
 pub use self::plugins::{
     french, gate_text, jq, moody_text, orders, padded, rules, shipped, upload, upload_version,
@@ -110,7 +110,7 @@ pub fn settle(
     verb: &str,
     messages: &[Value],
     mut fields: Value,
-) -> Answer {
+) -> TestResponse {
     let receipts: Vec<&Value> = messages.iter().map(|message| &message["receipt"]).collect();
     fields["receipts"] = json!(receipts);
     client.post(&format!("/v1/queues/{queue}/{verb}"), &fields)
@@ -140,7 +140,7 @@ pub fn await_counter(client: &Client, queue: &str, name: &str, expected: u64, mo
 
 /// Runs `steps` with a number of seconds for a lease or a delay, and returns their result if they
 /// ended within that time. After a stall of the machine they run again with a longer one.
-pub fn outrun<T>(mut steps: impl FnMut(u64) -> T) -> T {
+pub fn with_growing_timeout<T>(mut steps: impl FnMut(u64) -> T) -> T {
     for seconds in [1, 4, 16] {
         let began = Instant::now();
         let result = steps(seconds);
@@ -200,7 +200,7 @@ pub fn relocate(client: &Client, request: &Value) {
 
 /// Posts JSON with an idempotency key.
 #[track_caller]
-pub fn keyed(client: &Client, path: &str, key: &str, body: &Value) -> Answer {
+pub fn keyed(client: &Client, path: &str, key: &str, body: &Value) -> TestResponse {
     let headers = [
         ("content-type", "application/json"),
         ("idempotency-key", key),

@@ -50,7 +50,7 @@ pub use pattern::differences;
 use step::{Request, Step};
 
 /// How long a request is repeated before it counts as failed.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const REPEAT_AFTER: Duration = Duration::from_millis(50);
 
 /// The state of scripts that run one after the other.
@@ -100,7 +100,7 @@ impl Session {
         let (mut recorded, mut failures) = (String::new(), Vec::new());
         for step in step::parse(script) {
             // Later failures often follow from the first, so nothing waits long for them.
-            let patience = PATIENCE / if failures.is_empty() { 1 } else { 90 };
+            let patience = TIMEOUT / if failures.is_empty() { 1 } else { 90 };
             let _ = writeln!(recorded, "{}{}", step.comments, step.request);
             match self.attempt(&step, patience) {
                 Ok(response) => recorded += &response,

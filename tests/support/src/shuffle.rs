@@ -20,7 +20,7 @@ const ROUNDS_MAX: u32 = 12;
 const RESOURCES_MAX: usize = 8;
 /// About as long as the move of a small resource takes.
 const HEAD_START_MS: std::ops::Range<u64> = 0..60;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Refusals after which a request is sent again once the moves have ended: a part of its path, and
 /// the error code.
@@ -37,7 +37,7 @@ pub(crate) fn start(url: &str, tokens: Option<&str>) -> Option<Installed> {
     let tokens = tokens.and_then(|it| std::fs::read_to_string(it).ok());
     let token = tokens.iter().flat_map(|it| it.lines()).next_back();
     let mover = Mover {
-        client: Client::patient(url, PATIENCE),
+        client: Client::patient(url, TIMEOUT),
         authorization: token.map(|it| format!("Bearer {}", it.trim())),
         random: fastrand::Rng::with_seed(hasher.finish()),
         rounds: 0,
@@ -99,7 +99,7 @@ impl Mover {
 
     /// Moves everything back to group 1, and waits for the deliveries between the groups.
     fn end(&self) {
-        eventually("the random moves end", PATIENCE, || {
+        eventually("the random moves end", TIMEOUT, || {
             // Tests stop brokers, and take their quorum away.
             let Some(plan) = self.json("/v1/cluster/plan") else {
                 return true;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use super::unauthenticated::TOKEN;
 use super::users::kind;
 
@@ -14,7 +14,7 @@ pub(super) struct Client<'a> {
 }
 
 impl Client<'_> {
-    pub(super) async fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
+    pub(super) async fn ask(&self, method: &str, path: &str, body: &str) -> TestResponse {
         let bearer = format!("Bearer {}", self.token);
         let mut headers = vec![("authorization", &*bearer)];
         headers.extend(kind(body));
@@ -26,11 +26,11 @@ impl Client<'_> {
             .await
     }
 
-    pub(super) async fn put(&self, path: &str, body: &Value) -> Answer {
+    pub(super) async fn put(&self, path: &str, body: &Value) -> TestResponse {
         self.ask("PUT", path, &body.to_string()).await
     }
 
-    pub(super) async fn get(&self, path: &str) -> Answer {
+    pub(super) async fn get(&self, path: &str) -> TestResponse {
         self.ask("GET", path, "").await
     }
 

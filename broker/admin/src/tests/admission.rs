@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, EVENT, Node};
+use super::rig::{EVENT, Node, TestResponse};
 
 const WASM: &[(&str, &str)] = &[("content-type", "application/wasm")];
 const GATE: &str = "/v1/plugins/gate/versions/1";
@@ -24,14 +24,14 @@ async fn with_gate() -> Node {
 }
 
 /// Gives the topic, which takes no event without a key, a plugin that does this.
-async fn admits(node: &Node, plugin: &str, config: Value) -> Answer {
+async fn admits(node: &Node, plugin: &str, config: Value) -> TestResponse {
     let plugin = json!({"name": plugin, "version": "1", "config": config});
     let topic = json!({"key_required": true, "admission": {"plugin": plugin}});
     node.put(TOPIC, &topic).await
 }
 
 /// Publishes an event without a partition key, under an idempotency key.
-async fn publish(node: &Node, key: &str) -> Answer {
+async fn publish(node: &Node, key: &str) -> TestResponse {
     let event = json!({"specversion": "1.0", "id": key, "source": "/s", "type": "t", "data": {}});
     let path = format!("{TOPIC}/messages");
     let headers = [EVENT[0], ("idempotency-key", key)];

@@ -4,7 +4,7 @@ use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Command, GroupId, Name, Outcome, Proposal, ReplicatedLog as _};
 use serde_json::json;
 
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use super::users::{as_user, node, token};
 
 #[tokio::test]
@@ -48,7 +48,7 @@ async fn alarms_do_not_reveal_a_denied_queue() {
         node.create(path, config).await;
     }
     let token = token(&node, &["own"]).await;
-    let objects = |answer: Answer| {
+    let objects = |answer: TestResponse| {
         let page = answer.with(200).json();
         let items = page["items"].as_array().expect("a list").clone();
         let objects = items.iter().map(|it| it["object"].to_string());

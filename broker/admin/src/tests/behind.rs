@@ -2,7 +2,7 @@
 
 use millrace_gateway::GatewayConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{GroupId, Name, QueueConfig, TopicConfig};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ fn put(queue: &str, config: QueueConfig) -> CatalogCommand {
 fn put_topic(topic: &str, config: &Value) -> CatalogCommand {
     let config = TopicConfig::deserialize(config).expect("a configuration");
     CatalogCommand::PutTopic {
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         name: name(topic),
         config,
         among: Vec::new(),

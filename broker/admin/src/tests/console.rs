@@ -3,9 +3,9 @@
 use millrace_gateway::GatewayConfig;
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 
-pub(super) async fn ask(node: &Node, path: &str, headers: &[(&str, &str)]) -> Answer {
+pub(super) async fn ask(node: &Node, path: &str, headers: &[(&str, &str)]) -> TestResponse {
     node.call("GET", path, headers, "").await
 }
 

@@ -9,7 +9,7 @@ use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde_json::{Value, json};
 
 use super::rig::Lenient as _;
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 
 const TOPIC: &str = "/v1/topics/orders/messages";
 
@@ -25,7 +25,7 @@ fn zstd(text: &[u8]) -> Vec<u8> {
     compress_to_vec(text, CompressionLevel::Fastest)
 }
 
-async fn publish(node: &Node, encoding: &str, body: Vec<u8>) -> Answer {
+async fn publish(node: &Node, encoding: &str, body: Vec<u8>) -> TestResponse {
     let headers = [
         ("content-type", "application/json"),
         ("content-encoding", encoding),
@@ -136,7 +136,7 @@ async fn assert_expansion_is_refused(mib: usize) {
 }
 
 /// The JSON body of a gzip response.
-fn decoded(answer: &Answer) -> Value {
+fn decoded(answer: &TestResponse) -> Value {
     assert_eq!(answer.header_text("content-encoding"), "gzip");
     answer.decoded().json()
 }

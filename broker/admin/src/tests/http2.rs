@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::quotas::limited;
 use super::rig::Node;
-use super::sockets::{LIVE, PATIENCE, Server, answer, behind, server};
+use super::sockets::{LIVE, Server, TIMEOUT, answer, behind, server};
 use super::unauthenticated::closed;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -68,7 +68,7 @@ async fn next(connection: &mut TcpStream, wanted: u8) -> (u32, Vec<u8>) {
             }
         }
     };
-    timeout(PATIENCE, read).await.expect("told")
+    timeout(TIMEOUT, read).await.expect("told")
 }
 
 async fn connect(server: &Server) -> TcpStream {
@@ -174,7 +174,7 @@ async fn a_connection_over_the_limit_of_its_user_gets_an_error_and_is_closed() {
     assert!(ask(&mut first, 1).await.contains("\"ann\""));
     assert!(ask(&mut second, 1).await.contains("quota_exceeded"));
     let mut rest = Vec::new();
-    let closed = timeout(PATIENCE, second.read_to_end(&mut rest));
+    let closed = timeout(TIMEOUT, second.read_to_end(&mut rest));
     closed.await.expect("closed").expect("not reset");
     assert!(ask(&mut first, 3).await.contains("\"ann\""));
 }

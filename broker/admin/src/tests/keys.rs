@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::moving::{move_to, with_groups};
 use super::plugins::uploaded;
-use super::rig::{Answer, BATCH, EVENT, Node};
+use super::rig::{BATCH, EVENT, Node, TestResponse};
 
 const TOPIC: &str = "/v1/topics/orders/messages";
 const QUEUE: &str = "/v1/queues/work/messages";
@@ -27,7 +27,7 @@ fn event(n: usize) -> Value {
 }
 
 /// Sends the request once more: one event, or all of them.
-async fn attempt(node: &Node, path: &str, single: Option<usize>) -> Answer {
+async fn attempt(node: &Node, path: &str, single: Option<usize>) -> TestResponse {
     let key = ("idempotency-key", "k-1");
     match single {
         Some(n) => {
@@ -46,7 +46,7 @@ async fn attempt(node: &Node, path: &str, single: Option<usize>) -> Answer {
 struct First(Option<(u16, Value)>);
 
 impl First {
-    fn check(&mut self, answer: &Answer) {
+    fn check(&mut self, answer: &TestResponse) {
         let told = (answer.status, answer.json());
         match &self.0 {
             Some(first) => assert_eq!(told, *first, "a retry gets the first answer"),

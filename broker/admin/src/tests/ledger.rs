@@ -11,18 +11,20 @@ use millrace_machine::{Departure, Machine, MemoryTables};
 use millrace_model::catalog::Moving;
 use millrace_model::config::link::ClusterTag;
 use millrace_model::log::command::{CatalogCommand, Delivered, Receive};
-use millrace_model::log::outcome::Taken;
+use millrace_model::log::outcome::MoveProgress;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::key_uses::KeyUses;
-use millrace_model::observe::metric::Figures;
+use millrace_model::observe::metric::Stats;
 use millrace_model::observe::refusals::RecentRefusals;
-use millrace_model::ports::{CatalogCopy, GroupStatus, MemberStatus, Message, Relay, Status};
+use millrace_model::ports::{
+    CatalogCopy, ClusterStatus, GroupStatus, LeasedEvent, MemberStatus, Relay,
+};
 use millrace_model::rollout::change::ChangeScores;
 use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{
-    Answer, Batch, BoxFuture, Catalog, Command, FormatVersion, GroupId, Outcome, PayloadRef,
-    Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Tables, Timestamp, Unavailable,
-    Watch, limit,
+    Batch, BoxFuture, Catalog, Command, FormatVersion, GroupId, Outcome, PayloadRef, Proposal,
+    Query, QueryResponse, QueueId, Refusal, ReplicatedLog, Revision, Tables, Timestamp,
+    Unavailable, Watch, limit,
 };
 use millrace_service::{Backtests, Clock};
 use tokio::sync::Notify;
@@ -146,7 +148,7 @@ impl MemoryLedger {
         let (at, mut groups) = (self.clock.now(), self.groups());
         leave(at, &mut groups);
         for departure in departures(&groups) {
-            hand_part_over(at, &mut groups, &departure, Taken::Begin);
+            hand_part_over(at, &mut groups, &departure, MoveProgress::Begin);
         }
     }
 
@@ -189,7 +191,7 @@ impl MemoryLedger {
         &self,
         group: GroupId,
         receive: Receive,
-    ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
+    ) -> Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable> {
         self.run(group, &Proposal::bare(Command::Tick))?;
         let leases = match self.run(group, &Proposal::bare(Command::Receive(receive)))? {
             Outcome::Received(leases) => leases,
@@ -203,7 +205,7 @@ impl MemoryLedger {
         let groups = self.groups();
         let bytes: u64 = leases.iter().map(|it| u64::from(it.payload.len)).sum();
         let along = bytes <= limit::RECEIVE_ALONG_BYTES_MAX;
-        let message = |lease: millrace_model::log::outcome::Lease| Message {
+        let message = |lease: millrace_model::log::outcome::Lease| LeasedEvent {
             event: if along {
                 groups[group.0 as usize].payload(lease.payload)
             } else {
@@ -231,8 +233,8 @@ fn hand_over(at: Timestamp, groups: &mut [Group]) {
     leave(at, groups);
     let leaving = departures(groups);
     for departure in &leaving {
-        let mut taken = Taken::Begin;
-        while taken != Taken::Done {
+        let mut taken = MoveProgress::Begin;
+        while taken != MoveProgress::Done {
             taken = hand_part_over(at, groups, departure, taken);
             for group in &mut groups[1..] {
                 group.apply(at, &Proposal::bare(Command::Tick));
@@ -273,15 +275,15 @@ fn hand_part_over(
     at: Timestamp,
     groups: &mut [Group],
     departure: &Departure,
-    taken: Taken,
-) -> Taken {
+    taken: MoveProgress,
+) -> MoveProgress {
     let leaves = |group: &&Group| group.machine.departures().any(|it| it == *departure);
     let Some(home) = groups.iter().find(leaves) else {
-        return Taken::Done;
+        return MoveProgress::Done;
     };
     let part = home.machine.next_part(departure.queue, taken);
     let Some(part) = part.expect("sound tables") else {
-        return Taken::Done;
+        return MoveProgress::Done;
     };
     let places = part.payloads.iter();
     let payloads = places.map(|place| home.payload(*place)).collect();
@@ -304,12 +306,15 @@ fn carry(at: Timestamp, groups: &mut [Group]) {
             };
             let places = batch.payloads.iter();
             let payloads = places.map(|place| home.payload(*place)).collect();
-            let (upto, command) = (batch.last(), Command::Deliver(batch.deliver));
+            let (last_sequence, command) = (batch.last(), Command::Deliver(batch.deliver));
             let outcome = groups[to].apply(at, &Proposal { command, payloads });
-            let Outcome::Carried(upto) = outcome else {
-                panic!("{outcome:?} up to {upto}");
+            let Outcome::Carried(last_sequence) = outcome else {
+                panic!("{outcome:?} up to {last_sequence}");
             };
-            let delivered = Command::Delivered(Delivered { to: id, upto });
+            let delivered = Command::Delivered(Delivered {
+                to: id,
+                last_sequence,
+            });
             groups[from].apply(at, &Proposal::bare(delivered));
         }
     }
@@ -317,13 +322,13 @@ fn carry(at: Timestamp, groups: &mut [Group]) {
 
 /// It knows the present alone.
 impl Watch for MemoryLedger {
-    fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
-        fn list<F: Figures>(figures: F) -> Vec<u64> {
+    fn now(&self, resource: StatsKey) -> Option<Vec<u64>> {
+        fn list<F: Stats>(stats: F) -> Vec<u64> {
             let mut values = vec![0; F::COUNT];
-            figures.write(&mut values);
+            stats.write(&mut values);
             values
         }
-        self.groups().iter().find_map(|group| match thing {
+        self.groups().iter().find_map(|group| match resource {
             StatsKey::Queue(id) => group.machine.queue_stats(id).map(list),
             StatsKey::Topic(id) => group.machine.topic_stats(id).map(list),
             _ => None,
@@ -365,7 +370,7 @@ impl ReplicatedLog for MemoryLedger {
         group: GroupId,
         receive: Receive,
         wait: Duration,
-    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
+    ) -> BoxFuture<'_, Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable>> {
         Box::pin(async move {
             let _receiving = Arc::clone(&self.receiving);
             let until = Instant::now() + wait;
@@ -401,7 +406,11 @@ impl ReplicatedLog for MemoryLedger {
         })
     }
 
-    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+    fn query(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
         let answer = self.groups()[group.0 as usize].machine.query(&query);
         Box::pin(async move { Ok(answer.expect("sound tables")) })
     }
@@ -443,7 +452,7 @@ impl ReplicatedLog for MemoryLedger {
         Some(ClusterTag(1))
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> ClusterStatus {
         let ids = std::iter::once(GroupId::CATALOG).chain(self.data_groups());
         let outage = self.outage.lock().unwrap();
         let member = MemberStatus {
@@ -459,13 +468,13 @@ impl ReplicatedLog for MemoryLedger {
             applied: 1,
             members: vec![member.clone()],
         };
-        Status {
+        ClusterStatus {
             node: 1,
             reasons: outage.iter().map(ToString::to_string).collect(),
             storage_full: false,
             health: Default::default(),
             groups: ids.map(group).collect(),
-            ..Status::default()
+            ..ClusterStatus::default()
         }
     }
 }

@@ -12,7 +12,7 @@ use millrace_model::auth::access::{AccessRequest, allows, shipped};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use super::unauthenticated::{TOKEN, closed};
 use super::users::{ask, path};
 use crate::routes;
@@ -263,8 +263,8 @@ pub(super) fn needed(route: &str) -> &'static [&'static str] {
 /// Whether a client that is limited by all of these policies may use a route.
 pub(super) fn may(policies: &[&str], route: &str) -> bool {
     let may_do = |access: &&str| {
-        let (action, thing) = access.split_once(' ').expect("an action and a thing");
-        let access = AccessRequest::parse(action, thing).expect("as policies have it");
+        let (action, resource) = access.split_once(' ').expect("an action and a thing");
+        let access = AccessRequest::parse(action, resource).expect("as policies have it");
         policies
             .iter()
             .all(|name| allows([&shipped()[name]], &access))
@@ -294,7 +294,7 @@ async fn node() -> Node {
     node
 }
 
-pub(super) async fn operate(node: &Node, method: &str, path: &str, body: &str) -> Answer {
+pub(super) async fn operate(node: &Node, method: &str, path: &str, body: &str) -> TestResponse {
     let bearer = format!("Bearer {TOKEN}");
     let json = ("content-type", "application/json");
     let headers = [("authorization", &*bearer), json];
@@ -364,7 +364,7 @@ pub(super) fn deletions_last() -> Vec<&'static Route> {
 
 /// As [`compare_token`], for any way of asking.
 pub(super) async fn compare(
-    ask: impl AsyncFn(&Route) -> Answer,
+    ask: impl AsyncFn(&Route) -> TestResponse,
     whose: &str,
     may: impl Fn(&str) -> bool,
 ) {
@@ -441,8 +441,8 @@ async fn the_policy_of_a_queue_gives_and_takes_rights_on_this_queue_alone() {
     let may_do = |access: &str| match access.split_once(" queue/work") {
         Some((action, _)) => actions.iter().any(|own| own == action),
         None => {
-            let (action, thing) = access.split_once(' ').expect("an action and a thing");
-            let access = AccessRequest::parse(action, thing).expect("as policies have it");
+            let (action, resource) = access.split_once(' ').expect("an action and a thing");
+            let access = AccessRequest::parse(action, resource).expect("as policies have it");
             allows([&shipped()["publisher"]], &access)
         }
     };

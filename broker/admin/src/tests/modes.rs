@@ -6,7 +6,7 @@ use millrace_model::limit::DATA_LEVELS_MAX;
 use millrace_model::{Data, Event};
 use serde_json::{Value, json};
 
-use super::rig::{Answer, BATCH, EVENT, JSON, Node};
+use super::rig::{BATCH, EVENT, JSON, Node, TestResponse};
 
 const TOPIC: &str = "/v1/topics/orders/messages?explain=true";
 
@@ -21,7 +21,7 @@ const CE: [(&str, &str); 5] = [
 ];
 
 /// Publishes JSON data in one of the modes.
-async fn publish(node: &Node, mode: &str, data: &str) -> Answer {
+async fn publish(node: &Node, mode: &str, data: &str) -> TestResponse {
     let event =
         format!(r#"{{"specversion":"1.0","id":"1","source":"/s","type":"t","data":{data}}}"#);
     match mode {

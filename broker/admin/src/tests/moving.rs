@@ -17,7 +17,7 @@ pub(super) async fn with_groups() -> Node {
     node
 }
 
-pub(super) async fn move_to(node: &Node, queue: &str, group: u32) -> super::rig::Answer {
+pub(super) async fn move_to(node: &Node, queue: &str, group: u32) -> super::rig::TestResponse {
     let body = json!({"queue": queue, "group": group});
     node.post("/v1/cluster/move", &body).await
 }

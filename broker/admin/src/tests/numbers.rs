@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, JSON, Node};
+use super::rig::{JSON, Node, TestResponse};
 
 /// A schema of the served document, its references followed.
 fn resolved<'a>(document: &'a Value, schema: &'a Value) -> &'a Value {
@@ -81,7 +81,7 @@ async fn a_whole_number_of_any_body_may_have_a_fraction_of_zero() {
     assert!(seen > 15, "{seen} whole numbers in bodies");
 }
 
-async fn subscription(node: &Node, body: &str) -> Answer {
+async fn subscription(node: &Node, body: &str) -> TestResponse {
     let path = "/v1/topics/orders/subscriptions/all";
     node.call("PUT", path, JSON, body.to_owned()).await
 }

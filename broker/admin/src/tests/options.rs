@@ -2,12 +2,12 @@
 
 use millrace_gateway::GatewayConfig;
 
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use super::unauthenticated::closed;
 
 const MESSAGES: &str = "/v1/topics/orders/messages";
 
-async fn options(node: &Node, path: &str, headers: &[(&str, &str)]) -> Answer {
+async fn options(node: &Node, path: &str, headers: &[(&str, &str)]) -> TestResponse {
     node.call("OPTIONS", path, headers, "").await
 }
 

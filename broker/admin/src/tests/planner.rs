@@ -13,7 +13,7 @@ use millrace_model::messaging::decision::{Decision, Verdict};
 use millrace_model::rollout::trial::{PluginAnswer, TrialOutcome, TrialRequest};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Explained, Inspection, InvalidComponent,
-    Plan, PlanError, PlanRequest, Rejection, Scope, TopicRules,
+    Plan, PlanError, PlanRequest, PlanScope, Rejection, TopicRules,
 };
 use millrace_model::{BoxFuture, Event, Filter, PluginVersion, Problem, Router, base::digest};
 use serde_json::json;
@@ -30,14 +30,16 @@ impl Router for TestPlanner {
             let mut plan = Plan::default();
             for subscription in request.route.subscriptions.values() {
                 let subscription = match &request.scope {
-                    Scope::Topic if subscription.is_follower() => continue,
-                    Scope::Topic => subscription,
-                    Scope::Redrive(only) | Scope::Follow(only) | Scope::Repeat(only)
+                    PlanScope::Topic if subscription.is_asynchronous() => continue,
+                    PlanScope::Topic => subscription,
+                    PlanScope::Redrive(only)
+                    | PlanScope::Follow(only)
+                    | PlanScope::Repeat(only)
                         if only.id == subscription.id =>
                     {
                         only
                     }
-                    Scope::Redrive(_) | Scope::Follow(_) | Scope::Repeat(_) => continue,
+                    PlanScope::Redrive(_) | PlanScope::Follow(_) | PlanScope::Repeat(_) => continue,
                 };
                 follow(&request, subscription, event, &mut plan);
             }
@@ -164,7 +166,7 @@ fn follow(request: &PlanRequest, subscription: &Subscription, event: &Event, pla
         .filter
         .as_ref()
         .map(|filter| Filter::compile(filter).expect("checked at the door"));
-    let takes = filter.is_none_or(|filter| filter.takes(event));
+    let takes = filter.is_none_or(|filter| filter.matches(event));
     let plugin = config.plugin.as_ref();
     let order = plugin.map_or("", |plugin| plugin.config.0["do"].as_str().unwrap_or(""));
     let outcome = match order {
@@ -232,7 +234,7 @@ fn deliver(catalog: &Catalog, subscription: &Subscription, plan: &mut Plan, to: 
             queue: catalog.queues[name].id,
             payload: 0,
             delay_ms: None,
-            marks: millrace_model::Marks::default(),
+            marks: millrace_model::EntryMetadata::default(),
             partition: None,
         });
         to.push(name.to_string());

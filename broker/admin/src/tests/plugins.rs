@@ -6,7 +6,7 @@ use millrace_gateway::GatewayConfig;
 use millrace_trust::PluginKeys;
 use serde_json::json;
 
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use super::users::{as_user, token};
 
 const WASM: &[(&str, &str)] = &[("content-type", "application/wasm")];
@@ -39,7 +39,7 @@ pub(super) async fn uploaded() -> Node {
     node
 }
 
-async fn bound(node: &Node, config: serde_json::Value) -> Answer {
+async fn bound(node: &Node, config: serde_json::Value) -> TestResponse {
     let plugin = json!({"name": "router", "version": "1.2.0", "config": config});
     let body = json!({"plugin": plugin, "to": {"queue": "work"}});
     node.put("/v1/topics/orders/subscriptions/all", &body).await

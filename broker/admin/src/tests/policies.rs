@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use super::users::{EVENT, as_user, node, token};
 
 /// Sets the policy of a queue or topic to one statement.
-async fn share(node: &Node, thing: &str, statement: Value) -> Answer {
+async fn share(node: &Node, resource: &str, statement: Value) -> TestResponse {
     let policy = json!({ "statements": [statement] });
-    node.put(&format!("/v1/{thing}/policy"), &policy).await
+    node.put(&format!("/v1/{resource}/policy"), &policy).await
 }
 
 #[tokio::test]

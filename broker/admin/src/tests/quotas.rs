@@ -7,13 +7,18 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::rig::{Answer, Node};
-use super::sockets::{PATIENCE, answer, behind};
+use super::rig::{Node, TestResponse};
+use super::sockets::{TIMEOUT, answer, behind};
 use super::unauthenticated::{TOKEN, closed};
 
 const SEND: &str = "/v1/queues/work/messages";
 
-async fn ask(node: &Node, bearer: &str, (method, path): (&str, &str), body: &Value) -> Answer {
+async fn ask(
+    node: &Node,
+    bearer: &str,
+    (method, path): (&str, &str),
+    body: &Value,
+) -> TestResponse {
     let headers = [
         ("authorization", bearer),
         ("content-type", "application/json"),
@@ -21,7 +26,7 @@ async fn ask(node: &Node, bearer: &str, (method, path): (&str, &str), body: &Val
     node.call(method, path, &headers, body.to_string()).await
 }
 
-async fn operate(node: &Node, request: (&str, &str), body: &Value) -> Answer {
+async fn operate(node: &Node, request: (&str, &str), body: &Value) -> TestResponse {
     let answer = ask(node, &format!("Bearer {TOKEN}"), request, body).await;
     assert!(answer.status < 300, "{request:?}: {answer:?}");
     answer
@@ -142,7 +147,7 @@ async fn a_connection_over_the_limit_is_closed_and_a_closed_one_frees_its_slot()
         let ask = async || get(&mut server.connect().await, &ann, "/v1/me").await;
         while !ask().await.contains(" 200 OK") {}
     };
-    let served = timeout(PATIENCE, served).await;
+    let served = timeout(TIMEOUT, served).await;
     served.expect("room again");
 }
 

@@ -16,7 +16,7 @@ use millrace_gateway::server::request;
 use millrace_gateway::{Gateway, GatewayConfig};
 use millrace_model::{Data, Event, Timestamp};
 use millrace_service::{Clock, Entropy, Limits, Ports, Service};
-pub(super) use millrace_tests::Answer;
+pub(super) use millrace_tests::TestResponse;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 
@@ -56,17 +56,17 @@ impl From<Limits> for Setting {
     }
 }
 
-/// Reads responses that the harness's [`Answer`] cannot.
+/// Reads responses that the harness's [`TestResponse`] cannot.
 pub(super) trait Lenient {
     /// The same without its content coding.
-    fn decoded(&self) -> Answer;
+    fn decoded(&self) -> TestResponse;
 
     /// The body as the broker reads the data of events; null if it is not JSON.
     fn data(&self) -> Value;
 }
 
-impl Lenient for Answer {
-    fn decoded(&self) -> Answer {
+impl Lenient for TestResponse {
+    fn decoded(&self) -> TestResponse {
         let mut decoded = self.clone();
         if self.header("content-encoding") == Some("gzip") {
             decoded.body.clear();
@@ -139,19 +139,19 @@ impl Node {
         self.now.fetch_add(ms, Ordering::Relaxed);
     }
 
-    pub(super) async fn get(&self, path: &str) -> Answer {
+    pub(super) async fn get(&self, path: &str) -> TestResponse {
         self.call("GET", path, &[], "").await
     }
 
-    pub(super) async fn put(&self, path: &str, body: &Value) -> Answer {
+    pub(super) async fn put(&self, path: &str, body: &Value) -> TestResponse {
         self.call("PUT", path, JSON, body.to_string()).await
     }
 
-    pub(super) async fn post(&self, path: &str, body: &Value) -> Answer {
+    pub(super) async fn post(&self, path: &str, body: &Value) -> TestResponse {
         self.call("POST", path, JSON, body.to_string()).await
     }
 
-    pub(super) async fn delete(&self, path: &str) -> Answer {
+    pub(super) async fn delete(&self, path: &str) -> TestResponse {
         self.call("DELETE", path, &[], "").await
     }
 
@@ -161,12 +161,12 @@ impl Node {
     }
 
     /// A `PUT` that must create the resource.
-    pub(super) async fn create(&self, path: &str, config: &Value) -> Answer {
+    pub(super) async fn create(&self, path: &str, config: &Value) -> TestResponse {
         self.put(path, config).await.with(201)
     }
 
     /// A `PUT` that must change or confirm an existing resource.
-    pub(super) async fn update(&self, path: &str, config: &Value) -> Answer {
+    pub(super) async fn update(&self, path: &str, config: &Value) -> TestResponse {
         self.put(path, config).await.with(200)
     }
 
@@ -176,19 +176,19 @@ impl Node {
     }
 
     /// Publishes a body without headers to the topic `orders`.
-    pub(super) async fn publish(&self, body: impl Into<Bytes>) -> Answer {
+    pub(super) async fn publish(&self, body: impl Into<Bytes>) -> TestResponse {
         let path = "/v1/topics/orders/messages";
         self.call("POST", path, &[], body).await
     }
 
     /// Sends a body without headers to the queue `work`.
-    pub(super) async fn enqueue(&self, body: impl Into<Bytes>) -> Answer {
+    pub(super) async fn enqueue(&self, body: impl Into<Bytes>) -> TestResponse {
         let path = "/v1/queues/work/messages";
         self.call("POST", path, &[], body).await
     }
 
     /// A `POST` of JSON that must succeed.
-    pub(super) async fn invoke(&self, path: &str, body: &Value) -> Answer {
+    pub(super) async fn invoke(&self, path: &str, body: &Value) -> TestResponse {
         self.post(path, body).await.with(200)
     }
 
@@ -198,7 +198,7 @@ impl Node {
         path: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Answer {
+    ) -> TestResponse {
         self.call("POST", path, headers, body).await.with(200)
     }
 
@@ -209,7 +209,7 @@ impl Node {
         path: &str,
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
-    ) -> Answer {
+    ) -> TestResponse {
         let mut request = Request::builder().method(method).uri(path);
         if headers.iter().all(|(name, _)| *name != "host") {
             request = request.header("host", "localhost");
@@ -222,7 +222,7 @@ impl Node {
     }
 
     /// The same, for a request that was made elsewhere.
-    pub(super) async fn send<B>(&self, request: Request<B>) -> Answer
+    pub(super) async fn send<B>(&self, request: Request<B>) -> TestResponse
     where
         B: Body<Data = Bytes> + Send + Sync + 'static,
         B::Error: Into<BodyError>,
@@ -234,7 +234,7 @@ impl Node {
         let exchange = Arc::default();
         let response = request::respond(&self.gateway, exchange, request).await;
         let (head, body) = response.into_parts();
-        let answer = Answer {
+        let answer = TestResponse {
             request: format!("{method} {path}"),
             status: head.status.as_u16(),
             headers: head.headers,
@@ -277,7 +277,7 @@ impl Node {
     }
 }
 
-fn check_problem(answer: &Answer, status: StatusCode) {
+fn check_problem(answer: &TestResponse, status: StatusCode) {
     assert_eq!(
         answer.header_text("content-type"),
         "application/problem+json"
@@ -287,7 +287,7 @@ fn check_problem(answer: &Answer, status: StatusCode) {
 }
 
 /// The status is documented for the route, and the body has the documented form.
-fn check(method: &str, path: &str, answer: &Answer) {
+fn check(method: &str, path: &str, answer: &TestResponse) {
     let is_undocumented = matches!(answer.code().as_str(), "not_found" | "method_not_allowed");
     if is_undocumented || method == "options" {
         return;
@@ -339,7 +339,7 @@ fn documented(path: &str) -> Option<(&'static str, &'static Value)> {
 }
 
 /// The body has the form that the document has in this place.
-fn validate(place: &str, answer: &Answer) {
+fn validate(place: &str, answer: &TestResponse) {
     let body = answer.data();
     if let Err(error) = validator(place).validate(&body) {
         panic!("{place}: {error} at {} of {body}", error.instance_path());

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::rig::{Answer, JSON, Node};
+use super::rig::{JSON, Node, TestResponse};
 
-async fn topic(node: &Node, schema: &Value) -> Answer {
+async fn topic(node: &Node, schema: &Value) -> TestResponse {
     node.put("/v1/topics/orders", &json!({ "schema": schema }))
         .await
 }

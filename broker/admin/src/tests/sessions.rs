@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::matrix::operate;
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use super::unauthenticated::{TOKEN, closed};
 
 /// A node of a cluster that wants tokens.
@@ -33,7 +33,7 @@ impl Browser {
         }
     }
 
-    async fn ask(&self, node: &Node, method: &str, path: &str) -> Answer {
+    async fn ask(&self, node: &Node, method: &str, path: &str) -> TestResponse {
         let cookie = format!("theme=dark; {}", self.cookie);
         let headers = [("cookie", &*cookie), ("millrace-session", &self.session)];
         node.call(method, path, &headers, "").await
@@ -44,7 +44,7 @@ impl Browser {
     }
 }
 
-async fn begin(node: &Node, token: &str) -> Answer {
+async fn begin(node: &Node, token: &str) -> TestResponse {
     let bearer = format!("Bearer {token}");
     let headers = [("authorization", &*bearer), ("millrace-session", "new")];
     node.call("POST", "/v1/session", &headers, "").await

@@ -8,7 +8,7 @@ use millrace_trust::sigv4;
 use serde_json::json;
 
 use super::matrix::{compare, may};
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use super::users::{EVENT, body, kind, node, path};
 
 /// The id and the secret with which a client signs.
@@ -36,7 +36,7 @@ impl AccessKey {
         }
     }
 
-    async fn ask(&self, node: &Node, method: &str, path: &str, body: &str) -> Answer {
+    async fn ask(&self, node: &Node, method: &str, path: &str, body: &str) -> TestResponse {
         let now = node.service().context().clock().now().0 - self.late * 60_000;
         let date = Timestamp(now).to_string()[..19].replace(['-', ':'], "") + "Z";
         let (place, query) = path.split_once('?').unwrap_or((path, ""));

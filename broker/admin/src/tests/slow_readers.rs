@@ -9,7 +9,7 @@ use millrace_gateway::http::body::{Body, PendingBody};
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::router::RouteMatch;
 use millrace_gateway::{GatewayConfig, listen};
-use millrace_service::{Limits, Permit, Principal, Who};
+use millrace_service::{Limits, Permit, Principal, PrincipalId};
 use millrace_tests::eventually;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
@@ -18,7 +18,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::rig::{JSON, Node, Setting};
-use super::sockets::{LIVE, PATIENCE, Server, answer, answer_in_time, assert_response, server};
+use super::sockets::{LIVE, Server, TIMEOUT, answer, answer_in_time, assert_response, server};
 
 const MIB: usize = 1024 * 1024;
 
@@ -67,12 +67,12 @@ async fn a_crowd_that_asks_for_much_and_reads_nothing_takes_a_fixed_amount() {
     // One queue may take half of the memory, which holds one response of 8 MiB.
     // Nothing is read, and so freed, before all have a response.
     for stream in &crowd {
-        let begun = timeout(PATIENCE, stream.peek(&mut [0])).await;
+        let begun = timeout(TIMEOUT, stream.peek(&mut [0])).await;
         begun.expect("answered").expect("open");
     }
     let (mut served, mut refused) = (0, 0);
     for stream in &mut crowd {
-        match timeout(PATIENCE, answer(stream)).await.expect("answered") {
+        match timeout(TIMEOUT, answer(stream)).await.expect("answered") {
             text if text.starts_with("HTTP/1.1 200 ") => served += 1,
             text => {
                 assert_response(&text, 429, "retry-after: 1");
@@ -164,7 +164,7 @@ fn storm_size() -> usize {
 }
 
 fn connect(address: SocketAddr) -> std::net::TcpStream {
-    std::net::TcpStream::connect_timeout(&address, PATIENCE).expect("the backlog has space")
+    std::net::TcpStream::connect_timeout(&address, TIMEOUT).expect("the backlog has space")
 }
 
 #[tokio::test]
@@ -192,7 +192,7 @@ async fn a_burst_of_connections_is_accepted_without_delay() {
         // Fewer than any backlog holds.
         storm.extend((0..50).map(|_| connect(server.address)));
         let is_accepted = || runtime.num_alive_tasks() == before + storm.len();
-        eventually("the connections are accepted", PATIENCE, is_accepted);
+        eventually("the connections are accepted", TIMEOUT, is_accepted);
     }
     let last = storm.pop().expect("the last one");
     last.set_nonblocking(true).expect("a flag");
@@ -216,7 +216,7 @@ async fn a_long_poll_that_waits_holds_little() {
     let call = Call {
         gateway: node.gateway.state.clone(),
         service: node.service().clone(),
-        principal: Principal::new(Who::Anybody, None),
+        principal: Principal::new(PrincipalId::Anybody, None),
         query_params: &route.query,
         params,
         pending_body: PendingBody::new(body, &head.headers),

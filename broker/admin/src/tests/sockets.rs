@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::rig::{Node, Setting};
 
 /// Longest wait for the server. A long poll of 30 seconds does not end within it by itself.
-pub(super) const PATIENCE: Duration = Duration::from_secs(25);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(25);
 
 pub(super) struct Server {
     pub(super) node: Node,
@@ -56,7 +56,7 @@ impl Server {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(PATIENCE, reached).await.expect("the receives");
+        timeout(TIMEOUT, reached).await.expect("the receives");
     }
 
     pub(super) async fn connect(&self) -> TcpStream {
@@ -88,7 +88,7 @@ pub(super) async fn answer(stream: &mut TcpStream) -> String {
 }
 
 pub(super) async fn answer_in_time(stream: &mut TcpStream) -> String {
-    timeout(PATIENCE, answer(stream)).await.expect("answered")
+    timeout(TIMEOUT, answer(stream)).await.expect("answered")
 }
 
 #[track_caller]
@@ -182,7 +182,7 @@ async fn a_client_that_sends_a_bad_head_for_ever_is_cut() {
     let mut stream = server.send(b"GET / HTTP/1.1\r\n").await;
     let lines = b"x: y\r\n".repeat(1_000);
     let endless = async { while stream.write_all(&lines).await.is_ok() {} };
-    let cut = timeout(PATIENCE, endless).await;
+    let cut = timeout(TIMEOUT, endless).await;
     cut.expect("the connection ends");
 }
 
@@ -222,7 +222,7 @@ async fn slow_heads_and_slow_bodies_are_cut() {
     let server = server(config).await;
     let mut head = server.send(b"GET /livez HTTP/1.1\r\nhos").await;
     let mut rest = Vec::new();
-    timeout(PATIENCE, head.read_to_end(&mut rest))
+    timeout(TIMEOUT, head.read_to_end(&mut rest))
         .await
         .expect("cut")
         .expect("closed");
@@ -288,14 +288,14 @@ async fn the_header_timeout_starts_at_the_previous_response() {
     // A client that sends nothing at all loses its connection as well.
     let mut idle = server.send(LIVE).await;
     answer(&mut idle).await;
-    let closed = timeout(PATIENCE, idle.read_to_end(&mut dripped)).await;
+    let closed = timeout(TIMEOUT, idle.read_to_end(&mut dripped)).await;
     closed.expect("cut").expect("closed");
 }
 
 #[tokio::test]
 async fn shutdown_completes_long_polls_and_ends() {
     let config = GatewayConfig {
-        stop_max: 2 * PATIENCE,
+        stop_max: 2 * TIMEOUT,
         ..GatewayConfig::default()
     };
     let mut server = server(config).await;
@@ -310,7 +310,7 @@ async fn shutdown_completes_long_polls_and_ends() {
         .expect("the server runs");
     let text = answer_in_time(&mut stream).await;
     assert!(text.ends_with(r#"{"messages":[]}"#), "{text}");
-    timeout(PATIENCE, server.task)
+    timeout(TIMEOUT, server.task)
         .await
         .expect("ended")
         .expect("no panic")

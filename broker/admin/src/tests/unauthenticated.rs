@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::docs;
 use super::rig::Node;
-use super::sockets::{LIVE, PATIENCE, Server, answer, behind};
+use super::sockets::{LIVE, Server, TIMEOUT, answer, behind};
 
 pub(super) const TOKEN: &str = "0123456789abcdef";
 
@@ -156,7 +156,7 @@ async fn only_unauthenticated_clients_have_their_requests_paced() {
     // A paused clock stands still while a blocking task runs, so no response can wait for a timer.
     tokio::time::pause();
     let (_running, ended) = std::sync::mpsc::channel::<()>();
-    tokio::task::spawn_blocking(move || ended.recv_timeout(2 * PATIENCE));
+    tokio::task::spawn_blocking(move || ended.recv_timeout(2 * TIMEOUT));
     assert_eq!(ask(&mut stream, 100).await, Duration::ZERO);
 }
 

@@ -6,7 +6,7 @@ use millrace_gateway::http::route::Route;
 use serde_json::{Value, json};
 
 use super::docs;
-use super::rig::{Answer, Node};
+use super::rig::{Node, TestResponse};
 use crate::routes;
 
 /// The routes that every user may call.
@@ -142,7 +142,7 @@ pub(super) async fn as_user(
     method: &str,
     path: &str,
     body: &str,
-) -> Answer {
+) -> TestResponse {
     let bearer = format!("Bearer {token}");
     let mut headers = Vec::new();
     if !token.is_empty() {
@@ -206,7 +206,7 @@ pub(super) fn body(route: &Route) -> &'static str {
 }
 
 /// Sends a good request to a route, with a token or without.
-pub(super) async fn ask(node: &Node, token: &str, route: &Route) -> Answer {
+pub(super) async fn ask(node: &Node, token: &str, route: &Route) -> TestResponse {
     let (method, body) = (route.method.as_str(), body(route));
     as_user(node, token, method, &path(route), body).await
 }

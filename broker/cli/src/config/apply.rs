@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::change::{Change, Condition};
+use super::change::{Condition, PlannedRequest};
 use super::key::in_account;
 use super::rounds::{Refusals, Rounds};
 use crate::client::Client;
@@ -12,7 +12,7 @@ use crate::input::stages::timers;
 /// Applies the changes, and returns the refusals. A refused change does not stop the rest.
 pub(crate) async fn attempt(
     client: &mut Client,
-    changes: &[Change],
+    changes: &[PlannedRequest],
     on_applied: &(dyn Fn() + Sync),
 ) -> Result<Refusals> {
     let mut rounds = Rounds::new(changes.len());
@@ -31,7 +31,7 @@ pub(crate) async fn attempt(
     Ok(rounds.refused)
 }
 
-async fn send(client: &mut Client, change: &Change) -> Result<()> {
+async fn send(client: &mut Client, change: &PlannedRequest) -> Result<()> {
     change.send(client, &Condition::Any).await?;
     if let Some(subscription) = change.subscription_with_cursor() {
         let warn = async |client: &mut Client| timers::warn(client, &subscription).await;

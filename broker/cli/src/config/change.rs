@@ -24,7 +24,7 @@ const MOVE_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A request that removes a difference between the file and the broker.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Change {
+pub(crate) struct PlannedRequest {
     pub(crate) kind: String,
     pub(crate) name: String,
     /// The account, unless it is the client's own.
@@ -72,7 +72,7 @@ struct Request<'a> {
     body: Option<&'a Value>,
 }
 
-impl Change {
+impl PlannedRequest {
     pub(super) fn new(key: &Key, verb: Verb) -> Self {
         Self {
             kind: key.kind.clone(),
@@ -226,7 +226,7 @@ impl Change {
     }
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for PlannedRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.kind)?;
         if let Some(account) = &self.account {
@@ -247,7 +247,7 @@ mod tests {
         let server = Scripted::start(vec![moving, reply(200, "{}")]).await;
         let mut client = Client::new(&server.url).expect("a URL");
 
-        let deletion = Change::new(&Key::new(None, "queues", "q"), Verb::DeleteIfEmpty);
+        let deletion = PlannedRequest::new(&Key::new(None, "queues", "q"), Verb::DeleteIfEmpty);
         deletion
             .send(&mut client, &Condition::Any)
             .await

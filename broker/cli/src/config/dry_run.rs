@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::change::Change;
+use super::change::PlannedRequest;
 use super::key::in_account;
 use super::rounds::{Refusals, Rounds};
 use crate::client::response::decode;
@@ -72,7 +72,11 @@ struct Outcome {
 /// Finds out what the changes would do. A change that is refused because it needs another one is
 /// retried in a later round. The broker keeps nothing of a dry run, so each round begins with the
 /// changes that earlier rounds have accepted.
-pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights) -> Result<DryRun> {
+pub(super) async fn run(
+    client: &mut Client,
+    changes: &[PlannedRequest],
+    rights: Rights,
+) -> Result<DryRun> {
     let mut rounds = Rounds::new(changes.len());
     let mut accepted = Vec::<Accepted>::new();
 
@@ -120,10 +124,10 @@ pub(super) async fn run(client: &mut Client, changes: &[Change], rights: Rights)
 pub(super) async fn review(
     client: &mut Client,
     account: Option<&String>,
-    changes: &[Change],
+    changes: &[PlannedRequest],
     review: &Value,
 ) -> Result<Result<Value, Refusals>> {
-    let requests = Vec::from_iter(changes.iter().map(Change::to_dry_run_item));
+    let requests = Vec::from_iter(changes.iter().map(PlannedRequest::to_dry_run_item));
     let body = json!({"plan": true, "requests": requests, "review": review});
     let post =
         async |client: &mut Client| client.post(Endpoint::of(["v1", "dry-run"]), &body).await;
@@ -146,8 +150,8 @@ pub(super) async fn review(
 /// member `impact` of the response; the inner error is the refusal of `change`.
 pub(super) async fn impact(
     client: &mut Client,
-    prerequisites: &[Change],
-    change: &Change,
+    prerequisites: &[PlannedRequest],
+    change: &PlannedRequest,
     backtest: &Value,
 ) -> Result<Result<Value>> {
     // The dry run uses the account of `change`, so requests for the client's own account would go
@@ -155,7 +159,11 @@ pub(super) async fn impact(
     let prerequisites = prerequisites
         .iter()
         .filter(|earlier| earlier.account.is_some() || change.account.is_none());
-    let requests = Vec::from_iter(prerequisites.chain([change]).map(Change::to_dry_run_item));
+    let requests = Vec::from_iter(
+        prerequisites
+            .chain([change])
+            .map(PlannedRequest::to_dry_run_item),
+    );
     let body = json!({"plan": true, "requests": requests, "impact": backtest});
 
     let post =

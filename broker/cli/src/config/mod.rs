@@ -29,7 +29,7 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 pub(crate) use apply::attempt;
-pub(crate) use change::Change;
+pub(crate) use change::PlannedRequest;
 use change::{ChangeDetails, Verb};
 use difference::Difference;
 pub(crate) use document::plan::changes;
@@ -174,7 +174,7 @@ async fn apply_file(
     } else {
         // A project's refusals are final. A document's refused changes are sent anyway, and fail
         // again.
-        let is_final = |change: &Change| matches!(change.verb, Verb::Refused(_));
+        let is_final = |change: &PlannedRequest| matches!(change.verb, Verb::Refused(_));
         let mut refused = refused.unwrap_or_default();
         refused.retain(|(index, _)| is_final(&changes[*index]));
         let mut errors = with_context(&changes, refused);
@@ -189,7 +189,7 @@ async fn apply_file(
     print_changes(out, &changes, &kept_pauses, mode.is_dry_run)
 }
 
-async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> {
+async fn apply_all(client: &mut Client, changes: &[PlannedRequest]) -> Result<Refusals> {
     let total = changes.len();
     let steps = StepCounter::new("applying", Some(total as u64));
     let resume_advice = |done| {
@@ -204,7 +204,7 @@ async fn apply_all(client: &mut Client, changes: &[Change]) -> Result<Refusals> 
 }
 
 /// Adds its change to the error of each refusal.
-fn with_context(changes: &[Change], refused: Refusals) -> Vec<anyhow::Error> {
+fn with_context(changes: &[PlannedRequest], refused: Refusals) -> Vec<anyhow::Error> {
     refused
         .into_iter()
         .map(|(index, error)| changes[index].failed(error))
@@ -223,7 +223,7 @@ fn report(refused: Vec<anyhow::Error>, summary: &str) -> Result<()> {
 }
 
 /// Notes a new webhook without secrets: the file may be an export, which never has them.
-fn note_missing_secrets(change: &Change) {
+fn note_missing_secrets(change: &PlannedRequest) {
     let Verb::Create(config) = &change.verb else {
         return;
     };
@@ -254,7 +254,7 @@ fn note_missing_secrets(change: &Change) {
 /// Prints a table of the changes, followed by the changed fields of each.
 fn print_changes(
     out: Output,
-    changes: &[Change],
+    changes: &[PlannedRequest],
     kept_pauses: &[KeptPause],
     dry_run: bool,
 ) -> Result<()> {
@@ -294,7 +294,7 @@ fn print_changes(
 }
 
 /// Returns the members of a change in the output, without those that are null or empty lists.
-fn table_row(change: &Change, details: &ChangeDetails) -> BTreeMap<&'static str, Value> {
+fn table_row(change: &PlannedRequest, details: &ChangeDetails) -> BTreeMap<&'static str, Value> {
     let mut row = BTreeMap::from([
         ("change", json!(change.word())),
         ("kind", json!(change.kind)),

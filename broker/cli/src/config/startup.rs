@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use anyhow::{Result, anyhow};
 
-use super::change::Change;
+use super::change::PlannedRequest;
 use super::overwrite::{self, Source};
 use super::prepared::Prepared;
 use super::rounds::Refusals;
@@ -81,7 +81,7 @@ impl StartupConfig {
 }
 
 /// Describes a change for the log, with its fields and any trial or pause that it has ended.
-fn describe(change: &Change) -> Option<String> {
+fn describe(change: &PlannedRequest) -> Option<String> {
     let details = change.details.as_ref()?;
     let fields = details
         .differences
@@ -97,7 +97,7 @@ fn describe(change: &Change) -> Option<String> {
 
 /// Joins all refusals into one error. A transient refusal is returned alone, because it may have
 /// caused the others.
-fn check(changes: &[Change], refused: Refusals) -> Result<(), ApplyError> {
+fn check(changes: &[PlannedRequest], refused: Refusals) -> Result<(), ApplyError> {
     let mut lines = Vec::new();
     for (index, error) in refused {
         let error = changes[index].failed(error);

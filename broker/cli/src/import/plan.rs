@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::item::{self, Gap, Inventory, List, Place, PluginId};
 use crate::client::lookups::LookupVersion;
-use crate::config::{self, Change, Resources};
+use crate::config::{self, PlannedRequest, Resources};
 use crate::input::trial::{self, Trial};
 use crate::resource::has;
 
@@ -17,7 +17,7 @@ pub(super) struct Plan {
     /// The versions of lookups that the target lacks.
     pub(super) lookups: Vec<LookupVersion>,
     /// The resources to create. Nothing is changed or deleted.
-    pub(super) changes: Vec<Change>,
+    pub(super) changes: Vec<PlannedRequest>,
     pub(super) conflicts: Vec<Conflict>,
     /// Settings that are not copied.
     pub(super) gaps: Vec<Gap>,

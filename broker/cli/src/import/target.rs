@@ -12,7 +12,7 @@ use super::request;
 use crate::client::profile::Profile;
 use crate::client::response::decode;
 use crate::client::{Client, Endpoint, lookups};
-use crate::config::{self, Change};
+use crate::config::{self, PlannedRequest};
 use crate::failure::{self, Usage};
 
 /// One account of the target.
@@ -116,7 +116,7 @@ impl Target {
     /// Creates resources. Returns the errors of those that were refused, by their index.
     pub(super) async fn create(
         &mut self,
-        changes: &[Change],
+        changes: &[PlannedRequest],
     ) -> Result<BTreeMap<usize, anyhow::Error>> {
         let refusals = config::attempt(&mut self.client, changes, &|| ()).await?;
         Ok(BTreeMap::from_iter(refusals))

@@ -30,7 +30,7 @@ pub(crate) async fn status(node: &Node, group: &Route) -> GroupStatus {
     if let Leader::At(leader) = group.leader() {
         let request = Request::Status { group: group.id() };
         let deadline = Instant::now() + STATUS_MAX;
-        let response = forward::ask_safely(node.peers(), leader, &request, deadline).await;
+        let response = forward::send_read(node.peers(), leader, &request, deadline).await;
         if let Ok((Reply::Status(status), _)) = response {
             let applied = group.status().applied;
             return GroupStatus { applied, ..status };
@@ -184,7 +184,7 @@ pub(crate) async fn change_once(
 
             let group = group.id();
             let request = Request::Change { group, change };
-            match forward::ask_change(node.peers(), leader, &request, Vec::new(), deadline)
+            match forward::send_write(node.peers(), leader, &request, Vec::new(), deadline)
                 .await?
                 .0
             {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use millrace_model::GroupId;
 use tokio::time::Instant;
 
-use crate::membership::LeaderDoubt;
+use crate::membership::UnconfirmedLeader;
 use crate::node::Node;
 use crate::raft::leadership::Leader;
 use crate::routing::forward::{self, Reply, Request};
@@ -78,7 +78,7 @@ async fn is_member(node: &Node) -> Option<bool> {
     let membership = node.membership();
     membership.own.cluster_now()?;
     let leader = match node.meta().leader() {
-        Leader::Here | Leader::Alone => return Some(true),
+        Leader::Local | Leader::SoleVoter => return Some(true),
         Leader::At(leader) => Some(leader),
         Leader::Unknown => None,
     };
@@ -107,7 +107,7 @@ async fn ask(node: &Node, other: u64) -> Option<bool> {
     if status.leader != Some(other) {
         if status.leader.is_none() && node.meta().leader() == Leader::At(other) {
             let members = &node.membership().members;
-            members.set_doubt(Some(LeaderDoubt::NoMajority(other)));
+            members.set_doubt(Some(UnconfirmedLeader::NoMajority(other)));
         }
         return None;
     }

@@ -43,7 +43,7 @@ impl Exports {
         }
 
         let reader = Arc::clone(&node.route(group)?.readers);
-        let group = node.sure(group).await?;
+        let group = node.confirm_leadership(group).await?;
         let taken = platform::blocking(move || {
             // Flush first, so that little is left to do while the group is locked.
             drop(group.applier().tables().snapshot(false)?);

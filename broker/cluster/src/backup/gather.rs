@@ -116,7 +116,7 @@ impl OpenSnapshots {
 
 async fn ask(node: &Node, holder: u64, request: PlacementRequest) -> Result<Bytes, Unavailable> {
     let request = Request::Placement(request);
-    let asked = forward::ask_safely(node.peers(), holder, &request, node.commit_deadline());
+    let asked = forward::send_read(node.peers(), holder, &request, node.commit_deadline());
     Ok(asked.await?.1)
 }
 

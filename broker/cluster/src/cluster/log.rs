@@ -7,10 +7,10 @@ use millrace_machine::Machine;
 use millrace_model::config::link::ClusterTag;
 use millrace_model::log::command::Receive;
 use millrace_model::log::command::Settle;
-use millrace_model::ports::{CatalogCopy, Message, Relay, Status};
+use millrace_model::ports::{CatalogCopy, ClusterStatus, LeasedEvent, Relay};
 use millrace_model::{
-    Answer, BoxFuture, Catalog, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
-    ReplicatedLog, Revision, Tables, TopicId, Unavailable,
+    BoxFuture, Catalog, GroupId, Outcome, PayloadRef, Proposal, Query, QueryResponse, QueueId,
+    Refusal, ReplicatedLog, Revision, Tables, TopicId, Unavailable,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,7 +34,7 @@ impl ReplicatedLog for Cluster {
         group: GroupId,
         receive: Receive,
         wait: Duration,
-    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
+    ) -> BoxFuture<'_, Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable>> {
         Box::pin(request::receive(&self.node, group, receive, wait))
     }
 
@@ -44,7 +44,7 @@ impl ReplicatedLog for Cluster {
         settle: Settle,
         receive: Receive,
         will_wait: bool,
-    ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
+    ) -> BoxFuture<'_, Result<(Outcome, Vec<LeasedEvent>), Unavailable>> {
         Box::pin(crate::node::exchange::request(
             &self.node, group, settle, receive, will_wait,
         ))
@@ -59,11 +59,19 @@ impl ReplicatedLog for Cluster {
         Box::pin(request::ready(&self.node, group, queue, wait))
     }
 
-    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+    fn query(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
         Box::pin(request::query(&self.node, group, query))
     }
 
-    fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+    fn query_stale(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
         Box::pin(async move {
             match self.node.group(group) {
                 // With balancing on, a follower may be empty or removed.
@@ -144,10 +152,10 @@ impl ReplicatedLog for Cluster {
             .map_or(0, |waiters| waiters.demand())
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> ClusterStatus {
         let groups = self.node.statuses();
         let health = self.node.health(&groups);
-        Status {
+        ClusterStatus {
             node: self.membership.own.node,
             reasons: self.node.reasons(&groups, &health),
             is_removed: self.membership.members.is_removed(),
@@ -157,7 +165,7 @@ impl ReplicatedLog for Cluster {
             awaits_hold: self.node.awaits_hold.load(Ordering::Relaxed),
             groups,
             version: self.catalog().version,
-            ..Status::default()
+            ..ClusterStatus::default()
         }
     }
 }

@@ -15,13 +15,15 @@ use futures::future::join_all;
 use millrace_model::admin::layout::{ClusterPlan, LayoutChange};
 use millrace_model::catalog::{Movable, MoveRequest};
 use millrace_model::config::link::Activity;
-use millrace_model::observe::board::Board;
+use millrace_model::observe::board::StatsRegistry;
 use millrace_model::observe::key_uses::{KeyUses, LastUses};
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::observe::refusals::{RecentRefusals, RefusalCounts, RefusalsByTopic};
 use millrace_model::observe::report::Report;
-use millrace_model::ports::{ByNode, ChangeError, MemberChange, NodeFormats, Pieces, Status};
+use millrace_model::ports::{
+    ByNode, ChangeError, ClusterStatus, MemberChange, NodeFormats, Pieces,
+};
 use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted};
 use millrace_model::rollout::change::{ChangeScore, ChangeScores};
 use millrace_model::rollout::score::{DeploymentId, Score};
@@ -83,11 +85,11 @@ impl Cluster {
 
     /// The current queue and topic stats of each group.
     #[must_use]
-    pub fn boards(&self) -> Vec<Arc<Board>> {
+    pub fn stats_registries(&self) -> Vec<Arc<StatsRegistry>> {
         self.node
             .routes()
             .iter()
-            .map(|route| route.board())
+            .map(|route| route.stats())
             .collect()
     }
 
@@ -419,7 +421,7 @@ impl Cluster {
 
 /// Hands a group that this node leads to another voter.
 async fn hand_over(group: Arc<Group>) {
-    if group.leader() != Leader::Here {
+    if group.leader() != Leader::Local {
         return;
     }
     let Some(to) = members::successor(&group) else {
@@ -433,13 +435,13 @@ async fn hand_over(group: Arc<Group>) {
 }
 
 impl ClusterAdmin for Cluster {
-    fn cluster_status(&self) -> BoxFuture<'_, Status> {
+    fn cluster_status(&self) -> BoxFuture<'_, ClusterStatus> {
         Box::pin(async move {
             self.node.thawed().await;
             let routes = self.node.routes();
             let groups = routes.iter().map(|group| change::status(&self.node, group));
             let (groups, ()) = tokio::join!(join_all(groups), self.node.poll_members());
-            Status {
+            ClusterStatus {
                 health: self.node.health(&groups),
                 halted: node_reports::halted(&self.node, &groups).await,
                 groups,

@@ -48,7 +48,7 @@ pub(crate) struct PeerPort {
 /// A connection from a member, or from a node that wants to become one.
 pub(crate) enum Session {
     Member(PeerHandler),
-    Applicant(join::Sponsor),
+    Applicant(join::JoinHandler),
 }
 
 impl Handler for Session {
@@ -65,10 +65,10 @@ impl Admission for PeerPort {
 
     fn admit(&self, caller: &Caller, hello: &[u8]) -> Result<AdmittedPeer<Session>, String> {
         if hello.starts_with(join::HELLO) {
-            let sponsor = join::Sponsor::new(&self.node, &self.controller, caller);
+            let handler = join::JoinHandler::new(&self.node, &self.controller, caller);
             return Ok(AdmittedPeer {
-                welcome: sponsor.challenge(),
-                handler: Some(Session::Applicant(sponsor)),
+                welcome: handler.challenge(),
+                handler: Some(Session::Applicant(handler)),
             });
         }
         let membership = self.node.membership();
@@ -90,7 +90,7 @@ impl Admission for PeerPort {
 
     fn on_rejected(&self, from: SocketAddr, reason: &str) {
         let sentence = format!("{}: {reason}", from.ip());
-        if self.node.membership().is_news(&sentence) {
+        if self.node.membership().should_log(&sentence) {
             tracing::warn!(%from, "rejected a peer: {reason}");
         }
     }
@@ -402,7 +402,7 @@ async fn append_in_order(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::handshake::Versions;
+    use crate::membership::handshake::FormatRange;
     use crate::raft::types::Incarnation;
 
     #[test]
@@ -416,7 +416,7 @@ mod tests {
             purpose: Purpose::Control,
             list: BTreeMap::new(),
             data_groups: 1,
-            versions: Versions::default(),
+            versions: FormatRange::default(),
         };
         let check = |nodes: Option<Vec<u64>>| {
             let from = SocketAddr::from(([127, 0, 0, 1], 1));

@@ -20,7 +20,7 @@ use crate::raft::state_machine::Raft;
 use crate::raft::types::{Body, Callback, Outcomes, WriteResult};
 use crate::waiting::backlog::{CommandResult, Load, Waiting};
 use crate::waiting::piggyback;
-use crate::waiting::returns::{PendingResult, Returns};
+use crate::waiting::returns::{BatcherSender, PendingResult};
 use crate::waiting::waiters::WaitersByQueue;
 use gather::{gather, may_be_followed, total_bytes};
 
@@ -43,7 +43,7 @@ const CHECKS_WITHOUT_LEADERSHIP: u32 = 7;
 pub(crate) struct Batcher {
     queue: mpsc::UnboundedSender<Waiting>,
     load: Arc<Load>,
-    returns: Returns,
+    returns: BatcherSender,
     /// The largest command that the log accepts, in bytes.
     command_bytes_max: usize,
 }
@@ -72,7 +72,7 @@ impl Batcher {
     ) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
         let load = Arc::new(Load::default());
-        let returns = Returns::new(&queue, &load, Arc::clone(&receivers.catalog));
+        let returns = BatcherSender::new(&queue, &load, Arc::clone(&receivers.catalog));
         let proposer = Proposer {
             raft,
             clock,
@@ -135,7 +135,7 @@ impl Batcher {
     }
 
     /// The handle that returns the leases of disconnected receivers.
-    pub(crate) fn returns(&self) -> &Returns {
+    pub(crate) fn returns(&self) -> &BatcherSender {
         &self.returns
     }
 
@@ -191,7 +191,7 @@ struct Proposer {
     leadership: Arc<Leadership>,
     receivers: Receivers,
     load: Arc<Load>,
-    returns: Returns,
+    returns: BatcherSender,
     patience: Duration,
     body_bytes_max: usize,
 }
@@ -226,7 +226,7 @@ impl Proposer {
 
             let batch;
             (batch, left_over) = gather(first, &mut queue, self.load.waiting()).await;
-            let has_replicas = self.leadership.leader() != Leader::Alone;
+            let has_replicas = self.leadership.leader() != Leader::SoleVoter;
             let may_be_followed = left_over.is_some() || may_be_followed(&batch, has_replicas);
             in_flight.push_back(self.send(batch, may_be_followed).await);
 
@@ -330,7 +330,7 @@ impl Proposer {
                 () = &mut timer => {}
             }
 
-            if self.leadership.is_here() {
+            if self.leadership.is_leader() {
                 in_flight.checks_as_non_leader = 0;
             } else {
                 in_flight.checks_as_non_leader += 1;
@@ -386,7 +386,7 @@ impl Proposer {
     fn refuse(&self, waiting: Waiting) {
         self.load.leave(1, waiting.bytes);
         let unavailable = match self.leadership.leader() {
-            Leader::Alone => Unavailable::NotReady(
+            Leader::SoleVoter => Unavailable::NotReady(
                 "the log is not responding: its disk may be stalled".to_owned(),
             ),
             _ => Unavailable::NoQuorum,
@@ -407,7 +407,11 @@ async fn next(
 }
 
 /// Sends each caller the outcome of its command. Leases that reach no caller are returned.
-fn answer(result: WriteResult, replies: Vec<oneshot::Sender<CommandResult>>, returns: &Returns) {
+fn answer(
+    result: WriteResult,
+    replies: Vec<oneshot::Sender<CommandResult>>,
+    returns: &BatcherSender,
+) {
     if replies.is_empty() {
         // The clients have already received `OutcomeUnknown`.
         let outcomes = result.map_or_else(|_| Vec::new(), |response| response.data.0);

@@ -200,7 +200,9 @@ pub(crate) fn has_caught_up(group: &Group, node: u64) -> bool {
     let member = status.members.iter().find(|member| member.node == node);
     let has_older_entries = member.is_some_and(|member| member.match_index >= last_change);
 
-    group.hears(node) && has_older_entries && status.lag(node).is_some_and(|lag| lag <= LAG_MAX)
+    group.is_reachable(node)
+        && has_older_entries
+        && status.lag(node).is_some_and(|lag| lag <= LAG_MAX)
 }
 
 fn group_node(group: &Group) -> u64 {
@@ -260,7 +262,7 @@ async fn wait_for_majority(group: &Group, voters: &BTreeSet<u64>) -> usize {
     let deadline = Instant::now() + HEARD_MAX;
     loop {
         let status = led_status(group);
-        let has_copy = |voter: &&u64| group.hears(**voter) && status.lag(**voter).is_some();
+        let has_copy = |voter: &&u64| group.is_reachable(**voter) && status.lag(**voter).is_some();
         let alive = voters.iter().filter(has_copy).count();
         if alive * 2 > voters.len() || Instant::now() >= deadline {
             return alive;
@@ -274,7 +276,7 @@ fn candidates(group: &Group, health: &Health) -> Vec<u64> {
     let Ok((_, mut voters)) = settled(group) else {
         return Vec::new();
     };
-    voters.retain(|voter| *voter != group_node(group) && group.hears(*voter));
+    voters.retain(|voter| *voter != group_node(group) && group.is_reachable(*voter));
 
     let status = led_status(group);
     let mut candidates = Vec::from_iter(voters);
@@ -336,7 +338,7 @@ pub(crate) async fn transfer(
         group.keep_as_leader();
         return Ok(());
     }
-    if !voters.contains(&to) || !group.hears(to) {
+    if !voters.contains(&to) || !group.is_reachable(to) {
         let reason = format!(
             "node {to} is not a voter of group {} or is not responding",
             group.id()

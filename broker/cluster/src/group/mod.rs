@@ -17,7 +17,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use millrace_model::{
-    Answer, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, Timestamp, Unavailable,
+    Fault, GroupId, Outcome, PayloadRef, Proposal, Query, QueryResponse, Timestamp, Unavailable,
 };
 use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
@@ -43,7 +43,7 @@ use crate::raft::log_store::LogStore;
 use crate::raft::state_machine::{Raft, StateMachine};
 use crate::raft::types::Member;
 use crate::waiting::backlog::Load;
-use crate::waiting::returns::Returns;
+use crate::waiting::returns::BatcherSender;
 
 pub(crate) use check::check_whole;
 
@@ -242,7 +242,7 @@ impl Group {
     }
 
     /// The handle that returns the leases of disconnected receivers.
-    pub(crate) fn returns(&self) -> &Returns {
+    pub(crate) fn returns(&self) -> &BatcherSender {
         self.batcher.returns()
     }
 
@@ -328,15 +328,15 @@ impl Group {
     }
 
     /// Runs a query on the local replica, without confirming the leadership.
-    pub(crate) async fn query(&self, query: Query) -> Result<Answer, Unavailable> {
+    pub(crate) async fn query(&self, query: Query) -> Result<QueryResponse, Unavailable> {
         let view = Arc::clone(&self.view);
         let answer = self.applier.ask(move |applier| {
             let mut answer = applier.machine.query(&query)?;
             match &mut answer {
-                Answer::Audit(audit) => audit.applied = view.applied.load(Ordering::Acquire),
-                Answer::Time(at) => *at = self.now(),
+                QueryResponse::Audit(audit) => audit.applied = view.applied.load(Ordering::Acquire),
+                QueryResponse::Time(at) => *at = self.now(),
                 // The machine's time stands still between batches, but messages keep waiting.
-                Answer::Counters(counters) => {
+                QueryResponse::Counters(counters) => {
                     if let Some(age) = &mut counters.oldest_ready_age_seconds {
                         *age += self.now().since(applier.machine.at()) / 1_000;
                     }
@@ -350,7 +350,7 @@ impl Group {
 
     /// Whether this node leads the group.
     pub(crate) fn is_leader(&self) -> bool {
-        self.leadership.is_here()
+        self.leadership.is_leader()
     }
 
     /// Marks a membership change as in progress on this node, until the result is dropped.

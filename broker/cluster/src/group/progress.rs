@@ -6,7 +6,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use millrace_model::admin::health::Lapse;
+use millrace_model::admin::health::ReplicaProblem;
 use tokio::time::Instant;
 
 /// A replica has caught up if it applies an announced commit index within this time.
@@ -105,11 +105,11 @@ impl Progress {
     }
 
     /// What is wrong with a follower that has applied the entry `applied`.
-    pub(crate) fn lapse(&self, applied: u64, now: Instant) -> Option<Lapse> {
+    pub(crate) fn problem(&self, applied: u64, now: Instant) -> Option<ReplicaProblem> {
         let mut state = self.lock();
         state.update(applied, now);
         if state.is_silent(now) {
-            return Some(Lapse::NoAppends);
+            return Some(ReplicaProblem::NoAppends);
         }
         if state.is_current {
             return None;
@@ -118,7 +118,7 @@ impl Progress {
         let lag = state
             .announced
             .and_then(|announced| announced.checked_sub(applied));
-        Some(Lapse::Behind(lag.filter(|entries| *entries > 0)))
+        Some(ReplicaProblem::Behind(lag.filter(|entries| *entries > 0)))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -144,28 +144,28 @@ mod tests {
             Self { progress, now }
         }
 
-        fn second(&mut self, committed: u64, applied: u64) -> Option<Lapse> {
+        fn second(&mut self, committed: u64, applied: u64) -> Option<ReplicaProblem> {
             self.now += Duration::from_secs(1);
             self.progress
                 .note_append(Some(committed), applied, self.now);
-            self.progress.lapse(applied, self.now)
+            self.progress.problem(applied, self.now)
         }
 
-        fn after(&mut self, seconds: u64, applied: u64) -> Option<Lapse> {
+        fn after(&mut self, seconds: u64, applied: u64) -> Option<ReplicaProblem> {
             self.now += Duration::from_secs(seconds);
-            self.progress.lapse(applied, self.now)
+            self.progress.problem(applied, self.now)
         }
     }
 
     #[test]
     fn a_replica_is_current_once_it_reaches_a_goal_quickly() {
         let mut it = Follower::new();
-        assert_eq!(it.after(0, 3), Some(Lapse::Behind(None)));
+        assert_eq!(it.after(0, 3), Some(ReplicaProblem::Behind(None)));
         for _ in 0..5 {
-            assert_eq!(it.second(333, 3), Some(Lapse::Behind(Some(330))));
+            assert_eq!(it.second(333, 3), Some(ReplicaProblem::Behind(Some(330))));
         }
         // The first goal took too long, and the log has grown meanwhile.
-        assert_eq!(it.second(400, 333), Some(Lapse::Behind(Some(67))));
+        assert_eq!(it.second(400, 333), Some(ReplicaProblem::Behind(Some(67))));
         assert_eq!(it.second(410, 400), None);
     }
 
@@ -178,19 +178,22 @@ mod tests {
             assert_eq!(it.second(second * 50_000, applied), None);
         }
         let stalled = (0..12).map(|_| it.second(5_000_000, 4_000_000));
-        assert_eq!(stalled.last(), Some(Some(Lapse::Behind(Some(1_000_000)))));
+        assert_eq!(
+            stalled.last(),
+            Some(Some(ReplicaProblem::Behind(Some(1_000_000))))
+        );
     }
 
     #[test]
     fn after_a_silence_or_a_snapshot_it_must_catch_up_again() {
         let mut it = Follower::new();
         assert_eq!(it.second(5, 5), None);
-        assert_eq!(it.after(6, 5), Some(Lapse::NoAppends));
-        assert_eq!(it.second(9, 5), Some(Lapse::Behind(Some(4))));
+        assert_eq!(it.after(6, 5), Some(ReplicaProblem::NoAppends));
+        assert_eq!(it.second(9, 5), Some(ReplicaProblem::Behind(Some(4))));
         assert_eq!(it.second(9, 9), None);
         assert_eq!(it.second(900, 9), None);
         it.progress.note_snapshot();
-        assert_eq!(it.after(0, 9), Some(Lapse::Behind(Some(891))));
+        assert_eq!(it.after(0, 9), Some(ReplicaProblem::Behind(Some(891))));
     }
 
     #[test]
@@ -209,6 +212,9 @@ mod tests {
     fn a_leader_that_has_not_committed_yet_proves_nothing() {
         let it = Follower::new();
         it.progress.note_append(None, 3, it.now);
-        assert_eq!(it.progress.lapse(3, it.now), Some(Lapse::Behind(None)));
+        assert_eq!(
+            it.progress.problem(3, it.now),
+            Some(ReplicaProblem::Behind(None))
+        );
     }
 }

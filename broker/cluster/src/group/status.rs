@@ -15,8 +15,8 @@ use crate::raft::types::TypeConfig;
 
 impl Group {
     /// Whether a member has acknowledged a recent heartbeat. Always false on a follower.
-    pub(crate) fn hears(&self, node: u64) -> bool {
-        heard(&self.raft.metrics().borrow_watched(), node).unwrap_or(false)
+    pub(crate) fn is_reachable(&self, node: u64) -> bool {
+        recent_heartbeat(&self.raft.metrics().borrow_watched(), node).unwrap_or(false)
     }
 
     /// The group's status as this node sees it. Only the leader knows the members' progress.
@@ -28,7 +28,7 @@ impl Group {
             node,
             state: self.member_state(&metrics, &voters, node).to_owned(),
             match_index: match_index(&metrics, node),
-            reachable: heard(&metrics, node),
+            reachable: recent_heartbeat(&metrics, node),
         });
 
         // `self.leader()` lags a moment behind the metrics. Do not report the leader of the
@@ -76,7 +76,7 @@ fn match_index(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<u64> {
     // A reachable member that is behind the start of the log needs a snapshot, so its index says
     // nothing about its progress.
     let purged = metrics.purged.as_ref().map_or(0, |entry| entry.index);
-    if matched < purged && heard(metrics, node) == Some(true) {
+    if matched < purged && recent_heartbeat(metrics, node) == Some(true) {
         return None;
     }
     Some(matched)
@@ -110,7 +110,7 @@ fn member_facts(status: &GroupStatus, member: &MemberStatus) -> MemberFacts {
 }
 
 /// Whether a member has acknowledged a recent heartbeat; `None` unless this node leads.
-fn heard(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<bool> {
+fn recent_heartbeat(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<bool> {
     /// A few heartbeats.
     const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
 

@@ -11,8 +11,8 @@ use millrace_model::auth::audit::Actor;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::CatalogCommand;
-use millrace_model::observe::board::{Board, StatsKey};
-use millrace_model::observe::metric::{Figures as _, QueueFigures, TopicFigures};
+use millrace_model::observe::board::{StatsKey, StatsRegistry};
+use millrace_model::observe::metric::{QueueStats, Stats as _, TopicStats};
 use millrace_model::{Catalog, Command, GroupId, Outcome, Proposal, TopicId, Unavailable};
 
 use crate::group::Group;
@@ -76,15 +76,15 @@ fn bytes_to_drop(node: &Node, group: GroupId) -> Option<u64> {
 fn droppable_bytes(node: &Node, catalog: &Catalog, route: &TopicRoute) -> Option<u64> {
     let topic = &route.topic;
     let group = node.route(topic.group).ok()?;
-    let board = group.board();
-    let stats = TopicFigures::read(&board.get(StatsKey::Topic(topic.id))?)?;
+    let registry = group.stats();
+    let stats = TopicStats::read(&registry.get(StatsKey::Topic(topic.id))?)?;
 
     let pinned_bytes = group.replica().and_then(|replica| {
         let lane = replica.applier();
         lane.ask(|applier| Ok(applier.machine.pinned_bytes(topic.id)))
             .ok()
     });
-    let needed_bytes = largest_backlog(catalog, &board, route).max(pinned_bytes);
+    let needed_bytes = largest_backlog(catalog, &registry, route).max(pinned_bytes);
     stats
         .state
         .retained_bytes
@@ -92,7 +92,7 @@ fn droppable_bytes(node: &Node, catalog: &Catalog, route: &TopicRoute) -> Option
 }
 
 /// The bytes in the fullest queue of the topic's group that gets its events unchanged.
-fn largest_backlog(catalog: &Catalog, board: &Board, route: &TopicRoute) -> Option<u64> {
+fn largest_backlog(catalog: &Catalog, registry: &StatsRegistry, route: &TopicRoute) -> Option<u64> {
     let configs = route
         .subscriptions
         .values()
@@ -104,8 +104,8 @@ fn largest_backlog(catalog: &Catalog, board: &Board, route: &TopicRoute) -> Opti
             let DestinationRef::Queue(name) = destination else {
                 return None;
             };
-            let stats = board.get(StatsKey::Queue(catalog.queues.get(name)?.id))?;
-            Some(QueueFigures::read(&stats)?.state.bytes)
+            let stats = registry.get(StatsKey::Queue(catalog.queues.get(name)?.id))?;
+            Some(QueueStats::read(&stats)?.state.bytes)
         });
     backlogs.max()
 }

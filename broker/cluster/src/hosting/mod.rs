@@ -196,7 +196,7 @@ pub(crate) async fn run(node: Arc<Node>, replicas: Arc<tokio::sync::Mutex<Replic
         for route in &node.possible_routes()[1..] {
             let adjusted = replicas.lock().await.adjust(route).await;
             if let Err(fault) = &adjusted
-                && node.membership().is_news(&fault.to_string())
+                && node.membership().should_log(&fault.to_string())
             {
                 tracing::warn!(group = %route.id(), %fault, "cannot adjust a replica");
             }

@@ -105,7 +105,7 @@ fn next_step(node: &Node, group: &Group) -> Option<Step> {
     // Remove unresponsive voters first and the leader last, so that its successor stays.
     let surplus = voters.difference(wanted).copied();
     surplus
-        .min_by_key(|voter| (*voter == node.options().node, group.hears(*voter)))
+        .min_by_key(|voter| (*voter == node.options().node, group.is_reachable(*voter)))
         .map(Step::Remove)
 }
 

@@ -38,8 +38,8 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
         let elected = leader(&seen);
 
         // A leader that cannot commit counts as none, so that requests do not wait for it.
-        let has_lost_majority = elected == Leader::Here && has_lost_majority(group.raft());
-        let hangs = elected == Leader::Here && disk.hangs(group.raft());
+        let has_lost_majority = elected == Leader::Local && has_lost_majority(group.raft());
+        let hangs = elected == Leader::Local && disk.hangs(group.raft());
         let effective = if has_lost_majority || hangs {
             Leader::Unknown
         } else {
@@ -68,7 +68,7 @@ pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peer
             group.view().waiters.wake_all();
         }
 
-        let is_open = if elected == Leader::Here {
+        let is_open = if elected == Leader::Local {
             let changed = tokio::time::timeout_at(
                 millrace_transport::next_tick(POLL_INTERVAL),
                 metrics.changed(),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use millrace_model::ports::{ChangeError, NodeFormats};
 use millrace_model::{Fault, FormatVersion, base::version};
 
-use super::handshake::Versions;
+use super::handshake::FormatRange;
 use super::lock;
 use super::own::OwnIdentity;
 
@@ -18,7 +18,7 @@ pub(crate) struct Formats {
     /// The version of the cluster, as applied here.
     applied: Mutex<FormatVersion>,
     /// The versions that each peer reported when it last connected.
-    seen: Mutex<BTreeMap<u64, Versions>>,
+    seen: Mutex<BTreeMap<u64, FormatRange>>,
     /// Held while the version is raised or a node is added, so that the two never overlap.
     pub(crate) gate: tokio::sync::Mutex<()>,
 }
@@ -35,8 +35,8 @@ impl Formats {
     }
 
     /// The versions that this node supports and uses.
-    pub(crate) fn versions(&self) -> Versions {
-        Versions {
+    pub(crate) fn versions(&self) -> FormatRange {
+        FormatRange {
             min: FormatVersion::MIN,
             max: self.max,
             recorded: self.own.recorded(),
@@ -67,18 +67,18 @@ impl Formats {
     }
 
     /// Records the versions that a peer reported.
-    pub(crate) fn see(&self, node: u64, versions: Versions) {
+    pub(crate) fn see(&self, node: u64, versions: FormatRange) {
         lock(&self.seen).insert(node, versions);
     }
 
     /// The versions that a peer last reported.
-    pub(crate) fn seen(&self, node: u64) -> Option<Versions> {
+    pub(crate) fn seen(&self, node: u64) -> Option<FormatRange> {
         lock(&self.seen).get(&node).copied()
     }
 
     /// The formats that each of `members` supports, where known.
     pub(crate) fn of(&self, members: impl Iterator<Item = u64>) -> Vec<NodeFormats> {
-        let range = |versions: Versions| (versions.min, versions.max);
+        let range = |versions: FormatRange| (versions.min, versions.max);
         let of = |node| NodeFormats {
             node,
             range: match node == self.own.node {
@@ -93,7 +93,11 @@ impl Formats {
     ///
     /// # Errors
     /// [`ChangeError::Conflict`]: it is too old.
-    pub(crate) fn check_newcomer(&self, node: u64, theirs: &Versions) -> Result<(), ChangeError> {
+    pub(crate) fn check_newcomer(
+        &self,
+        node: u64,
+        theirs: &FormatRange,
+    ) -> Result<(), ChangeError> {
         let needed = self.versions().needed();
         if theirs.max >= needed {
             return Ok(());

@@ -38,7 +38,7 @@ pub(crate) enum Purpose {
 
 /// The format versions that a node supports and uses. Part of the hello and of the welcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Versions {
+pub(crate) struct FormatRange {
     /// The oldest format that the node reads and writes.
     pub(crate) min: FormatVersion,
     /// The newest format that the node reads and writes.
@@ -49,7 +49,7 @@ pub(crate) struct Versions {
     pub(crate) cluster: FormatVersion,
 }
 
-impl Versions {
+impl FormatRange {
     /// The oldest format that this node still speaks. A peer must support it or a newer one.
     pub(crate) fn oldest(&self) -> FormatVersion {
         self.min.max(self.cluster)
@@ -75,7 +75,7 @@ pub(crate) struct Hello {
     pub(crate) list: BTreeMap<u64, String>,
     pub(crate) data_groups: u32,
     /// The format versions of the sender.
-    pub(crate) versions: Versions,
+    pub(crate) versions: FormatRange,
 }
 
 /// The response to an accepted hello. It describes the responding node.
@@ -85,7 +85,7 @@ pub(crate) struct Welcome {
     pub(crate) incarnation: Incarnation,
     pub(crate) cluster: Option<ClusterId>,
     /// The format versions of the responding node.
-    pub(crate) versions: Versions,
+    pub(crate) versions: FormatRange,
 }
 
 /// The reason why a connection was refused.
@@ -117,7 +117,7 @@ fn encode_hello(hello: &Hello) -> Bytes {
 ///
 /// # Errors
 /// [`Refused`] for another protocol, incompatible versions, or a malformed hello.
-pub(crate) fn decode_hello(body: &[u8], own: &Versions) -> Result<Hello, Refused> {
+pub(crate) fn decode_hello(body: &[u8], own: &FormatRange) -> Result<Hello, Refused> {
     let after_magic = body.strip_prefix(&MAGIC).filter(|rest| rest.len() >= 4);
     let Some(mut rest) = after_magic else {
         return Err(Refused::new(FOREIGN_HELLO));
@@ -133,7 +133,7 @@ pub(crate) fn decode_hello(body: &[u8], own: &Versions) -> Result<Hello, Refused
 fn check_versions(
     oldest: FormatVersion,
     newest: FormatVersion,
-    own: &Versions,
+    own: &FormatRange,
 ) -> Result<(), Refused> {
     if newest < own.oldest() {
         let reason = format!(
@@ -208,16 +208,16 @@ pub(crate) fn replaced(node: u64) -> String {
 mod tests {
     use super::*;
 
-    fn versions(max: u16, cluster: u16) -> Versions {
-        Versions {
+    fn versions(max: u16, cluster: u16) -> FormatRange {
+        FormatRange {
             max: FormatVersion(max),
             recorded: FormatVersion(cluster),
             cluster: FormatVersion(cluster),
-            ..Versions::default()
+            ..FormatRange::default()
         }
     }
 
-    fn hello(versions: Versions) -> Hello {
+    fn hello(versions: FormatRange) -> Hello {
         Hello {
             from: 1,
             incarnation: Incarnation::new(),
@@ -231,7 +231,7 @@ mod tests {
         }
     }
 
-    fn refused(body: &[u8], own: Versions) -> String {
+    fn refused(body: &[u8], own: FormatRange) -> String {
         decode_hello(body, &own).expect_err("refused").reason
     }
 
@@ -260,14 +260,14 @@ mod tests {
 
     #[test]
     fn in_a_newer_cluster_both_sides_refuse_an_older_broker() {
-        let old = encode_hello(&hello(Versions::default()));
+        let old = encode_hello(&hello(FormatRange::default()));
         let said = refused(&old, versions(2, 2));
         assert!(
             said.contains("format version 2, the peer supports up to 1"),
             "{said}"
         );
         let new = encode_hello(&hello(versions(2, 2)));
-        let said = refused(&new, Versions::default());
+        let said = refused(&new, FormatRange::default());
         assert!(said.contains("formats up to 1"), "{said}");
         assert!(said.contains("start the newer broker here"), "{said}");
         assert!(

@@ -14,12 +14,12 @@ pub(crate) struct Members {
     members: ArcSwap<BTreeMap<u64, Member>>,
     /// Set when the leader reports that this node was removed.
     removed: AtomicBool,
-    doubt: Mutex<Option<LeaderDoubt>>,
+    doubt: Mutex<Option<UnconfirmedLeader>>,
 }
 
 /// Why a follower cannot rely on the leader of group 0, although Raft names one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LeaderDoubt {
+pub(crate) enum UnconfirmedLeader {
     /// No leader has confirmed this node's membership since it restarted.
     Unconfirmed,
     /// This leader reports that it has lost its majority. It still sends heartbeats.
@@ -36,11 +36,11 @@ impl Members {
         self.members.store(Arc::new(members));
     }
 
-    pub(crate) fn doubt(&self) -> Option<LeaderDoubt> {
+    pub(crate) fn doubt(&self) -> Option<UnconfirmedLeader> {
         *self.doubt.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set_doubt(&self, doubt: Option<LeaderDoubt>) {
+    pub(crate) fn set_doubt(&self, doubt: Option<UnconfirmedLeader>) {
         *self.doubt.lock().unwrap_or_else(PoisonError::into_inner) = doubt;
     }
 

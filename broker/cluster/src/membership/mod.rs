@@ -24,9 +24,9 @@ use crate::raft::types::{ClusterId, Incarnation, Member};
 use formats::Formats;
 use founding::Founding;
 use handshake::{Hello, Purpose, Refused};
-pub(crate) use members::LeaderDoubt;
 use members::Members;
-use objections::Objections;
+pub(crate) use members::UnconfirmedLeader;
+use objections::PeerRejections;
 use own::OwnIdentity;
 
 /// The membership state of this node, across all groups.
@@ -42,7 +42,7 @@ pub(crate) struct MembershipView {
     /// Whether connections to the other nodes are encrypted.
     pub(crate) encryption: Encryption,
     /// The reasons for which other nodes refused this one.
-    objections: Objections,
+    objections: PeerRejections,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -54,13 +54,13 @@ impl MembershipView {
     pub(crate) fn new(identity: IdentityFile, options: &ClusterOptions) -> Self {
         let own = Arc::new(OwnIdentity::new(identity));
         let members = Members::default();
-        members.set_doubt(own.cluster_now().map(|_| LeaderDoubt::Unconfirmed));
+        members.set_doubt(own.cluster_now().map(|_| UnconfirmedLeader::Unconfirmed));
         Self {
             founding: Founding::new(Arc::clone(&own), options.members.clone()),
             members,
             formats: Formats::new(Arc::clone(&own), options.format_version_max),
             encryption: options.encryption.clone(),
-            objections: Objections::default(),
+            objections: PeerRejections::default(),
             own,
         }
     }
@@ -112,7 +112,7 @@ impl MembershipView {
         if self.own.cluster_now().is_none() {
             self.objections.note(reason);
         }
-        if !self.is_news(&format!("{peer}: {reason}")) {
+        if !self.should_log(&format!("{peer}: {reason}")) {
             return;
         }
         // Expected while a new node waits for `cluster add`. Refusals travel as text.
@@ -124,8 +124,8 @@ impl MembershipView {
     }
 
     /// Whether `sentence` was not logged recently.
-    pub(crate) fn is_news(&self, sentence: &str) -> bool {
-        self.objections.is_news(sentence)
+    pub(crate) fn should_log(&self, sentence: &str) -> bool {
+        self.objections.should_log(sentence)
     }
 
     /// The reason why the node is not a working member of a cluster, if any.

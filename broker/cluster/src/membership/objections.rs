@@ -16,13 +16,13 @@ const SAID_MAX: usize = 256;
 
 /// The reasons for which nodes refused this one, or this node refused others.
 #[derive(Default)]
-pub(super) struct Objections {
+pub(super) struct PeerRejections {
     /// The last reason, while this node was in no cluster.
     last: Mutex<Option<String>>,
     said: Mutex<BTreeMap<String, Instant>>,
 }
 
-impl Objections {
+impl PeerRejections {
     pub(super) fn note(&self, reason: &str) {
         *lock(&self.last) = Some(reason.to_owned());
     }
@@ -37,7 +37,7 @@ impl Objections {
     }
 
     /// Whether `sentence` was not logged recently. If so, it counts as logged from now on.
-    pub(super) fn is_news(&self, sentence: &str) -> bool {
+    pub(super) fn should_log(&self, sentence: &str) -> bool {
         let mut said = lock(&self.said);
         said.retain(|_, at| at.elapsed() < SAY_AGAIN);
         if said.contains_key(sentence) || said.len() >= SAID_MAX {

@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures as _, TopicFigures};
+use millrace_model::observe::metric::{Stats as _, TopicStats};
 use millrace_model::{GroupId, TopicId};
 
 use crate::node::Node;
@@ -16,8 +16,8 @@ pub(crate) async fn next_event(node: &Node, group: GroupId, topic: TopicId, afte
     let view = group.view();
     let mut applied = view.applied_bytes.subscribe();
     let last = || {
-        let figures = view.board.get(StatsKey::Topic(topic))?;
-        Some(TopicFigures::read(&figures)?.state.published)
+        let stats = view.stats.get(StatsKey::Topic(topic))?;
+        Some(TopicStats::read(&stats)?.state.published)
     };
     while last().unwrap_or(0) <= after {
         if applied.changed().await.is_err() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::Either;
-use millrace_model::log::command::{CatalogCommand, Change};
+use millrace_model::log::command::{CatalogCommand, CatalogUpdate};
 use millrace_model::{Command, GroupId, Outcome, Proposal, Revision, Unavailable};
 
 use super::Node;
@@ -68,7 +68,7 @@ impl Node {
             }
 
             // An unavailable group is waited for only if the changes concern it.
-            let is_available = self.objection(&route.status()).is_none();
+            let is_available = self.unavailable_reason(&route.status()).is_none();
             is_available || self.concerns(route, after)
         });
 
@@ -85,8 +85,12 @@ impl Node {
 
         // Changes of the format and recoveries go to all groups. If the updates cannot be read, the
         // group is assumed to be affected.
-        let is_general =
-            |change: &Change| matches!(change, Change::Format { .. } | Change::Recovery(_));
+        let is_general = |change: &CatalogUpdate| {
+            matches!(
+                change,
+                CatalogUpdate::Format { .. } | CatalogUpdate::Recovery(_)
+            )
+        };
         if !updates.is_ok_and(|updates| updates.changes.iter().all(is_general)) {
             return true;
         }

@@ -1,14 +1,14 @@
 //! Settles a consumer's leases and gives it new ones, in one log entry.
 
 use millrace_model::log::command::{Receive, Settle};
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Command, GroupId, Outcome, Proposal, Unavailable};
 
 use crate::node::Node;
 use crate::node::request::{ask_for_leases, with_leader};
 use crate::routing::forward::{self, Reply, Request};
 
-type Exchanged = Result<(Outcome, Vec<Message>), Unavailable>;
+type Exchanged = Result<(Outcome, Vec<LeasedEvent>), Unavailable>;
 
 /// See [`millrace_model::ReplicatedLog::settle_and_receive`].
 pub(crate) async fn request(
@@ -31,7 +31,7 @@ pub(crate) async fn request(
         let request = Request::settle_and_receive(group, settle, receive, will_wait);
         let response = ask_for_leases(node, leader, group, &request, deadline).await;
         let (Reply::SettledAndReceived(outcome, leases, lengths), events) =
-            forward::of_change(response)?
+            forward::write_result(response)?
         else {
             return Err(Unavailable::OutcomeUnknown);
         };

@@ -118,7 +118,7 @@ impl Node {
     /// Whether requests need neither retries nor a confirmed leader: this node is the only voter,
     /// and no controller changes that.
     pub(crate) fn is_sole_voter(&self, leader: Leader) -> bool {
-        leader == Leader::Alone
+        leader == Leader::SoleVoter
             && (!self.is_balanced() || self.catalog.load().layout.nodes.len() == 1)
     }
 }

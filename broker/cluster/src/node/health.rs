@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 
 use millrace_model::GroupId;
 use millrace_model::admin::health::{
-    self, GroupFacts, Health, Lapse, Phase, ReplicaVitals, Shortfall, Vitals,
+    self, GroupFacts, Health, Phase, ReplicaProblem, ReplicaVitals, Shortfall, Vitals,
 };
 use millrace_model::ports::GroupStatus;
 use tokio::time::Instant;
@@ -111,8 +111,8 @@ impl Node {
 
     fn is_loading(&self) -> bool {
         let status = self.meta_route().status();
-        let has_catalog =
-            self.objection(&status).is_none() && self.lapse(&self.meta, &status).is_none();
+        let has_catalog = self.unavailable_reason(&status).is_none()
+            && self.replica_problem(&self.meta, &status).is_none();
         let plugins = self.options.plugins.get().and_then(Weak::upgrade);
         has_catalog && plugins.is_some_and(|host| host.is_loading(&self.catalog()))
     }
@@ -185,7 +185,7 @@ impl Node {
         }
 
         let replica = route.replica()?;
-        vitals.lapse = self.lapse(&replica, status);
+        vitals.lapse = self.replica_problem(&replica, status);
         if let Some(damage) = replica.damage.load_full() {
             vitals.damage = Some(damage.description.clone());
             vitals.repair_failure.clone_from(&damage.repair_failure);
@@ -195,10 +195,10 @@ impl Node {
 
     /// Why a replica does not keep up. Also lets it know of the times in which it cannot or need
     /// not follow a leader.
-    fn lapse(&self, replica: &Group, status: &GroupStatus) -> Option<Lapse> {
+    fn replica_problem(&self, replica: &Group, status: &GroupStatus) -> Option<ReplicaProblem> {
         let own = self.options.node;
         let now = Instant::now();
-        if self.objection(status).is_some() || self.membership().own.is_rolled_back() {
+        if self.unavailable_reason(status).is_some() || self.membership().own.is_rolled_back() {
             replica.progress.note_leaderless(now);
             return None;
         }
@@ -217,6 +217,6 @@ impl Node {
         }
 
         let applied = replica.view().applied.load(Ordering::Acquire);
-        replica.progress.lapse(applied, now)
+        replica.progress.problem(applied, now)
     }
 }

@@ -53,7 +53,7 @@ async fn poll(node: &Node, peer: u64) -> u64 {
     while node.membership().members.get().contains_key(&peer) {
         let request = Request::Placement(PlacementRequest::Claims { seen: seen.take() });
         let reply =
-            forward::ask_safely(node.peers(), peer, &request, Instant::now() + RESPONSE_MAX).await;
+            forward::send_read(node.peers(), peer, &request, Instant::now() + RESPONSE_MAX).await;
         if let Ok((Reply::Placement(PlacementReply::Claims { counter, claims }), _)) = reply {
             seen = Some(counter);
             record(node, peer, &mut claimed, &claims);

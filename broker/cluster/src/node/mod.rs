@@ -30,10 +30,10 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{
-    Answer, Catalog, Command, Fault, GroupId, Outcome, Proposal, Query, QueueId, Refusal, Revision,
-    Timestamp, Unavailable, limit,
+    Catalog, Command, Fault, GroupId, Outcome, Proposal, Query, QueryResponse, QueueId, Refusal,
+    Revision, Timestamp, Unavailable, limit,
 };
 use millrace_store::log::Log;
 use millrace_store::spill::{SpillCounters, Spiller};
@@ -84,7 +84,7 @@ pub(crate) struct Node {
     short_peers: ArcSwap<BTreeMap<u64, Remainder>>,
     /// The time after which a leaderless data group no longer blocks this node's readiness.
     start_ends: std::sync::Mutex<Option<Instant>>,
-    pulse: std::sync::Mutex<monitor::Pulse>,
+    pulse: std::sync::Mutex<monitor::StallDetector>,
     pub(crate) readings: health::Readings,
     pub(crate) postponement: postponement::Postponement,
 }
@@ -149,7 +149,7 @@ impl Node {
             short_peers: ArcSwap::default(),
             awaits_hold: AtomicBool::new(options.hold),
             start_ends: std::sync::Mutex::default(),
-            pulse: monitor::Pulse::new(Instant::now()).into(),
+            pulse: monitor::StallDetector::new(Instant::now()).into(),
             readings: health::Readings::default(),
             postponement: postponement::Postponement::default(),
             is_new: peers.membership.own.cluster_now().is_none(),
@@ -262,7 +262,7 @@ impl Node {
         group: GroupId,
         receive: Receive,
         deadline: Instant,
-    ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
+    ) -> Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable> {
         let group = &self.group(group)?;
         let _waiting = self.waiters.enter().ok_or(Unavailable::Overloaded)?;
         let mut is_confirmed = self.is_sole_voter(group.leader());
@@ -350,7 +350,7 @@ impl Node {
         receive: Receive,
         deadline: Instant,
         partitions: u32,
-    ) -> Result<Option<Result<Vec<Message>, Refusal>>, Unavailable> {
+    ) -> Result<Option<Result<Vec<LeasedEvent>, Refusal>>, Unavailable> {
         let stay = || {
             group.is_leader()
                 && !self.waiters.is_closed()
@@ -377,7 +377,7 @@ impl Node {
         &self,
         group: &Group,
         outcome: Outcome,
-    ) -> Result<Option<Result<Vec<Message>, Refusal>>, Unavailable> {
+    ) -> Result<Option<Result<Vec<LeasedEvent>, Refusal>>, Unavailable> {
         Ok(match outcome {
             Outcome::Received(leases) if !leases.is_empty() => {
                 Some(Ok(self.messages(group, leases).await?))
@@ -397,7 +397,7 @@ impl Node {
         &self,
         group: &Group,
         leases: Vec<Lease>,
-    ) -> Result<Vec<Message>, Unavailable> {
+    ) -> Result<Vec<LeasedEvent>, Unavailable> {
         let places: Vec<_> = leases.iter().map(|lease| lease.payload).collect();
         let leases_to_check = group.damage.load().is_some().then(|| leases.clone());
 
@@ -418,7 +418,7 @@ impl Node {
             .taken()
             .into_iter()
             .zip(events)
-            .map(|(lease, event)| Message { lease, event })
+            .map(|(lease, event)| LeasedEvent { lease, event })
             .collect())
     }
 
@@ -426,13 +426,20 @@ impl Node {
     ///
     /// # Errors
     /// As [`Group::linear`].
-    pub(crate) async fn query(&self, group: GroupId, query: Query) -> Result<Answer, Unavailable> {
-        let group = self.sure(group).await?;
+    pub(crate) async fn query(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> Result<QueryResponse, Unavailable> {
+        let group = self.confirm_leadership(group).await?;
         group.query(query).await
     }
 
     /// Returns the group after confirming that this node leads it.
-    pub(crate) async fn sure(&self, group: GroupId) -> Result<Arc<Group>, Unavailable> {
+    pub(crate) async fn confirm_leadership(
+        &self,
+        group: GroupId,
+    ) -> Result<Arc<Group>, Unavailable> {
         let group = self.group(group)?;
         if !self.is_sole_voter(group.leader()) {
             group.linear(self.commit_deadline()).await?;

@@ -27,12 +27,12 @@ const THAW: Duration = Duration::from_secs(2);
 
 /// Detects that this process has not run for a while.
 #[derive(Debug)]
-pub(super) struct Pulse {
+pub(super) struct StallDetector {
     beat_at: Instant,
     thawed_at: Instant,
 }
 
-impl Pulse {
+impl StallDetector {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             beat_at: now,
@@ -93,7 +93,9 @@ impl Node {
     pub(crate) async fn leave_groups_when_sick(self: Arc<Self>) {
         loop {
             sleep_until(next_tick(POLL_INTERVAL)).await;
-            let led = self.groups().filter(|group| group.leader() == Leader::Here);
+            let led = self
+                .groups()
+                .filter(|group| group.leader() == Leader::Local);
             join_all(led.map(members::leave_if_sick)).await;
         }
     }

@@ -32,7 +32,9 @@ impl Node {
         if let Some(events) = self.group(group)?.cached_payloads(places) {
             return Ok(events);
         }
-        Ok(self.read(&*self.sure(group).await?, places).await?)
+        Ok(self
+            .read(&*self.confirm_leadership(group).await?, places)
+            .await?)
     }
 
     /// Reads stored events for another node. They never change, so a follower serves those that it
@@ -142,7 +144,7 @@ impl Node {
                 continue;
             }
             let deadline = Instant::now() + RESPONSE_MAX;
-            let asked = forward::ask_safely(self.peers(), member.node, &request, deadline).await;
+            let asked = forward::send_read(self.peers(), member.node, &request, deadline).await;
             if let Ok((Reply::Payloads(_), events)) = asked {
                 return message::cut(events, places.iter().map(|place| place.len)).ok();
             }

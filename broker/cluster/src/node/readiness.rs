@@ -10,7 +10,7 @@ use millrace_model::{GroupId, Revision};
 use tokio::time::Instant;
 
 use super::Node;
-use crate::membership::LeaderDoubt;
+use crate::membership::UnconfirmedLeader;
 
 /// How long a starting node that has the catalog waits for the leaders of all data groups.
 const START_MAX: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ impl Node {
         let mut unavailable = Vec::new();
         let mut reasons = Vec::new();
         for group in groups {
-            if let Some(reason) = self.objection(group) {
+            if let Some(reason) = self.unavailable_reason(group) {
                 unavailable.push(group.id);
                 reasons.push(reason);
             }
@@ -103,7 +103,7 @@ impl Node {
     }
 
     /// The reason why `group` is unavailable through this node, if any.
-    pub(super) fn objection(&self, group: &GroupStatus) -> Option<String> {
+    pub(super) fn unavailable_reason(&self, group: &GroupStatus) -> Option<String> {
         let id = group.id;
         if let Some(index) = self.routes[id.0 as usize].halted_at() {
             return Some(format!("group {id} has halted at log entry {index}"));
@@ -127,13 +127,13 @@ impl Node {
             return None;
         }
         match self.membership().members.doubt()? {
-            LeaderDoubt::Unconfirmed => {
+            UnconfirmedLeader::Unconfirmed => {
                 Some(format!("node {leader} has not confirmed this node yet"))
             }
-            LeaderDoubt::NoMajority(node) if node == leader => {
+            UnconfirmedLeader::NoMajority(node) if node == leader => {
                 Some(format!("group {id} has no leader with a majority"))
             }
-            LeaderDoubt::NoMajority(_) => None,
+            UnconfirmedLeader::NoMajority(_) => None,
         }
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{
-    Answer, BoxFuture, Command, GroupId, Outcome, PayloadRef, Proposal, Query, QueueId, Refusal,
-    Revision, Unavailable,
+    BoxFuture, Command, GroupId, Outcome, PayloadRef, Proposal, Query, QueryResponse, QueueId,
+    Refusal, Revision, Unavailable,
 };
 use millrace_transport::RequestError;
 use tokio::time::Instant;
@@ -217,7 +217,7 @@ pub(crate) async fn receive(
     group: GroupId,
     receive: Receive,
     wait: Duration,
-) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
+) -> Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable> {
     let until = Instant::now() + wait;
     let group = node.route(group)?;
     if node.is_sole_voter(group.leader()) {
@@ -262,7 +262,7 @@ async fn receive_at(
     group: GroupId,
     receive: Receive,
     until: Instant,
-) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
+) -> Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable> {
     let _waiting = node.waiters().enter().ok_or(Unavailable::Overloaded)?;
     let wait = until.saturating_duration_since(Instant::now());
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
@@ -271,7 +271,7 @@ async fn receive_at(
     let deadline = until + RECEIVE_EXTRA;
     let response = ask_for_leases(node, leader, group, &request, deadline).await;
 
-    match forward::of_read(response)? {
+    match forward::read_result(response)? {
         (Reply::Received(leases, lengths), events) => {
             let messages = forward::messages(leases, lengths, events);
             messages.map(Ok).map_err(|_| Unavailable::NoQuorum)
@@ -313,7 +313,7 @@ async fn read_at(
     deadline: Instant,
 ) -> Result<(Reply, Bytes), Unavailable> {
     tokio::select! {
-        response = forward::ask_safely(node.peers(), leader, request, deadline) => response,
+        response = forward::send_read(node.peers(), leader, request, deadline) => response,
         () = group.leadership().change(Leader::At(leader), deadline) => Err(Unavailable::NoQuorum),
     }
 }
@@ -326,7 +326,7 @@ pub(crate) async fn query(
     node: &Node,
     group: GroupId,
     query: Query,
-) -> Result<Answer, Unavailable> {
+) -> Result<QueryResponse, Unavailable> {
     let group = node.route(group)?;
     match &query {
         Query::Audit => return node.group(group.id())?.query(query).await,
@@ -336,7 +336,7 @@ pub(crate) async fn query(
         }
         // A component is named by its digest, so the local copy cannot be stale.
         Query::Component(_) => match node.group(group.id())?.query(query.clone()).await? {
-            Answer::Refused(_) => {}
+            QueryResponse::Refused(_) => {}
             response => return Ok(response),
         },
         _ => {}
@@ -409,7 +409,7 @@ pub(crate) async fn payloads(
 /// # Errors
 /// [`Unavailable`].
 pub(crate) async fn fresh(node: &Node, group: &Route) -> Result<(), Unavailable> {
-    if group.leader() == Leader::Alone {
+    if group.leader() == Leader::SoleVoter {
         return Ok(());
     }
 

@@ -4,7 +4,7 @@
 //! space for them, or the followers would lose the reserve that receives and acks need.
 
 use millrace_model::admin::layout::Disk;
-use millrace_model::log::command::{Part, TopicStage};
+use millrace_model::log::command::{MoveChunk, TopicStage};
 use millrace_model::{Command, GroupId, Proposal};
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -44,7 +44,7 @@ impl Node {
     pub(super) fn lacks_space(&self, group: GroupId, proposal: &Proposal) -> bool {
         // How many bytes of a full disk's remaining capacity this kind of command may use.
         let allowance: fn(&Remainder) -> u64 = match &proposal.command {
-            Command::TakeOver(command) if matches!(command.part, Part::Ask(_)) => |_| 0,
+            Command::TakeOver(command) if matches!(command.part, MoveChunk::Ask(_)) => |_| 0,
             Command::TakeTopic(command) if matches!(command.stage, TopicStage::Ask(_)) => |_| 0,
             _ if proposal.payloads.is_empty() => return false,
             #[cfg(simulation)]

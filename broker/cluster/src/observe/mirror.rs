@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use millrace_model::Unavailable;
-use millrace_model::observe::board::{Board, BoardWriter, StatsKey};
+use millrace_model::observe::board::{StatsKey, StatsRegistry, StatsWriter};
 use millrace_transport::tick_after;
 use tokio::time::Instant;
 
@@ -22,8 +22,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const PAGE_REST: Duration = Duration::from_millis(20);
 
 struct Mirror {
-    board: Arc<Board>,
-    writer: BoardWriter,
+    registry: Arc<StatsRegistry>,
+    writer: StatsWriter,
     /// The leader's applied index before the last complete copy.
     applied: Option<u64>,
 }
@@ -66,17 +66,17 @@ async fn update(node: &Node, route: &Route, mirror: &mut Option<Mirror>) -> u32 
     // A replica that is catching up would make the totals jump back.
     let has_caught_up =
         leader_applied.is_some_and(|applied| applied <= route.view.applied.load(Ordering::Acquire));
-    if route.leadership().is_here() || (is_assigned && has_caught_up) {
+    if route.leadership().is_leader() || (is_assigned && has_caught_up) {
         route.mirror.store(None);
         *mirror = None;
         return 0;
     }
 
     let mirror = mirror.get_or_insert_with(|| {
-        let board = Arc::new(Board::default());
+        let registry = Arc::new(StatsRegistry::default());
         Mirror {
-            writer: BoardWriter::new(Arc::clone(&board)),
-            board,
+            writer: StatsWriter::new(Arc::clone(&registry)),
+            registry,
             applied: None,
         }
     });
@@ -88,7 +88,7 @@ async fn update(node: &Node, route: &Route, mirror: &mut Option<Mirror>) -> u32 
         return 0;
     };
     mirror.applied = leader_applied;
-    route.mirror.store(Some(Arc::clone(&mirror.board)));
+    route.mirror.store(Some(Arc::clone(&mirror.registry)));
     pages
 }
 
@@ -118,7 +118,7 @@ async fn copy(node: &Node, route: &Route, mirror: &mut Mirror) -> Result<u32, Un
         }
     }
 
-    mirror.board.each(|resource, _| {
+    mirror.registry.each(|resource, _| {
         if !present.contains(&resource) {
             mirror.writer.remove(resource);
         }
@@ -129,7 +129,7 @@ async fn copy(node: &Node, route: &Route, mirror: &mut Mirror) -> Result<u32, Un
 /// One page of the local replica's statistics, without trailing zeros.
 pub(crate) fn page(route: &Route, after: Option<StatsKey>) -> PlacementReply {
     let mut items = Vec::new();
-    route.view.board.page(after, |resource, values| {
+    route.view.stats.page(after, |resource, values| {
         let used = values
             .iter()
             .rposition(|value| *value > 0)

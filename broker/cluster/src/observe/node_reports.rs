@@ -9,7 +9,7 @@ use futures::future::join_all;
 use millrace_machine::Outbox;
 use millrace_model::config::link::Activity;
 use millrace_model::observe::key_uses::LastUses;
-use millrace_model::observe::metric::{GroupFigures, NodeFigures, ReceiverFigures};
+use millrace_model::observe::metric::{GroupStats, NodeStats, ReceiverStats};
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::observe::refusals::{RefusalCounts, RefusalsByTopic};
@@ -323,7 +323,7 @@ pub(crate) async fn own_report(node: &Node) -> Report {
     let mut report = Report {
         at: Timestamp(platform::time_of_day_ms()),
         started_at: node.started_at(),
-        node: NodeFigures {
+        node: NodeStats {
             up: 1,
             ready: node
                 .reasons(&groups, &node.health(&groups))
@@ -331,14 +331,14 @@ pub(crate) async fn own_report(node: &Node) -> Report {
                 .into(),
             // A full disk reports as full whatever its free share: the rest is kept for acks.
             disk_used: match node.is_full() {
-                true => NodeFigures::DISK_FULL,
+                true => NodeStats::DISK_FULL,
                 false => node.log().disk_used().unwrap_or_default(),
             },
             certificate_ends: ends.unwrap_or_default(),
             sync_micros: u64::try_from(writing.as_micros()).unwrap_or(u64::MAX),
             memory: usage.memory_bytes,
             files: usage.open_files * 1_000_000 / usage.open_files_max.max(1),
-            ..NodeFigures::default()
+            ..NodeStats::default()
         },
         usage,
         commits: commits.collect(),
@@ -361,7 +361,7 @@ pub(crate) async fn own_report(node: &Node) -> Report {
         let result = group.applier().call_blocking(subscriptions).await;
         let (parked, cursors): (Vec<_>, Vec<_>) = result.unwrap_or_default();
         report.parked.extend(parked);
-        report.followers.extend(cursors);
+        report.cursor_lags.extend(cursors);
     }
     report
 }
@@ -375,8 +375,8 @@ fn usage(node: &Node) -> Usage {
 }
 
 /// The receiver stats of each queue on this node, including failing pushes.
-fn receivers(node: &Node) -> BTreeMap<QueueId, ReceiverFigures> {
-    let mut receivers = node.waiters().figures();
+fn receivers(node: &Node) -> BTreeMap<QueueId, ReceiverStats> {
+    let mut receivers = node.waiters().stats();
     for queue in node.options().push_status.failing() {
         receivers.entry(queue).or_default().push_fails = 1;
     }
@@ -384,7 +384,7 @@ fn receivers(node: &Node) -> BTreeMap<QueueId, ReceiverFigures> {
 }
 
 /// The stats of a group that this node leads.
-fn group_stats(group: &Group) -> GroupFigures {
+fn group_stats(group: &Group) -> GroupStats {
     let status = group.status();
     let indexes = status
         .members
@@ -393,12 +393,12 @@ fn group_stats(group: &Group) -> GroupFigures {
     let highest = indexes.clone().max().unwrap_or(0);
     let lowest = indexes.min().unwrap_or(0);
     let outboxes = group.view().outboxes.borrow();
-    GroupFigures {
+    GroupStats {
         has_leader: 1,
         lag_entries: highest - lowest,
         waiting: group.load().waiting() as u64,
         outbox: outboxes.values().map(Outbox::rows).sum(),
-        ..GroupFigures::default()
+        ..GroupStats::default()
     }
 }
 
@@ -462,7 +462,7 @@ pub(crate) async fn ask(node: &Node, member: u64, request: &Request) -> Option<R
         return None;
     }
     let deadline = Instant::now() + RESPONSE_MAX;
-    let response = forward::ask_safely(node.peers(), member, request, deadline);
+    let response = forward::send_read(node.peers(), member, request, deadline);
     response.await.ok().map(|(reply, _)| reply)
 }
 

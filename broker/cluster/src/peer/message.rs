@@ -74,13 +74,13 @@ fn position((term, index): WirePosition) -> Position {
 
 /// A vote on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct VoteForm {
+pub(crate) struct WireVote {
     term: u64,
     node: u64,
     committed: bool,
 }
 
-impl From<&Vote> for VoteForm {
+impl From<&Vote> for WireVote {
     fn from(vote: &Vote) -> Self {
         let leader = vote.leader_id();
         Self {
@@ -91,15 +91,15 @@ impl From<&Vote> for VoteForm {
     }
 }
 
-impl VoteForm {
+impl WireVote {
     /// The term of the vote.
     pub(crate) fn term(&self) -> u64 {
         self.term
     }
 }
 
-impl From<VoteForm> for Vote {
-    fn from(form: VoteForm) -> Self {
+impl From<WireVote> for Vote {
+    fn from(form: WireVote) -> Self {
         if form.committed {
             Self::new_committed(form.term, form.node)
         } else {
@@ -168,7 +168,7 @@ pub(crate) struct AppendHead {
     pub(crate) group: u32,
     /// The stream that the append belongs to. A new stream replaces the previous one.
     pub(crate) stream: u64,
-    vote: VoteForm,
+    vote: WireVote,
     previous: Option<WirePosition>,
     committed: Option<WirePosition>,
     entries: Vec<EntryHead>,
@@ -247,7 +247,7 @@ pub(crate) enum AppendReply {
     /// The follower's log lacks this position: try an earlier one.
     Conflict(WirePosition),
     /// There is a newer leader or candidate.
-    HigherVote(VoteForm),
+    HigherVote(WireVote),
 }
 
 impl From<&AppendResult<TypeConfig>> for AppendReply {
@@ -277,7 +277,7 @@ impl From<AppendReply> for AppendResult<TypeConfig> {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct VoteForward {
     pub(crate) group: u32,
-    vote: VoteForm,
+    vote: WireVote,
     last: Option<WirePosition>,
     transfer: bool,
 }
@@ -313,7 +313,7 @@ impl VoteForward {
 /// The response to a vote or pre-vote request.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct VoteAnswer {
-    vote: VoteForm,
+    vote: WireVote,
     granted: bool,
     last: Option<WirePosition>,
 }
@@ -342,7 +342,7 @@ impl From<VoteAnswer> for VoteResponse<TypeConfig> {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct TransferForward {
     pub(crate) group: u32,
-    from: VoteForm,
+    from: WireVote,
     to: u64,
     last: Option<WirePosition>,
 }
@@ -368,7 +368,7 @@ pub(crate) enum TransferAnswer {
     /// The target starts an election.
     Accepted,
     /// The target's vote has changed.
-    VoteChanged(VoteForm, VoteForm),
+    VoteChanged(WireVote, WireVote),
     /// The target does not have the whole log yet.
     NotFlushed(Option<WirePosition>, Option<WirePosition>),
 }

@@ -19,7 +19,7 @@ use openraft::raft::SnapshotResponse;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::message::{self, Verb, VoteForm};
+use super::message::{self, Verb, WireVote};
 use super::peers::Links;
 use crate::raft::snapshot::{CHUNK_MAX, Snapshot};
 use crate::raft::types::{TypeConfig, Vote};
@@ -39,12 +39,12 @@ const _: () = assert!(CHUNK_MAX < BODY_BYTES_MAX);
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotHead {
     pub(crate) group: u32,
-    pub(crate) vote: VoteForm,
+    pub(crate) vote: WireVote,
 }
 
 /// The response to an end message: the receiver's vote, which may be newer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Installed(VoteForm);
+pub(crate) struct Installed(WireVote);
 
 impl Installed {
     pub(crate) fn new(vote: &Vote) -> Self {

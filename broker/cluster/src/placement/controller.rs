@@ -173,7 +173,7 @@ impl Controller {
 
     /// The stored layout, updated with the current members and zones, and the cluster's state.
     async fn observe(&self, observer: &mut Observer) -> Result<(Layout, State), Unavailable> {
-        self.node.sure(GroupId::CATALOG).await?;
+        self.node.confirm_leadership(GroupId::CATALOG).await?;
         let mut layout = Layout::clone(&self.node.catalog().layout);
         observer.refresh(&self.node, &mut layout).await?;
         let state = observer.state(&self.node, &layout);

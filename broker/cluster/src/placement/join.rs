@@ -23,7 +23,7 @@ use crate::node::Node;
 use crate::options::{JoinCredentials, SharedSettings};
 use crate::peer::message::{self, Verb};
 
-pub(crate) use sponsor::Sponsor;
+pub(crate) use sponsor::JoinHandler;
 
 /// The hello of a node that is not a member yet. The welcome is a random challenge.
 pub(crate) const HELLO: &[u8] = b"MILLJOIN";

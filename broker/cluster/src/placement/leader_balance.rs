@@ -61,7 +61,7 @@ pub(crate) fn leaders(node: &Node) -> BTreeMap<GroupId, u64> {
     let own = node.options().node;
     let leaders = node.data().into_iter().filter_map(|group| {
         let leader = match group.leader() {
-            Leader::Alone | Leader::Here => own,
+            Leader::SoleVoter | Leader::Local => own,
             Leader::At(leader) => leader,
             Leader::Unknown => return None,
         };

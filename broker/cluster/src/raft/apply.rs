@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use millrace_machine::Machine;
-use millrace_model::observe::board::{BoardWriter, StatsKey};
+use millrace_model::observe::board::{StatsKey, StatsWriter};
 use millrace_model::{Fault, GroupId, Outcome, QueueId, Timestamp, TopicId};
 use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
@@ -156,7 +156,7 @@ pub(crate) struct Applier {
     pub(crate) group: GroupId,
     log: GroupLog,
     view: Arc<View>,
-    board: BoardWriter,
+    stats_writer: StatsWriter,
     applied: Option<Position>,
     membership: StoredMembership,
     /// The last snapshot built or installed since the node started.
@@ -175,7 +175,7 @@ impl Applier {
         let (applied, membership) = position::read(|name| tables.system(name))?;
         let machine = Machine::open(group, tables)?;
         let mut applier = Self {
-            board: BoardWriter::new(Arc::clone(&view.board)),
+            stats_writer: StatsWriter::new(Arc::clone(&view.stats)),
             machine,
             group,
             log,
@@ -266,7 +266,7 @@ impl Applier {
             self.view.waiters.update(self.group, queue, receivable);
         }
 
-        self.board.clear();
+        self.stats_writer.clear();
         self.publish_all();
         Ok(())
     }
@@ -383,7 +383,8 @@ impl Applier {
     /// Updates the whole view: at the start, and after a snapshot was installed.
     fn publish_all(&mut self) {
         for (queue, receivable, stats) in self.machine.queue_states() {
-            self.board.write(StatsKey::Queue(queue), Some(&stats));
+            self.stats_writer
+                .write(StatsKey::Queue(queue), Some(&stats));
             self.view
                 .waiters
                 .update(self.group, queue, Some(receivable));
@@ -399,12 +400,14 @@ impl Applier {
 
     fn show_queue(&mut self, queue: QueueId) {
         let stats = self.machine.queue_stats(queue);
-        self.board.write(StatsKey::Queue(queue), stats.as_ref());
+        self.stats_writer
+            .write(StatsKey::Queue(queue), stats.as_ref());
     }
 
     fn show_topic(&mut self, topic: TopicId) {
         let stats = self.machine.topic_stats(topic);
-        self.board.write(StatsKey::Topic(topic), stats.as_ref());
+        self.stats_writer
+            .write(StatsKey::Topic(topic), stats.as_ref());
     }
 
     fn publish_position(&self) {

@@ -15,9 +15,9 @@ use crate::raft::types::TypeConfig;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leader {
     /// This node, as the only voter. Its applied state is always current.
-    Alone,
+    SoleVoter,
     /// This node.
-    Here,
+    Local,
     /// Another node.
     At(u64),
     /// No leader is known.
@@ -27,7 +27,7 @@ pub(crate) enum Leader {
 impl fmt::Display for Leader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Alone | Self::Here => f.write_str("this node"),
+            Self::SoleVoter | Self::Local => f.write_str("this node"),
             Self::At(node) => write!(f, "node {node}"),
             Self::Unknown => f.write_str("none"),
         }
@@ -56,7 +56,7 @@ impl Leader {
     /// [`Unavailable::NoQuorum`] when no leader is known.
     pub(crate) fn place(self) -> Result<Option<u64>, Unavailable> {
         match self {
-            Self::Alone | Self::Here => Ok(None),
+            Self::SoleVoter | Self::Local => Ok(None),
             Self::At(node) => Ok(Some(node)),
             Self::Unknown => Err(Unavailable::NoQuorum),
         }
@@ -65,7 +65,7 @@ impl Leader {
     /// The leader's node number. `own` is the number of this node.
     pub(crate) fn node(self, own: u64) -> Option<u64> {
         match self {
-            Self::Alone | Self::Here => Some(own),
+            Self::SoleVoter | Self::Local => Some(own),
             Self::At(node) => Some(node),
             Self::Unknown => None,
         }
@@ -74,8 +74,8 @@ impl Leader {
     fn number(self) -> u64 {
         match self {
             Self::Unknown => UNKNOWN,
-            Self::Alone => ALONE,
-            Self::Here => HERE,
+            Self::SoleVoter => ALONE,
+            Self::Local => HERE,
             Self::At(node) => node,
         }
     }
@@ -83,8 +83,8 @@ impl Leader {
     fn of(number: u64) -> Self {
         match number {
             UNKNOWN => Self::Unknown,
-            ALONE => Self::Alone,
-            HERE => Self::Here,
+            ALONE => Self::SoleVoter,
+            HERE => Self::Local,
             node => Self::At(node),
         }
     }
@@ -101,9 +101,9 @@ pub(crate) fn leader(metrics: &ServerMetrics) -> Leader {
             let membership = metrics.membership_config.membership();
             let is_alone = membership.voter_ids().all(|voter| voter == metrics.id);
             if is_alone {
-                Leader::Alone
+                Leader::SoleVoter
             } else {
-                Leader::Here
+                Leader::Local
             }
         }
     }
@@ -155,8 +155,8 @@ impl Leadership {
     }
 
     /// Whether this node leads.
-    pub(crate) fn is_here(&self) -> bool {
-        matches!(self.leader(), Leader::Here | Leader::Alone)
+    pub(crate) fn is_leader(&self) -> bool {
+        matches!(self.leader(), Leader::Local | Leader::SoleVoter)
     }
 
     /// Waits until the leader differs from `before`, or until `deadline`.

@@ -49,7 +49,7 @@ pub(crate) async fn follow(meta: Arc<Group>, data: Arc<Group>) {
 /// uses its local replicas of both groups. A new leader first applies all that its predecessors
 /// have committed, or it would propose the same changes again.
 async fn adopt(meta: &Group, data: &Group, have: Revision) -> Result<(), Unavailable> {
-    if data.leader() != Leader::Alone {
+    if data.leader() != Leader::SoleVoter {
         data.linear(Instant::now() + SURE_MAX).await?;
     }
     let have = have.max(*data.view().revision.borrow());

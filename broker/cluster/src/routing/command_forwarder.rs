@@ -180,7 +180,7 @@ impl CommandForwarder {
         let count = commands.len();
         let request = Request::Commit { group, commands };
         let (reply, _) =
-            forward::ask_change(&self.peers, leader, &request, follows, deadline).await?;
+            forward::send_write(&self.peers, leader, &request, follows, deadline).await?;
 
         match reply {
             Reply::Outcomes(outcomes, revision) if outcomes.len() == count => {

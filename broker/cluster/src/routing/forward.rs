@@ -21,9 +21,11 @@ use millrace_model::log::command::Receive;
 use millrace_model::log::command::Settle;
 use millrace_model::log::outcome::{Accepted, Lease};
 use millrace_model::log::query::Footprint;
-use millrace_model::log::query::{EventRecord, KeptEvents, MadeEvents, ParkedEvent, Peeked};
+use millrace_model::log::query::{
+    DeliveryRecords, EventRecord, ParkedEvent, PeekedEntry, RetainedEvents,
+};
 use millrace_model::messaging::decision::Decisions;
-use millrace_model::messaging::intake::Vacancy;
+use millrace_model::messaging::intake::FreeCapacity;
 use millrace_model::messaging::partition::Handover;
 use millrace_model::messaging::state;
 use millrace_model::messaging::timer::TimerPage;
@@ -32,14 +34,14 @@ use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::observe::refusals::{RefusalCounts, RefusalsByTopic};
 use millrace_model::observe::report::Report;
-use millrace_model::ports::{GroupStatus, Message};
+use millrace_model::ports::{GroupStatus, LeasedEvent};
 use millrace_model::rollout::backtest::BacktestsWanted;
 use millrace_model::rollout::change::{Acceptance, ChangeScore};
 use millrace_model::rollout::redo::RedoTask;
 use millrace_model::rollout::score::{DeploymentId, Score, TimerScore};
 use millrace_model::{
-    Answer, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Query, QueueId, Receipt, Refusal,
-    Revision, SubscriptionId, Timestamp, TopicId, Unavailable,
+    Fault, FormatVersion, GroupId, Outcome, PayloadRef, Query, QueryResponse, QueueId, Receipt,
+    Refusal, Revision, SubscriptionId, Timestamp, TopicId, Unavailable,
 };
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +49,7 @@ use crate::group::members::{GroupChange, GroupChangeError};
 use crate::peer::message::cut;
 use crate::peer::records::LogMark;
 
-pub(crate) use ask::{ask, ask_change, ask_for_leases, ask_safely, of_change, of_read};
+pub(crate) use ask::{ask, ask_for_leases, read_result, send_read, send_write, write_result};
 
 /// A request to another node, usually a group's leader. Variants are only ever added at the end.
 #[derive(Debug, Serialize, Deserialize)]
@@ -212,13 +214,13 @@ pub(crate) struct Remainder {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// The outcomes of commands, and the revision of the catalog after them.
-    Outcomes(Vec<Result<Outcome, UnavailableForm>>, Revision),
+    Outcomes(Vec<Result<Outcome, WireUnavailable>>, Revision),
     /// Leases; their events, of these lengths, follow.
     Received(Vec<Lease>, Vec<u32>),
     /// The reason why a receive was refused.
     Refused(Refusal),
     /// The result of a query.
-    Answer(AnswerForm),
+    Answer(WireQueryResponse),
     /// Stored events of these lengths follow.
     Payloads(Vec<u32>),
     /// The read index.
@@ -228,7 +230,7 @@ pub(crate) enum Reply {
     /// The result of a change of the members.
     Changed(Result<(), GroupChangeError>),
     /// The request failed.
-    Unavailable(UnavailableForm),
+    Unavailable(WireUnavailable),
     /// The version is recorded. Since version 2.
     Prepared,
     /// Bytes that must be freed before the disk has enough space again.
@@ -276,19 +278,20 @@ pub(crate) enum Reply {
     Refusals(RefusalsByTopic),
 }
 
-/// The wire form of an [`Answer`]. The catalog and audits are never sent.
+/// The wire form of a [`QueryResponse`]. The catalog and audits are never sent.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum AnswerForm {
+pub(crate) enum WireQueryResponse {
     Refused(Refusal),
     Component(Vec<u8>),
     Counters(QueueCounters),
-    Peeked(Vec<Peeked>),
+    Peeked(Vec<PeekedEntry>),
     Parked(Vec<ParkedEvent>),
     /// Since version 3.
-    Remembered(Option<Vec<Result<Accepted, Refusal>>>),
+    #[serde(rename = "Remembered")]
+    IdempotentResult(Option<Vec<Result<Accepted, Refusal>>>),
     /// Since version 3.
     Moving(u64),
-    Events(KeptEvents),
+    Events(RetainedEvents),
     Decisions(Option<Vec<Decisions>>),
     Leased(Vec<Receipt>),
     Redrives(Vec<RedriveTask>),
@@ -298,9 +301,10 @@ pub(crate) enum AnswerForm {
     Cursor(Cursor, u64),
     State(Vec<state::Entry>),
     Redos(Vec<(SubscriptionId, RedoTask)>),
-    Made(MadeEvents),
+    Made(DeliveryRecords),
     Handover(Handover),
-    Vacancy(Vacancy),
+    #[serde(rename = "Vacancy")]
+    FreeCapacity(FreeCapacity),
     Footprint(Footprint),
     Timers(TimerPage),
     Time(Timestamp),
@@ -310,7 +314,7 @@ pub(crate) enum AnswerForm {
 
 /// The wire form of `Unavailable`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum UnavailableForm {
+pub(crate) enum WireUnavailable {
     /// The node does not lead, or cannot confirm that it does. Nothing was done.
     NoQuorum,
     Overloaded,
@@ -324,7 +328,7 @@ pub(crate) enum UnavailableForm {
     },
 }
 
-impl From<Unavailable> for UnavailableForm {
+impl From<Unavailable> for WireUnavailable {
     fn from(unavailable: Unavailable) -> Self {
         match unavailable {
             Unavailable::NoQuorum => Self::NoQuorum,
@@ -338,82 +342,82 @@ impl From<Unavailable> for UnavailableForm {
     }
 }
 
-impl From<UnavailableForm> for Unavailable {
-    fn from(form: UnavailableForm) -> Self {
+impl From<WireUnavailable> for Unavailable {
+    fn from(form: WireUnavailable) -> Self {
         match form {
-            UnavailableForm::NoQuorum => Self::NoQuorum,
-            UnavailableForm::Overloaded => Self::Overloaded,
-            UnavailableForm::NotReady(reason) => Self::NotReady(reason),
-            UnavailableForm::OutcomeUnknown => Self::OutcomeUnknown,
-            UnavailableForm::StorageFull => Self::StorageFull,
-            UnavailableForm::Fault(reason) => Fault::new("the leader of the group", reason).into(),
-            UnavailableForm::TooLarge { bytes, limit } => Self::TooLarge { bytes, limit },
+            WireUnavailable::NoQuorum => Self::NoQuorum,
+            WireUnavailable::Overloaded => Self::Overloaded,
+            WireUnavailable::NotReady(reason) => Self::NotReady(reason),
+            WireUnavailable::OutcomeUnknown => Self::OutcomeUnknown,
+            WireUnavailable::StorageFull => Self::StorageFull,
+            WireUnavailable::Fault(reason) => Fault::new("the leader of the group", reason).into(),
+            WireUnavailable::TooLarge { bytes, limit } => Self::TooLarge { bytes, limit },
         }
     }
 }
 
-impl AnswerForm {
+impl WireQueryResponse {
     /// The wire form of `answer`; `None` for answers that are never sent.
-    pub(crate) fn of(answer: Answer) -> Option<Self> {
+    pub(crate) fn of(answer: QueryResponse) -> Option<Self> {
         Some(match answer {
-            Answer::Refused(refusal) => Self::Refused(refusal),
-            Answer::Component(bytes) => Self::Component(bytes),
-            Answer::Counters(counters) => Self::Counters(counters),
-            Answer::Peeked(entries) => Self::Peeked(entries),
-            Answer::Parked(events) => Self::Parked(events),
-            Answer::Remembered(results) => Self::Remembered(results),
-            Answer::Moving(entries) => Self::Moving(entries),
-            Answer::Events(events) => Self::Events(events),
-            Answer::Decisions(decisions) => Self::Decisions(decisions),
-            Answer::Leased(receipts) => Self::Leased(receipts),
-            Answer::Redrives(redrives) => Self::Redrives(redrives),
-            Answer::LeasesOf(leases) => Self::LeasesOf(leases),
-            Answer::LastUse(at) => Self::LastUse(at),
-            Answer::Trail(records) => Self::Trail(records),
-            Answer::Cursor(cursor, last) => Self::Cursor(cursor, last),
-            Answer::State(entries) => Self::State(entries),
-            Answer::Redos(redos) => Self::Redos(redos),
-            Answer::Made(made) => Self::Made(made),
-            Answer::Handover(position) => Self::Handover(position),
-            Answer::Vacancy(vacancy) => Self::Vacancy(vacancy),
-            Answer::Footprint(footprint) => Self::Footprint(footprint),
-            Answer::Timers(page) => Self::Timers(page),
-            Answer::Records(events) => Self::Records(events),
-            Answer::Acceptances(events) => Self::Acceptances(events),
-            Answer::Time(at) => Self::Time(at),
-            Answer::Catalog(_) | Answer::Audit(_) => return None,
+            QueryResponse::Refused(refusal) => Self::Refused(refusal),
+            QueryResponse::Component(bytes) => Self::Component(bytes),
+            QueryResponse::Counters(counters) => Self::Counters(counters),
+            QueryResponse::Peeked(entries) => Self::Peeked(entries),
+            QueryResponse::Parked(events) => Self::Parked(events),
+            QueryResponse::IdempotentResult(results) => Self::IdempotentResult(results),
+            QueryResponse::Moving(entries) => Self::Moving(entries),
+            QueryResponse::Events(events) => Self::Events(events),
+            QueryResponse::Decisions(decisions) => Self::Decisions(decisions),
+            QueryResponse::Leased(receipts) => Self::Leased(receipts),
+            QueryResponse::Redrives(redrives) => Self::Redrives(redrives),
+            QueryResponse::LeasesOf(leases) => Self::LeasesOf(leases),
+            QueryResponse::LastUse(at) => Self::LastUse(at),
+            QueryResponse::Trail(records) => Self::Trail(records),
+            QueryResponse::Cursor(cursor, last) => Self::Cursor(cursor, last),
+            QueryResponse::State(entries) => Self::State(entries),
+            QueryResponse::Redos(redos) => Self::Redos(redos),
+            QueryResponse::Made(made) => Self::Made(made),
+            QueryResponse::Handover(position) => Self::Handover(position),
+            QueryResponse::FreeCapacity(capacity) => Self::FreeCapacity(capacity),
+            QueryResponse::Footprint(footprint) => Self::Footprint(footprint),
+            QueryResponse::Timers(page) => Self::Timers(page),
+            QueryResponse::Records(events) => Self::Records(events),
+            QueryResponse::Acceptances(events) => Self::Acceptances(events),
+            QueryResponse::Time(at) => Self::Time(at),
+            QueryResponse::Catalog(_) | QueryResponse::Audit(_) => return None,
         })
     }
 }
 
-impl From<AnswerForm> for Answer {
-    fn from(form: AnswerForm) -> Self {
+impl From<WireQueryResponse> for QueryResponse {
+    fn from(form: WireQueryResponse) -> Self {
         match form {
-            AnswerForm::Refused(refusal) => Self::Refused(refusal),
-            AnswerForm::Component(bytes) => Self::Component(bytes),
-            AnswerForm::Counters(counters) => Self::Counters(counters),
-            AnswerForm::Peeked(entries) => Self::Peeked(entries),
-            AnswerForm::Parked(events) => Self::Parked(events),
-            AnswerForm::Remembered(results) => Self::Remembered(results),
-            AnswerForm::Moving(entries) => Self::Moving(entries),
-            AnswerForm::Events(events) => Self::Events(events),
-            AnswerForm::Decisions(decisions) => Self::Decisions(decisions),
-            AnswerForm::Leased(receipts) => Self::Leased(receipts),
-            AnswerForm::Redrives(redrives) => Self::Redrives(redrives),
-            AnswerForm::LeasesOf(leases) => Self::LeasesOf(leases),
-            AnswerForm::LastUse(at) => Self::LastUse(at),
-            AnswerForm::Trail(records) => Self::Trail(records),
-            AnswerForm::Cursor(cursor, last) => Self::Cursor(cursor, last),
-            AnswerForm::State(entries) => Self::State(entries),
-            AnswerForm::Redos(redos) => Self::Redos(redos),
-            AnswerForm::Made(made) => Self::Made(made),
-            AnswerForm::Handover(position) => Self::Handover(position),
-            AnswerForm::Vacancy(vacancy) => Self::Vacancy(vacancy),
-            AnswerForm::Footprint(footprint) => Self::Footprint(footprint),
-            AnswerForm::Timers(page) => Self::Timers(page),
-            AnswerForm::Records(events) => Self::Records(events),
-            AnswerForm::Acceptances(events) => Self::Acceptances(events),
-            AnswerForm::Time(at) => Self::Time(at),
+            WireQueryResponse::Refused(refusal) => Self::Refused(refusal),
+            WireQueryResponse::Component(bytes) => Self::Component(bytes),
+            WireQueryResponse::Counters(counters) => Self::Counters(counters),
+            WireQueryResponse::Peeked(entries) => Self::Peeked(entries),
+            WireQueryResponse::Parked(events) => Self::Parked(events),
+            WireQueryResponse::IdempotentResult(results) => Self::IdempotentResult(results),
+            WireQueryResponse::Moving(entries) => Self::Moving(entries),
+            WireQueryResponse::Events(events) => Self::Events(events),
+            WireQueryResponse::Decisions(decisions) => Self::Decisions(decisions),
+            WireQueryResponse::Leased(receipts) => Self::Leased(receipts),
+            WireQueryResponse::Redrives(redrives) => Self::Redrives(redrives),
+            WireQueryResponse::LeasesOf(leases) => Self::LeasesOf(leases),
+            WireQueryResponse::LastUse(at) => Self::LastUse(at),
+            WireQueryResponse::Trail(records) => Self::Trail(records),
+            WireQueryResponse::Cursor(cursor, last) => Self::Cursor(cursor, last),
+            WireQueryResponse::State(entries) => Self::State(entries),
+            WireQueryResponse::Redos(redos) => Self::Redos(redos),
+            WireQueryResponse::Made(made) => Self::Made(made),
+            WireQueryResponse::Handover(position) => Self::Handover(position),
+            WireQueryResponse::FreeCapacity(capacity) => Self::FreeCapacity(capacity),
+            WireQueryResponse::Footprint(footprint) => Self::Footprint(footprint),
+            WireQueryResponse::Timers(page) => Self::Timers(page),
+            WireQueryResponse::Records(events) => Self::Records(events),
+            WireQueryResponse::Acceptances(events) => Self::Acceptances(events),
+            WireQueryResponse::Time(at) => Self::Time(at),
         }
     }
 }
@@ -426,13 +430,13 @@ pub(crate) fn messages(
     leases: Vec<Lease>,
     lengths: Vec<u32>,
     events: Bytes,
-) -> io::Result<Vec<Message>> {
+) -> io::Result<Vec<LeasedEvent>> {
     let events = cut(events, lengths)?;
     if events.len() != leases.len() {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let pairs = leases.into_iter().zip(events);
     Ok(pairs
-        .map(|(lease, event)| Message { lease, event })
+        .map(|(lease, event)| LeasedEvent { lease, event })
         .collect())
 }

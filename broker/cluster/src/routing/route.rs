@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use millrace_model::observe::board::Board;
+use millrace_model::observe::board::StatsRegistry;
 use millrace_model::ports::{GroupStatus, MemberStatus};
 use millrace_model::{Fault, GroupId, Revision};
 use tokio::sync::watch;
@@ -30,7 +30,7 @@ pub(crate) struct Route {
     /// The newest catalog revision that any replica is known to have applied.
     pub(crate) adopted: watch::Sender<Revision>,
     /// A copy of the leader's statistics, while this node has no current replica.
-    pub(crate) mirror: ArcSwapOption<Board>,
+    pub(crate) mirror: ArcSwapOption<StatsRegistry>,
     /// Until when a backup has paused the deliveries to other groups.
     pub(crate) relays_paused: watch::Sender<Option<Instant>>,
     /// Each open snapshot for a backup holds a clone, which delays the deletion of the replica.
@@ -131,16 +131,16 @@ impl Route {
     }
 
     /// The statistics of the group's queues and topics.
-    pub(crate) fn board(&self) -> Arc<Board> {
+    pub(crate) fn stats(&self) -> Arc<StatsRegistry> {
         self.mirror
             .load_full()
-            .unwrap_or_else(|| Arc::clone(&self.view.board))
+            .unwrap_or_else(|| Arc::clone(&self.view.stats))
     }
 
     /// The status from local knowledge. `applied` is 0 without a replica.
     pub(crate) fn status(&self) -> GroupStatus {
         let local = self.replica().map(|replica| replica.status());
-        if !self.leadership.is_here()
+        if !self.leadership.is_leader()
             && let Some(claimed) = self.claimed()
         {
             let applied = local.map_or(0, |status| status.applied);

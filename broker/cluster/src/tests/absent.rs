@@ -11,7 +11,7 @@ use openraft::EntryPayload;
 
 use super::client::{change_members, send_text};
 use super::nodes::try_send;
-use super::rig::{PATIENCE, Rig, pause, undisturbed};
+use super::rig::{TIMEOUT, TestCluster, pause, undisturbed};
 use crate::group::Group;
 use crate::raft::types::Membership;
 use crate::{Cluster, group::members};
@@ -19,7 +19,7 @@ use crate::{Cluster, group::members};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_in_flight_ends_soon_when_its_leader_is_cut_off() {
     let (rig, gates, orders, answered, refused) = undisturbed(async || {
-        let (rig, gates) = Rig::gated(3).await;
+        let (rig, gates) = TestCluster::gated(3).await;
         let orders = rig.create_orders().await;
         let number = rig.leader().await;
         let leader = rig.running[&number].clone();
@@ -61,7 +61,7 @@ async fn a_request_in_flight_ends_soon_when_its_leader_is_cut_off() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_node_reports_its_removal_and_does_not_stand_for_election() {
-    let mut rig = Rig::formed(3).await;
+    let mut rig = TestCluster::formed(3).await;
     let leader = rig.leader_of(0).await;
     let gone = (1..=3).find(|node| *node != leader).unwrap();
     rig.kill(gone).await;
@@ -124,7 +124,7 @@ async fn a_removed_node_reports_its_removal_and_does_not_stand_for_election() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_is_not_ready_while_its_leader_has_no_majority() {
-    let mut rig = Rig::formed(4).await;
+    let mut rig = TestCluster::formed(4).await;
     let leader = rig.leader_of(0).await;
     let others = Vec::from_iter((1..=4).filter(|node| *node != leader));
     rig.kill(others[0]).await;
@@ -144,7 +144,7 @@ async fn a_follower_is_not_ready_while_its_leader_has_no_majority() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_its_leader_cannot_reach_is_not_ready() {
-    let (rig, gates) = Rig::gated(3).await;
+    let (rig, gates) = TestCluster::gated(3).await;
     let follower = rig.follower().await;
     let reasons = || follower.status().reasons;
     rig.wait("readiness", || reasons().is_empty()).await;
@@ -159,7 +159,7 @@ async fn a_node_that_its_leader_cannot_reach_is_not_ready() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_is_not_ready_before_it_has_its_format() {
-    let mut rig = Rig::new(3);
+    let mut rig = TestCluster::new(3);
     for node in 1..=3 {
         rig.start(node).await;
     }
@@ -179,7 +179,7 @@ async fn a_new_cluster_is_not_ready_before_it_has_its_format() {
 async fn group_0_keeps_a_node_that_another_group_cannot_let_go_yet() {
     // Another node that becomes leader finishes the change. Then the test starts over.
     let (rig, leader, gone, changing, refused) = undisturbed(async || {
-        let rig = Rig::with_groups(3, 2).await;
+        let rig = TestCluster::with_groups(3, 2).await;
         let leader = rig.leader_of(2).await;
         let gone = (1..=3).find(|node| *node != leader).unwrap();
         let group = Arc::clone(&rig.running[&leader].node.data()[1]);
@@ -233,7 +233,7 @@ async fn half_remove(group: &Group, node: u64) -> bool {
     }
     let start = Instant::now();
     while !members::is_half_done(group) {
-        if !group.is_leader() || start.elapsed() > PATIENCE / 4 {
+        if !group.is_leader() || start.elapsed() > TIMEOUT / 4 {
             return false;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;

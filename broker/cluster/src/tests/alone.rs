@@ -9,7 +9,7 @@ use millrace_model::{ClusterAdmin as _, GroupId, QueueConfig, QueueId, Replicate
 
 use super::client::{change_members, receive_some};
 use super::life::{events, queue, send};
-use super::rig::{Rig, free_address};
+use super::rig::{TestCluster, free_address};
 use crate::group::Group;
 use crate::raft::leadership::Leader;
 use crate::raft::types::Member;
@@ -17,7 +17,7 @@ use crate::{Cluster, ClusterOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_alone_is_given_a_list_and_joined_by_another() {
-    let mut rig = Rig::new(2);
+    let mut rig = TestCluster::new(2);
     let second = rig.members.remove(&2).unwrap();
     let mut options = rig.options(1);
     options.members.clear();
@@ -43,7 +43,7 @@ async fn a_node_that_was_alone_is_given_a_list_and_joined_by_another() {
                 .filter(|it| it.state != "learner")
                 .count()
                 == 2
-        }) && first.node.meta().leader() != Leader::Alone
+        }) && first.node.meta().leader() != Leader::SoleVoter
     })
     .await;
     rig.settle().await;
@@ -70,7 +70,7 @@ async fn a_node_that_was_alone_is_given_a_list_and_joined_by_another() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_gets_its_vote_although_the_only_voter_restarts() {
-    let mut rig = Rig::new(2);
+    let mut rig = TestCluster::new(2);
     let address = rig.members.remove(&2).unwrap();
     let first = rig.start(1).await;
     rig.settle().await;
@@ -101,7 +101,7 @@ async fn a_learner_gets_its_vote_although_the_only_voter_restarts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_gets_its_vote_without_a_request_or_an_election() {
-    let mut rig = Rig::new(2);
+    let mut rig = TestCluster::new(2);
     let address = rig.members.remove(&2).unwrap();
     let first = rig.start(1).await;
     rig.settle().await;
@@ -126,7 +126,7 @@ async fn a_node_alone_needs_no_peers_and_stays_alone() {
     let dir = millrace_tests::fast_temp_dir().unwrap();
     let options = ClusterOptions::new(dir.path(), 1);
     let cluster = Cluster::start(options.clone()).await.unwrap();
-    assert_eq!(cluster.node.meta().leader(), Leader::Alone);
+    assert_eq!(cluster.node.meta().leader(), Leader::SoleVoter);
     cluster.fresh().await.unwrap();
     let add = MemberChange::Add {
         node: 2,

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use millrace_model::log::command::{Deduplication, EventOptions, Send};
-use millrace_model::ports::{ChangeError, MemberChange, Message};
+use millrace_model::ports::{ChangeError, LeasedEvent, MemberChange};
 use millrace_model::{
-    Answer, ClusterAdmin as _, Command, DeduplicationKey, GroupId, Outcome, Proposal, Query,
+    ClusterAdmin as _, Command, DeduplicationKey, GroupId, Outcome, Proposal, Query, QueryResponse,
     QueueId, ReplicatedLog as _, Unavailable,
 };
 
@@ -61,7 +61,7 @@ pub(super) async fn send_text(node: &Cluster, queue: QueueId, text: &str) {
 }
 
 /// Receives at least one message. If a response is lost, that takes until its leases expire.
-pub(super) async fn receive_some(node: &Cluster, queue: QueueId, max: u32) -> Vec<Message> {
+pub(super) async fn receive_some(node: &Cluster, queue: QueueId, max: u32) -> Vec<LeasedEvent> {
     let start = Instant::now();
     loop {
         let messages = receive(node, queue, max, Duration::from_secs(1)).await;
@@ -75,7 +75,7 @@ pub(super) async fn receive_some(node: &Cluster, queue: QueueId, max: u32) -> Ve
 /// The number of ready and leased messages.
 pub(super) async fn depth(node: &Cluster, queue: QueueId) -> u64 {
     match retry(|| node.query(GroupId::DATA, Query::Counters(queue))).await {
-        Answer::Counters(counters) => counters.ready + counters.leased,
+        QueryResponse::Counters(counters) => counters.ready + counters.leased,
         other => panic!("{other:?}"),
     }
 }

@@ -7,12 +7,12 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use millrace_model::log::query::States;
-use millrace_model::{Answer, GroupId, PayloadRef, Query, QueueConfig, ReplicatedLog as _};
+use millrace_model::{GroupId, PayloadRef, Query, QueryResponse, QueueConfig, ReplicatedLog as _};
 use tempfile::TempDir;
 
 use super::client::send_text;
 use super::life::queue;
-use super::rig::Rig;
+use super::rig::TestCluster;
 use crate::Cluster;
 
 /// Makes the kernel forget the bytes of all files in `folder`.
@@ -84,7 +84,7 @@ fn sleeps() -> u64 {
 }
 
 async fn read_on_new_node(place: Place) -> Read {
-    let mut rig = Rig::new(1);
+    let mut rig = TestCluster::new(1);
     // On a disk. The usual folder may be in memory, and the kernel never reads there at once.
     rig.dirs.insert(1, TempDir::new_in("/var/tmp").unwrap());
     let mut options = rig.options(1);
@@ -113,7 +113,7 @@ async fn read_on_new_node(place: Place) -> Read {
         limit: 1,
     };
     let peeked = node.query(GroupId::DATA, peek).await.unwrap();
-    let Answer::Peeked(entries) = peeked else {
+    let QueryResponse::Peeked(entries) = peeked else {
         panic!("{peeked:?}");
     };
     let places = [entries[0].payload];

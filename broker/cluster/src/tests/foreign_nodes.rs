@@ -7,7 +7,7 @@ use millrace_transport::BODY_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::rig::{Rig, finished, pause};
+use super::rig::{TestCluster, finished, pause};
 use crate::Cluster;
 
 async fn reasons(node: &Cluster, part: &str) {
@@ -19,7 +19,7 @@ async fn reasons(node: &Cluster, part: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn different_member_lists_form_no_cluster_and_report_the_difference() {
-    let mut rig = Rig::new(2);
+    let mut rig = TestCluster::new(2);
     let one = rig.start(1).await;
     let third = super::rig::free_address();
     rig.members.insert(3, third.clone());
@@ -32,7 +32,7 @@ async fn different_member_lists_form_no_cluster_and_report_the_difference() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lost_its_disk_is_not_let_in_again() {
-    let mut rig = Rig::new(3);
+    let mut rig = TestCluster::new(3);
     let mut nodes = Vec::new();
     for node in 1..=3 {
         nodes.push(rig.start(node).await);
@@ -68,7 +68,7 @@ async fn answer_to(address: &str, bytes: &[u8]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_and_lengths_of_four_gibibytes_end_the_connection_with_a_word() {
-    let mut rig = Rig::new(2);
+    let mut rig = TestCluster::new(2);
     let node = rig.start(1).await;
     let address = rig.members[&1].clone();
     // Headers: a length, the kind (1 is a hello, from 128 on it is a request), an id and a

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use millrace_model::log::command::{
-    CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Routed,
+    CatalogCommand, Delivery, EventOptions, Expect, Publish, RemoteTargets, Routed,
 };
 use millrace_model::ports::{ChangeError, MemberChange};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
-    Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId,
+    Command, GroupId, Name, Outcome, Proposal, Query, QueryResponse, QueueConfig, QueueId,
     ReplicatedLog as _, Revision, TopicConfig, TopicId, Unavailable,
 };
 
@@ -20,7 +20,7 @@ use openraft::async_runtime::WatchReceiver as _;
 
 use super::client::{assert_refused, change_members, retry};
 use super::life::{configure, receive_command};
-use super::rig::{PATIENCE, Rig, free_address, pause, scrape, undisturbed};
+use super::rig::{TIMEOUT, TestCluster, free_address, pause, scrape, undisturbed};
 use crate::group::Group;
 use crate::peer::snapshot;
 use crate::raft::incoming_snapshot::IncomingSnapshot;
@@ -51,7 +51,7 @@ pub(super) async fn queue_in(node: &Cluster, name: &str, group: u32) -> QueueId 
 
 async fn world(node: &Cluster) -> World {
     let command = CatalogCommand::PutTopic {
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         name: Name::new("orders").unwrap(),
         config: TopicConfig::default(),
         among: node.data_groups(),
@@ -75,7 +75,7 @@ async fn publish(node: &Cluster, world: &World, text: String) -> Result<Outcome,
         queue,
         payload: 0,
         delay_ms: None,
-        marks: millrace_model::Marks::default(),
+        marks: millrace_model::EntryMetadata::default(),
         partition: None,
     };
     let event = Routed {
@@ -91,7 +91,7 @@ async fn publish(node: &Cluster, world: &World, text: String) -> Result<Outcome,
         topic: world.topic,
         revision: node.catalog().revision,
         since: Revision(0),
-        elsewhere: Elsewhere {
+        elsewhere: RemoteTargets {
             queues: vec![(world.far, GroupId(2))],
             subscriptions: vec![],
         },
@@ -117,7 +117,7 @@ async fn publish_at_last(node: &Cluster, world: &World, text: &str) {
             Ok(Outcome::Refused(_)) | Err(_) => {}
             Ok(other) => panic!("{other:?}"),
         }
-        assert!(start.elapsed() < PATIENCE, "not accepted");
+        assert!(start.elapsed() < TIMEOUT, "not accepted");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -140,7 +140,7 @@ async fn drain(node: &Cluster, group: u32, queue: QueueId) -> BTreeMap<String, u
 }
 
 /// Waits until nothing is on its way between groups.
-pub(super) async fn settled(rig: &Rig) {
+pub(super) async fn settled(rig: &TestCluster) {
     rig.settle().await;
     rig.wait("empty outbox", || {
         let nodes = rig.running.values();
@@ -153,11 +153,11 @@ pub(super) async fn settled(rig: &Rig) {
     .await;
 }
 
-pub(super) async fn audit(rig: &Rig) {
+pub(super) async fn audit(rig: &TestCluster) {
     for node in rig.running.values() {
         for group in node.data_groups() {
             match node.query(group, Query::Audit).await.unwrap() {
-                Answer::Audit(audit) => assert_eq!(audit.violations, Vec::<String>::new()),
+                QueryResponse::Audit(audit) => assert_eq!(audit.violations, Vec::<String>::new()),
                 other => panic!("{other:?}"),
             }
         }
@@ -166,7 +166,7 @@ pub(super) async fn audit(rig: &Rig) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_carries_between_its_groups_and_survives_restarts() {
-    let mut rig = Rig::with_groups(1, 2).await;
+    let mut rig = TestCluster::with_groups(1, 2).await;
     let node = rig.running[&1].clone();
     let world = world(&node).await;
     for number in 0..50 {
@@ -195,7 +195,7 @@ async fn one_node_carries_between_its_groups_and_survives_restarts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_carry_exactly_once_while_leaders_of_both_groups_are_killed() {
-    let mut rig = Rig::with_groups(3, 2).await;
+    let mut rig = TestCluster::with_groups(3, 2).await;
     let world = world(rig.follower().await.as_ref()).await;
     let mut acknowledged = 0;
     for round in 0..4_usize {
@@ -234,7 +234,7 @@ async fn three_nodes_carry_exactly_once_while_leaders_of_both_groups_are_killed(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaders_of_data_groups_spread_over_the_nodes() {
-    let rig = Rig::with_groups(3, 3).await;
+    let rig = TestCluster::with_groups(3, 3).await;
     rig.wait("leader of a data group on each node", || {
         let status = rig.running[&1].status();
         let leaders = status.groups[1..].iter().filter_map(|group| group.leader);
@@ -246,7 +246,7 @@ async fn leaders_of_data_groups_spread_over_the_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaders_that_were_asked_for_by_hand_are_left_alone() {
-    let rig = Rig::with_groups(3, 3).await;
+    let rig = TestCluster::with_groups(3, 3).await;
     let node = Arc::clone(&rig.running[&2].node);
     let could_hand_over = || {
         node.data()
@@ -270,7 +270,7 @@ async fn leaders_that_were_asked_for_by_hand_are_left_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_number_of_data_groups_is_fixed_when_the_cluster_is_created() {
-    let mut rig = Rig::with_groups(1, 3).await;
+    let mut rig = TestCluster::with_groups(1, 3).await;
     rig.kill(1).await;
     rig.data_groups = Some(2);
     let node = rig.start(1).await;
@@ -286,7 +286,7 @@ async fn the_number_of_data_groups_is_fixed_when_the_cluster_is_created() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_another_number_of_groups_is_not_taken_in() {
-    let mut rig = Rig::with_groups(1, 2).await;
+    let mut rig = TestCluster::with_groups(1, 2).await;
     let first = rig.running[&1].clone();
     let address = free_address();
     rig.dirs.insert(2, millrace_tests::fast_temp_dir().unwrap());
@@ -315,7 +315,7 @@ matches!(error, ChangeError::Unreachable(reason) if reason.contains("start it wi
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn founders_with_different_group_counts_form_no_cluster_and_report_why() {
-    let mut rig = Rig::new(2);
+    let mut rig = TestCluster::new(2);
     rig.data_groups = Some(2);
     rig.start(1).await;
     rig.data_groups = Some(3);
@@ -339,7 +339,7 @@ async fn founders_with_different_group_counts_form_no_cluster_and_report_why() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_of_two_groups_reach_a_node_at_once() {
-    let rig = Rig::with_groups(3, 2).await;
+    let rig = TestCluster::with_groups(3, 2).await;
     let from = &rig.running[&1].node;
     // A snapshot comes with the committed vote of a leader, and never goes to that leader.
     let agreed = |group: &Arc<Group>| {
@@ -361,7 +361,7 @@ async fn snapshots_of_two_groups_reach_a_node_at_once() {
             let membership = metrics.membership_config.membership();
             let links = from.peers().to(2, membership.get_node(&2).unwrap());
             let snapshot = Builder::build(group.applier(), true).unwrap();
-            let until = Instant::now() + PATIENCE;
+            let until = Instant::now() + TIMEOUT;
             loop {
                 // A connection that a slow machine has lost is made again. The fault looked for is
                 // two snapshots that mix on one connection: the first one's chunks belong to none.
@@ -381,7 +381,7 @@ async fn snapshots_of_two_groups_reach_a_node_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_its_leader_never_ends_does_not_keep_the_next_one_out() {
-    let rig = Rig::with_groups(1, 1).await;
+    let rig = TestCluster::with_groups(1, 1).await;
     let group = &rig.running[&1].node.data()[0];
     let begin =
         async |arriving: &IncomingSnapshot, term| group.receiving().begin(arriving, term).await;

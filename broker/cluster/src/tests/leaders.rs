@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use millrace_model::ReplicatedLog as _;
 
-use super::rig::Rig;
+use super::rig::TestCluster;
 use crate::Cluster;
 
 /// Group, term and leader of each group that has a leader.
@@ -27,7 +27,7 @@ fn watch(node: &Cluster, is_over: &AtomicBool) -> BTreeSet<(u32, u64, u64)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_status_never_names_the_leader_of_another_term() {
-    let rig = Rig::formed(3).await;
+    let rig = TestCluster::formed(3).await;
     let is_over = Arc::new(AtomicBool::new(false));
     let watchers = rig.running.values().map(|node| {
         let (node, is_over) = (Arc::clone(node), Arc::clone(&is_over));

@@ -4,25 +4,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::log::command::{
-    CatalogCommand, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed, Send,
+    CatalogCommand, Delivery, EventOptions, Expect, Publish, Receive, RemoteTargets, Routed, Send,
     Settle, SettleVerb,
 };
-use millrace_model::ports::Message;
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::ports::LeasedEvent;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
-    Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId, Refusal,
+    Command, GroupId, Name, Outcome, Proposal, Query, QueryResponse, QueueConfig, QueueId, Refusal,
     ReplicatedLog as _, Revision, TopicConfig, TopicId,
 };
 use tempfile::TempDir;
 
 use super::client::retry;
-use super::rig::{NEVER, PATIENCE, eventually, finished};
+use super::rig::{NEVER, TIMEOUT, eventually, finished};
 use crate::{Cluster, ClusterOptions, check};
 
 pub(super) fn options(dir: &TempDir) -> ClusterOptions {
     let mut options = ClusterOptions::new(dir.path(), 1);
     options.log.segment_bytes = 1 << 20;
-    options.commit_timeout = PATIENCE;
+    options.commit_timeout = TIMEOUT;
     options
 }
 
@@ -57,7 +57,7 @@ pub(super) fn long_leases() -> QueueConfig {
 pub(super) async fn topic(cluster: &Cluster, name: &str) -> TopicId {
     let name = Name::new(name).unwrap();
     let command = CatalogCommand::PutTopic {
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         among: vec![],
         name,
         config: TopicConfig::default(),
@@ -101,7 +101,7 @@ pub(super) async fn receive(
     queue: QueueId,
     max: u32,
     wait: Duration,
-) -> Vec<Message> {
+) -> Vec<LeasedEvent> {
     let receive = receive_command(queue, max, None);
     let messages = retry(|| cluster.receive(GroupId::DATA, receive, wait)).await;
     let mut messages = messages.unwrap();
@@ -109,7 +109,7 @@ pub(super) async fn receive(
     messages
 }
 
-pub(super) async fn ack(cluster: &Cluster, queue: QueueId, messages: &[Message]) -> Outcome {
+pub(super) async fn ack(cluster: &Cluster, queue: QueueId, messages: &[LeasedEvent]) -> Outcome {
     let receipts = messages.iter().map(|message| message.lease.receipt);
     let ack = Proposal::bare(Command::Settle(Settle::all(
         queue,
@@ -119,7 +119,7 @@ pub(super) async fn ack(cluster: &Cluster, queue: QueueId, messages: &[Message])
     retry(|| cluster.commit(GroupId::DATA, ack.clone())).await
 }
 
-pub(super) fn events(messages: &[Message]) -> Vec<&[u8]> {
+pub(super) fn events(messages: &[LeasedEvent]) -> Vec<&[u8]> {
     messages.iter().map(|message| &message.event[..]).collect()
 }
 
@@ -207,7 +207,7 @@ async fn a_lease_ends_by_itself() {
         .commit(GroupId::DATA, Proposal::bare(shorten))
         .await
         .unwrap();
-    let second = receive(&cluster, orders, 1, PATIENCE).await;
+    let second = receive(&cluster, orders, 1, TIMEOUT).await;
     assert_eq!(events(&second), [b"again"]);
     assert_eq!(second[0].lease.receipt.receive_count, 2);
     let Outcome::Settled(settled) = ack(&cluster, orders, &first).await else {
@@ -230,7 +230,7 @@ async fn a_plan_made_against_an_older_catalog_is_refused() {
             queue: orders,
             payload: 0,
             delay_ms: None,
-            marks: millrace_model::Marks::default(),
+            marks: millrace_model::EntryMetadata::default(),
             partition: None,
         };
         let routed = Routed {
@@ -246,7 +246,7 @@ async fn a_plan_made_against_an_older_catalog_is_refused() {
             topic,
             revision,
             since: Revision(0),
-            elsewhere: Elsewhere::default(),
+            elsewhere: RemoteTargets::default(),
             deduplication: None,
             events: vec![routed],
         });
@@ -271,7 +271,7 @@ async fn a_plan_made_against_an_older_catalog_is_refused() {
         cluster.commit(GroupId::DATA, publish(new)).await.unwrap(),
         Outcome::Accepted(_)
     ));
-    let Answer::Counters(counters) = cluster
+    let QueryResponse::Counters(counters) = cluster
         .query(GroupId::DATA, Query::Counters(orders))
         .await
         .unwrap()

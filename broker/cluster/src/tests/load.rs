@@ -14,7 +14,7 @@ use millrace_model::{
 
 use super::client::{depth, receive_some, send_text};
 use super::life::{ack, send_proposal};
-use super::rig::Rig;
+use super::rig::TestCluster;
 use crate::Cluster;
 
 /// What one client has sent: all of it, and what was acknowledged.
@@ -53,7 +53,7 @@ async fn client(node: Arc<Cluster>, name: String, queue: QueueId, end: Arc<Atomi
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_acknowledged_under_load_and_leader_changes_are_stored_once() {
-    let mut rig = Rig::formed(3).await;
+    let mut rig = TestCluster::formed(3).await;
     let orders = rig.create_orders().await;
     let end = Arc::new(AtomicBool::new(false));
     // The node that is killed serves no client of its own.
@@ -116,7 +116,7 @@ async fn events_acknowledged_under_load_and_leader_changes_are_stored_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_nodes_survive_the_loss_of_two() {
-    let mut rig = Rig::formed(5).await;
+    let mut rig = TestCluster::formed(5).await;
     let orders = rig.create_orders().await;
     for text in ["one", "two", "three"] {
         send_text(rig.follower().await.as_ref(), orders, text).await;

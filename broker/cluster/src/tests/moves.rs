@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use millrace_model::log::command::{CatalogCommand, Settle, SettleVerb};
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{
     Command, GroupId, Name, Outcome, Proposal, QueueId, Refusal, ReplicatedLog as _,
 };
 
 use super::groups::{audit, queue_in, settled};
 use super::life::{configure, receive_command, send_proposal};
-use super::rig::{PATIENCE, Rig};
+use super::rig::{TIMEOUT, TestCluster};
 use crate::Cluster;
 
 /// Messages of a backlog that are sent together.
@@ -41,7 +41,7 @@ async fn send_all(node: &Cluster, queue: QueueId, texts: Vec<String>) {
             Ok(Outcome::Refused(Refusal::QueueMoving(_) | Refusal::QueueNotFound(_))) | Err(_) => {}
             Ok(other) => panic!("{other:?}"),
         }
-        assert!(start.elapsed() < PATIENCE, "not accepted");
+        assert!(start.elapsed() < TIMEOUT, "not accepted");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -53,7 +53,7 @@ const SHORT_LEASE: u64 = 4_000;
 async fn consume(node: &Cluster, queue: QueueId, wait: Duration, lease_ms: u64) -> Vec<String> {
     let receive = receive_command(queue, 100, Some(lease_ms));
     let got = node.receive(group_of(node), receive, wait).await;
-    let messages: Vec<Message> = got.ok().and_then(Result::ok).unwrap_or_default();
+    let messages: Vec<LeasedEvent> = got.ok().and_then(Result::ok).unwrap_or_default();
     let start = Instant::now();
     let mut open: Vec<_> = messages.iter().map(|it| it.lease.receipt).collect();
     while !open.is_empty() {
@@ -65,10 +65,10 @@ async fn consume(node: &Cluster, queue: QueueId, wait: Duration, lease_ms: u64) 
             // An ack whose answer was lost took effect: then the receipt is used up.
             open = moving.map(|(at, _)| open[at as usize]).collect();
         }
-        assert!(start.elapsed() < PATIENCE, "not acked");
+        assert!(start.elapsed() < TIMEOUT, "not acked");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let text = |message: Message| String::from_utf8(message.event.to_vec()).unwrap();
+    let text = |message: LeasedEvent| String::from_utf8(message.event.to_vec()).unwrap();
     messages.into_iter().map(text).collect()
 }
 
@@ -77,7 +77,7 @@ async fn begin(node: &Cluster, to: GroupId) {
     configure(node, CatalogCommand::MoveQueue { name, to }).await;
 }
 
-async fn moved(rig: &Rig, to: GroupId) {
+async fn moved(rig: &TestCluster, to: GroupId) {
     rig.wait("the end of the move", || {
         let mut nodes = rig.running.values();
         nodes.all(|node| {
@@ -91,7 +91,7 @@ async fn moved(rig: &Rig, to: GroupId) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_moves_a_queue_between_its_groups_and_back() {
-    let mut rig = Rig::with_groups(1, 2).await;
+    let mut rig = TestCluster::with_groups(1, 2).await;
     let node = rig.running[&1].clone();
     let queue = queue_in(&node, "work", 1).await;
     let expected: Vec<_> = (0..3_000).map(|number| format!("{number:04}")).collect();
@@ -119,13 +119,13 @@ async fn one_node_moves_a_queue_between_its_groups_and_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_poll_is_woken_when_its_queue_moves() {
-    let rig = Rig::with_groups(1, 2).await;
+    let rig = TestCluster::with_groups(1, 2).await;
     let node = rig.running[&1].clone();
     let queue = queue_in(&node, "work", 1).await;
     let polling = Arc::clone(&node);
     let poll = tokio::spawn(async move {
         let receive = receive_command(queue, 1, None);
-        polling.receive(GroupId(1), receive, PATIENCE).await
+        polling.receive(GroupId(1), receive, TIMEOUT).await
     });
     tokio::time::sleep(Duration::from_millis(200)).await;
     begin(&node, GroupId(2)).await;
@@ -143,7 +143,7 @@ async fn a_long_poll_is_woken_when_its_queue_moves() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_move_a_queue_under_load_while_leaders_are_killed() {
-    let mut rig = Rig::with_groups(3, 2).await;
+    let mut rig = TestCluster::with_groups(3, 2).await;
     let queue = queue_in(rig.follower().await.as_ref(), "work", 1).await;
     let has_queue = |node: &Arc<Cluster>| !node.catalog().queues.is_empty();
     rig.wait("the queue", || rig.running.values().all(has_queue))
@@ -199,7 +199,7 @@ async fn three_nodes_move_a_queue_under_load_while_leaders_are_killed() {
     let node = rig.follower().await;
     let start = Instant::now();
     let mut found: BTreeSet<_> = acked.iter().cloned().collect();
-    while !found.is_superset(&sent) && start.elapsed() < PATIENCE {
+    while !found.is_superset(&sent) && start.elapsed() < TIMEOUT {
         let more = consume(&node, queue, Duration::from_millis(1_000), SHORT_LEASE).await;
         found.extend(more);
     }

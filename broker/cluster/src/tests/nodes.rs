@@ -14,7 +14,7 @@ use super::client::{
     assert_refused, change_members, depth, receive_some, retry, send_once, send_text,
 };
 use super::life::{ack, events, queue, receive, send_proposal};
-use super::rig::{NEVER, Rig, finished, free_address, pause, undisturbed};
+use super::rig::{NEVER, TestCluster, finished, free_address, pause, undisturbed};
 use crate::Cluster;
 
 /// Sends without a retry.
@@ -25,7 +25,7 @@ pub(super) async fn try_send(node: &Cluster, queue: QueueId) -> Result<Outcome, 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_form_a_cluster_in_any_order_and_any_of_them_serves() {
-    let mut rig = Rig::new(3);
+    let mut rig = TestCluster::new(3);
     let third = rig.start(3).await;
     let early = send_early(&third).await;
     assert!(matches!(early, Unavailable::NotReady(_)), "{early:?}");
@@ -76,7 +76,7 @@ async fn send_early(node: &Cluster) -> Unavailable {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_events_survive_the_leader_and_a_full_restart() {
-    let mut rig = Rig::formed(3).await;
+    let mut rig = TestCluster::formed(3).await;
     let orders = rig.create_orders().await;
     for number in 0..50 {
         send_text(
@@ -122,7 +122,7 @@ async fn acknowledged_events_survive_the_leader_and_a_full_restart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_away_for_too_long_gets_a_snapshot_with_its_payloads() {
-    let mut rig = Rig::formed(3).await;
+    let mut rig = TestCluster::formed(3).await;
     let orders = rig.create_orders().await;
     let leader = rig.leader().await;
     let away = (1..=3).find(|node| *node != leader).unwrap();
@@ -165,7 +165,7 @@ async fn a_node_that_was_away_for_too_long_gets_a_snapshot_with_its_payloads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_minority_refuses_fast_and_reads_nothing() {
     let (rig, leader, orders) = undisturbed(async || {
-        let mut rig = Rig::new(3);
+        let mut rig = TestCluster::new(3);
         rig.commit_timeout = Some(NEVER);
         rig.start_all().await;
         let orders = rig.create_orders().await;
@@ -223,7 +223,7 @@ async fn a_minority_refuses_fast_and_reads_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_left_alone_names_the_nodes_that_are_missing() {
-    let mut rig = Rig::formed(3).await;
+    let mut rig = TestCluster::formed(3).await;
     let leader = rig.leader().await;
     let alone = (1..=3).find(|node| *node != leader).unwrap();
     for node in (1..=3).filter(|node| *node != alone) {
@@ -247,7 +247,7 @@ async fn an_isolated_follower_serves_no_stale_catalog_and_does_not_disrupt_the_c
     // A follower that raised its term would disturb every attempt.
     // The gates are returned because dropping one cuts its connections.
     let (rig, _gates, (orders, heard, stale, node)) = undisturbed(async || {
-        let (rig, gates) = Rig::gated(3).await;
+        let (rig, gates) = TestCluster::gated(3).await;
         let steps = async {
             let leaders = [rig.leader_of(0).await, rig.leader_of(1).await];
             let deaf = (1..=3).find(|node| !leaders.contains(node)).unwrap();
@@ -281,7 +281,7 @@ async fn an_isolated_follower_serves_no_stale_catalog_and_does_not_disrupt_the_c
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_partition_acknowledges_nothing_until_it_heals() {
-    let (rig, gates) = Rig::gated(3).await;
+    let (rig, gates) = TestCluster::gated(3).await;
     let orders = rig.create_orders().await;
     send_text(rig.follower().await.as_ref(), orders, "before").await;
     gates.values().for_each(|gate| gate.set_open(false));
@@ -305,7 +305,7 @@ async fn a_full_partition_acknowledges_nothing_until_it_heals() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_added_catches_up_votes_and_is_removed() {
-    let mut rig = Rig::formed(3).await;
+    let mut rig = TestCluster::formed(3).await;
     let orders = rig.create_orders().await;
     for number in 0..20 {
         send_text(rig.follower().await.as_ref(), orders, &number.to_string()).await;

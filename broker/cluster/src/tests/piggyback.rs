@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use millrace_model::ports::{Message, ReplicatedLog as _};
-use millrace_model::{Command, GroupId, Lane, Marks, QueueConfig, QueueId, QueueKind};
+use millrace_model::ports::{LeasedEvent, ReplicatedLog as _};
+use millrace_model::{Command, EntryMetadata, GroupId, Lane, QueueConfig, QueueId, QueueKind};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
 use super::life::{ack, events, options, queue, receive, send, send_proposal};
-use super::rig::PATIENCE;
+use super::rig::TIMEOUT;
 use crate::Cluster;
 
 /// A node alone with a queue that entries come into after `delay_seconds`.
@@ -25,10 +25,10 @@ async fn node(dir: &TempDir, delay_seconds: u64) -> (Arc<Cluster>, QueueId) {
 }
 
 /// A receiver that sleeps.
-async fn sleeper(cluster: &Arc<Cluster>, queue: QueueId, max: u32) -> JoinHandle<Vec<Message>> {
+async fn sleeper(cluster: &Arc<Cluster>, queue: QueueId, max: u32) -> JoinHandle<Vec<LeasedEvent>> {
     let before = asleep(cluster, queue);
     let node = Arc::clone(cluster);
-    let receiver = tokio::spawn(async move { receive(&node, queue, max, PATIENCE).await });
+    let receiver = tokio::spawn(async move { receive(&node, queue, max, TIMEOUT).await });
     while asleep(cluster, queue) == before {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -67,9 +67,9 @@ async fn a_receiver_that_waits_gets_what_comes_by_the_same_batch() {
 async fn send_with_key(cluster: &Cluster, queue: QueueId, text: &'static str) {
     let mut proposal = send_proposal(queue, vec![text.into()]);
     if let Command::Send(send) = &mut proposal.command {
-        send.marks = vec![Marks {
+        send.marks = vec![EntryMetadata {
             lane: Some(Lane(1)),
-            ..Marks::default()
+            ..EntryMetadata::default()
         }];
     }
     cluster.commit(GroupId::DATA, proposal).await.unwrap();

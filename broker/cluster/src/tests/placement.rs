@@ -9,12 +9,12 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest};
 
 use super::client::{receive_some, send_text};
 use super::life::{events, queue};
-use super::rig::{Rig, pause};
+use super::rig::{TestCluster, pause};
 use crate::peer::network::Network;
 use crate::raft::types::{Vote, position};
 
 /// Sets the number of replicas, waits for the moves, and returns the nodes of the data group.
-async fn set_replicas(rig: &Rig, replicas: u32) -> Vec<u64> {
+async fn set_replicas(rig: &TestCluster, replicas: u32) -> Vec<u64> {
     rig.wait("the format", || {
         rig.running[&1].catalog().has(Feature::Layout)
     })
@@ -42,7 +42,7 @@ async fn set_replicas(rig: &Rig, replicas: u32) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_is_deleted_and_its_successor_refuses_the_old_membership() {
-    let mut rig = Rig::formed(3).await;
+    let mut rig = TestCluster::formed(3).await;
     let orders = queue(&rig.running[&1], "orders", QueueConfig::default()).await;
     send_text(&rig.running[&1], orders, "before").await;
     let holder = set_replicas(&rig, 1).await[0];
@@ -102,7 +102,7 @@ async fn a_replica_is_deleted_and_its_successor_refuses_the_old_membership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_limited_copy_takes_its_time_and_can_be_cancelled() {
-    let rig = Rig::formed(2).await;
+    let rig = TestCluster::formed(2).await;
     let node = &rig.running[&set_replicas(&rig, 1).await[0]];
     let orders = queue(node, "orders", QueueConfig::default()).await;
     for _ in 0..64 {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::log::command::{Receive, Settle, SettleVerb};
-use millrace_model::{Answer, GroupId, Query, QueueConfig, ReplicatedLog as _};
+use millrace_model::{GroupId, Query, QueryResponse, QueueConfig, ReplicatedLog as _};
 
 use super::client::send_text;
 use super::life::{events, queue, receive, receive_command};
-use super::rig::{Rig, pause, undisturbed};
+use super::rig::{TestCluster, pause, undisturbed};
 use crate::Cluster;
 
 /// The longest wait of a forwarded long poll.
@@ -17,7 +17,7 @@ const POLL_WAIT: Duration = Duration::from_secs(30);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forwarded_long_poll_wakes_and_ends_with_its_client() {
     let got = undisturbed(async || {
-        let rig = Rig::formed(3).await;
+        let rig = TestCluster::formed(3).await;
         let steps = async {
             let follower = rig.follower().await;
             let orders = queue(&follower, "orders", QueueConfig::default()).await;
@@ -53,7 +53,7 @@ async fn a_forwarded_long_poll_wakes_and_ends_with_its_client() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forwarded_receive_that_is_dropped_unread_returns_its_leases() {
     let counts = undisturbed(async || {
-        let rig = Rig::formed(3).await;
+        let rig = TestCluster::formed(3).await;
         let steps = async {
             let follower = rig.follower().await;
             let mut counts = Vec::new();
@@ -84,7 +84,7 @@ async fn a_forwarded_receive_that_is_dropped_unread_returns_its_leases() {
                 let start = std::time::Instant::now();
                 loop {
                     match follower.query(GroupId::DATA, Query::Counters(queue)).await {
-                        Ok(Answer::Counters(it)) if it.leased == 1 => break,
+                        Ok(QueryResponse::Counters(it)) if it.leased == 1 => break,
                         other => pause(start, other).await,
                     }
                 }
@@ -104,11 +104,11 @@ async fn a_forwarded_receive_that_is_dropped_unread_returns_its_leases() {
 
 /// Starts a long poll at the node that `choose` returns, and sends to it after `change`.
 async fn assert_poll_outlasts(
-    choose: impl AsyncFn(&Rig) -> Arc<Cluster>,
-    change: impl AsyncFn(&Rig),
+    choose: impl AsyncFn(&TestCluster) -> Arc<Cluster>,
+    change: impl AsyncFn(&TestCluster),
 ) {
     let got = undisturbed(async || {
-        let rig = Rig::formed(3).await;
+        let rig = TestCluster::formed(3).await;
         let node = choose(&rig).await;
         let queue = queue(&node, "orders", QueueConfig::default()).await;
         let receive = receive_command(queue, 1, None);
@@ -136,8 +136,8 @@ async fn assert_poll_outlasts(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_handed_over_and_long_polls_go_with_it() {
-    let leader = async |rig: &Rig| Arc::clone(&rig.running[&rig.leader().await]);
-    assert_poll_outlasts(leader, async |rig: &Rig| {
+    let leader = async |rig: &TestCluster| Arc::clone(&rig.running[&rig.leader().await]);
+    assert_poll_outlasts(leader, async |rig: &TestCluster| {
         rig.transfer(rig.leader().await % 3 + 1).await;
     })
     .await;
@@ -145,12 +145,12 @@ async fn leadership_is_handed_over_and_long_polls_go_with_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_poll_outlasts_several_changes_of_the_leader() {
-    let twice = async |rig: &Rig| {
+    let twice = async |rig: &TestCluster| {
         for _ in 0..2 {
             // Longer than a request waits for a leader.
             tokio::time::sleep(Duration::from_secs(1)).await;
             rig.hand_over().await;
         }
     };
-    assert_poll_outlasts(async |rig: &Rig| rig.follower().await, twice).await;
+    assert_poll_outlasts(async |rig: &TestCluster| rig.follower().await, twice).await;
 }

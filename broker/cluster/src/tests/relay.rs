@@ -8,13 +8,13 @@ use millrace_model::{Outcome, QueueConfig};
 
 use super::client::{depth, send_once};
 use super::life::queue;
-use super::rig::{Rig, undisturbed};
+use super::rig::{TestCluster, undisturbed};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_that_come_together_go_in_few_messages() {
     const COMMANDS: u64 = 400;
     let messages = undisturbed(async || {
-        let rig = Rig::formed(3).await;
+        let rig = TestCluster::formed(3).await;
         let steps = async {
             let node = rig.follower().await;
             let orders = queue(&node, "orders", QueueConfig::default()).await;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use millrace_model::ports::MemberChange;
 use millrace_model::{
-    Answer, FormatVersion, GroupId, Query, QueueConfig, QueueId, ReplicatedLog as _,
+    FormatVersion, GroupId, Query, QueryResponse, QueueConfig, QueueId, ReplicatedLog as _,
 };
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
@@ -20,14 +20,14 @@ use super::life::queue;
 use crate::{Cluster, ClusterOptions};
 
 /// Longest that anything here may take: machines that build beside are slow.
-pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// A timeout that no test waits for: whatever ends within [`PATIENCE`] has another cause.
+/// A timeout that no test waits for: whatever ends within [`TIMEOUT`] has another cause.
 pub(super) const NEVER: Duration = Duration::from_secs(3_600);
 
-/// Pauses a polling loop that began at `start`, and fails it after [`PATIENCE`].
+/// Pauses a polling loop that began at `start`, and fails it after [`TIMEOUT`].
 pub(super) async fn pause(start: Instant, state: impl Debug) {
-    assert!(start.elapsed() < PATIENCE, "timed out: {state:#?}");
+    assert!(start.elapsed() < TIMEOUT, "timed out: {state:#?}");
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn eventually(what: &str, holds: impl Fn() -> bool) {
 
 /// Awaits a future that must not hang.
 pub(super) async fn finished<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("hangs")
+    tokio::time::timeout(TIMEOUT, future).await.expect("hangs")
 }
 
 /// Runs a scenario that depends on Raft's timers. It returns `None` if a stall of the machine broke
@@ -56,7 +56,7 @@ pub(super) async fn undisturbed<T>(scenario: impl AsyncFn() -> Option<T>) -> T {
 }
 
 /// Directories and addresses of nodes, which run or not.
-pub(super) struct Rig {
+pub(super) struct TestCluster {
     pub(super) dirs: BTreeMap<u64, TempDir>,
     /// Where nodes listen that have a gate before them.
     behind: BTreeMap<u64, String>,
@@ -94,7 +94,7 @@ pub(super) fn scrape(node: &Cluster) -> String {
     text
 }
 
-impl Rig {
+impl TestCluster {
     pub(super) fn new(nodes: u64) -> Self {
         let mut rig = Self {
             dirs: BTreeMap::new(),
@@ -309,7 +309,7 @@ impl Rig {
                 let mut own = Vec::new();
                 for group in [GroupId::CATALOG, GroupId::DATA] {
                     match node.query(group, Query::Audit).await.unwrap() {
-                        Answer::Audit(audit) => {
+                        QueryResponse::Audit(audit) => {
                             assert_eq!(audit.violations, Vec::<String>::new());
                             own.push(audit.digest);
                         }

@@ -18,7 +18,7 @@ use super::client::send_text;
 use super::life::{
     events, long_leases, options, queue, receive, receive_command, send, send_proposal,
 };
-use super::rig::{PATIENCE, Rig, undisturbed};
+use super::rig::{TIMEOUT, TestCluster, undisturbed};
 use crate::{Cluster, waiting::piggyback};
 
 fn to(queue: QueueId, bytes: usize) -> Proposal {
@@ -65,7 +65,7 @@ async fn a_command_too_large_for_the_log_is_refused_and_the_group_continues() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_log_cannot_fit_an_entry_falls_behind_and_does_not_fail() {
-    let mut rig = Rig::new(3);
+    let mut rig = TestCluster::new(3);
     rig.segment_bytes = BTreeMap::from([(1, 4 << 20), (2, 4 << 20)]);
     rig.start_all().await;
     let first = Arc::clone(&rig.running[&1]);
@@ -116,7 +116,7 @@ async fn a_poll_that_could_get_nothing_proposes_nothing() {
 /// Starts a receive and drops it. False if this thread was so slow that the response came first.
 async fn given_up(cluster: &Cluster, queue: QueueId) -> bool {
     let receive = receive_command(queue, 10, Some(3_600_000));
-    let mut receive = cluster.receive(GroupId::DATA, receive, PATIENCE);
+    let mut receive = cluster.receive(GroupId::DATA, receive, TIMEOUT);
     futures::poll!(&mut receive).is_pending()
 }
 
@@ -130,14 +130,14 @@ async fn unclaimed_leases_are_released() {
     while !given_up(&cluster, orders).await {
         send(&cluster, orders, vec!["one".into()]).await;
     }
-    let first = receive(&cluster, orders, 10, PATIENCE).await;
+    let first = receive(&cluster, orders, 10, TIMEOUT).await;
     assert_eq!(events(&first), [b"one"]);
     assert_eq!(first[0].lease.receipt.receive_count, 1, "nobody saw it");
     // Asleep, and given up in the moment in which something comes.
     for round in 0..20 {
         let node = Arc::clone(&cluster);
         let sleeper = tokio::spawn(async move {
-            receive(&node, orders, 10, PATIENCE).await;
+            receive(&node, orders, 10, TIMEOUT).await;
         });
         tokio::time::sleep(Duration::from_millis(20)).await;
         let text = round.to_string();
@@ -146,7 +146,7 @@ async fn unclaimed_leases_are_released() {
         if sleeper.await.is_ok() {
             continue;
         }
-        let next = receive(&cluster, orders, 10, PATIENCE).await;
+        let next = receive(&cluster, orders, 10, TIMEOUT).await;
         assert_eq!(events(&next), [text.as_bytes()]);
     }
     cluster.stop().await.unwrap();
@@ -159,7 +159,7 @@ async fn only_a_full_batch_is_followed_by_a_second_and_all_get_a_result() {
     let (full, small) = (to(missing, limit::BATCH_BYTES_MAX), to(missing, 100));
     for (first, in_flight) in [(&full, 2), (&ack, 1), (&small, 1)] {
         let unknown = undisturbed(async || {
-            let mut rig = Rig::formed(3).await;
+            let mut rig = TestCluster::formed(3).await;
             let leader = rig.leader().await;
             let group = rig.running[&leader].node.group(GroupId::DATA).unwrap();
             let batches = || group.batcher().load().batches.load(Ordering::Relaxed);

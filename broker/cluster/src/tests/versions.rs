@@ -7,7 +7,7 @@ use millrace_model::{ClusterAdmin as _, Feature, FormatVersion, ReplicatedLog as
 
 use super::client::{assert_refused, change_members, receive_some, send_text};
 use super::life::{ack, events};
-use super::rig::{Rig, free_address, pause};
+use super::rig::{TestCluster, free_address, pause};
 use crate::{Cluster, ClusterOptions};
 
 const FIRST: FormatVersion = FormatVersion::MIN;
@@ -16,7 +16,7 @@ const NEWEST: FormatVersion = FormatVersion::MAX;
 /// Longer than the rig's members must have supported a newer version, and than some looks at it.
 const A_WHILE: Duration = Duration::from_secs(2);
 
-impl Rig {
+impl TestCluster {
     fn run_as(&mut self, nodes: impl IntoIterator<Item = u64>, version: FormatVersion) {
         for node in nodes {
             self.formats.insert(node, version);
@@ -48,7 +48,7 @@ async fn refused_start(options: ClusterOptions) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_upgrade_opens_the_gate_after_the_last_node_and_there_is_no_way_back() {
-    let mut rig = Rig::new(3);
+    let mut rig = TestCluster::new(3);
     rig.run_as(1..=3, FIRST);
     rig.start_all().await;
     let orders = rig.create_orders().await;
@@ -90,7 +90,7 @@ async fn a_rolling_upgrade_opens_the_gate_after_the_last_node_and_there_is_no_wa
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_new_nodes_is_raised_in_a_moment_and_takes_no_older_one() {
-    let mut rig = Rig::new(3);
+    let mut rig = TestCluster::new(3);
     rig.run_as(1..=3, NEWEST);
     rig.start_all().await;
     rig.raised().await;
@@ -135,7 +135,7 @@ async fn a_cluster_of_new_nodes_is_raised_in_a_moment_and_takes_no_older_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_persisted_format_is_required_of_new_nodes_before_it_is_raised() {
-    let mut rig = Rig::new(2);
+    let mut rig = TestCluster::new(2);
     let third = free_address();
     rig.run_as([1], NEWEST);
     rig.run_as([2], FIRST);
@@ -167,7 +167,7 @@ async fn a_persisted_format_is_required_of_new_nodes_before_it_is_raised() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_alone_is_raised_and_keeps_its_version() {
-    let mut rig = Rig::new(1);
+    let mut rig = TestCluster::new(1);
     rig.run_as([1], FIRST);
     rig.start(1).await;
     rig.settle().await;

@@ -154,7 +154,7 @@ pub(crate) async fn flush_as_leader(
     from: GroupId,
     to: &[GroupId],
 ) -> Result<PlacementReply, Unavailable> {
-    let group = node.sure(from).await?;
+    let group = node.confirm_leadership(from).await?;
     let deadline = node.commit_deadline();
     let lasts: Vec<_> = to
         .iter()

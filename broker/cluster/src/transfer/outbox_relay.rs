@@ -155,12 +155,15 @@ async fn deliver(
     }
 }
 
-/// Drops the deliveries up to `upto` from the outbox of `home`; `to` has accepted them.
-async fn forget(home: &Group, to: &Route, upto: u64) -> Result<(), Unavailable> {
-    if home.view().outbox(to.id()).first > upto {
+/// Drops the deliveries up to `last_sequence` from the outbox of `home`; `to` has accepted them.
+async fn forget(home: &Group, to: &Route, last_sequence: u64) -> Result<(), Unavailable> {
+    if home.view().outbox(to.id()).first > last_sequence {
         return Ok(());
     }
-    let delivered = Delivered { to: to.id(), upto };
+    let delivered = Delivered {
+        to: to.id(),
+        last_sequence,
+    };
     home.propose(Proposal::bare(Command::Delivered(delivered)))
         .await?;
     Ok(())

@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use millrace_machine::{Departure, MovePart};
-use millrace_model::log::command::{CatalogCommand, Part};
-use millrace_model::log::outcome::Taken;
+use millrace_model::log::command::{CatalogCommand, MoveChunk};
+use millrace_model::log::outcome::MoveProgress;
 use millrace_model::{
     Command, Fault, GroupId, Outcome, Proposal, Query, QueueId, Refusal, Revision, Unavailable,
 };
@@ -108,7 +108,7 @@ async fn let_leave(node: &Node, home: &Group, bound: Bound) -> Result<(), Unavai
             .call(|applier| Ok(applier.machine.ask_part(revision, queues)))?;
         if take_over(node, home, to, ask)
             .await?
-            .contains(&Taken::Waits)
+            .contains(&MoveProgress::Waits)
         {
             return Err(waits());
         }
@@ -153,15 +153,15 @@ fn waits() -> Unavailable {
     Unavailable::NotReady("data left from an earlier move must be removed first".into())
 }
 
-/// The queues that a `Part::Begin` names, in order.
+/// The queues that a `MoveChunk::Begin` names, in order.
 fn begun(portion: &MovePart) -> Vec<QueueId> {
     match &portion.take_over.part {
-        Part::Begin(queues) => queues.iter().map(|leaving| leaving.queue).collect(),
-        Part::Entries { .. }
-        | Part::Urgent { .. }
-        | Part::Acked { .. }
-        | Part::Keys { .. }
-        | Part::Ask(_) => vec![],
+        MoveChunk::Begin(queues) => queues.iter().map(|leaving| leaving.queue).collect(),
+        MoveChunk::Entries { .. }
+        | MoveChunk::Urgent { .. }
+        | MoveChunk::Acked { .. }
+        | MoveChunk::Keys { .. }
+        | MoveChunk::Ask(_) => vec![],
     }
 }
 
@@ -171,10 +171,10 @@ async fn hand_queue_over(
     home: &Group,
     to: &Route,
     queue: QueueId,
-    mut taken: Taken,
+    mut taken: MoveProgress,
 ) -> Result<(), Unavailable> {
     loop {
-        if taken == Taken::Waits {
+        if taken == MoveProgress::Waits {
             return Err(waits());
         }
         let next = home
@@ -184,7 +184,7 @@ async fn hand_queue_over(
             return Ok(());
         };
         let progress = take_over(node, home, to, portion).await?;
-        taken = progress.first().copied().unwrap_or(Taken::Done);
+        taken = progress.first().copied().unwrap_or(MoveProgress::Done);
     }
 }
 
@@ -194,7 +194,7 @@ async fn take_over(
     home: &Group,
     to: &Route,
     portion: MovePart,
-) -> Result<Vec<Taken>, Unavailable> {
+) -> Result<Vec<MoveProgress>, Unavailable> {
     let revision = portion.take_over.revision;
     let entries = portion.payloads.len() as u64;
     let proposal = Proposal {

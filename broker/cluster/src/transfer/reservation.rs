@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::{Answer, Feature, GroupId, Query, Revision, Unavailable};
+use millrace_model::{Feature, GroupId, Query, QueryResponse, Revision, Unavailable};
 use millrace_store::log::Reservation;
 use tokio::time::{Instant, sleep};
 
@@ -47,7 +47,7 @@ pub(crate) async fn make(
 
     let mut bytes = 0;
     for query in footprints {
-        if let Answer::Footprint(footprint) = home.query(query).await? {
+        if let QueryResponse::Footprint(footprint) = home.query(query).await? {
             bytes += with_overhead(footprint.bytes);
         }
     }
@@ -105,7 +105,7 @@ pub(crate) async fn maintain(node: Arc<Node>) {
         let is_here = |group| catalog.layout.assigns(group, node.options().node) != Some(false);
         for moving in moves
             .iter()
-            .filter(|moving| moving.leaves && is_here(moving.to))
+            .filter(|moving| moving.handover_started && is_here(moving.to))
         {
             node.log().reserve_surplus(moving.revision.0);
         }

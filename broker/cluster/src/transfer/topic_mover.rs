@@ -69,7 +69,7 @@ impl Mover {
     async fn complete(&self, revision: Revision) -> Revision {
         while let Some((route, moving)) = self.find(revision) {
             if moving.from == self.home.id() && self.home.is_leader() {
-                let step = if moving.leaves {
+                let step = if moving.handover_started {
                     self.copy(&route, moving).await
                 } else {
                     self.leave(&route, moving).await
@@ -118,7 +118,7 @@ impl Mover {
 
         let mut stage = TopicStage::Begin;
         while stage != TopicStage::Done {
-            if stage == TopicStage::Finish && route.followers().next().is_some() {
+            if stage == TopicStage::Finish && route.asynchronous_subscriptions().next().is_some() {
                 // Otherwise a cursor's next deliveries could overtake its last ones.
                 let targets = self.destinations(route, moving);
                 delivery_wait::flush_as_leader(&self.node, moving.from, &targets).await?;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::log::command::{Carried, CarriedTo, EventOptions, Publish};
+use millrace_model::log::command::{EventOptions, OutboxItem, OutboxTarget, Publish};
 use millrace_model::{Command, Proposal, QueueId, Timestamp, limit};
 
 /// A batch of more commands gets no receives added. On a busy broker, receivers get more messages
@@ -71,9 +71,9 @@ fn delay_ms(options: &EventOptions) -> Option<u64> {
     options.delay_ms_at(Timestamp(0))
 }
 
-fn delivered(items: &[Carried], mut arrive: impl FnMut(QueueId, Option<u64>)) {
+fn delivered(items: &[OutboxItem], mut arrive: impl FnMut(QueueId, Option<u64>)) {
     for item in items {
-        if let CarriedTo::Queue {
+        if let OutboxTarget::Queue {
             queue, delay_ms, ..
         } = &item.to
         {
@@ -86,7 +86,9 @@ fn delivered(items: &[Carried], mut arrive: impl FnMut(QueueId, Option<u64>)) {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use millrace_model::log::command::{Deliver, Delivery, Elsewhere, EventOptions, Routed, Send};
+    use millrace_model::log::command::{
+        Deliver, Delivery, EventOptions, RemoteTargets, Routed, Send,
+    };
     use millrace_model::{GroupId, Revision, Timestamp, TopicId};
 
     const SOON: QueueId = QueueId(1);
@@ -100,7 +102,7 @@ mod tests {
             queue,
             payload: 0,
             delay_ms,
-            marks: millrace_model::Marks::default(),
+            marks: millrace_model::EntryMetadata::default(),
             partition: None,
         };
         let event = Routed {
@@ -116,20 +118,20 @@ mod tests {
             topic: TopicId(1),
             revision: Revision(1),
             since: Revision(0),
-            elsewhere: Elsewhere::default(),
+            elsewhere: RemoteTargets::default(),
             deduplication: None,
             events: vec![event],
         }
     }
 
     fn deliver() -> Deliver {
-        let carried = |(queue, delay_ms)| Carried {
+        let carried = |(queue, delay_ms)| OutboxItem {
             payload: 0,
             accepted_at: Timestamp(0),
-            to: CarriedTo::Queue {
+            to: OutboxTarget::Queue {
                 queue,
                 delay_ms,
-                marks: millrace_model::Marks::default(),
+                marks: millrace_model::EntryMetadata::default(),
             },
         };
         Deliver {

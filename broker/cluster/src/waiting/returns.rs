@@ -23,7 +23,7 @@ pub(crate) fn unseen(leases: &[Lease], version: FormatVersion) -> Option<Proposa
 
 /// A sender to a batcher's queue. It does not keep the batcher alive.
 #[derive(Clone)]
-pub(crate) struct Returns(Arc<ReturnPath>);
+pub(crate) struct BatcherSender(Arc<ReturnPath>);
 
 struct ReturnPath {
     queue: mpsc::WeakUnboundedSender<Waiting>,
@@ -31,7 +31,7 @@ struct ReturnPath {
     catalog: Arc<ArcSwap<Catalog>>,
 }
 
-impl Returns {
+impl BatcherSender {
     /// Returns leases through `queue`, counted in `load`. `catalog` has the format version.
     pub(crate) fn new(
         queue: &mpsc::UnboundedSender<Waiting>,
@@ -89,12 +89,12 @@ impl Returns {
 /// A result that a caller waits for. If it is dropped unread, its leases are given back.
 pub(crate) struct PendingResult {
     answer: oneshot::Receiver<CommandResult>,
-    returns: Returns,
+    returns: BatcherSender,
 }
 
 impl PendingResult {
     /// Wraps `answer`. Unread leases go to `returns`.
-    pub(crate) fn new(answer: oneshot::Receiver<CommandResult>, returns: Returns) -> Self {
+    pub(crate) fn new(answer: oneshot::Receiver<CommandResult>, returns: BatcherSender) -> Self {
         Self { answer, returns }
     }
 
@@ -117,13 +117,13 @@ impl Drop for PendingResult {
 
 /// Leases on their way to the receiver. They are given back if this value is dropped first.
 pub(crate) struct UndeliveredLeases<'a> {
-    returns: &'a Returns,
+    returns: &'a BatcherSender,
     leases: Vec<Lease>,
 }
 
 impl<'a> UndeliveredLeases<'a> {
     /// Guards `leases`, which go to `returns` on drop.
-    pub(crate) fn new(returns: &'a Returns, leases: Vec<Lease>) -> Self {
+    pub(crate) fn new(returns: &'a BatcherSender, leases: Vec<Lease>) -> Self {
         Self { returns, leases }
     }
 

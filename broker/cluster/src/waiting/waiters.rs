@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use millrace_machine::Receivable;
 use millrace_model::log::command::Receive;
-use millrace_model::observe::metric::ReceiverFigures;
-use millrace_model::ports::Message;
+use millrace_model::observe::metric::ReceiverStats;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{GroupId, QueueId, Refusal, limit};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
@@ -20,7 +20,7 @@ pub(crate) use sleepers::Sleeper;
 use sleepers::{Place, Sleepers};
 
 use crate::waiting::backlog::CommandResult;
-use crate::waiting::returns::Returns;
+use crate::waiting::returns::BatcherSender;
 
 /// The shared state of one queue's receivers.
 ///
@@ -100,7 +100,7 @@ impl Waiters {
     }
 
     /// Counts a finished receive. A refused receive is not counted.
-    pub(crate) fn count(&self, receive: Receive, received: &Result<Vec<Message>, Refusal>) {
+    pub(crate) fn count(&self, receive: Receive, received: &Result<Vec<LeasedEvent>, Refusal>) {
         if let Ok(messages) = received
             && receive.max > 0
         {
@@ -127,7 +127,7 @@ impl Waiters {
         receive: Receive,
         deadline: Instant,
         stay: impl Fn() -> bool,
-        returns: &Returns,
+        returns: &BatcherSender,
     ) -> Option<CommandResult> {
         let wake = self.wake.notified();
         tokio::pin!(wake);
@@ -284,10 +284,10 @@ impl WaitersByQueue {
     }
 
     /// The receiver stats of each queue in use.
-    pub(crate) fn figures(&self) -> BTreeMap<QueueId, ReceiverFigures> {
+    pub(crate) fn stats(&self) -> BTreeMap<QueueId, ReceiverStats> {
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.retain(|_, waiters| !waiters.is_gone());
-        let stats = |waiters: &Waiters| waiters.calls.figures(waiters.waiting(), waiters.free());
+        let stats = |waiters: &Waiters| waiters.calls.stats(waiters.waiting(), waiters.free());
         used.iter()
             .map(|(queue, waiters)| (*queue, stats(waiters)))
             .collect()
@@ -436,7 +436,7 @@ mod tests {
         for change in [Some(Receivable::Entries(1)), None] {
             let sleeper = Arc::clone(&waiters);
             let sleep = tokio::spawn(async move {
-                let returns = Returns::nowhere();
+                let returns = BatcherSender::nowhere();
                 sleeper.sleep(receive(), far, || true, &returns).await
             });
             tokio::task::yield_now().await;

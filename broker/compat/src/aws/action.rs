@@ -1,7 +1,7 @@
 //! The type of AWS actions, and their output.
 
 use bytes::Bytes;
-use millrace_service::Charge;
+use millrace_service::MemoryReservation;
 use serde::Serialize;
 
 use super::call::Call;
@@ -20,8 +20,8 @@ impl Output {
     }
 
     /// Holds a memory charge until the output is dropped.
-    pub(crate) fn with_charge(self, charge: Charge) -> Self {
-        Self(charge.hold(self.0))
+    pub(crate) fn with_charge(self, reservation: MemoryReservation) -> Self {
+        Self(reservation.hold(self.0))
     }
 
     pub(crate) fn empty() -> Self {

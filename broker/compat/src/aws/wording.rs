@@ -1,7 +1,7 @@
 //! Rewords the broker's errors for SQS and SNS clients, which know neither its JSON pointers nor
 //! the names of its settings.
 
-use millrace_model::Declined;
+use millrace_model::EarlyRejection;
 
 /// Native field names, and their AWS equivalents. The first match wins.
 const NAMES: [(&str, &str); 21] = [
@@ -32,7 +32,7 @@ const NAMES: [(&str, &str); 21] = [
 const WITHIN_RETENTION: [&str; 2] = ["delay_seconds", "rewind_seconds"];
 
 /// Returns the error's detail with AWS names, prefixed with the affected attribute.
-pub(super) fn message(refusal: &Declined) -> String {
+pub(super) fn message(refusal: &EarlyRejection) -> String {
     let mut detail = refusal.detail.clone();
     for (field, name) in NAMES {
         detail = detail.replace(&format!("`{field}`"), name);

@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 use millrace_model::{Name, Timestamp};
-use millrace_service::Charge;
+use millrace_service::MemoryReservation;
 use serde::Serialize;
 
 use super::fault::{Fault, Kind};
@@ -32,7 +32,7 @@ pub(super) type Action = crate::action::Action<Call, Result<Output, Fault>>;
 pub(super) struct Output {
     pub(super) text: Vec<u8>,
     /// The memory charge of a large response.
-    charge: Option<Charge>,
+    charge: Option<MemoryReservation>,
 }
 
 impl Output {
@@ -49,7 +49,7 @@ impl Output {
     }
 
     /// Holds a memory charge until the response is dropped.
-    pub(super) fn with_charge(self, charge: Option<Charge>) -> Self {
+    pub(super) fn with_charge(self, charge: Option<MemoryReservation>) -> Self {
         Self { charge, ..self }
     }
 
@@ -57,7 +57,7 @@ impl Output {
     pub(super) fn with_prefix(self, prefix: &str) -> Bytes {
         let whole = [prefix.as_bytes(), &self.text].concat();
         match self.charge {
-            Some(charge) => charge.hold(whole),
+            Some(reservation) => reservation.hold(whole),
             None => whole.into(),
         }
     }

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use millrace_model::Event;
 use millrace_model::limit;
-use millrace_model::ports::Message as Leased;
+use millrace_model::ports::LeasedEvent;
 use millrace_service::{ReceiveRequest, Received};
 use serde::Serialize;
 
@@ -75,7 +75,7 @@ async fn receive_some(call: &Call, max: u32) -> Result<Received, Fault> {
     Ok(received)
 }
 
-fn to_message(leased: &Leased) -> Message {
+fn to_message(leased: &LeasedEvent) -> Message {
     let lease = &leased.lease;
     let event = Event::from_json(leased.event.clone()).unwrap_or_default();
     let tags = event.attribute("tags").unwrap_or_default();

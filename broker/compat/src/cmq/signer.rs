@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use millrace_gateway::AdapterRequest;
-use millrace_service::{Principal, Service, ServiceError, Who};
+use millrace_service::{Principal, PrincipalId, Service, ServiceError};
 use millrace_trust::sigv4::{Request, Wrong};
 use millrace_trust::{qcloud, tc3};
 
@@ -33,7 +33,7 @@ pub(super) async fn principal(
     };
     let who = match who {
         // SDKs always sign, so a broker without authentication must accept any key.
-        Err(_) if request.is_open() => Who::Anybody,
+        Err(_) if request.is_open() => PrincipalId::Anybody,
         who => who?,
     };
     Ok(request.enter_as(who)?)
@@ -44,7 +44,7 @@ async fn verify_tc3(
     request: &AdapterRequest,
     authorization: Result<tc3::Authorization<'_>, Wrong>,
     body: &[u8],
-) -> Result<Who, Fault> {
+) -> Result<PrincipalId, Fault> {
     let head = &request.head;
     let service = request.service();
     let authorization = authorization.map_err(invalid_credentials)?;
@@ -74,7 +74,7 @@ async fn verify_v2(
     request: &AdapterRequest,
     key: &str,
     parameters: &Parameters,
-) -> Result<Who, Fault> {
+) -> Result<PrincipalId, Fault> {
     let head = &request.head;
     let service = request.service();
     if !key.starts_with(SECRET_ID_PREFIX) {

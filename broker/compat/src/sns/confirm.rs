@@ -2,7 +2,7 @@
 
 use millrace_model::Name;
 use millrace_model::messaging::notification::unsubscribe_text;
-use millrace_service::{Precondition, Principal, Who};
+use millrace_service::{Precondition, Principal, PrincipalId};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -32,7 +32,7 @@ pub(super) async fn confirm(call: &Call) -> Result<Output, Fault> {
     let name = endpoint::verify_token(call, topic, token)?;
     let topic = Name::new(topic).map_err(|_| fault::parameter("Topic"))?;
 
-    let is_signed = call.principal.who != Who::Nobody;
+    let is_signed = call.principal.who != PrincipalId::Nobody;
     let flag = &request.authenticate_on_unsubscribe;
     let requires_signature = attributes::optional_flag("AuthenticateOnUnsubscribe", flag)?;
 

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use millrace_model::event::message::{IGNORED_ID, SEQUENCE, SQS_ID, SQS_SOURCE};
-use millrace_model::ports::Message as Leased;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Event, Feature, QueueId, Receipt, Stamp, Timestamp};
 use millrace_service::{Attempt, ReceiveRequest, Received};
 use serde::{Deserialize, Serialize, Serializer};
@@ -97,7 +97,7 @@ pub(crate) fn message_id(queue: QueueId, sequence: u64, stamp: Stamp, event: &[u
 
 /// Returns the id of a received message. Dead letters, and messages that a link has pulled from
 /// SQS, keep their original ids.
-fn received_id(leased: &Leased, event: &Event) -> String {
+fn received_id(leased: &LeasedEvent, event: &Event) -> String {
     if let Some(id) = event.attribute(SQS_ID) {
         return id.into_owned();
     }
@@ -201,7 +201,7 @@ impl Receive {
 }
 
 impl AttributeSelection {
-    fn message(&self, call: &Call, leased: &Leased) -> Message {
+    fn message(&self, call: &Call, leased: &LeasedEvent) -> Message {
         let event = Event::from_stored(leased.event.clone()).unwrap_or_default();
         let body = message_body(call, &event);
         let receipt = leased.lease.receipt;
@@ -239,7 +239,7 @@ impl AttributeSelection {
     fn system_attributes(
         &self,
         call: &Call,
-        leased: &Leased,
+        leased: &LeasedEvent,
         event: &Event,
         body: &str,
     ) -> Vec<(&'static str, String)> {

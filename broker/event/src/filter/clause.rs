@@ -4,7 +4,7 @@ use std::cell::{OnceCell, RefCell};
 
 use serde_json::{Value, json};
 
-use super::{Absence, Budget, Exhausted, Filter, FilterConfig, Places, Scope, Values};
+use super::{Absence, Budget, Exhausted, Filter, FilterConfig, PropertyPaths, Scope, Values};
 use crate::event::Event;
 use crate::problem;
 
@@ -30,7 +30,7 @@ impl FilterConfig {
     }
 
     fn find_refusal(&self, filter: &Filter, event: &Event) -> Result<Option<String>, Exhausted> {
-        let places = Places::of([filter]);
+        let places = PropertyPaths::of([filter]);
         let view = View {
             scope: self.scope,
             absence: filter.absence(),
@@ -43,7 +43,7 @@ impl FilterConfig {
             return Ok(None);
         }
         if filter.needs_data()
-            && let Some(unread) = view.values().unread()
+            && let Some(unread) = view.values().read_error()
         {
             return Ok(Some(unread.to_owned()));
         }
@@ -64,7 +64,7 @@ struct View<'e> {
     scope: Option<Scope>,
     absence: Absence,
     event: &'e Event,
-    places: &'e Places,
+    places: &'e PropertyPaths,
     values: OnceCell<Values<'e>>,
     budget: RefCell<Budget>,
 }

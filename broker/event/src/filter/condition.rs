@@ -126,13 +126,13 @@ impl<'a> Leaf<'a> {
 impl Condition {
     /// Whether a value satisfies the condition. No value satisfies `Absent`: the caller checks for
     /// absence.
-    pub(super) fn takes(&self, leaf: &Leaf<'_>) -> bool {
+    pub(super) fn matches(&self, leaf: &Leaf<'_>) -> bool {
         match self {
             Self::Present => leaf.is_present(),
             Self::Absent => false,
-            Self::Is(matcher) => matcher.takes(leaf),
+            Self::Is(matcher) => matcher.matches(leaf),
             Self::AnythingBut(matchers) => {
-                !matches!(leaf, Leaf::Null) && !matchers.iter().any(|matcher| matcher.takes(leaf))
+                !matches!(leaf, Leaf::Null) && !matchers.iter().any(|matcher| matcher.matches(leaf))
             }
         }
     }
@@ -145,7 +145,7 @@ impl Condition {
         }
     }
 
-    /// The cost of [`Condition::takes`].
+    /// The cost of [`Condition::matches`].
     pub(super) fn cost(&self) -> Cost {
         match self {
             Self::Present | Self::Absent => Cost { steps: 1, scans: 0 },
@@ -179,7 +179,7 @@ impl Matcher {
         Cost { steps, scans }
     }
 
-    fn takes(&self, leaf: &Leaf<'_>) -> bool {
+    fn matches(&self, leaf: &Leaf<'_>) -> bool {
         match self {
             Self::Null => matches!(leaf, Leaf::Null),
             Self::Boolean(value) => leaf.boolean() == Some(*value),

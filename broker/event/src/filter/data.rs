@@ -25,7 +25,7 @@ const REPLACED: usize = usize::MAX;
 
 /// The property paths that a set of filters looks at, sorted and without duplicates.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Places {
+pub struct PropertyPaths {
     /// Paths in the data. The names of a path are joined by dots, so `a.b` stands both for the
     /// member `b` of `a` and for the member `a.b`.
     data: Box<[Box<str>]>,
@@ -36,17 +36,17 @@ pub struct Places {
 /// The index of a path, and a value at that path. Arrays give a path several values.
 pub(super) type Found<'e> = (usize, Leaf<'e>);
 
-/// The values that one event has at [`Places`], in the order of the paths.
+/// The values that one event has at [`PropertyPaths`], in the order of the paths.
 #[derive(Clone, Debug)]
 pub struct Values<'e> {
-    paths: &'e Places,
+    paths: &'e PropertyPaths,
     /// The values in the data, or why there are none.
     data: Result<Vec<Found<'e>>, &'static str>,
     message: Vec<Found<'e>>,
     event: &'e Event,
 }
 
-impl Places {
+impl PropertyPaths {
     /// The paths that `filters` look at.
     pub fn of<'f>(filters: impl IntoIterator<Item = &'f Filter>) -> Self {
         Self::default().and(filters)
@@ -95,7 +95,8 @@ impl Places {
         }
     }
 
-    /// The cost of [`Places::read`] in steps of a filter's budget, to be charged before the call.
+    /// The cost of [`PropertyPaths::read`] in steps of a filter's budget, to be charged before the
+    /// call.
     #[must_use]
     pub fn read_steps(&self, event: &Event) -> usize {
         if self.data.is_empty() {
@@ -138,7 +139,7 @@ fn read_data<'e>(paths: &'e [Box<str>], event: &'e Event) -> Result<Vec<Found<'e
 impl<'e> Values<'e> {
     /// Why the data could not be read, if it could not. No filter on data matches such an event.
     #[must_use]
-    pub fn unread(&self) -> Option<&'static str> {
+    pub fn read_error(&self) -> Option<&'static str> {
         self.data.as_ref().err().copied()
     }
 

@@ -90,7 +90,7 @@ impl Pattern {
                     last_many = Some((at, rest.clone()));
                     continue;
                 }
-                (Some(word), Some(text)) if word.takes(text) => {
+                (Some(word), Some(text)) if word.matches(text) => {
                     at += 1;
                     rest = after;
                     continue;
@@ -110,7 +110,7 @@ impl Pattern {
 }
 
 impl Word {
-    fn takes(&self, text: &str) -> bool {
+    fn matches(&self, text: &str) -> bool {
         match self {
             Self::Literal(literal) => **literal == *text,
             Self::One | Self::Many => true,

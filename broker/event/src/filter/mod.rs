@@ -15,7 +15,7 @@ mod tests;
 mod wildcard;
 
 pub use budget::{Budget, Exhausted};
-pub use data::{Places, Values};
+pub use data::{PropertyPaths, Values};
 pub use index::Index;
 pub use wildcard::Wildcard;
 
@@ -205,12 +205,12 @@ impl Filter {
     /// Whether the filter takes the event, at any cost. A filter on data takes no event whose data
     /// is not a JSON object.
     #[must_use]
-    pub fn takes(&self, event: &Event) -> bool {
-        let places = Places::of([self]);
+    pub fn matches(&self, event: &Event) -> bool {
+        let places = PropertyPaths::of([self]);
         self.takes_with(event, || places.read(event), &mut Budget::unlimited()) == Ok(true)
     }
 
-    /// As [`Filter::takes`], with the values that were read once for all filters. `values` is
+    /// As [`Filter::matches`], with the values that were read once for all filters. `values` is
     /// called only if this filter needs them.
     ///
     /// # Errors

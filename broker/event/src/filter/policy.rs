@@ -123,7 +123,7 @@ impl Policy {
         values: &Values<'_>,
         budget: &mut Budget,
     ) -> Result<bool, Exhausted> {
-        if scope == Scope::Data && values.unread().is_some() {
+        if scope == Scope::Data && values.read_error().is_some() {
             return Ok(false);
         }
 
@@ -215,7 +215,7 @@ impl Test {
         let mut is_present = false;
         for leaf in leaves {
             budget.spend(self.cost.of(leaf.text().map_or(0, str::len)))?;
-            if self.takes(leaf) {
+            if self.matches(leaf) {
                 return Ok(true);
             }
             is_present |= leaf.is_present();
@@ -223,10 +223,10 @@ impl Test {
         Ok(!is_present && self.takes_absence())
     }
 
-    fn takes(&self, leaf: &Leaf<'_>) -> bool {
+    fn matches(&self, leaf: &Leaf<'_>) -> bool {
         self.conditions
             .iter()
-            .any(|condition| condition.takes(leaf))
+            .any(|condition| condition.matches(leaf))
     }
 
     fn takes_absence(&self) -> bool {

@@ -38,7 +38,7 @@ fn compile(filter: &Value) -> Result<Filter, Vec<Problem>> {
 
 fn takes(filter: &Value, event: &Event) -> bool {
     let filter = compile(filter).unwrap_or_else(|problems| panic!("{filter}: {problems:?}"));
-    filter.takes(event)
+    filter.matches(event)
 }
 
 /// The lines of a file of cases, without comments, cut into `N` columns.
@@ -260,7 +260,7 @@ fn deep_nesting_is_passed_over_and_does_not_use_up_the_stack() {
 #[test]
 fn an_invalid_filter_is_refused_with_the_reason() {
     let filter = compile(&json!({"match": {"a": [{"exists": false}]}, "scope": "data"})).unwrap();
-    let places = Places::of([&filter]);
+    let places = PropertyPaths::of([&filter]);
     for (members, why) in [
         ("{}", Some("no data")),
         (
@@ -280,7 +280,7 @@ fn an_invalid_filter_is_refused_with_the_reason() {
         (r#"{"data":{}}"#, None),
     ] {
         let event = event_with(members);
-        let unread = places.read(&event).unread();
+        let unread = places.read(&event).read_error();
         match why {
             Some(why) => assert!(
                 unread.is_some_and(|said| said.contains(why)),
@@ -288,7 +288,7 @@ fn an_invalid_filter_is_refused_with_the_reason() {
             ),
             None => assert_eq!(unread, None, "{members}"),
         }
-        assert_eq!(filter.takes(&event), why.is_none(), "{members}");
+        assert_eq!(filter.matches(&event), why.is_none(), "{members}");
     }
 }
 
@@ -300,7 +300,7 @@ fn values_are_read_once_for_all_filters() {
         compile(&filter("a.b")).unwrap(),
     );
     let event = event(json!({"data": {"a": [1, {"b": 2}]}}));
-    let places = Places::of([&one, &two]);
+    let places = PropertyPaths::of([&one, &two]);
     let values = places.read(&event);
     let takes = |filter: &Filter| filter.takes_with(&event, || &values, &mut Budget::unlimited());
     assert_eq!((takes(&one), takes(&two)), (Ok(true), Ok(false)));
@@ -314,7 +314,7 @@ proptest! {
         let config = FilterConfig { policy: Some(policy), scope: Some(scope), ..FilterConfig::default() };
         let event = Event { data: Data::Json(body.to_string().into()), ..event(json!({})) };
         match Filter::compile(&config) {
-            Ok(filter) => { let _ = filter.takes(&event); }
+            Ok(filter) => { let _ = filter.matches(&event); }
             Err(problems) => prop_assert!((1..=limit::PROBLEMS_MAX).contains(&problems.len())),
         }
     }
@@ -338,5 +338,5 @@ fn a_stored_filter_with_a_long_path_still_runs() {
     let config: FilterConfig = serde_json::from_value(config).unwrap();
     assert!(config.path_problem().is_some() && config.problems().is_empty());
     let filter = Filter::compile(&config).unwrap();
-    assert!(filter.takes(&event(json!({"data": {name: 1}}))));
+    assert!(filter.matches(&event(json!({"data": {name: 1}}))));
 }

@@ -50,14 +50,14 @@ fn levels(text: &[u8]) -> usize {
 
 /// The values and objects of JSON text, counted without parsing it.
 #[derive(Clone, Copy, Debug)]
-pub struct Census {
+pub struct ValueCounts {
     /// An upper bound on the number of values, at any level.
     pub values: usize,
     /// The number of objects.
     pub objects: usize,
 }
 
-impl Census {
+impl ValueCounts {
     /// Counts. The result for text that is not JSON is unspecified.
     #[must_use]
     pub fn of(text: &[u8]) -> Self {

@@ -51,7 +51,7 @@ pub fn value(text: &[u8]) -> serde_json::Result<Value> {
 /// The text has more than [`limit::PARAMETER_VALUES_MAX`] values.
 pub fn check_values(text: &[u8]) -> serde_json::Result<()> {
     let values_max = limit::PARAMETER_VALUES_MAX;
-    if text.len() > values_max && depth::Census::of(text).values > values_max {
+    if text.len() > values_max && depth::ValueCounts::of(text).values > values_max {
         return Err(Error::custom(format!("more than {values_max} JSON values")));
     }
     Ok(())

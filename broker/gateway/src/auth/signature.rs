@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST};
 use http::request::Parts;
 use millrace_model::{Timestamp, limit};
-use millrace_service::{Principal, Service, ServiceError, Signer, Who};
+use millrace_service::{Principal, PrincipalId, Service, ServiceError, Signer};
 use millrace_trust::sigv4::{self, Authorization, Wrong};
 
 use crate::http::body::{self, ReadOptions, has_small_body};
@@ -31,8 +31,8 @@ pub(crate) async fn find_signer(service: &Service, head: &Parts) -> Result<Signe
     service.auth().signer(authorization.key).await
 }
 
-/// Verifies the signature over the head and `body`, and returns the identity ([`Who`]) of the
-/// key's owner.
+/// Verifies the signature over the head and `body`, and returns the identity ([`PrincipalId`]) of
+/// the key's owner.
 ///
 /// # Errors
 /// `invalid_credentials`.
@@ -41,7 +41,7 @@ pub(crate) fn verify(
     signer: &Signer,
     head: &Parts,
     body: &[u8],
-) -> Result<Who, ServiceError> {
+) -> Result<PrincipalId, ServiceError> {
     let authorization = authorization(head)?;
     let key_cache = gateway.day_keys();
     let mut headers = headers(head);
@@ -143,7 +143,7 @@ impl Call {
     pub(crate) async fn verify_signature(
         &mut self,
         body_kind: BodyKind,
-    ) -> Result<Who, ServiceError> {
+    ) -> Result<PrincipalId, ServiceError> {
         let signer = find_signer(self.service(), &self.head).await?;
         if !has_small_body(&self.head.headers) {
             // `home` is the account that the key's owner belongs to.

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
-use millrace_service::{LoginId, Who};
+use millrace_service::{LoginId, PrincipalId};
 use millrace_trust::sigv4;
 
 use crate::auth::cookie;
@@ -20,7 +20,7 @@ const PUBLIC_PATHS: [&str; 4] = ["/", "/livez", "/readyz", "/openapi.json"];
 
 /// The result of authenticating a request from the node's cache.
 pub(crate) enum Caller {
-    Known(Who),
+    Known(PrincipalId),
     /// The credential must still be verified. For example, another node may just have created the
     /// key.
     Unverified(Credential),
@@ -70,7 +70,7 @@ pub(crate) fn caller(
     is_open: bool,
 ) -> Result<Caller, Failure> {
     if is_open {
-        return Ok(Caller::Known(Who::Anybody));
+        return Ok(Caller::Known(PrincipalId::Anybody));
     }
     if is_signed(head) {
         return Ok(Caller::Unverified(Credential::Signature));
@@ -89,12 +89,12 @@ pub(crate) fn caller(
             return Err(unauthenticated());
         }
         gateway.metrics().count_anonymous();
-        return Ok(Caller::Known(Who::Anybody));
+        return Ok(Caller::Known(PrincipalId::Anybody));
     };
 
     // The token is an operator's, an identity provider's, or a user's.
     if let Some(number) = tokens.as_ref().and_then(|tokens| tokens.find(&token)) {
-        return Ok(Caller::Known(Who::Operator(number)));
+        return Ok(Caller::Known(PrincipalId::Operator(number)));
     }
 
     if let Some(providers) = &gateway.config().providers {
@@ -110,7 +110,7 @@ pub(crate) fn caller(
 
     if tokens.is_none() && !millrace_service::Auth::is_token(&token) {
         // Authentication is off here. The token may be an operator's token for other nodes.
-        return Ok(Caller::Known(Who::Anybody));
+        return Ok(Caller::Known(PrincipalId::Anybody));
     }
     Ok(match gateway.service().auth().known(&token) {
         Some(who) => Caller::Known(who),

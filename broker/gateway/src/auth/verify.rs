@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_service::{ServiceError, Who};
+use millrace_service::{PrincipalId, ServiceError};
 use tokio::time::timeout;
 
 use crate::auth::token::{self, Credential};
@@ -18,9 +18,9 @@ use crate::problem::Failure;
 const PENALTY: Duration = Duration::from_secs(1);
 
 /// Lifts the limits for unauthenticated clients from the connection, unless `who` is anonymous.
-pub(crate) fn mark_authenticated(client: &Client, who: Who) {
+pub(crate) fn mark_authenticated(client: &Client, who: PrincipalId) {
     if let Some(preauth) = client.preauth()
-        && who != Who::Anybody
+        && who != PrincipalId::Anybody
     {
         preauth.mark_authenticated();
     }
@@ -35,7 +35,7 @@ pub(crate) async fn authenticate(
     call: &mut Call,
     body_kind: BodyKind,
     credential: &Credential,
-) -> Result<Who, Failure> {
+) -> Result<PrincipalId, Failure> {
     let result = match credential {
         Credential::Token(token) => verify_token(call, token).await,
         Credential::Certificate(login) => {
@@ -50,7 +50,7 @@ pub(crate) async fn authenticate(
 }
 
 /// Verifies a token, and counts a failure against the client's network.
-async fn verify_token(call: &Call, token: &[u8]) -> Result<Who, Failure> {
+async fn verify_token(call: &Call, token: &[u8]) -> Result<PrincipalId, Failure> {
     let gateway = call.gateway.clone();
     let Some((limits, address)) = gateway.preauth_limits().zip(call.principal.from) else {
         return token_owner(&gateway, token).await;
@@ -87,7 +87,7 @@ async fn wait_penalty(client: &Client) {
 }
 
 /// Verifies a signature, and counts a failure against the client's network.
-async fn verify_signature(call: &mut Call, body_kind: BodyKind) -> Result<Who, Failure> {
+async fn verify_signature(call: &mut Call, body_kind: BodyKind) -> Result<PrincipalId, Failure> {
     let result = with_challenge(call.verify_signature(body_kind).await);
     let gateway = call.gateway.clone();
     if let Some((limits, address)) = gateway.preauth_limits().zip(call.principal.from)
@@ -141,7 +141,10 @@ pub(crate) async fn record_failure(gateway: &GatewayState, client: &Client) {
 ///
 /// # Errors
 /// 401 `invalid_credentials`, 503 `provider_unavailable`, or an availability error.
-pub(crate) async fn token_owner(gateway: &GatewayState, token: &[u8]) -> Result<Who, Failure> {
+pub(crate) async fn token_owner(
+    gateway: &GatewayState,
+    token: &[u8],
+) -> Result<PrincipalId, Failure> {
     let service = gateway.service();
     if let Some(providers) = &gateway.config().providers
         && providers.is_issuer_of(token)
@@ -153,7 +156,7 @@ pub(crate) async fn token_owner(gateway: &GatewayState, token: &[u8]) -> Result<
     with_challenge(service.auth().authenticate(token).await)
 }
 
-fn with_challenge(who: Result<Who, ServiceError>) -> Result<Who, Failure> {
+fn with_challenge(who: Result<PrincipalId, ServiceError>) -> Result<PrincipalId, Failure> {
     who.map_err(|error| challenged(error.into()))
 }
 

@@ -8,10 +8,10 @@ mod utf16;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, ETAG};
 use http::{HeaderValue, StatusCode};
-use millrace_model::depth::Census;
+use millrace_model::depth::ValueCounts;
 use millrace_model::event::media_type;
 use millrace_model::{Name, Problem, Revision, exact, limit, problem};
-use millrace_service::{Charge, IdempotencyKey, ServiceError};
+use millrace_service::{IdempotencyKey, MemoryReservation, ServiceError};
 use serde::Serialize;
 use serde::de::{Deserialize, DeserializeOwned, IgnoredAny};
 use serde_path_to_error::{Path, Segment};
@@ -156,7 +156,9 @@ async fn read_document(call: &mut Call) -> Result<Bytes, Failure> {
 pub async fn read_document_up_to(call: &mut Call, limit: usize) -> Result<Bytes, Failure> {
     let body = read_up_to(call, limit).await?;
     if body.len() > UNCHARGED_BYTES_MAX {
-        let tree = Census::of(&body).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
+        let tree = ValueCounts::of(&body)
+            .tree_bytes()
+            .min(TREE_CHARGE_BYTES_MAX);
         call.permit.grow_to(body.len() + tree)?;
     }
     Ok(body)
@@ -254,9 +256,12 @@ pub fn text(body: &impl Serialize, bytes: usize) -> Vec<u8> {
     text
 }
 
-/// Builds a 200 response from JSON text, which holds the memory `charge` until it is sent.
-pub fn charged(charge: Charge, text: impl AsRef<[u8]> + Send + 'static) -> Response {
-    let mut response = raw(StatusCode::OK, charge.hold(text));
+/// Builds a 200 response from JSON text, which holds the memory `reservation` until it is sent.
+pub fn charged(
+    reservation: MemoryReservation,
+    text: impl AsRef<[u8]> + Send + 'static,
+) -> Response {
+    let mut response = raw(StatusCode::OK, reservation.hold(text));
     response.extensions_mut().insert(Charged);
     response
 }

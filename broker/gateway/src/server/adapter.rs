@@ -14,7 +14,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use millrace_model::config::link::{ClusterTag, LINK_HEADER};
 use millrace_model::{Account, BoxFuture};
 use millrace_service::{
-    Incoming, Options, Permit, Principal, Refused, Service, ServiceError, Signer, Who,
+    Incoming, Options, Permit, Principal, PrincipalId, Refused, Service, ServiceError, Signer,
 };
 use tracing::Instrument as _;
 
@@ -72,7 +72,7 @@ pub struct AdapterRequest {
     /// The access key that the request names. Its signature is verified later, with the body.
     signer: Option<Signer>,
     /// The caller, once authenticated.
-    who: Option<Who>,
+    who: Option<PrincipalId>,
 }
 
 impl AdapterRequest {
@@ -165,7 +165,7 @@ impl AdapterRequest {
     /// The caller's account, or the default account while the caller is unknown.
     fn payer(&self) -> Account {
         let who = self.who.or(self.signer.as_ref().map(|signer| signer.who));
-        let principal = Principal::new(who.unwrap_or(Who::Anybody), None);
+        let principal = Principal::new(who.unwrap_or(PrincipalId::Anybody), None);
         self.service.auth().home(principal)
     }
 
@@ -253,10 +253,10 @@ impl AdapterRequest {
     }
 
     /// Authenticates the caller from the request head alone.
-    async fn authenticate_head(&self) -> Result<Who, ServiceError> {
+    async fn authenticate_head(&self) -> Result<PrincipalId, ServiceError> {
         if is_signed(&self.head) && self.is_open() {
             // An unverified signature proves no identity.
-            return Ok(Who::Anybody);
+            return Ok(PrincipalId::Anybody);
         }
 
         let client = self.exchange.client();
@@ -278,7 +278,7 @@ impl AdapterRequest {
     ///
     /// # Errors
     /// `invalid_account`, `rate_limited`, `quota_exceeded`.
-    pub fn enter_as(&mut self, who: Who) -> Result<Principal, ServiceError> {
+    pub fn enter_as(&mut self, who: PrincipalId) -> Result<Principal, ServiceError> {
         verify::mark_authenticated(self.exchange.client(), who);
         self.who = Some(who);
         let is_tls = host::is_tls(self.gateway.config(), &self.head.headers);

@@ -13,7 +13,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Version};
 use http_body_util::BodyExt as _;
 use millrace_model::Account;
-use millrace_service::{Holder, Permit, Principal, ServiceError, Who};
+use millrace_service::{Holder, Permit, Principal, PrincipalId, ServiceError};
 
 use crate::auth::token::{self, Caller, Credential};
 use crate::auth::{cookie, cross_origin, verify};
@@ -158,7 +158,7 @@ fn authenticate(responder: &Responder, route: &Route, head: &Parts) -> Result<Ca
     }
     if matches!(route.body_kind, BodyKind::Webhook) {
         // `Nobody` has no permissions. The handler checks the webhook's own credentials.
-        return Ok(Caller::Known(Who::Nobody));
+        return Ok(Caller::Known(PrincipalId::Nobody));
     }
     let is_public = token::is_public_path(head.uri.path());
     let caller = token::caller(&responder.gateway, client, head, is_public)?;
@@ -206,7 +206,7 @@ fn start_handler(
         Caller::Known(who) => admit(gateway, route, *who).map(|permit| (*who, permit)),
         // Unauthenticated clients must not use up others' memory. `Anybody` has full access, but
         // is only a placeholder: `verify_and_handle` replaces it before the handler runs.
-        Caller::Unverified(_) => Ok((Who::Anybody, Permit::default())),
+        Caller::Unverified(_) => Ok((PrincipalId::Anybody, Permit::default())),
     };
     let (who, permit) = match admitted {
         Ok(admitted) => admitted,
@@ -244,7 +244,7 @@ fn start_handler(
 }
 
 /// Admits a request under the load limit, if its route has one.
-fn admit(gateway: &GatewayState, route: &Route, who: Who) -> Result<Permit, ServiceError> {
+fn admit(gateway: &GatewayState, route: &Route, who: PrincipalId) -> Result<Permit, ServiceError> {
     if !route.needs_admission {
         return Ok(Permit::default());
     }

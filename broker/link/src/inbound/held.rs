@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::pull::{Batch, Puller, receipts};
-use crate::source::{Message, VISIBILITY_SECONDS};
+use crate::source::{SourceMessage, VISIBILITY_SECONDS};
 
 /// Most messages that a link holds. The leases of further ones expire.
 const HELD_MAX: usize = 2_000;
@@ -31,7 +31,11 @@ const DISCONNECT_TIME: Duration = Duration::from_millis(500);
 impl Puller {
     /// Releases the `blocked` messages if the source allows it, and holds the others. A released
     /// message that is `rejected` would come back at once.
-    pub(super) async fn put_back(&self, rejected: Vec<Message>, mut blocked: Vec<Message>) {
+    pub(super) async fn put_back(
+        &self,
+        rejected: Vec<SourceMessage>,
+        mut blocked: Vec<SourceMessage>,
+    ) {
         self.release(&mut blocked).await;
         if rejected.is_empty() && blocked.is_empty() {
             return;
@@ -66,7 +70,8 @@ impl Puller {
             held.extend(batch.rejected.into_iter().chain(batch.open));
 
             // Before a lease expires, renew it, or else return the message to its source.
-            let is_due = |message: &Message| message.leased_until < Instant::now() + RENEW_WITHIN;
+            let is_due =
+                |message: &SourceMessage| message.leased_until < Instant::now() + RENEW_WITHIN;
             if held.iter().any(is_due) {
                 let is_kept = self.extend(&mut held).await || self.release(&mut held).await;
                 self.can_keep.store(is_kept, Relaxed);
@@ -83,7 +88,7 @@ impl Puller {
     }
 
     /// Empties `messages` if the source takes them back, and returns whether it did.
-    async fn release(&self, messages: &mut Vec<Message>) -> bool {
+    async fn release(&self, messages: &mut Vec<SourceMessage>) -> bool {
         for part in receipts(messages).chunks(self.part_size()) {
             if self.source.release(&self.worker, part).await.is_err() {
                 return false;
@@ -94,7 +99,7 @@ impl Puller {
     }
 
     /// Renews the leases, and drops the messages whose lease is gone. Returns whether it could.
-    async fn extend(&self, messages: &mut Vec<Message>) -> bool {
+    async fn extend(&self, messages: &mut Vec<SourceMessage>) -> bool {
         let mut is_kept = true;
         for part in messages.chunks_mut(self.part_size()) {
             let now = Instant::now();

@@ -13,8 +13,8 @@ use millrace_service::{BatchResult, ServiceError, Stopped};
 use tokio::time::{Instant, sleep};
 
 use crate::failure::{Backoff, Failure};
-use crate::source::{self, Message, Poll, Source, VISIBILITY_SECONDS};
-use crate::status::Part;
+use crate::source::{self, Poll, Source, SourceMessage, VISIBILITY_SECONDS};
+use crate::status::LinkComponent;
 use crate::worker::Worker;
 
 const DELETE_ATTEMPTS_MAX: u32 = 4;
@@ -32,7 +32,7 @@ pub(super) struct Puller {
     pub(super) worker: Arc<Worker>,
     pub(super) source: &'static dyn Source,
     /// Messages that could not be stored, and that the link keeps leased.
-    pub(super) held: tokio::sync::Mutex<Vec<Message>>,
+    pub(super) held: tokio::sync::Mutex<Vec<SourceMessage>>,
     /// Whether some of them wait for the destination.
     pub(super) is_blocked: AtomicBool,
     /// Digests of the ids in deletions that the source has refused since it last accepted one.
@@ -58,16 +58,16 @@ pub(super) struct Pull {
 #[derive(Default)]
 pub(super) struct Batch {
     /// Those that have yet to be stored, in order.
-    pub(super) open: Vec<Message>,
+    pub(super) open: Vec<SourceMessage>,
     /// Those that the destination has rejected, and the later ones with the same keys.
-    pub(super) rejected: Vec<Message>,
+    pub(super) rejected: Vec<SourceMessage>,
     pub(super) moved: u32,
     /// The first failure to delete stored messages at their source.
     delete_failure: Option<Failure>,
 }
 
 impl Batch {
-    pub(super) fn new(open: Vec<Message>) -> Self {
+    pub(super) fn new(open: Vec<SourceMessage>) -> Self {
         Self {
             open,
             ..Self::default()
@@ -77,7 +77,7 @@ impl Batch {
     /// Moves the open messages with one of these partition keys to `rejected`, so that they do not
     /// overtake an earlier message that could not be stored.
     fn set_aside(&mut self, keys: &BTreeSet<Cow<'_, str>>) {
-        let has_key = |message: &mut Message| {
+        let has_key = |message: &mut SourceMessage| {
             let key = message.event.partition_key();
             key.is_some_and(|key| keys.contains(&key))
         };
@@ -146,7 +146,7 @@ impl Puller {
 
         let blocked = self.transfer_with_retries(&mut batch).await.err();
         if blocked.is_none() && !self.is_blocked() {
-            worker.status.set(Part::Destination, None);
+            worker.status.set(LinkComponent::Destination, None);
         }
 
         self.put_back(batch.rejected, batch.open).await;
@@ -240,10 +240,10 @@ impl Puller {
     /// and the error of the next one, if it has one.
     async fn store(
         &self,
-        messages: &mut [Message],
+        messages: &mut [SourceMessage],
     ) -> Result<(usize, Option<Stopped>), ServiceError> {
         let worker = &*self.worker;
-        let pulled = messages.iter().map(Message::pulled).collect();
+        let pulled = messages.iter().map(SourceMessage::pulled).collect();
         let service = worker.service.for_link(&worker.link);
         let result = service.messaging().store_pulled(&worker.link, pulled).await;
 
@@ -332,7 +332,7 @@ impl Puller {
     }
 
     /// Deletes stored messages at their source, with a few retries.
-    async fn delete(&self, messages: &[Message]) -> Result<(), Failure> {
+    async fn delete(&self, messages: &[SourceMessage]) -> Result<(), Failure> {
         let receipts = receipts(messages);
         let mut backoff = Backoff::default();
         let mut attempts = 0;
@@ -364,7 +364,7 @@ impl Puller {
     }
 
     /// Receipts expire after a pause, so only a second refusal for one message is an error.
-    fn note_deletion(&self, messages: &[Message], are_valid: bool) {
+    fn note_deletion(&self, messages: &[SourceMessage], are_valid: bool) {
         let mut refused = self
             .refused_deletions
             .lock()
@@ -393,12 +393,12 @@ impl Puller {
 
     fn note_message_error(&self, cause: &Cause) {
         *self.failed_at() = Some(Instant::now());
-        self.worker.status.set(Part::Message, Some(cause));
+        self.worker.status.set(LinkComponent::Message, Some(cause));
     }
 
     pub(super) fn clear_message_error(&self) {
         if self.failed_at().take().is_some() {
-            self.worker.status.set(Part::Message, None);
+            self.worker.status.set(LinkComponent::Message, None);
         }
     }
 
@@ -410,7 +410,7 @@ impl Puller {
     }
 }
 
-pub(super) fn receipts(messages: &[Message]) -> Vec<&str> {
+pub(super) fn receipts(messages: &[SourceMessage]) -> Vec<&str> {
     messages
         .iter()
         .map(|message| message.receipt.as_str())
@@ -418,16 +418,16 @@ pub(super) fn receipts(messages: &[Message]) -> Vec<&str> {
 }
 
 /// Estimates the size of a message from its data and extensions.
-fn size(message: &Message) -> usize {
+fn size(message: &SourceMessage) -> usize {
     let event = &message.event;
     let extensions = event.extensions.iter().map(|(_, value)| value.text().len());
     event.data.bytes().len() + extensions.sum::<usize>()
 }
 
 /// How many of the first messages go into one command.
-fn count_fitting(messages: &[Message]) -> usize {
+fn count_fitting(messages: &[SourceMessage]) -> usize {
     let mut bytes = 0;
-    let fits = |message: &&Message| {
+    let fits = |message: &&SourceMessage| {
         bytes += size(message);
         bytes <= limit::LINK_BATCH_BYTES
     };

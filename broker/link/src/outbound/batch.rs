@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::config::link::{BatchHead, BatchReceipt};
-use millrace_model::log::query::Peeked;
-use millrace_service::Charge;
+use millrace_model::log::query::PeekedEntry;
+use millrace_service::MemoryReservation;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::target::{Echoes, topic_sequence};
-use crate::client::Expect;
+use super::target::{LoopFilter, topic_sequence};
+use crate::client::ResponseLimits;
 use crate::failure::Failure;
 use crate::worker::Worker;
 
@@ -65,7 +65,7 @@ impl Batch {
     }
 
     /// Adds the entries that are not echoes.
-    pub(super) fn fill(&mut self, entries: Vec<(Peeked, Bytes)>, loop_filter: &Echoes) {
+    pub(super) fn fill(&mut self, entries: Vec<(PeekedEntry, Bytes)>, loop_filter: &LoopFilter) {
         for (entry, event) in entries {
             self.last_read = entry.sequence;
             self.topic_sequences.extend(topic_sequence(&entry));
@@ -81,7 +81,11 @@ impl Batch {
     }
 
     /// Posts the batch unless it is empty, and holds the reservations until the response arrives.
-    pub(super) async fn send(mut self, worker: Arc<Worker>, _reservations: [Charge; 2]) -> Sent {
+    pub(super) async fn send(
+        mut self,
+        worker: Arc<Worker>,
+        _reservations: [MemoryReservation; 2],
+    ) -> Sent {
         let began = Instant::now();
         let topic_sequences = std::mem::take(&mut self.topic_sequences);
         let events = self.events.len() as u64;
@@ -115,7 +119,9 @@ impl Batch {
             ),
         };
 
-        let reply = worker.client.native(&path, self.into_body(), Expect::SMALL);
+        let reply = worker
+            .client
+            .native(&path, self.into_body(), ResponseLimits::SMALL);
         let receipt: BatchReceipt = worker.client.json(reply.await?).await?;
         if receipt.count > COUNT_MAX {
             return Err(Failure::new(

@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
-use millrace_model::config::link::{BatchReceipt, ClusterTag, Path, Record, Tally};
-use millrace_model::log::query::{KeptEvent, Peeked};
+use millrace_model::config::link::{BatchReceipt, ClusterTag, Path, StoredLinkState, Tally};
+use millrace_model::log::query::{PeekedEntry, RetainedEventRef};
 use millrace_model::{Event, Feature, Stamp, Timestamp};
 use millrace_service::ServiceError;
 
@@ -15,7 +15,7 @@ use crate::worker::Worker;
 
 /// Recognizes echoes, including those that a restored target sent under its former tag.
 #[derive(Clone, Copy)]
-pub(super) struct Echoes {
+pub(super) struct LoopFilter {
     /// The target's current tag.
     target: ClusterTag,
     /// Set if the target was restored.
@@ -33,11 +33,11 @@ struct Backup {
     first_sequence_after: u64,
 }
 
-impl Echoes {
+impl LoopFilter {
     /// Builds the filter for the target that sent `receipt`.
     pub(super) async fn of(
         worker: &Worker,
-        record: &Record,
+        record: &StoredLinkState,
         receipt: &BatchReceipt,
     ) -> Result<Self, ServiceError> {
         let target = receipt.cluster;
@@ -65,7 +65,7 @@ impl Echoes {
     }
 
     /// Returns whether the event of a buffer's entry is an echo that the target still has.
-    pub(super) fn is_echo(&self, entry: &Peeked, event: &Bytes) -> bool {
+    pub(super) fn is_echo(&self, entry: &PeekedEntry, event: &Bytes) -> bool {
         self.target_has(event, |backup| match topic_sequence(entry) {
             Some(sequence) => sequence < backup.first_sequence_after,
             None => entry.enqueued_at <= backup.taken_at,
@@ -75,13 +75,14 @@ impl Echoes {
     /// Returns whether `event` has passed the target under its current tag, or under its former
     /// tag and early enough to be in the backup.
     fn target_has(&self, event: &Bytes, predates: impl Fn(&Backup) -> bool) -> bool {
-        let is_in_backup = |backup: Backup| predates(&backup) && has_left(event, backup.former_tag);
-        has_left(event, self.target) || self.backup.is_some_and(is_in_backup)
+        let is_in_backup =
+            |backup: Backup| predates(&backup) && has_visited(event, backup.former_tag);
+        has_visited(event, self.target) || self.backup.is_some_and(is_in_backup)
     }
 }
 
 /// Returns the sequence that the event of a buffer's entry has in its topic, if it is retained.
-pub(super) fn topic_sequence(entry: &Peeked) -> Option<u64> {
+pub(super) fn topic_sequence(entry: &PeekedEntry) -> Option<u64> {
     match entry.stamp {
         Stamp::Retained(sequence) => Some(sequence),
         _ => None,
@@ -89,7 +90,7 @@ pub(super) fn topic_sequence(entry: &Peeked) -> Option<u64> {
 }
 
 /// Returns whether the path of `event` includes `cluster`.
-fn has_left(event: &Bytes, cluster: ClusterTag) -> bool {
+fn has_visited(event: &Bytes, cluster: ClusterTag) -> bool {
     // Most events do not contain the tag anywhere, and need not be parsed.
     if memchr::memmem::find(event, cluster.to_string().as_bytes()).is_none() {
         return false;
@@ -109,7 +110,7 @@ enum TargetChange {
 }
 
 impl TargetChange {
-    fn detect(record: &Record, receipt: &BatchReceipt) -> Self {
+    fn detect(record: &StoredLinkState, receipt: &BatchReceipt) -> Self {
         let old_tag = ClusterTag(record.progress.target);
         if old_tag.0 == 0 || old_tag == receipt.cluster {
             return Self::Unchanged;
@@ -142,7 +143,7 @@ impl TargetChange {
 pub(super) async fn reconcile(
     worker: &Worker,
     buffer: &Queue,
-    record: &mut Record,
+    record: &mut StoredLinkState,
     receipt: &BatchReceipt,
 ) -> Result<bool, ServiceError> {
     let original = *record;
@@ -186,8 +187,8 @@ pub(super) async fn reconcile(
 }
 
 /// Records the target's current tag, and the former tag that the events of its backup carry.
-fn update_target_tags(record: &mut Record, receipt: &BatchReceipt, change: TargetChange) {
-    let Record { progress, tally } = record;
+fn update_target_tags(record: &mut StoredLinkState, receipt: &BatchReceipt, change: TargetChange) {
+    let StoredLinkState { progress, tally } = record;
     progress.target = receipt.cluster.0;
 
     match change {
@@ -227,20 +228,20 @@ struct Gap {
 async fn find_gap(
     worker: &Worker,
     buffer: &Queue,
-    record: &Record,
+    record: &StoredLinkState,
     receipt: &BatchReceipt,
     old_tag: Option<ClusterTag>,
 ) -> Result<Gap, ServiceError> {
-    let loop_filter = Echoes::of(worker, record, receipt).await?;
+    let loop_filter = LoopFilter::of(worker, record, receipt).await?;
 
     let mut gap = Gap::default();
-    let add_if_missing = |retained: &KeptEvent, event: &Bytes, entry_count| {
+    let add_if_missing = |retained: &RetainedEventRef, event: &Bytes, entry_count| {
         let sequence = retained.sequence;
         if loop_filter.target_has(event, |backup| sequence < backup.first_sequence_after) {
             return;
         }
 
-        if old_tag.is_some_and(|tag| has_left(event, tag)) {
+        if old_tag.is_some_and(|tag| has_visited(event, tag)) {
             gap.echoes += entry_count;
         } else {
             gap.sent += entry_count;

@@ -10,8 +10,8 @@ use millrace_model::Timestamp;
 use millrace_trust::qcloud;
 use serde::Deserialize;
 
-use super::{Arrival, Limits, Message, Pending, Poll, Source, bounded, queue_name};
-use crate::client::{Expect, Reply, host, origin};
+use super::{Limits, Pending, Poll, ResponseContext, Source, SourceMessage, bounded, queue_name};
+use crate::client::{Reply, ResponseLimits, host, origin};
 use crate::failure::Failure;
 use crate::worker::Worker;
 
@@ -63,7 +63,7 @@ impl Source for Cmq {
         }
     }
 
-    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<Message>> {
+    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<SourceMessage>> {
         let input = [
             ("numOfMsg", poll.max),
             ("pollingWaitSeconds", poll.wait_seconds),
@@ -72,7 +72,7 @@ impl Source for Cmq {
 
         Box::pin(async move {
             let reply = call(worker, "BatchReceiveMessage", input.into(), poll.expect()).await?;
-            let context = Arrival::new(worker, queue_name(worker), &reply.charge);
+            let context = ResponseContext::new(worker, queue_name(worker), &reply.charge);
             let parse = move |Reply { text, .. }| {
                 let mut response: Response = bounded(&text)?;
                 let messages = response.msg_info_list.take().into_iter().flatten();
@@ -128,7 +128,7 @@ impl Response {
 }
 
 impl Leased {
-    fn convert(self, context: &Arrival) -> serde_json::Result<Message> {
+    fn convert(self, context: &ResponseContext) -> serde_json::Result<SourceMessage> {
         let time = |seconds: u64| Timestamp(seconds.saturating_mul(1_000));
         let tags = self.msg_tag.filter(|tags| !tags.is_empty());
         let message = PulledMessage {
@@ -159,7 +159,7 @@ async fn call_small(
     action: &str,
     parameters: BTreeMap<String, String>,
 ) -> Result<Response, Failure> {
-    let reply = call(worker, action, parameters, Expect::SMALL).await?;
+    let reply = call(worker, action, parameters, ResponseLimits::SMALL).await?;
     let response: Response = worker
         .client
         .parse(reply, |reply| bounded(&reply.text))
@@ -172,7 +172,7 @@ async fn call(
     worker: &Worker,
     action: &str,
     mut parameters: BTreeMap<String, String>,
-    limits: Expect,
+    limits: ResponseLimits,
 ) -> Result<Reply, Failure> {
     let client = &worker.client;
     let context = worker.service.context();

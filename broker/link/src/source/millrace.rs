@@ -13,8 +13,10 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::{Arrival, Limits, Message, Pending, Poll, Source, VISIBILITY_SECONDS, queue_name};
-use crate::client::{Expect, Reply};
+use super::{
+    Limits, Pending, Poll, ResponseContext, Source, SourceMessage, VISIBILITY_SECONDS, queue_name,
+};
+use crate::client::{Reply, ResponseLimits};
 use crate::failure::Failure;
 use crate::worker::Worker;
 
@@ -23,7 +25,7 @@ const FRAME_BYTES_MAX: usize = 2_048;
 
 /// The limit for a response without events. The largest are a queue with all its labels, a user
 /// with all policies, and 1,000 failed receipts.
-const DOCUMENT: Expect = Expect::at_once(512 << 10);
+const DOCUMENT: ResponseLimits = ResponseLimits::at_once(512 << 10);
 
 pub(super) struct Millrace;
 
@@ -100,7 +102,7 @@ impl Source for Millrace {
         })
     }
 
-    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<Message>> {
+    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<SourceMessage>> {
         let mut request = json!({"max": poll.max, "wait_seconds": poll.wait_seconds,
             "visibility_seconds": VISIBILITY_SECONDS});
         if worker.has_fifo_queue() {
@@ -110,14 +112,14 @@ impl Source for Millrace {
         let count_max = poll.max as usize;
         let event_bytes_max =
             (count_max * limit::STORED_EVENT_BYTES_MAX).min(limit::RECEIVE_BYTES_MAX as usize);
-        let response_limits = Expect {
+        let response_limits = ResponseLimits {
             bytes_max: event_bytes_max + (count_max + 1) * FRAME_BYTES_MAX,
             wait_seconds: poll.wait_seconds,
         };
 
         Box::pin(async move {
             let reply = post(worker, "receive", &request, response_limits).await?;
-            let context = Arrival::new(worker, queue_name(worker), &reply.charge);
+            let context = ResponseContext::new(worker, queue_name(worker), &reply.charge);
             let parse = move |Reply { text, .. }| {
                 let Received { messages } = serde_json::from_slice(&text)?;
                 let messages = messages.into_iter().take(count_max);
@@ -173,7 +175,7 @@ async fn post(
     worker: &Worker,
     operation: &str,
     body: &Value,
-    limits: Expect,
+    limits: ResponseLimits,
 ) -> Result<Reply, Failure> {
     let path = format!("/v1/queues/{}/{operation}", queue_name(worker));
     let body = body.to_string().into();
@@ -182,7 +184,11 @@ async fn post(
 
 impl Leased<'_> {
     /// Converts a received message. Its event stays a slice of the response's `body`.
-    fn convert(self, context: &Arrival, body: &bytes::Bytes) -> serde_json::Result<Message> {
+    fn convert(
+        self,
+        context: &ResponseContext,
+        body: &bytes::Bytes,
+    ) -> serde_json::Result<SourceMessage> {
         let text = body.slice_ref(self.event.get().as_bytes());
 
         // The sequence alone is no id: restored clusters and other clusters use the same ones.
@@ -215,7 +221,7 @@ impl DeadLetter {
             receive_count: self.receives,
             first_received_at: self.first_received_at,
             dead_at: self.dead_at.min(now),
-            death: serde_json::from_value(self.reason.into()).unwrap_or(DeadLetterReason::Rejected),
+            cause: serde_json::from_value(self.reason.into()).unwrap_or(DeadLetterReason::Rejected),
             reason: self.detail,
         }
     }

@@ -10,8 +10,10 @@ use millrace_trust::cloud::{Service, Signer};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Arrival, Limits, Message, Pending, Poll, Source, VISIBILITY_SECONDS, bounded};
-use crate::client::{Expect, Reply};
+use super::{
+    Limits, Pending, Poll, ResponseContext, Source, SourceMessage, VISIBILITY_SECONDS, bounded,
+};
+use crate::client::{Reply, ResponseLimits};
 use crate::failure::Failure;
 use crate::worker::Worker;
 
@@ -83,7 +85,7 @@ impl Source for Sqs {
         }
     }
 
-    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<Message>> {
+    fn receive<'a>(&self, worker: &'a Worker, poll: Poll) -> Pending<'a, Vec<SourceMessage>> {
         let mut request = json!({
             "MaxNumberOfMessages": poll.max,
             "WaitTimeSeconds": poll.wait_seconds,
@@ -98,7 +100,7 @@ impl Source for Sqs {
         Box::pin(async move {
             let reply = call(worker, "ReceiveMessage", request, poll.expect()).await?;
             let queue = worker.client.url().path().rsplit('/').next();
-            let context = Arrival::new(worker, queue.unwrap_or_default(), &reply.charge);
+            let context = ResponseContext::new(worker, queue.unwrap_or_default(), &reply.charge);
             let parse = move |reply| {
                 let messages = response(&reply)?.messages.into_iter().flatten();
                 let messages = messages.take(poll.max as usize);
@@ -177,7 +179,7 @@ async fn settle(
 }
 
 impl Leased {
-    fn convert(self, context: &Arrival) -> serde_json::Result<Message> {
+    fn convert(self, context: &ResponseContext) -> serde_json::Result<SourceMessage> {
         let mut system = self.attributes.unwrap_or_default();
         let number = |name: &str| system.get(name).and_then(|value| value.parse::<u64>().ok());
         let sent_at = number("SentTimestamp").map_or(context.now, Timestamp);
@@ -213,7 +215,7 @@ fn response(reply: &Reply) -> serde_json::Result<Response> {
 
 /// Calls an action that returns no messages.
 async fn call_small(worker: &Worker, action: &str, input: Value) -> Result<Response, Failure> {
-    let reply = call(worker, action, input, Expect::SMALL).await?;
+    let reply = call(worker, action, input, ResponseLimits::SMALL).await?;
     worker.client.parse(reply, |reply| response(&reply)).await
 }
 
@@ -222,7 +224,7 @@ async fn call(
     worker: &Worker,
     action: &str,
     mut input: Value,
-    limits: Expect,
+    limits: ResponseLimits,
 ) -> Result<Reply, Failure> {
     let client = &worker.client;
     let remote = &worker.config().remote;

@@ -167,7 +167,8 @@ impl Machine<dyn Tables> {
             sizes.extend([import.values, import.timers]);
         }
         sizes.retain(|size| size.keys > 0);
-        let recorded_sizes: BTreeMap<_, _> = sizes.iter().map(|size| (size.space, *size)).collect();
+        let recorded_sizes: BTreeMap<_, _> =
+            sizes.iter().map(|size| (size.state_id, *size)).collect();
         if recorded_sizes != stored_sizes {
             violations.push(format!(
                 "plugin states have {stored_sizes:?}, but their owners record {recorded_sizes:?}"

@@ -1,8 +1,8 @@
 //! Stores alarms, notifiers and silences, the status of each alarm, and the alarm log.
 //!
 //! The service evaluates the alarms, and delivers the notifications that each log record lists.
-//! The catalog holds the statuses in its field `standing`. Built-in alarms have version 0, and no
-//! row until a user changes them.
+//! The catalog holds the statuses in its field `alarm_states`. Built-in alarms have version 0, and
+//! no row until a user changes them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use millrace_model::catalog::{self, Alarm, ByName, SharedMap};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::Expect;
 use millrace_model::observe::alarm::{
-    self, AlarmChanges, AlarmConfig, AlarmDelivery, AlarmEvaluation, AlarmStatus, NewsKind,
-    NotifierConfig, ObjectValue, Record, SilenceConfig,
+    self, AlarmChanges, AlarmConfig, AlarmDelivery, AlarmEvaluation, AlarmLogEntry, AlarmStatus,
+    NewsKind, NotifierConfig, ObjectValue, SilenceConfig,
 };
 use millrace_model::{
     Account, Catalog, Fault, FormatVersion, Name, Outcome, Refusal, Revision, Tables, Timestamp,
@@ -87,7 +87,7 @@ impl CatalogEdit<'_> {
             Expect::Version(evaluation.version),
             Some(alarm.settings.version),
         )?;
-        let status = self.catalog.standing.get(&evaluation.alarm);
+        let status = self.catalog.alarm_states.get(&evaluation.alarm);
         if status.map_or(0, |status| status.last) != evaluation.last {
             return Err(Refusal::PreconditionFailed(Some(alarm.settings.version)));
         }
@@ -96,7 +96,7 @@ impl CatalogEdit<'_> {
         let rule = &alarm.settings.config;
         let firing = evaluation.firing;
         let mut last = evaluation.last;
-        for changes in evaluation.news {
+        for changes in evaluation.transitions {
             last = self.append_record(name, rule, evaluation.at, changes, &rule.notify);
         }
         self.set_status(name, Some(AlarmStatus { firing, last }));
@@ -140,7 +140,7 @@ impl CatalogEdit<'_> {
 
     /// Removes the statuses and log records of an account's alarms.
     pub(super) fn remove_alarm_state(&mut self, account: &Name) {
-        let mut alarms: Vec<_> = self.catalog.standing.keys().cloned().collect();
+        let mut alarms: Vec<_> = self.catalog.alarm_states.keys().cloned().collect();
         alarms.retain(|alarm| belongs_to(alarm, account));
         for alarm in &alarms {
             self.set_status(alarm, None);
@@ -155,14 +155,14 @@ impl CatalogEdit<'_> {
 
     /// Removes an alarm's status. Logs that the alarm has cleared, if its firing was announced.
     fn clear(&mut self, alarm: &Alarm) {
-        let Some(status) = self.catalog.standing.get(&alarm.name).cloned() else {
+        let Some(status) = self.catalog.alarm_states.get(&alarm.name).cloned() else {
             return;
         };
 
         let announced = status
             .firing
             .iter()
-            .filter(|(_, firing)| firing.told_at.is_some());
+            .filter(|(_, firing)| firing.notified_at.is_some());
         let objects =
             Vec::from_iter(announced.map(|(name, firing)| ObjectValue::new(name, firing)));
         if !objects.is_empty() {
@@ -194,8 +194,8 @@ impl CatalogEdit<'_> {
         failure: Option<String>,
     ) -> Outcome {
         let record = self.catalog.alarm_log.get(&number);
-        if let Some(mut record) = record.map(|record| Record::clone(record)) {
-            let mut deliveries = record.telling.iter_mut();
+        if let Some(mut record) = record.map(|record| AlarmLogEntry::clone(record)) {
+            let mut deliveries = record.notifications.iter_mut();
             let pending =
                 deliveries.find(|delivery| delivery.notifier == *notifier && delivery.waits());
             if let Some(delivery) = pending {
@@ -225,13 +225,13 @@ impl CatalogEdit<'_> {
             ended_at: None,
             failure: None,
         });
-        self.write_record(Record {
+        self.write_record(AlarmLogEntry {
             number,
             at,
             alarm: alarm.clone(),
             rule: rule.clone(),
-            telling: deliveries.collect(),
-            news: changes,
+            notifications: deliveries.collect(),
+            transition: changes,
         });
 
         if self.catalog.alarm_log.len() > limit::ALARM_RECORDS_MAX {
@@ -245,7 +245,7 @@ impl CatalogEdit<'_> {
         self.edit_alarm_state().alarm_log.remove(&number);
     }
 
-    fn write_record(&mut self, record: Record) {
+    fn write_record(&mut self, record: AlarmLogEntry) {
         let key = keys::alarm_record(record.number);
         self.tables.put(&key, row::encode_json(&record));
         let log = &mut self.edit_alarm_state().alarm_log;
@@ -257,14 +257,14 @@ impl CatalogEdit<'_> {
         let key = keys::named(keys::ALARM_STATUS, alarm);
         let Some(status) = status else {
             self.tables.remove(&key);
-            self.edit_alarm_state().standing.remove(alarm);
+            self.edit_alarm_state().alarm_states.remove(alarm);
             return;
         };
 
         let alarm = alarm.clone();
         let row = StatusRow { alarm, status };
         self.tables.put(&key, row::encode_json(&row));
-        let statuses = &mut self.edit_alarm_state().standing;
+        let statuses = &mut self.edit_alarm_state().alarm_states;
         statuses.insert(row.alarm, Arc::new(row.status));
     }
 
@@ -287,7 +287,7 @@ impl CatalogEdit<'_> {
 
 /// Selects the record to drop from a full log: in the account with the most records, the oldest one
 /// without pending notifications, or else the oldest.
-fn record_to_drop(log: &SharedMap<u64, Arc<Record>>) -> Option<u64> {
+fn record_to_drop(log: &SharedMap<u64, Arc<AlarmLogEntry>>) -> Option<u64> {
     let mut counts = BTreeMap::<_, usize>::new();
     for record in log.values() {
         *counts.entry(record.alarm.account()).or_default() += 1;
@@ -368,7 +368,7 @@ pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
         }
     }
 
-    let mut with_status = catalog.standing.keys();
+    let mut with_status = catalog.alarm_states.keys();
     if let Some(name) = with_status.find(|name| !catalog.alarms.contains_key(*name)) {
         violations.push(format!("alarm {name} is firing but does not exist"));
     }

@@ -79,7 +79,7 @@ fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
 
         // A moving queue belongs to the target group from the start of the handover.
         let matches_move = queue.moving.is_none_or(|moving| {
-            let expected_group = if moving.leaves {
+            let expected_group = if moving.handover_started {
                 moving.to
             } else {
                 moving.from
@@ -98,7 +98,7 @@ fn audit_archive(catalog: &Catalog, last_number: u64, violations: &mut Vec<Strin
     // The archive has exactly the newest rows, without a gap.
     let first_number = 1 + last_number.saturating_sub(limit::FORMER_SUBSCRIPTIONS_MAX);
     if !catalog
-        .former
+        .archived_subscriptions
         .keys()
         .copied()
         .eq(first_number..=last_number)
@@ -108,7 +108,7 @@ fn audit_archive(catalog: &Catalog, last_number: u64, violations: &mut Vec<Strin
 
     // The rows are in the order of their numbers, so each topic keeps the revision of its newest.
     let last_archived_at: BTreeMap<_, _> = catalog
-        .former
+        .archived_subscriptions
         .values()
         .map(|archived| (archived.topic, archived.until))
         .collect();
@@ -186,7 +186,7 @@ fn audit_subscription(
         .all_destinations()
         .all(|destination| match destination {
             DestinationRef::Queue(queue)
-                if config.is_loose() || queue.account() != topic.account() =>
+                if config.allows_missing_queues() || queue.account() != topic.account() =>
             {
                 true
             }

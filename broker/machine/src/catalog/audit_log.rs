@@ -1,7 +1,7 @@
 //! The audit log: a hash chain with a record of each catalog change, written in the same log entry
 //! as the change.
 
-use millrace_model::auth::audit::{Actor, ChainedRecord, Record};
+use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::row;
 use millrace_model::log::command::CatalogCommand;
@@ -24,7 +24,7 @@ impl CatalogEdit<'_> {
         let old_revision = self.state.revision;
         let access = command
             .access_request()
-            .map(|request| (request.action_text(), request.thing_text()));
+            .map(|request| (request.action_text(), request.resource_text()));
 
         self.actor = Some(actor.clone());
         let result = self.run(command, payloads, body)?;
@@ -62,7 +62,7 @@ impl CatalogEdit<'_> {
     ) -> Result<(), Fault> {
         let previous_hash = read_hash(self.tables, self.state.audit_sequence)?;
         self.state.audit_sequence += 1;
-        let record = Record {
+        let record = AuditEntry {
             sequence: self.state.audit_sequence,
             at: self.at(),
             actor,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_model::admin::recovery::Recovery;
-use millrace_model::log::command::{Adopt, CatalogCommand, Change};
+use millrace_model::log::command::{Adopt, CatalogCommand, CatalogUpdate};
 use millrace_model::ports::CatalogCopy;
 use millrace_model::{
     Catalog, Fault, FormatVersion, GroupId, Outcome, PayloadRef, Revision, Tables, Timestamp,
@@ -27,7 +27,10 @@ impl Machine<dyn Tables> {
             last_topic_id: COPY_IDS_FROM,
             last_queue_id: COPY_IDS_FROM,
             last_subscription_id: COPY_IDS_FROM,
-            last_archive_number: catalog.former.get_max().map_or(0, |(number, _)| *number),
+            last_archive_number: catalog
+                .archived_subscriptions
+                .get_max()
+                .map_or(0, |(number, _)| *number),
             ..GroupState::default()
         };
         let catalog = CatalogState {
@@ -68,11 +71,11 @@ impl Machine<dyn Tables> {
         // The format and the recovery state are not stored as updates, so each batch repeats them.
         let recovery = self.catalog.current().recovery.at(self.format);
         if recovery != Recovery::default() {
-            adopt.changes.insert(0, Change::Recovery(recovery));
+            adopt.changes.insert(0, CatalogUpdate::Recovery(recovery));
         }
         if self.format > FormatVersion::MIN {
             let version = self.format;
-            adopt.changes.insert(0, Change::Format { version });
+            adopt.changes.insert(0, CatalogUpdate::Format { version });
         }
         Ok(adopt)
     }

@@ -1,9 +1,8 @@
 //! The catalog's rules for asynchronous subscriptions, which read their topic's retained events.
-//! The model calls such a subscription a *follower*.
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::log::command::Change;
+use millrace_model::log::command::CatalogUpdate;
 use millrace_model::rollout::deployment::OldState;
 use millrace_model::{
     Catalog, Name, Refusal, SubscriptionConfig, SubscriptionId, Versioned, limit,
@@ -22,13 +21,16 @@ impl CatalogEdit<'_> {
         let topic = &route.topic.name;
         for to in config.all_destinations() {
             if let DestinationRef::Topic(to) = to
-                && self.catalog.topics[to].followers().next().is_some()
+                && self.catalog.topics[to]
+                    .asynchronous_subscriptions()
+                    .next()
+                    .is_some()
             {
                 return Err(chain_refusal(topic, to));
             }
         }
 
-        let was_asynchronous = before.is_some_and(Subscription::is_follower);
+        let was_asynchronous = before.is_some_and(Subscription::is_asynchronous);
         if config.run.is_at_publish() {
             if !was_asynchronous {
                 return Ok(());
@@ -48,7 +50,7 @@ impl CatalogEdit<'_> {
         }
 
         // A subscription that is being replaced does not count against the limit.
-        let mut count = route.followers().count();
+        let mut count = route.asynchronous_subscriptions().count();
         if was_asynchronous {
             count -= 1;
         }
@@ -61,12 +63,12 @@ impl CatalogEdit<'_> {
         if bytes > 0 {
             return Ok(());
         }
-        let Some(follower) = route.followers().next() else {
+        let Some(subscription) = route.asynchronous_subscriptions().next() else {
             return Ok(());
         };
-        let follower = qualified_name(&route.topic.name, &follower.name);
+        let subscription = qualified_name(&route.topic.name, &subscription.name);
         Err(Refusal::EventsNotStored(format!(
-            "subscription {follower:?} runs from the events of the topic: delete it first"
+            "subscription {subscription:?} runs from the events of the topic: delete it first"
         )))
     }
 
@@ -85,8 +87,8 @@ impl CatalogEdit<'_> {
         }
 
         let topic = &route.topic;
-        if !before.is_some_and(Subscription::is_follower) {
-            let change = Change::SubscriptionFollows {
+        if !before.is_some_and(Subscription::is_asynchronous) {
+            let change = CatalogUpdate::CreateCursor {
                 id,
                 topic: topic.id,
                 start: if self.is_restoring() {
@@ -97,7 +99,7 @@ impl CatalogEdit<'_> {
             };
             self.push_topic_update(topic, change);
         } else if old_state == OldState::Reset {
-            self.push_topic_update(topic, Change::SubscriptionForgets { id });
+            self.push_topic_update(topic, CatalogUpdate::SubscriptionForgets { id });
         }
 
         let old_config = before.map(|before| &before.settings.config);
@@ -111,11 +113,14 @@ impl CatalogEdit<'_> {
         // plugins ask for it and are not on trial.
         if old_config.is_some_and(|old| old.migration().is_some()) {
             let takes_over = old_state == OldState::Migrate && config.canary.is_none();
-            self.push_topic_update(topic, Change::SubscriptionMigrated { id, takes_over });
+            self.push_topic_update(
+                topic,
+                CatalogUpdate::SubscriptionMigrated { id, takes_over },
+            );
         }
         if config.migration().is_some() {
             let revision = settings.version;
-            self.push_topic_update(topic, Change::SubscriptionMigrates { id, revision });
+            self.push_topic_update(topic, CatalogUpdate::SubscriptionMigrates { id, revision });
         }
     }
 }
@@ -125,7 +130,9 @@ pub(super) fn audit(catalog: &Catalog, violations: &mut Vec<String>) {
     for (name, route) in &catalog.topics {
         let has_retention = route.topic.settings.config.retention_bytes > 0;
         let gets_forwarded_events = catalog.uses.leading_to(name).next().is_some();
-        if route.followers().next().is_some() && (!has_retention || gets_forwarded_events) {
+        if route.asynchronous_subscriptions().next().is_some()
+            && (!has_retention || gets_forwarded_events)
+        {
             violations.push(format!(
                 "topic {name} does not retain the events that its subscriptions run from"
             ));

@@ -2,7 +2,7 @@
 
 use millrace_model::auth::audit::Actor;
 use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
-use millrace_model::rollout::deployment::{Cause, Deployment};
+use millrace_model::rollout::deployment::{Deployment, DeploymentDetails};
 use millrace_model::{SubscriptionConfig, TopicConfig, Versioned, limit};
 
 /// The estimated size of one destination in a deployment.
@@ -51,7 +51,7 @@ pub(super) fn record(
     settings: &Versioned<impl HasPlugins>,
     destinations: Option<DestinationChange<'_>>,
     by: Option<Actor>,
-    cause: Cause,
+    cause: DeploymentDetails,
 ) -> Vec<Deployment> {
     let mut history = old_history.to_vec();
     let config = &settings.config;
@@ -145,7 +145,13 @@ mod tests {
                 project: None,
                 config: serde_json::from_value(subscription).expect("the configuration is valid"),
             };
-            history = record(&history, &settings, None, None, Cause::default());
+            history = record(
+                &history,
+                &settings,
+                None,
+                None,
+                DeploymentDetails::default(),
+            );
         }
         history.iter().map(|it| it.number).collect()
     }

@@ -8,7 +8,7 @@ use millrace_model::config::link::{LinkConfig, Parts};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{Catalog, Name, Refusal};
 
 use super::named::NamedRules;
@@ -63,7 +63,7 @@ impl CatalogEdit<'_> {
                 &parts.topic,
                 &parts.subscription,
                 subscription,
-                Cause::default(),
+                DeploymentDetails::default(),
                 Expect::Any,
             )?;
             if before.is_none() {

@@ -10,7 +10,7 @@ use millrace_model::catalog::{
     Uses,
 };
 use millrace_model::config::lookup::LookupVersion;
-use millrace_model::observe::alarm::Record;
+use millrace_model::observe::alarm::AlarmLogEntry;
 use millrace_model::{Catalog, Fault, Name, PluginVersion, Revision, Tables, TopicId};
 
 use super::{CatalogState, alarm, format, named};
@@ -31,7 +31,7 @@ impl CatalogState {
         let name = |lookup: &LookupVersion| (lookup.name.clone(), lookup.version.clone());
         let lookups = json_rows(tables, keys::LOOKUP, "a version of a lookup", name)?;
         let accounts = named::open(tables)?;
-        let number = |record: &Record| record.number;
+        let number = |record: &AlarmLogEntry| record.number;
 
         let mut catalog = Catalog {
             revision,
@@ -47,7 +47,7 @@ impl CatalogState {
             schedules: named::open(tables)?,
             alarms: alarm::open(tables, &accounts, format::open(tables)?)?,
             links: named::open(tables)?,
-            standing: alarm::open_statuses(tables)?,
+            alarm_states: alarm::open_statuses(tables)?,
             alarm_log: json_rows(tables, keys::ALARM_RECORD, "a record of an alarm", number)?,
             notifiers: named::open(tables)?,
             silences: named::open(tables)?,
@@ -60,7 +60,7 @@ impl CatalogState {
             whole: None,
             layout: Arc::new(super::layout::open(tables)?),
             recovery: crate::group::recovery::open(tables)?,
-            former: load_archive(tables)?,
+            archived_subscriptions: load_archive(tables)?,
             changes: super::changes::records::load(tables)?,
         };
 

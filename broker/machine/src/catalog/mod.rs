@@ -44,7 +44,7 @@ use millrace_model::base::row;
 use millrace_model::catalog::ProjectRecord;
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::log::command::{CatalogCommand, Change, Expect};
+use millrace_model::log::command::{CatalogCommand, CatalogUpdate, Expect};
 use millrace_model::observe::alarm::{NotifierConfig, SilenceConfig};
 use millrace_model::rollout::change::{MemberConfig, MemberName, Membership};
 use millrace_model::{
@@ -380,7 +380,7 @@ impl CatalogEdit<'_> {
     }
 
     /// Queues an update for a data group, at the current revision.
-    fn push_update(&mut self, group: GroupId, change: Change) {
+    fn push_update(&mut self, group: GroupId, change: CatalogUpdate) {
         let key = keys::update(self.state.revision, self.update_count);
         self.update_count += 1;
         let update = updates::Update { group, change };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use millrace_model::base::row;
 use millrace_model::catalog::Queue;
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::log::command::{CatalogCommand, Change, Expect};
+use millrace_model::log::command::{CatalogCommand, CatalogUpdate, Expect};
 use millrace_model::{
     Feature, GroupId, Name, Outcome, QueueConfig, QueueId, Refusal, Timestamp, limit,
 };
@@ -234,7 +234,7 @@ impl CatalogEdit<'_> {
     pub(super) fn push_queue_updates(&mut self, queue: &Queue) {
         for partition in queue.partitions() {
             let settings = settings_of(self.catalog, queue, partition.partitioning.index);
-            let change = Change::Queue {
+            let change = CatalogUpdate::Queue {
                 id: partition.id,
                 name: settings.name,
                 config: settings.config,
@@ -282,7 +282,7 @@ impl CatalogEdit<'_> {
         // The groups that the partition has left still forward its late deliveries.
         groups.extend(&queue.left);
         for group in groups {
-            self.push_update(group, Change::QueueDeleted { id: queue.id });
+            self.push_update(group, CatalogUpdate::QueueDeleted { id: queue.id });
         }
         let catalog = Arc::make_mut(self.catalog);
         catalog.queue_names.remove(&queue.id);
@@ -318,8 +318,8 @@ impl CatalogEdit<'_> {
             return Some(format!("queue {source:?}"));
         }
         let to = DestinationRef::Queue(name);
-        // `keepers_of` lists the topics with a subscription that requires this queue.
-        match uses.keepers_of(name).next() {
+        // `topics_blocking_deletion` lists the topics with a subscription that requires this queue.
+        match uses.topics_blocking_deletion(name).next() {
             Some(topic) => Some(self.subscription_to(topic, to)),
             None => self.named_resource_to(to),
         }

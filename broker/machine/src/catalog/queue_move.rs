@@ -2,7 +2,7 @@
 //!
 //! A move takes three revisions. The first announces the queue to the target group. When the target
 //! is ready, the second freezes the queue in the source. When all rows have arrived, the third ends
-//! the move. The second revision begins the *handover*, and sets `Moving::leaves`.
+//! the move. The second revision begins the *handover*, and sets `Moving::handover_started`.
 //!
 //! Queues that are linked by dead-lettering form a *family* and move together, because an entry
 //! goes to its dead-letter queue within one log entry.
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Movable, Moving, Placement, Queue};
-use millrace_model::log::command::Change;
+use millrace_model::log::command::CatalogUpdate;
 use millrace_model::{
     Catalog, GroupId, Name, Outcome, QueueConfig, QueueKind, Refusal, Revision, limit,
 };
@@ -109,7 +109,7 @@ impl CatalogEdit<'_> {
                 from: queue.group,
                 to,
                 revision,
-                leaves: false,
+                handover_started: false,
             };
             self.announce_move(queue, moving);
         }
@@ -124,7 +124,7 @@ impl CatalogEdit<'_> {
     fn announce_move(&mut self, queue: &Queue, moving: Moving) {
         let whole_queue = &self.catalog.queues[&queue.name];
         let settings = settings_of(self.catalog, whole_queue, queue.partitioning.index);
-        let change = Change::QueueAwaited {
+        let change = CatalogUpdate::QueueAwaited {
             id: queue.id,
             name: settings.name,
             dead_letter: settings.dead_letter,
@@ -154,7 +154,7 @@ impl CatalogEdit<'_> {
         self.start_revision();
         for (queue, moving) in self.moving_queues(revision) {
             let id = queue.id;
-            self.push_update(moving.to, Change::QueueStays { id });
+            self.push_update(moving.to, CatalogUpdate::QueueStays { id });
             self.placement().end_move(id, moving, moving.from);
             self.store_queue(Queue {
                 moving: None,
@@ -168,7 +168,7 @@ impl CatalogEdit<'_> {
         self.freeze_topic(revision);
 
         let mut queues = self.moving_queues(revision);
-        queues.retain(|(_, moving)| !moving.leaves);
+        queues.retain(|(_, moving)| !moving.handover_started);
         if !queues.is_empty() {
             self.start_revision();
         }
@@ -176,13 +176,13 @@ impl CatalogEdit<'_> {
         for (queue, moving) in queues {
             let id = queue.id;
             let to = moving.to;
-            self.push_update(moving.from, Change::QueueLeaves { id, to, revision });
+            self.push_update(moving.from, CatalogUpdate::QueueLeaves { id, to, revision });
             self.placement().leave(id, revision);
             let former_groups = queue.left.iter().copied().filter(|group| *group != to);
             self.store_queue(Queue {
                 group: to,
                 moving: Some(Moving {
-                    leaves: true,
+                    handover_started: true,
                     ..moving
                 }),
                 left: former_groups.collect(),
@@ -197,7 +197,7 @@ impl CatalogEdit<'_> {
         self.end_topic_move(revision);
 
         let mut queues = self.moving_queues(revision);
-        queues.retain(|(_, moving)| moving.leaves);
+        queues.retain(|(_, moving)| moving.handover_started);
         if !queues.is_empty() {
             self.start_revision();
         }
@@ -205,7 +205,7 @@ impl CatalogEdit<'_> {
         let names: Vec<_> = queues.iter().map(|(queue, _)| queue.name.clone()).collect();
         for (queue, moving) in queues {
             let id = queue.id;
-            self.push_update(moving.from, Change::QueueLeft { id, revision });
+            self.push_update(moving.from, CatalogUpdate::QueueLeft { id, revision });
             self.placement().end_move(id, moving, moving.to);
             let mut queue = Queue::clone(&queue);
             queue.moving = None;
@@ -265,7 +265,7 @@ impl CatalogEdit<'_> {
 /// Returns whether a request to move to `to` cancels `moving`: it names the source group, and the
 /// handover has not begun.
 fn is_cancelled_by(moving: Moving, to: GroupId) -> bool {
-    !moving.leaves && moving.from == to
+    !moving.handover_started && moving.from == to
 }
 
 /// Refuses a second move, and a move while FIFO keys are redistributed: a partition that is still

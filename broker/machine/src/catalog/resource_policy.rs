@@ -63,7 +63,7 @@ impl CatalogEdit<'_> {
     fn invalidate_sources(&mut self, owner: &PolicyOwner) {
         let uses = &self.catalog.uses;
         let topics: Vec<_> = match owner {
-            PolicyOwner::Queue(name) => uses.keepers_of(name).cloned().collect(),
+            PolicyOwner::Queue(name) => uses.topics_blocking_deletion(name).cloned().collect(),
             PolicyOwner::Topic(name) => uses.leading_to(name).cloned().collect(),
         };
         topics.iter().for_each(|topic| self.invalidate_plans(topic));

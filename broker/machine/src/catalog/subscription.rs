@@ -9,8 +9,8 @@ use millrace_model::base::row;
 use millrace_model::catalog::{FormerSubscription, SharedMap, Stamp, Subscription, TopicRoute};
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::filter::FilterConfig;
-use millrace_model::log::command::{Change, Expect};
-use millrace_model::rollout::deployment::{Cause, Deployment};
+use millrace_model::log::command::{CatalogUpdate, Expect};
+use millrace_model::rollout::deployment::{Deployment, DeploymentDetails};
 use millrace_model::{
     Catalog, Feature, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId,
     Versioned, limit,
@@ -28,7 +28,7 @@ impl CatalogEdit<'_> {
         topic: &Name,
         name: &Name,
         mut config: SubscriptionConfig,
-        cause: Cause,
+        cause: DeploymentDetails,
         expect: Expect,
     ) -> ChangeResult {
         let route = self.route(topic)?;
@@ -42,7 +42,7 @@ impl CatalogEdit<'_> {
         // Moving the timers of earlier versions is a change even if the configuration is the same.
         if let Some(subscription) = &before
             && self.is_unchanged(&subscription.settings, &config)
-            && !(cause.adopts_timers && subscription.versions.timed.len() > 1)
+            && !(cause.adopts_timers && subscription.versions.with_timers.len() > 1)
         {
             let subscription = subscription.clone();
             return Ok(Outcome::Subscription {
@@ -132,7 +132,7 @@ impl CatalogEdit<'_> {
         &mut self,
         before: Option<&Subscription>,
         settings: &Versioned<SubscriptionConfig>,
-        mut cause: Cause,
+        mut cause: DeploymentDetails,
     ) -> Vec<Deployment> {
         let history = before
             .map(|before| &before.deployments[..])
@@ -197,7 +197,7 @@ impl CatalogEdit<'_> {
         self.start_revision();
         let uses = &mut Arc::make_mut(self.catalog).uses;
         uses.remove_subscription(topic, subscription);
-        self.push_topic_update(&route.topic, Change::SubscriptionDeleted { id });
+        self.push_topic_update(&route.topic, CatalogUpdate::SubscriptionDeleted { id });
         self.archive_subscription(route.topic.id, subscription);
         self.tables.remove(&keys::subscription(route.topic.id, id));
         drop(route);
@@ -252,7 +252,12 @@ impl CatalogEdit<'_> {
     /// Invalidates the plans of the topics that deliver to a queue but do not block its deletion.
     /// Called when the queue is created or deleted, or its policy changes.
     pub(super) fn invalidate_plans_for_queue(&mut self, queue: &Name) {
-        let topics: Vec<_> = self.catalog.uses.visitors_of(queue).cloned().collect();
+        let topics: Vec<_> = self
+            .catalog
+            .uses
+            .topics_allowing_deletion(queue)
+            .cloned()
+            .collect();
         for topic in &topics {
             self.invalidate_plans(topic);
         }
@@ -265,7 +270,7 @@ impl CatalogEdit<'_> {
         let number = self.state.last_archive_number;
         self.tables
             .put(&keys::former(number), row::encode_json(&former));
-        let archive = &mut Arc::make_mut(self.catalog).former;
+        let archive = &mut Arc::make_mut(self.catalog).archived_subscriptions;
         archive.insert(number, Arc::new(former));
         if let Some(oldest) = number.checked_sub(limit::FORMER_SUBSCRIPTIONS_MAX) {
             archive.remove(&oldest);
@@ -287,7 +292,7 @@ impl CatalogEdit<'_> {
         for to in config.all_destinations() {
             match to {
                 // A loose subscription may deliver to queues that do not exist.
-                DestinationRef::Queue(_) if config.is_loose() => continue,
+                DestinationRef::Queue(_) if config.allows_missing_queues() => continue,
                 DestinationRef::Queue(_) => {}
                 DestinationRef::Topic(name) => topics.push(name),
             }

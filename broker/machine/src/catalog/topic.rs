@@ -10,8 +10,8 @@ use millrace_model::base::row;
 use millrace_model::catalog::{SharedMap, Stamp, Subscription, Topic, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::config::topic::Retention;
-use millrace_model::log::command::{Change, Expect};
-use millrace_model::rollout::deployment::{Cause, Deployment};
+use millrace_model::log::command::{CatalogUpdate, Expect};
+use millrace_model::rollout::deployment::{Deployment, DeploymentDetails};
 use millrace_model::{
     Feature, GroupId, Name, Outcome, Refusal, Revision, TopicConfig, TopicId, Versioned, limit,
 };
@@ -28,7 +28,7 @@ impl CatalogEdit<'_> {
         &mut self,
         name: &Name,
         mut config: TopicConfig,
-        cause: Cause,
+        cause: DeploymentDetails,
         among: &[GroupId],
         expect: Expect,
     ) -> ChangeResult {
@@ -92,7 +92,7 @@ impl CatalogEdit<'_> {
         });
 
         if retention != old_retention {
-            self.push_topic_update(&topic, Change::TopicKeeps { id, retention });
+            self.push_topic_update(&topic, CatalogUpdate::SetTopicRetention { id, retention });
         }
         let created = before.is_none();
         self.store_topic(&topic, before.as_deref());
@@ -139,7 +139,7 @@ impl CatalogEdit<'_> {
         &mut self,
         before: Option<&Arc<Topic>>,
         settings: &Versioned<TopicConfig>,
-        mut cause: Cause,
+        mut cause: DeploymentDetails,
     ) -> Vec<Deployment> {
         if !self.catalog.has(Feature::AdmissionDeployments) {
             return Vec::new();
@@ -191,7 +191,7 @@ impl CatalogEdit<'_> {
         for subscription in route.subscriptions.values() {
             let id = subscription.id;
             self.tables.remove(&keys::subscription(topic.id, id));
-            self.push_topic_update(topic, Change::SubscriptionDeleted { id });
+            self.push_topic_update(topic, CatalogUpdate::SubscriptionDeleted { id });
             self.archive_subscription(topic.id, subscription);
         }
 
@@ -200,7 +200,7 @@ impl CatalogEdit<'_> {
         self.tables.remove(&keys::numbered(keys::TOPIC, topic.id.0));
         // The groups that the topic has left may still have a record of its move.
         for group in topic.left.iter().chain([&topic.group]) {
-            self.push_update(*group, Change::TopicDeleted { id: topic.id });
+            self.push_update(*group, CatalogUpdate::TopicDeleted { id: topic.id });
         }
 
         let catalog = Arc::make_mut(self.catalog);
@@ -239,7 +239,8 @@ impl CatalogEdit<'_> {
         let mut subscriptions = self.catalog.topics[topic].subscriptions.values();
         let user = subscriptions.find(|subscription| {
             let config = &subscription.settings.config;
-            let blocks_deletion = matches!(to, DestinationRef::Topic(_)) || !config.is_loose();
+            let blocks_deletion =
+                matches!(to, DestinationRef::Topic(_)) || !config.allows_missing_queues();
             blocks_deletion
                 && subscription
                     .destinations_in_use()

@@ -1,12 +1,12 @@
 //! The catalog's side of a topic move, which takes the same three revisions as a queue move.
 //!
 //! The first begins the move. The second freezes the topic in the source group, and sets
-//! `Moving::leaves`. The third ends the move.
+//! `Moving::handover_started`. The third ends the move.
 
 use std::sync::Arc;
 
 use millrace_model::catalog::{Moving, Topic};
-use millrace_model::log::command::Change;
+use millrace_model::log::command::CatalogUpdate;
 use millrace_model::{Catalog, GroupId, Name, Revision};
 
 use super::CatalogEdit;
@@ -24,7 +24,7 @@ impl CatalogEdit<'_> {
                 from,
                 to,
                 revision,
-                leaves: false,
+                handover_started: false,
             });
             self.replace_topic(topic);
         }
@@ -35,7 +35,7 @@ impl CatalogEdit<'_> {
         let Some((mut topic, moving)) = self.moving_topic(revision) else {
             return;
         };
-        if moving.leaves {
+        if moving.handover_started {
             return;
         }
 
@@ -55,7 +55,7 @@ impl CatalogEdit<'_> {
             catalog.placement.add_subscription(*id, moving.to);
         }
 
-        let change = Change::TopicLeaves {
+        let change = CatalogUpdate::TopicLeaves {
             id: topic.id,
             subscriptions,
             to: moving.to,
@@ -66,7 +66,7 @@ impl CatalogEdit<'_> {
 
         topic.group = moving.to;
         topic.moving = Some(Moving {
-            leaves: true,
+            handover_started: true,
             ..moving
         });
         topic.left.retain(|group| *group != moving.to);
@@ -76,10 +76,10 @@ impl CatalogEdit<'_> {
 
     pub(super) fn end_topic_move(&mut self, revision: Revision) {
         if let Some((topic, moving)) = self.moving_topic(revision)
-            && moving.leaves
+            && moving.handover_started
         {
             self.start_revision();
-            self.push_update(moving.from, Change::TopicLeft { id: topic.id });
+            self.push_update(moving.from, CatalogUpdate::TopicLeft { id: topic.id });
             self.replace_topic(Topic {
                 moving: None,
                 ..topic
@@ -88,9 +88,9 @@ impl CatalogEdit<'_> {
     }
 
     /// Queues an update of a topic, or of one of its subscriptions, for the topic's group.
-    pub(super) fn push_topic_update(&mut self, topic: &Topic, mut change: Change) {
+    pub(super) fn push_topic_update(&mut self, topic: &Topic, mut change: CatalogUpdate) {
         if topic.arriving_from().is_some() {
-            change = Change::OfMovingTopic {
+            change = CatalogUpdate::OfMovingTopic {
                 id: topic.id,
                 change: Box::new(change),
             };

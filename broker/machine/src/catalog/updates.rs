@@ -1,7 +1,7 @@
 //! Catalog updates: the changes that data groups must adopt, stored until all of them have.
 
 use millrace_model::base::row;
-use millrace_model::log::command::{Adopt, Change};
+use millrace_model::log::command::{Adopt, CatalogUpdate};
 use millrace_model::{Fault, GroupId, Outcome, Revision, Tables, limit};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use crate::storage::scan::{damaged, each_row};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Update {
     pub(super) group: GroupId,
-    pub(super) change: Change,
+    pub(super) change: CatalogUpdate,
 }
 
 /// Returns the changes for `group` after the revision `after`. Stops at the end of the revision

@@ -44,7 +44,7 @@ impl CatalogEdit<'_> {
         }
 
         // The explanation of a past event uses the archived filter of that time.
-        for (number, former) in &before.former {
+        for (number, former) in &before.archived_subscriptions {
             let Some(subscription) = upgrade_filter(&former.subscription, from) else {
                 continue;
             };
@@ -52,7 +52,7 @@ impl CatalogEdit<'_> {
             former.subscription = subscription;
             let key = keys::former(*number);
             self.tables.put(&key, row::encode_json(&former));
-            let archive = &mut Arc::make_mut(self.catalog).former;
+            let archive = &mut Arc::make_mut(self.catalog).archived_subscriptions;
             archive.insert(*number, Arc::new(former));
         }
     }

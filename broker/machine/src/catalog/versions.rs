@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::log::command::Expect;
-use millrace_model::rollout::deployment::{Cause, Deployment, OldState};
+use millrace_model::rollout::deployment::{Deployment, DeploymentDetails, OldState};
 use millrace_model::rollout::version::Versions;
 use millrace_model::{Feature, Name, Outcome, Refusal, SubscriptionConfig, TopicConfig, limit};
 
@@ -24,7 +24,7 @@ pub(super) struct SelectedVersions {
 impl SelectedVersions {
     fn new(before: Option<Versions>) -> Self {
         Self {
-            previous: before.as_ref().map(|versions| versions.in_force),
+            previous: before.as_ref().map(|versions| versions.baseline),
             versions: before.unwrap_or_default(),
         }
     }
@@ -58,7 +58,7 @@ impl CatalogEdit<'_> {
         &self,
         before: Option<&Subscription>,
         config: &SubscriptionConfig,
-        cause: &Cause,
+        cause: &DeploymentDetails,
     ) -> Result<SelectedVersions, Refusal> {
         let catalog = &**self.catalog;
         if !catalog.has(Feature::Versions) {
@@ -79,10 +79,10 @@ impl CatalogEdit<'_> {
 
         let max = limit::TIMED_VERSIONS_MAX;
         let new_version_has_timers = versions
-            .timed
+            .with_timers
             .iter()
             .any(|number| *number > last_old_number);
-        if versions.timed.len() > max && new_version_has_timers {
+        if versions.with_timers.len() > max && new_version_has_timers {
             let what = "versions with pending timers";
             return Err(Refusal::LimitReached(what.to_owned(), max as u64));
         }

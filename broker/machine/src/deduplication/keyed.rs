@@ -3,7 +3,7 @@
 //! The record of such a command is a list of numbers: those that the service supplies as `context`,
 //! then a summary of the outcome. The service rebuilds its response from them.
 
-use millrace_model::log::command::Keyed;
+use millrace_model::log::command::IdempotentCommand;
 use millrace_model::log::outcome::Accepted;
 use millrace_model::{Command, Fault, KeyScope, Outcome, PayloadRef, Stamp, Tables};
 
@@ -14,7 +14,7 @@ impl Machine<dyn Tables> {
     /// Runs the command, or returns the record of its first run. A refusal is not recorded.
     pub(crate) fn run_idempotent(
         &mut self,
-        keyed: Keyed,
+        keyed: IdempotentCommand,
         payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
@@ -47,7 +47,7 @@ impl Machine<dyn Tables> {
                 {
                     return Ok(outcome);
                 }
-                let Some(summary) = Keyed::summary(&outcome) else {
+                let Some(summary) = IdempotentCommand::summary(&outcome) else {
                     return Ok(outcome);
                 };
                 record.extend(summary);

@@ -13,7 +13,7 @@ use millrace_model::log::command::{EventDeduplication, StoredResult};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::tables::Row;
 use millrace_model::{
-    Declined, DeduplicationKey, Fault, KeyScope, Refusal, Tables, Timestamp, limit,
+    DeduplicationKey, EarlyRejection, Fault, KeyScope, Refusal, Tables, Timestamp, limit,
 };
 use serde::{Deserialize, Serialize};
 
@@ -118,7 +118,7 @@ fn record_key(scope: KeyScope, key: &[u8; 16]) -> RecordKey {
 /// proposing it, in the order of the request.
 pub(crate) fn merge_declined(
     accepted: Vec<EventResult>,
-    declined: &[(u32, Declined)],
+    declined: &[(u32, EarlyRejection)],
 ) -> Vec<EventResult> {
     if declined.is_empty() {
         return accepted;
@@ -128,7 +128,7 @@ pub(crate) fn merge_declined(
     let mut accepted = accepted.into_iter();
     let mut declined = declined.iter().peekable();
     let result_at = |position| match declined.next_if(|(index, _)| *index as usize == position) {
-        Some((_, reason)) => Some(Err(Refusal::Declined(Box::new(reason.clone())))),
+        Some((_, reason)) => Some(Err(Refusal::EarlyRejection(Box::new(reason.clone())))),
         None => accepted.next(),
     };
     (0..event_count).filter_map(result_at).collect()

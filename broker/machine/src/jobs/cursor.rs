@@ -4,11 +4,11 @@
 //! `Cursor::step` counts the changes of a cursor, so that a command planned for an earlier position
 //! or state can be refused. A plan *fits* if all of its destinations have capacity for it.
 
-use millrace_model::jobs::cursor::{Cursor, Obstacle, Replaying, Start};
+use millrace_model::jobs::cursor::{BlockReason, Cursor, Replaying, Start};
 use millrace_model::log::command::{Advance, Park, Replanned, Replay};
-use millrace_model::log::query::{EventsWanted, MadeWanted};
+use millrace_model::log::query::{DeliveryRecordQuery, EventsWanted};
 use millrace_model::messaging::decision::{EventOutputs, Verdict};
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::state::Size;
 use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::{
@@ -61,8 +61,8 @@ enum Stop {
 }
 
 /// Converts a refusal into the reason why a subscription or a redo is blocked.
-pub(crate) fn to_obstacle(refusal: &Refusal) -> Obstacle {
-    Obstacle {
+pub(crate) fn to_block_reason(refusal: &Refusal) -> BlockReason {
+    BlockReason {
         code: refusal.code().to_owned(),
         detail: refusal.to_string(),
         plugin: None,
@@ -175,7 +175,7 @@ impl Machine<dyn Tables> {
 
         updated.go_to(cursor.next.max(progress.last_done + 1));
         updated.obstacle = match progress.stop {
-            Some(Stop::Refused(refusal)) => Some(to_obstacle(&refusal)),
+            Some(Stop::Refused(refusal)) => Some(to_block_reason(&refusal)),
             Some(Stop::NotDue) => None,
             None => advance.obstacle.clone(),
         };
@@ -234,7 +234,7 @@ impl Machine<dyn Tables> {
         let count = count.min(limit::PAGE_ITEMS_MAX.into()) as usize;
         let from_next = EventsWanted::From(next);
         let retained = self.topics.page(&self.tables, topic, from_next, count)?;
-        let records = self.delivery_records(&MadeWanted {
+        let records = self.delivery_records(&DeliveryRecordQuery {
             topic,
             subscription: advance.subscription,
             from: next,
@@ -278,7 +278,7 @@ impl Machine<dyn Tables> {
                     Ok(decisions) => {
                         self.write_state(state, &event.writes, stored.accepted_at)?;
                         self.write_timers(advance.subscription, event.timer_writes())?;
-                        if !decisions.made.is_empty() {
+                        if !decisions.decisions.is_empty() {
                             decided.push((event.sequence, decisions));
                         }
                     }
@@ -302,7 +302,7 @@ impl Machine<dyn Tables> {
     }
 
     /// Returns how a step's deliveries enter their queues. A replay must not displace messages.
-    fn intake_for_step(&self, id: SubscriptionId, payloads: &[PayloadRef]) -> Intake {
+    fn intake_for_step(&self, id: SubscriptionId, payloads: &[PayloadRef]) -> EnqueueReason {
         if self
             .cursors
             .get(id)
@@ -310,7 +310,7 @@ impl Machine<dyn Tables> {
         {
             self.intake_for_repair(payloads)
         } else {
-            Intake::New
+            EnqueueReason::New
         }
     }
 

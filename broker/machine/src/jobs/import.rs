@@ -8,7 +8,7 @@ use millrace_model::log::command::{
     CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget, StoredResult,
 };
 use millrace_model::log::outcome::{Accepted, Imported};
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
     DeduplicationKey, Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp,
@@ -136,13 +136,13 @@ impl Machine<dyn Tables> {
         let at = self.state.time;
         let queue = self.queues.touch(id).expect("the queue is local");
         let is_repair = self.format.has(Feature::SafeRepairs);
-        let vacancy = if is_repair {
+        let capacity = if is_repair {
             queue.vacancy()
         } else {
             queue.vacancy_if_open()
         };
         let bytes = payload.len.into();
-        if !vacancy.takes(Intake::Repair { bytes }, 1) {
+        if !capacity.takes(EnqueueReason::Repair { bytes }, 1) {
             return Ok(ItemResult::Full);
         }
 

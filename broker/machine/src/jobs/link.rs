@@ -9,7 +9,8 @@ use millrace_model::log::command::{Confirm, Pull, PullKind, Transfer, Transferre
 use millrace_model::log::query::States;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
-    Answer, Fault, Feature, KeyScope, Outcome, PayloadRef, Query, QueueId, Refusal, Tables, limit,
+    Fault, Feature, KeyScope, Outcome, PayloadRef, Query, QueryResponse, QueueId, Refusal, Tables,
+    limit,
 };
 
 use crate::Machine;
@@ -149,12 +150,18 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Purged(deleted))
     }
 
-    pub(crate) fn query_link_record(&self, scope: KeyScope, stream: u64) -> Result<Answer, Fault> {
+    pub(crate) fn query_link_record(
+        &self,
+        scope: KeyScope,
+        stream: u64,
+    ) -> Result<QueryResponse, Fault> {
         if let Some(refusal) = self.refusal_if_moving(scope) {
-            return Ok(Answer::Refused(refusal));
+            return Ok(QueryResponse::Refused(refusal));
         }
         let record = Deduplications::stored(&self.tables, scope, Marker::Link.key(stream))?;
-        Ok(Answer::Remembered(record.map(|record| record.outcome)))
+        Ok(QueryResponse::IdempotentResult(
+            record.map(|record| record.outcome),
+        ))
     }
 
     pub(crate) fn query_link_buffer(
@@ -162,9 +169,9 @@ impl Machine<dyn Tables> {
         queue: QueueId,
         after: u64,
         limit: u32,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<QueryResponse, Fault> {
         match self.refusal_if_moving(KeyScope::Queue(queue)) {
-            Some(refusal) => Ok(Answer::Refused(refusal)),
+            Some(refusal) => Ok(QueryResponse::Refused(refusal)),
             None => self.query(&Query::Peek {
                 queue,
                 states: States::ALL,

@@ -4,7 +4,7 @@
 //! position. `Redrive::group` is set if the target queue is in another group.
 
 use millrace_model::jobs::redrive::{RedriveCursor, RedriveProgress};
-use millrace_model::log::command::{CarriedTo, Redrive, RedriveSelected, RedriveStep};
+use millrace_model::log::command::{OutboxTarget, Redrive, RedriveSelected, RedriveStep};
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, QueueId, Refusal, Tables, limit};
 
@@ -241,8 +241,8 @@ impl Machine<dyn Tables> {
     fn local_target(&self, redrive: &Redrive, entry: &Entry) -> Option<QueueId> {
         let source = entry.letter.as_ref().map(|letter| letter.queue);
         let target = redrive.to.or(source)?;
-        let vacancy = self.queues.get(target)?.vacancy();
-        let fits = vacancy.takes(self.intake_for_repair(&[entry.payload]), 1);
+        let capacity = self.queues.get(target)?.vacancy();
+        let fits = capacity.takes(self.intake_for_repair(&[entry.payload]), 1);
         (fits && target != redrive.queue).then_some(target)
     }
 
@@ -282,7 +282,7 @@ impl Machine<dyn Tables> {
                 payload,
                 revision: redrive.revision,
                 accepted_at: self.state.time,
-                to: CarriedTo::entry(to, Some(0), marks, is_repair),
+                to: OutboxTarget::entry(to, Some(0), marks, is_repair),
             };
             self.outboxes.push(&mut self.tables, group, &outgoing);
         } else {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use millrace_model::base::row;
 use millrace_model::log::command::{Park, RedriveParked, Replanned};
 use millrace_model::log::outcome::ParkedRedriven;
-use millrace_model::log::query::MadeWanted;
+use millrace_model::log::query::DeliveryRecordQuery;
 use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::{Fault, Feature, Outcome, PayloadRef, Refusal, SubscriptionId, Tables};
 
@@ -134,7 +134,7 @@ impl Machine<dyn Tables> {
     /// Reads a subscription's delivery records, by the event's sequence. Format 1 has none.
     pub(crate) fn delivery_records(
         &mut self,
-        selection: &MadeWanted,
+        selection: &DeliveryRecordQuery,
     ) -> Result<BTreeMap<u64, EventOutputs>, Fault> {
         if !self.format.has(Feature::DeliveryRecord) {
             return Ok(BTreeMap::new());
@@ -163,7 +163,7 @@ impl Machine<dyn Tables> {
         }
         let plan = Plan::new(event, redrive.revision, &redrive.elsewhere);
         let mut decisions = sequences.into_decisions(&event.decisions, plan, self.state.revision);
-        let selection = MadeWanted {
+        let selection = DeliveryRecordQuery {
             topic,
             subscription: redrive.subscription,
             from: sequence,

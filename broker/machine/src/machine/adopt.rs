@@ -1,6 +1,6 @@
 //! Applies catalog updates in a data group.
 
-use millrace_model::log::command::{Adopt, Change};
+use millrace_model::log::command::{Adopt, CatalogUpdate};
 use millrace_model::{Fault, FormatVersion, Outcome, QueueId, SubscriptionId, Tables};
 
 use super::Machine;
@@ -23,9 +23,9 @@ impl Machine<dyn Tables> {
     }
 
     /// Applies one change. Rows that it makes obsolete are *dead*, and left to a later sweep.
-    pub(crate) fn change(&mut self, change: Change) -> Result<(), Fault> {
+    pub(crate) fn change(&mut self, change: CatalogUpdate) -> Result<(), Fault> {
         match change {
-            Change::Queue {
+            CatalogUpdate::Queue {
                 id,
                 name,
                 config,
@@ -40,7 +40,7 @@ impl Machine<dyn Tables> {
                 };
                 self.set_queue(id, &settings)?;
             }
-            Change::QueueAwaited {
+            CatalogUpdate::QueueAwaited {
                 id,
                 name,
                 config,
@@ -57,43 +57,47 @@ impl Machine<dyn Tables> {
                 };
                 self.await_queue(id, &settings, from, revision);
             }
-            Change::QueueLeaves { id, to, revision } => self.freeze_queue(id, to, revision)?,
-            Change::QueueStays { id } => self.cancel_awaited(id),
-            Change::QueueLeft { id, revision } => self.finish_departure(id, revision),
-            Change::QueueDeleted { id } => self.drop_queue(id),
-            Change::TopicKeeps { id, retention } => {
+            CatalogUpdate::QueueLeaves { id, to, revision } => {
+                self.freeze_queue(id, to, revision)?
+            }
+            CatalogUpdate::QueueStays { id } => self.cancel_awaited(id),
+            CatalogUpdate::QueueLeft { id, revision } => self.finish_departure(id, revision),
+            CatalogUpdate::QueueDeleted { id } => self.drop_queue(id),
+            CatalogUpdate::SetTopicRetention { id, retention } => {
                 let dead = self.topics.set_retention(id, retention);
                 self.sweeps.add_retained(&mut self.tables, id, dead);
             }
-            Change::TopicLeaves {
+            CatalogUpdate::TopicLeaves {
                 id,
                 subscriptions,
                 to,
                 revision,
             } => self.begin_topic_move(id, subscriptions, to, revision),
-            Change::TopicLeft { id } => self.finish_topic_departure(id),
-            Change::OfMovingTopic { id, change } => self.change_moving_topic(id, *change)?,
-            Change::TopicDeleted { id } => {
+            CatalogUpdate::TopicLeft { id } => self.finish_topic_departure(id),
+            CatalogUpdate::OfMovingTopic { id, change } => self.change_moving_topic(id, *change)?,
+            CatalogUpdate::TopicDeleted { id } => {
                 self.end_topic_move(id)?;
                 let dead = self.topics.remove(&mut self.tables, id);
                 self.sweeps.add_retained(&mut self.tables, id, dead);
             }
-            Change::SubscriptionDeleted { id } => {
+            CatalogUpdate::SubscriptionDeleted { id } => {
                 self.drop_cursor(id);
                 self.drop_parked(id);
                 self.redos.remove(&mut self.tables, id);
             }
-            Change::SubscriptionFollows { id, topic, start } => {
+            CatalogUpdate::CreateCursor { id, topic, start } => {
                 self.begin_cursor(id, topic, start)?;
             }
-            Change::SubscriptionForgets { id } => self.reset_state(id)?,
-            Change::SubscriptionMigrates { id, revision } => self.begin_migration(id, revision)?,
-            Change::SubscriptionMigrated { id, takes_over } => {
+            CatalogUpdate::SubscriptionForgets { id } => self.reset_state(id)?,
+            CatalogUpdate::SubscriptionMigrates { id, revision } => {
+                self.begin_migration(id, revision)?
+            }
+            CatalogUpdate::SubscriptionMigrated { id, takes_over } => {
                 self.end_migration(id, takes_over)?;
             }
-            Change::Format { version } => self.adopt_format(version)?,
-            Change::Recovery(recovery) if recovery == self.recovery => {}
-            Change::Recovery(recovery) => {
+            CatalogUpdate::Format { version } => self.adopt_format(version)?,
+            CatalogUpdate::Recovery(recovery) if recovery == self.recovery => {}
+            CatalogUpdate::Recovery(recovery) => {
                 crate::group::recovery::write(&mut self.tables, recovery);
                 self.recovery = recovery;
                 self.queues.set_conditions(self.conditions());

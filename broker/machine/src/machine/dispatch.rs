@@ -21,7 +21,7 @@ impl Machine<dyn Tables> {
             Command::Catalog(command) => return self.run_catalog(*command, payloads, body),
             Command::Adopt(adopt) => return self.adopt(adopt),
             Command::Publish(publish) => return self.publish(&publish, payloads, BatchMode::Each),
-            Command::Conclude(conclude) => return self.conclude(&conclude, payloads),
+            Command::EndTransaction(conclude) => return self.conclude(&conclude, payloads),
             Command::Send(send) => return self.send(&send, payloads, BatchMode::Each),
             Command::Transfer(transfer) => return self.transfer(&transfer, payloads),
             Command::SplitPart(part) => return self.accept_split_part(&part, payloads),
@@ -48,8 +48,10 @@ impl Machine<dyn Tables> {
             Command::Discard(discard) => return self.discard(discard),
             Command::Import(import) => return self.import(&import, payloads),
             Command::Close(close) => self.close(close),
-            Command::Keyed(keyed) => return self.run_idempotent(keyed, payloads, body),
-            Command::Within(within) => return self.run_with_vacancies(within, payloads, body),
+            Command::Idempotent(keyed) => return self.run_idempotent(keyed, payloads, body),
+            Command::WithRemoteQueues(within) => {
+                return self.run_with_vacancies(within, payloads, body);
+            }
             Command::Tick => return self.tick(),
             Command::Deliver(deliver) => return self.apply_deliveries(deliver, payloads),
             Command::Delivered(delivered) => return self.drop_delivered(&delivered),

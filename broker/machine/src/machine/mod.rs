@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use millrace_model::admin::recovery::Recovery;
 use millrace_model::log::command::{Command, TopicStage};
-use millrace_model::messaging::intake::Vacancy;
-use millrace_model::observe::metric::{QueueFigures, TopicFigures};
+use millrace_model::messaging::intake::FreeCapacity;
+use millrace_model::observe::metric::{QueueStats, TopicStats};
 use millrace_model::{
     Batch, Catalog, Fault, FormatVersion, GroupId, Outcome, QueueId, Revision, SubscriptionId,
     Tables, Timestamp, TopicId,
@@ -55,7 +55,7 @@ pub struct Machine<T: Tables + ?Sized> {
     /// The restore and hold state that this data group has adopted.
     pub(crate) recovery: Recovery,
     /// The name and the free capacity of queues in other groups, as the running command gave them.
-    pub(crate) vacancies: BTreeMap<QueueId, (String, Vacancy)>,
+    pub(crate) vacancies: BTreeMap<QueueId, (String, FreeCapacity)>,
     pub(crate) state: GroupState,
     pub(crate) catalog: CatalogState,
     pub(crate) queues: Queues,
@@ -304,19 +304,19 @@ impl Machine<dyn Tables> {
     }
 
     /// Returns each queue's receivable count and statistics, in unspecified order.
-    pub fn queue_states(&self) -> impl Iterator<Item = (QueueId, Receivable, QueueFigures)> {
+    pub fn queue_states(&self) -> impl Iterator<Item = (QueueId, Receivable, QueueStats)> {
         let queues = self.queues.iter();
         queues.map(|(id, queue)| (id, queue.receivable(), queue.stats()))
     }
 
     /// Returns a queue's statistics, or `None` if it is not here.
-    pub fn queue_stats(&self, queue: QueueId) -> Option<QueueFigures> {
+    pub fn queue_stats(&self, queue: QueueId) -> Option<QueueStats> {
         self.queues.get(queue).map(|queue| queue.stats())
     }
 
     /// Returns a topic's statistics, or `None` if the group has no row for it.
     #[must_use]
-    pub fn topic_stats(&self, topic: TopicId) -> Option<TopicFigures> {
+    pub fn topic_stats(&self, topic: TopicId) -> Option<TopicStats> {
         self.topics.stats(topic)
     }
 

@@ -4,8 +4,8 @@ use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::query::Audit;
 use millrace_model::messaging::state::StateSelection;
 use millrace_model::{
-    Answer, DeduplicationKey, Fault, KeyScope, Query, QueueId, Receipt, Refusal, SubscriptionId,
-    Tables, limit,
+    DeduplicationKey, Fault, KeyScope, Query, QueryResponse, QueueId, Receipt, Refusal,
+    SubscriptionId, Tables, limit,
 };
 
 use super::Machine;
@@ -24,20 +24,20 @@ impl Machine<dyn Tables> {
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
     #[expect(clippy::too_many_lines, reason = "a table: one arm for each query")]
-    pub fn query(&self, query: &Query) -> Result<Answer, Fault> {
+    pub fn query(&self, query: &Query) -> Result<QueryResponse, Fault> {
         if self.reads_moving_topic(query) {
-            return Ok(Answer::Refused(Refusal::TopicMoving));
+            return Ok(QueryResponse::Refused(Refusal::TopicMoving));
         }
 
         match query {
-            Query::Catalog => Ok(Answer::Catalog(self.catalog())),
+            Query::Catalog => Ok(QueryResponse::Catalog(self.catalog())),
             Query::Component(digest) => Ok(match self.catalog.component(&self.tables, digest)? {
-                Some(bytes) => Answer::Component(bytes),
-                None => Answer::Refused(Refusal::PluginNotFound(digest.clone())),
+                Some(bytes) => QueryResponse::Component(bytes),
+                None => QueryResponse::Refused(Refusal::PluginNotFound(digest.clone())),
             }),
             Query::Counters(queue) => self.with_queue(*queue, |queue| {
                 let counters = queue.counters(&self.tables, self.state.time)?;
-                Ok(Answer::Counters(counters))
+                Ok(QueryResponse::Counters(counters))
             }),
             Query::Peek {
                 queue,
@@ -46,7 +46,7 @@ impl Machine<dyn Tables> {
                 limit,
             } => self.with_queue(*queue, |queue| {
                 let entries = queue.peek(&self.tables, *states, *after, *limit)?;
-                Ok(Answer::Peeked(entries))
+                Ok(QueryResponse::Peeked(entries))
             }),
             Query::Parked {
                 subscription,
@@ -55,16 +55,18 @@ impl Machine<dyn Tables> {
             } => {
                 let max = page_size(*limit);
                 let page = self.parked.page(&self.tables, *subscription, *after, max);
-                page.map(Answer::Parked)
+                page.map(QueryResponse::Parked)
             }
-            Query::Remembered {
+            Query::IdempotentResult {
                 scope,
                 key,
                 has_left,
             } => self.recorded_outcome(*scope, key, *has_left),
             Query::Moving(id) => match self.moves.frozen(*id) {
-                Some(queue) => Ok(Answer::Moving(queue.entries())),
-                None => self.with_queue(*id, |queue| Ok(Answer::Moving(queue.in_transit_count()))),
+                Some(queue) => Ok(QueryResponse::Moving(queue.entries())),
+                None => self.with_queue(*id, |queue| {
+                    Ok(QueryResponse::Moving(queue.in_transit_count()))
+                }),
             },
             Query::Events {
                 topic,
@@ -78,37 +80,41 @@ impl Machine<dyn Tables> {
             } => {
                 let max = page_size(*limit);
                 let page = self.topics.page(&self.tables, *topic, *wanted, max);
-                page.map(Answer::Events)
+                page.map(QueryResponse::Events)
             }
             Query::Decisions { topic, sequence } => {
                 let decisions = self.topics.decisions(&self.tables, *topic, *sequence)?;
-                Ok(Answer::Decisions(decisions))
+                Ok(QueryResponse::Decisions(decisions))
             }
             Query::Redrives(queue) => self.with_queue(*queue, |_| {
                 let redrives = self.redrives.get(*queue);
                 let redrives = redrives.map_or(Vec::new(), |redrives| redrives.tasks().to_vec());
-                Ok(Answer::Redrives(redrives))
+                Ok(QueryResponse::Redrives(redrives))
             }),
             Query::Leased { queue, receipts } => self.with_queue(*queue, |queue| {
                 let is_current =
                     |receipt: &&Receipt| queue.check_receipt(self.state.time, receipt).is_ok();
                 let leased = receipts.iter().filter(is_current);
-                Ok(Answer::Leased(leased.copied().collect()))
+                Ok(QueryResponse::Leased(leased.copied().collect()))
             }),
             Query::LeasesOf { queue, nonce } => self.with_queue(*queue, |queue| {
-                Ok(Answer::LeasesOf(queue.leases_of(self.state.time, *nonce)))
+                Ok(QueryResponse::LeasesOf(
+                    queue.leases_of(self.state.time, *nonce),
+                ))
             }),
             Query::LastUse(queue) => {
-                self.with_queue(*queue, |queue| Ok(Answer::LastUse(queue.used_at())))
+                self.with_queue(*queue, |queue| Ok(QueryResponse::LastUse(queue.used_at())))
             }
             Query::Trail { before, limit } => {
                 let limit = (*limit).min(limit::PAGE_ITEMS_MAX);
                 let page = catalog::audit_log_page(&self.tables, &self.state, *before, limit)?;
-                Ok(Answer::Trail(page))
+                Ok(QueryResponse::Trail(page))
             }
             Query::Cursor(id) => Ok(match self.cursors.get(*id) {
-                Some(cursor) => Answer::Cursor(cursor.clone(), self.topics.last(cursor.topic)),
-                None => Answer::Refused(Refusal::StalePlan(self.state.revision)),
+                Some(cursor) => {
+                    QueryResponse::Cursor(cursor.clone(), self.topics.last(cursor.topic))
+                }
+                None => QueryResponse::Refused(Refusal::StalePlan(self.state.revision)),
             }),
             Query::State {
                 subscription,
@@ -121,20 +127,24 @@ impl Machine<dyn Tables> {
                 step,
                 wanted,
             } => match self.cursor_at(*subscription, *step) {
-                Some(_) => self.timer_page(*subscription, wanted).map(Answer::Timers),
-                None => Ok(Answer::Refused(Refusal::StalePlan(self.state.revision))),
+                Some(_) => self
+                    .timer_page(*subscription, wanted)
+                    .map(QueryResponse::Timers),
+                None => Ok(QueryResponse::Refused(Refusal::StalePlan(
+                    self.state.revision,
+                ))),
             },
             Query::Records { topic, from, limit } => {
                 let records = self.topics.records(&self.tables, *topic, *from, *limit);
-                records.map(Answer::Records)
+                records.map(QueryResponse::Records)
             }
             Query::Acceptances { topic, from, limit } => {
                 let events = self.topics.acceptances(&self.tables, *topic, *from, *limit);
-                events.map(Answer::Acceptances)
+                events.map(QueryResponse::Acceptances)
             }
-            Query::Time => Ok(Answer::Time(self.state.time)),
-            Query::Redos(subscription) => Ok(Answer::Redos(self.last_redos(*subscription))),
-            Query::Made(wanted) => Ok(Answer::Made(
+            Query::Time => Ok(QueryResponse::Time(self.state.time)),
+            Query::Redos(subscription) => Ok(QueryResponse::Redos(self.last_redos(*subscription))),
+            Query::Made(wanted) => Ok(QueryResponse::Made(
                 self.topics.subscription_outputs(&self.tables, wanted)?,
             )),
             Query::Handover { queue, count, from } => self.handover(*queue, *count, *from),
@@ -144,22 +154,23 @@ impl Machine<dyn Tables> {
                 after,
                 limit,
             } => self.query_link_buffer(*queue, *after, *limit),
-            Query::Vacancy(id) => {
-                self.with_queue(*id, |queue| Ok(Answer::Vacancy(queue.vacancy())))
-            }
+            Query::FreeCapacity(id) => self.with_queue(*id, |queue| {
+                Ok(QueryResponse::FreeCapacity(queue.vacancy()))
+            }),
             Query::QueueFootprint(id) => self.with_queue(*id, |queue| {
-                self.queue_footprint(*id, queue).map(Answer::Footprint)
+                self.queue_footprint(*id, queue)
+                    .map(QueryResponse::Footprint)
             }),
             Query::TopicFootprint(id, subscriptions) => self
                 .topic_footprint(*id, subscriptions)
-                .map(Answer::Footprint),
+                .map(QueryResponse::Footprint),
             Query::Audit => self.run_audit(),
         }
     }
 
-    fn run_audit(&self) -> Result<Answer, Fault> {
+    fn run_audit(&self) -> Result<QueryResponse, Fault> {
         let (digest, rows) = self.digest()?;
-        Ok(Answer::Audit(Audit {
+        Ok(QueryResponse::Audit(Audit {
             digest,
             applied: 0,
             revision: self.state.revision,
@@ -182,9 +193,11 @@ impl Machine<dyn Tables> {
         step: Option<u64>,
         of_next: bool,
         wanted: &StateSelection,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<QueryResponse, Fault> {
         let Some(cursor) = self.cursor_at(subscription, step) else {
-            return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
+            return Ok(QueryResponse::Refused(Refusal::StalePlan(
+                self.state.revision,
+            )));
         };
 
         // A space holds the values of one state. Space 0 is always empty.
@@ -192,11 +205,11 @@ impl Machine<dyn Tables> {
             cursor
                 .migration
                 .as_ref()
-                .map_or(0, |migration| migration.size.space)
+                .map_or(0, |migration| migration.size.state_id)
         } else {
-            cursor.state.space
+            cursor.state.state_id
         };
-        values::find(&self.tables, &self.state_gaps, space, wanted).map(Answer::State)
+        values::find(&self.tables, &self.state_gaps, space, wanted).map(QueryResponse::State)
     }
 
     /// Returns the recorded outcome of a request. Refuses if the caller is wrong about whether the
@@ -206,22 +219,22 @@ impl Machine<dyn Tables> {
         scope: KeyScope,
         key: &DeduplicationKey,
         has_left: bool,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<QueryResponse, Fault> {
         if let KeyScope::Queue(queue) = scope {
             let is_local = self.queues.get(queue).is_some();
             if has_left && is_local {
                 // This group has not frozen the queue yet.
-                return Ok(Answer::Refused(Refusal::QueueMoving(queue.into())));
+                return Ok(QueryResponse::Refused(Refusal::QueueMoving(queue.into())));
             }
             if !has_left && !is_local {
-                return Ok(Answer::Refused(self.missing_queue(queue)));
+                return Ok(QueryResponse::Refused(self.missing_queue(queue)));
             }
         }
         let earlier = Deduplications::lookup(&self.tables, self.state.time, scope, key)?;
         Ok(match earlier {
-            Some(Err(refusal)) => Answer::Refused(refusal),
-            Some(Ok(results)) => Answer::Remembered(Some(results)),
-            None => Answer::Remembered(None),
+            Some(Err(refusal)) => QueryResponse::Refused(refusal),
+            Some(Ok(results)) => QueryResponse::IdempotentResult(Some(results)),
+            None => QueryResponse::IdempotentResult(None),
         })
     }
 
@@ -229,11 +242,11 @@ impl Machine<dyn Tables> {
     fn with_queue(
         &self,
         id: QueueId,
-        answer: impl FnOnce(&crate::queue::Queue) -> Result<Answer, Fault>,
-    ) -> Result<Answer, Fault> {
+        answer: impl FnOnce(&crate::queue::Queue) -> Result<QueryResponse, Fault>,
+    ) -> Result<QueryResponse, Fault> {
         match self.queues.get(id) {
             Some(queue) => answer(&queue),
-            None => Ok(Answer::Refused(self.missing_queue(id))),
+            None => Ok(QueryResponse::Refused(self.missing_queue(id))),
         }
     }
 }

@@ -7,7 +7,7 @@
 //! like one. Its nonce must match, because the right to ack in the source queue must not be enough
 //! to delete arbitrary dead letters.
 
-use millrace_model::log::command::{CarriedTo, EventDeduplication};
+use millrace_model::log::command::{EventDeduplication, OutboxTarget};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::{
     DeduplicationKey, Fault, Feature, GroupId, KeyScope, QueueId, Receipt, Refusal, Stamp, Tables,
@@ -23,7 +23,7 @@ impl Machine<dyn Tables> {
     pub(crate) fn move_dead_letters(&mut self, entries: Vec<DeadEntry>) -> Result<(), Fault> {
         for dead in entries {
             if let Some(group) = self.remote_dead_letter_group(&dead) {
-                let to = CarriedTo::DeadLetter {
+                let to = OutboxTarget::DeadLetter {
                     queue: dead.to,
                     marks: dead.marks,
                     letter: dead.letter,

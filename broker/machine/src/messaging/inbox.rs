@@ -3,7 +3,7 @@
 //! Each source numbers its deliveries, and the inbox stores the last number applied. So a batch
 //! that is sent again after a lost response or a change of leader has no effect.
 
-use millrace_model::log::command::{Carried, CarriedTo, Deliver, Park};
+use millrace_model::log::command::{Deliver, OutboxItem, OutboxTarget, Park};
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -73,12 +73,14 @@ impl Machine<dyn Tables> {
 
     /// Whether a delivery must wait until its queue or topic has opened here. Only then is its
     /// sequence known.
-    fn must_wait(&self, source: GroupId, to: &CarriedTo) -> bool {
+    fn must_wait(&self, source: GroupId, to: &OutboxTarget) -> bool {
         match to {
-            CarriedTo::Queue { queue, .. }
-            | CarriedTo::DeadLetter { queue, .. }
-            | CarriedTo::Repaired { queue, .. } => self.moves.awaited_from(*queue) == Some(source),
-            CarriedTo::Parked { subscription, .. } => {
+            OutboxTarget::Queue { queue, .. }
+            | OutboxTarget::DeadLetter { queue, .. }
+            | OutboxTarget::Repaired { queue, .. } => {
+                self.moves.awaited_from(*queue) == Some(source)
+            }
+            OutboxTarget::Parked { subscription, .. } => {
                 let phase = self.topic_moves.phase_of(*subscription);
                 // A moving topic without a forwarding target is arriving here.
                 phase.is_some_and(|phase| phase.forward_to().is_none() && !phase.accepts_events())
@@ -106,12 +108,12 @@ impl Machine<dyn Tables> {
     /// Limits do not apply, because the event was already acknowledged.
     pub(crate) fn apply_delivery(
         &mut self,
-        carried: Carried,
+        carried: OutboxItem,
         payload: PayloadRef,
     ) -> Result<bool, Fault> {
         // The clock of the other leader may be ahead.
         let at = carried.accepted_at.min(self.state.time);
-        let is_repair = matches!(carried.to, CarriedTo::Repaired { .. });
+        let is_repair = matches!(carried.to, OutboxTarget::Repaired { .. });
         let arrival = |delay_ms, marks| Arrival {
             payload,
             delay_ms,
@@ -123,17 +125,17 @@ impl Machine<dyn Tables> {
         };
 
         let is_stored = match carried.to {
-            CarriedTo::Queue {
+            OutboxTarget::Queue {
                 queue,
                 delay_ms,
                 marks,
             }
-            | CarriedTo::Repaired {
+            | OutboxTarget::Repaired {
                 queue,
                 delay_ms,
                 marks,
             } => self.apply_entry(queue, arrival(delay_ms, marks))?,
-            CarriedTo::DeadLetter {
+            OutboxTarget::DeadLetter {
                 queue,
                 marks,
                 letter,
@@ -145,7 +147,7 @@ impl Machine<dyn Tables> {
                 };
                 self.apply_entry(queue, arrival)?
             }
-            CarriedTo::Parked {
+            OutboxTarget::Parked {
                 subscription,
                 code,
                 detail,

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use millrace_model::base::row;
-use millrace_model::log::command::{Carried, CarriedTo, Deliver, Delivered};
+use millrace_model::log::command::{Deliver, Delivered, OutboxItem, OutboxTarget};
 use millrace_model::{
     Fault, GroupId, Outcome, PayloadRef, Refusal, Revision, Tables, Timestamp, limit,
 };
@@ -25,7 +25,7 @@ pub(crate) struct OutboxRow {
     /// The catalog revision that the target must have adopted.
     pub(crate) revision: Revision,
     pub(crate) accepted_at: Timestamp,
-    pub(crate) to: CarriedTo,
+    pub(crate) to: OutboxTarget,
 }
 
 impl OutboxRow {
@@ -192,7 +192,7 @@ impl OutboxBatch {
         }
         let payload = u32::try_from(self.payloads.len() - 1).expect("a batch is bounded");
         self.deliver.revision = self.deliver.revision.max(outgoing.revision);
-        self.deliver.items.push(Carried {
+        self.deliver.items.push(OutboxItem {
             payload,
             accepted_at: outgoing.accepted_at,
             to: outgoing.to,
@@ -255,7 +255,7 @@ impl Machine<dyn Tables> {
     /// Drops the deliveries that the target group has confirmed.
     pub(crate) fn drop_delivered(&mut self, delivered: &Delivered) -> Result<Outcome, Fault> {
         self.outboxes
-            .drop_upto(&mut self.tables, delivered.to, delivered.upto)?;
+            .drop_upto(&mut self.tables, delivered.to, delivered.last_sequence)?;
         Ok(Outcome::Carried(self.outbox(delivered.to).first - 1))
     }
 }

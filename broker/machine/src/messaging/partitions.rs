@@ -3,9 +3,11 @@
 //! After the partition count is raised, an old partition passes the events of some FIFO keys on to
 //! the new owners of those keys. The *handover* ends when it has no data under such keys left.
 
-use millrace_model::log::command::CarriedTo;
+use millrace_model::log::command::OutboxTarget;
 use millrace_model::messaging::partition::Handover;
-use millrace_model::{Answer, Fault, GroupId, KeyScope, QueueId, Refusal, Tables, Timestamp};
+use millrace_model::{
+    Fault, GroupId, KeyScope, QueryResponse, QueueId, Refusal, Tables, Timestamp,
+};
 
 use crate::Machine;
 use crate::deduplication::{Deduplications, Marker};
@@ -42,12 +44,12 @@ impl Machine<dyn Tables> {
     pub(crate) fn forward(&mut self, group: GroupId, queue: QueueId, arrival: Arrival) {
         let marks = arrival.marks;
         let to = match arrival.letter {
-            Some(letter) => CarriedTo::DeadLetter {
+            Some(letter) => OutboxTarget::DeadLetter {
                 queue,
                 marks,
                 letter,
             },
-            None => CarriedTo::entry(queue, arrival.delay_ms, marks, arrival.is_repair),
+            None => OutboxTarget::entry(queue, arrival.delay_ms, marks, arrival.is_repair),
         };
         let accepted_at = arrival.accepted_at.unwrap_or(self.state.time);
         self.send_to_group(group, arrival.payload, accepted_at, to);
@@ -60,17 +62,19 @@ impl Machine<dyn Tables> {
         id: QueueId,
         count: u32,
         from: Handover,
-    ) -> Result<Answer, Fault> {
+    ) -> Result<QueryResponse, Fault> {
         let queue = self.queues.get(id).filter(|queue| {
             let partition = queue.rules().partition.as_ref();
             queue.incoming().is_none()
                 && partition.is_some_and(|partition| partition.count() == count)
         });
         let Some(queue) = queue else {
-            return Ok(Answer::Refused(Refusal::StalePlan(self.state.revision)));
+            return Ok(QueryResponse::Refused(Refusal::StalePlan(
+                self.state.revision,
+            )));
         };
 
-        Ok(Answer::Handover(match from {
+        Ok(QueryResponse::Handover(match from {
             Handover::Entries(from) => queue.find_foreign(&self.tables, from)?,
             Handover::Keys(after, latest_expiry) => {
                 // Start after the queue's lease records, which are not deduplication keys.

@@ -7,9 +7,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::log::command::{CarriedTo, Delivery, Elsewhere, Park, Replanned};
+use millrace_model::log::command::{Delivery, OutboxTarget, Park, RemoteTargets, Replanned};
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::{
     Decision, Decisions, Fault, GroupId, PayloadRef, QueueId, Refusal, Revision, Tables, limit,
 };
@@ -26,11 +26,15 @@ pub(crate) struct Plan<'a> {
     pub(crate) parked: &'a [Park],
     pub(crate) revision: Revision,
     /// The destinations that are in other groups.
-    pub(crate) elsewhere: &'a Elsewhere,
+    pub(crate) elsewhere: &'a RemoteTargets,
 }
 
 impl<'a> Plan<'a> {
-    pub(crate) fn new(event: &'a Replanned, revision: Revision, elsewhere: &'a Elsewhere) -> Self {
+    pub(crate) fn new(
+        event: &'a Replanned,
+        revision: Revision,
+        elsewhere: &'a RemoteTargets,
+    ) -> Self {
         Self {
             deliveries: &event.deliveries,
             parked: &event.parked,
@@ -45,7 +49,7 @@ struct RemoteStep {
     group: GroupId,
     /// The ordinal of its payload.
     payload: u32,
-    to: CarriedTo,
+    to: OutboxTarget,
 }
 
 /// The plan of one event, split into its local and remote parts.
@@ -54,7 +58,7 @@ pub(crate) struct SplitPlan<'a> {
     pub(crate) parked: Cow<'a, [Park]>,
     remote: Vec<RemoteStep>,
     /// Whether the event is new, and so may displace messages in a `drop_oldest` queue.
-    intake: Intake,
+    intake: EnqueueReason,
     /// The delay of the event, for deliveries without their own.
     delay_ms: Option<u64>,
     /// The topic and sequence of the event, if it is retained.
@@ -71,7 +75,7 @@ pub(crate) struct PlanSequences {
 impl<'a> SplitPlan<'a> {
     pub(crate) fn new(
         plan: Plan<'a>,
-        intake: Intake,
+        intake: EnqueueReason,
         delay_ms: Option<u64>,
         retained: Option<EventRef>,
     ) -> Self {
@@ -94,7 +98,7 @@ impl<'a> SplitPlan<'a> {
     }
 
     /// Moves the deliveries and parks for other groups to `remote`.
-    fn move_remote(&mut self, elsewhere: &Elsewhere) {
+    fn move_remote(&mut self, elsewhere: &RemoteTargets) {
         self.deliveries.to_mut().retain(|delivery| {
             let Some(group) = elsewhere.queue(delivery.target()) else {
                 return true;
@@ -125,8 +129,8 @@ fn with_event_delay(delivery: &Delivery, delay_ms: Option<u64>) -> Delivery {
     }
 }
 
-pub(crate) fn remote_delivery(delivery: &Delivery, intake: Intake) -> CarriedTo {
-    CarriedTo::entry(
+pub(crate) fn remote_delivery(delivery: &Delivery, intake: EnqueueReason) -> OutboxTarget {
+    OutboxTarget::entry(
         delivery.target(),
         delivery.delay_ms,
         delivery.marks,
@@ -134,8 +138,8 @@ pub(crate) fn remote_delivery(delivery: &Delivery, intake: Intake) -> CarriedTo 
     )
 }
 
-pub(crate) fn remote_park(park: &Park) -> CarriedTo {
-    CarriedTo::Parked {
+pub(crate) fn remote_park(park: &Park) -> OutboxTarget {
+    OutboxTarget::Parked {
         subscription: park.subscription,
         code: park.code.clone(),
         detail: park.detail.clone(),
@@ -155,7 +159,7 @@ impl PlanSequences {
     pub(crate) fn insert_kept_park(
         &mut self,
         before: &[Park],
-        elsewhere: &Elsewhere,
+        elsewhere: &RemoteTargets,
         sequence: u64,
     ) {
         let is_local = |park: &&Park| elsewhere.subscription(park.subscription).is_none();
@@ -210,7 +214,7 @@ impl PlanSequences {
 
         Decisions {
             revision,
-            made: decisions.to_vec(),
+            decisions: decisions.to_vec(),
             entries: self.entries(plan).take(delivery_count).collect(),
             parked: park_sequences.collect(),
             redone_by: None,
@@ -283,7 +287,7 @@ impl Machine<dyn Tables> {
         plan: Plan<'_>,
         payloads: &[PayloadRef],
         retained: Option<EventRef>,
-        intake: Intake,
+        intake: EnqueueReason,
     ) -> Result<Result<PlanSequences, Refusal>, Fault> {
         let split = SplitPlan::new(plan, intake, None, retained);
         if let Err(refusal) = self.check_fits(&split) {

@@ -5,11 +5,11 @@
 use std::ops::RangeInclusive;
 
 use millrace_model::log::command::{
-    Deduplication, Delivery, Elsewhere, EventDeduplication, EventOptions, Publish, Pull, Routed,
-    Send,
+    Deduplication, Delivery, EventDeduplication, EventOptions, Publish, Pull, RemoteTargets,
+    Routed, Send,
 };
 use millrace_model::log::outcome::Accepted;
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::partition;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
@@ -60,7 +60,7 @@ pub(crate) struct PlannedEvent<'a> {
     pub(crate) topic: Option<TopicId>,
     pub(crate) event: &'a Routed,
     pub(crate) revision: Revision,
-    pub(crate) elsewhere: &'a Elsewhere,
+    pub(crate) elsewhere: &'a RemoteTargets,
 }
 
 impl<'a> PlannedEvent<'a> {
@@ -207,7 +207,7 @@ impl Machine<dyn Tables> {
         &self,
         revisions: RangeInclusive<Revision>,
         mut deliveries: impl Iterator<Item = &'a Delivery>,
-        elsewhere: &Elsewhere,
+        elsewhere: &RemoteTargets,
     ) -> Option<Refusal> {
         let is_known = |id| {
             self.queues.get(id).is_some()
@@ -245,7 +245,7 @@ impl Machine<dyn Tables> {
             let sequence = self.topics.next_retained(topic)?;
             Some(EventRef { topic, sequence })
         });
-        SplitPlan::new(planned.plan(), Intake::New, delay_ms, retained)
+        SplitPlan::new(planned.plan(), EnqueueReason::New, delay_ms, retained)
     }
 
     /// Accepts an event whose plan fits. An event without a topic gets its delivery's sequence.
@@ -314,7 +314,7 @@ impl Machine<dyn Tables> {
         &mut self,
         delivery: &Delivery,
         payload: PayloadRef,
-        intake: Intake,
+        intake: EnqueueReason,
     ) -> Result<u64, Fault> {
         if let Some(group) = self.moves.forward_to(delivery.target()) {
             self.fill_vacancy(delivery.target(), payload);
@@ -436,9 +436,9 @@ impl Machine<dyn Tables> {
 
         let bytes = arrival.payload.len.into();
         let intake = if arrival.is_repair {
-            Intake::Repair { bytes }
+            EnqueueReason::Repair { bytes }
         } else {
-            Intake::New
+            EnqueueReason::New
         };
         // A dead letter is never refused, and a whole request is not checked event by event.
         let has_limits = arrival.entrance != Entrance::DeadLetter && !mode.is_whole();

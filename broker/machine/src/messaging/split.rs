@@ -2,7 +2,7 @@
 //! at all, as a single event does that is larger than the rest of `max_bytes`.
 
 use millrace_model::log::command::{EventOptions, Publish, Send, SplitPart, Transferred};
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::{Fault, KeyScope, Outcome, PayloadRef, Refusal, Tables};
 
 use super::publish::{BatchMode, PlannedEvent};
@@ -43,7 +43,7 @@ impl Machine<dyn Tables> {
     /// Refuses if the queue is full, unless all events are duplicates.
     pub(super) fn refusal_of_whole_send(&self, send: &Send) -> Result<Option<Refusal>, Fault> {
         let queue = self.queues.get(send.queue).expect("the queue is local");
-        if queue.vacancy().takes(Intake::New, 1) {
+        if queue.vacancy().takes(EnqueueReason::New, 1) {
             return Ok(None);
         }
 

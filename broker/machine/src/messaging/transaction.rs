@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::log::command::{Conclude, Concluded};
+use millrace_model::log::command::{Concluded, EndTransaction};
 use millrace_model::log::outcome::Accepted;
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::{
     Fault, Feature, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Stamp, Tables,
 };
@@ -20,7 +20,7 @@ impl Machine<dyn Tables> {
     /// Ends a transaction. A retry of the same request gets the same outcome.
     pub(crate) fn conclude(
         &mut self,
-        conclude: &Conclude,
+        conclude: &EndTransaction,
         payloads: &[PayloadRef],
     ) -> Result<Outcome, Fault> {
         let id = conclude.queue;
@@ -75,7 +75,7 @@ impl Machine<dyn Tables> {
     }
 
     /// Returns the refusal if any event cannot be accepted now. The transaction then stays open.
-    fn refusal_of_events(&self, conclude: &Conclude) -> Option<Refusal> {
+    fn refusal_of_events(&self, conclude: &EndTransaction) -> Option<Refusal> {
         let events = || conclude.events.iter().map(|concluded| &concluded.event);
         let deliveries: Vec<_> = events()
             .flat_map(|event| &event.deliveries)
@@ -94,14 +94,14 @@ impl Machine<dyn Tables> {
             revision: conclude.revision,
             elsewhere: &conclude.elsewhere,
         };
-        let combined_plan = SplitPlan::new(plan, Intake::New, None, None);
+        let combined_plan = SplitPlan::new(plan, EnqueueReason::New, None, None);
         stale
             .or_else(|| self.check_fits(&combined_plan).err())
             .or_else(|| self.refusal_of_overflowing_sends(conclude))
     }
 
     /// An event without a topic is a send, which a full queue refuses even if it can overflow.
-    fn refusal_of_overflowing_sends(&self, conclude: &Conclude) -> Option<Refusal> {
+    fn refusal_of_overflowing_sends(&self, conclude: &EndTransaction) -> Option<Refusal> {
         let sends = conclude.events.iter().filter(|event| event.topic.is_none());
         let mut counts = BTreeMap::<QueueId, u64>::new();
         for delivery in sends.flat_map(|send| &send.event.deliveries) {
@@ -110,7 +110,8 @@ impl Machine<dyn Tables> {
 
         counts.into_iter().find_map(|(id, count)| {
             let queue = self.queues.get(id)?;
-            let is_refused = queue.can_overflow() && !queue.vacancy().takes(Intake::New, count);
+            let is_refused =
+                queue.can_overflow() && !queue.vacancy().takes(EnqueueReason::New, count);
             is_refused.then(|| queue.full_refusal())
         })
     }
@@ -135,7 +136,7 @@ impl Machine<dyn Tables> {
     /// local queue.
     fn accept_concluded(
         &mut self,
-        conclude: &Conclude,
+        conclude: &EndTransaction,
         Concluded { topic, event }: &Concluded,
         payloads: &[PayloadRef],
     ) -> Result<Result<Accepted, Refusal>, Fault> {

@@ -1,8 +1,8 @@
 //! Checks the capacity of queues. A *vacancy* is the free capacity of a queue. The vacancies of
 //! queues in other groups come with the command.
 
-use millrace_model::log::command::Within;
-use millrace_model::messaging::intake::Intake;
+use millrace_model::log::command::WithRemoteQueues;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::{Fault, Outcome, PayloadRef, QueueId, Refusal, Tables};
 
 use crate::Machine;
@@ -11,7 +11,7 @@ impl Machine<dyn Tables> {
     /// Runs a command with the vacancies of remote queues that came with it.
     pub(crate) fn run_with_vacancies(
         &mut self,
-        within: Within,
+        within: WithRemoteQueues,
         payloads: &[PayloadRef],
         body: &[u8],
     ) -> Result<Outcome, Fault> {
@@ -26,18 +26,23 @@ impl Machine<dyn Tables> {
 
     /// Returns how an event that was accepted earlier enters a queue again: as a *repair*, which
     /// must fit without displacing a message.
-    pub(crate) fn intake_for_repair(&self, payloads: &[PayloadRef]) -> Intake {
+    pub(crate) fn intake_for_repair(&self, payloads: &[PayloadRef]) -> EnqueueReason {
         let bytes = payloads.iter().map(|payload| payload.len).max();
-        Intake::repair_at(self.format, bytes.unwrap_or(0))
+        EnqueueReason::repair_at(self.format, bytes.unwrap_or(0))
     }
 
     /// Refuses `count` deliveries that do not fit into a queue. A remote queue is checked only if the
     /// command came with its vacancy.
-    pub(crate) fn admit(&self, id: QueueId, intake: Intake, count: u64) -> Result<(), Refusal> {
+    pub(crate) fn admit(
+        &self,
+        id: QueueId,
+        intake: EnqueueReason,
+        count: u64,
+    ) -> Result<(), Refusal> {
         match (self.queues.get(id), self.vacancies.get(&id)) {
-            (Some(queue), _) if intake == Intake::New && queue.can_overflow() => Ok(()),
+            (Some(queue), _) if intake == EnqueueReason::New && queue.can_overflow() => Ok(()),
             (Some(queue), _) if !queue.vacancy().takes(intake, count) => Err(queue.full_refusal()),
-            (None, Some((name, vacancy))) if !vacancy.takes(intake, count) => {
+            (None, Some((name, capacity))) if !capacity.takes(intake, count) => {
                 Err(Refusal::QueueFull(name.clone()))
             }
             _ => Ok(()),
@@ -46,8 +51,8 @@ impl Machine<dyn Tables> {
 
     /// Counts a message on its way to a queue in another group.
     pub(crate) fn fill_vacancy(&mut self, id: QueueId, payload: PayloadRef) {
-        if let Some((_, vacancy)) = self.vacancies.get_mut(&id) {
-            vacancy.fill(payload.len.into());
+        if let Some((_, capacity)) = self.vacancies.get_mut(&id) {
+            capacity.fill(payload.len.into());
         }
     }
 }

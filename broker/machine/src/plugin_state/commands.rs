@@ -20,9 +20,9 @@ impl Machine<dyn Tables> {
         if writes.is_empty() {
             return Ok(());
         }
-        if size.space == 0 {
+        if size.state_id == 0 {
             self.state.last_space += 1;
-            size.space = self.state.last_space;
+            size.state_id = self.state.last_space;
         }
         let gaps = &mut self.state_gaps;
         values::write(&mut self.tables, gaps, size, writes)?;
@@ -31,8 +31,8 @@ impl Machine<dyn Tables> {
 
     /// Abandons a space. Later ticks sweep its rows.
     pub(crate) fn drop_space(&mut self, size: Size) {
-        if size.space > 0 {
-            self.sweeps.add_space(&mut self.tables, size.space);
+        if size.state_id > 0 {
+            self.sweeps.add_space(&mut self.tables, size.state_id);
         }
     }
 
@@ -115,7 +115,7 @@ mod tests {
         };
         let refusal = |keys, bytes, writes: &[Write]| {
             let size = Size {
-                space: 1,
+                state_id: 1,
                 keys,
                 bytes,
             };

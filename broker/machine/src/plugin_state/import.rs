@@ -34,7 +34,7 @@ impl Record for StateImport {
     const NAME: &str = "an import of a state";
 
     fn violation(&self) -> Option<&'static str> {
-        let has_spaces = self.values.space > 0 || self.timers.space > 0;
+        let has_spaces = self.values.state_id > 0 || self.timers.state_id > 0;
         (self.is_done && has_spaces).then_some("it is done, and still has spaces")
     }
 }
@@ -87,7 +87,7 @@ impl Machine<dyn Tables> {
             self.drop_space(cursor.state);
             cursor.state = std::mem::take(&mut import.values);
             self.drop_timers(id);
-            if import.timers.space > 0 {
+            if import.timers.state_id > 0 {
                 self.timers.touch(id).size = std::mem::take(&mut import.timers);
             }
             self.set_cursor(id, cursor)?;

@@ -3,7 +3,7 @@
 //! the expiry index gives the order of firing.
 
 use millrace_model::log::command::{Advance, Replanned};
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::state::{Size, Write};
 use millrace_model::messaging::timer::{
     OVERDUE_COUNT_MAX, OVERDUE_MS, TimerId, TimerPage, TimerSelection,
@@ -32,7 +32,7 @@ impl Record for TimerSet {
     const NAME: &str = "the timers of a subscription";
 
     fn violation(&self) -> Option<&'static str> {
-        (self.size.space == 0).then_some("they have no space")
+        (self.size.state_id == 0).then_some("they have no space")
     }
 }
 
@@ -58,9 +58,9 @@ impl Machine<dyn Tables> {
             return Ok(());
         }
         let size = &mut self.timers.touch(id).size;
-        if size.space == 0 {
+        if size.state_id == 0 {
             self.state.last_space += 1;
-            size.space = self.state.last_space;
+            size.state_id = self.state.last_space;
         }
         values::write(&mut self.tables, &mut self.state_gaps, size, writes)
     }
@@ -77,7 +77,7 @@ impl Machine<dyn Tables> {
     pub(crate) fn fire(
         &mut self,
         advance: &Advance,
-        intake: Intake,
+        intake: EnqueueReason,
         event: &Replanned,
         timer: &TimerId,
         state: &mut Size,
@@ -102,7 +102,7 @@ impl Machine<dyn Tables> {
     pub(crate) fn apply_moved_timers(&mut self, id: SubscriptionId, set: TimerSet) {
         self.state.last_space += 1;
         let size = Size {
-            space: self.state.last_space,
+            state_id: self.state.last_space,
             ..Size::default()
         };
         *self.timers.touch(id) = TimerSet { size, ..set };
@@ -118,7 +118,7 @@ impl Machine<dyn Tables> {
         let size = self.timers_size(id);
         let tables = &self.tables;
         let gaps = &self.state_gaps;
-        let space = size.space;
+        let space = size.state_id;
 
         let mut page = TimerPage {
             size,

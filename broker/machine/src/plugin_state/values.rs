@@ -45,7 +45,7 @@ pub(crate) fn write(
 ) -> Result<(), Fault> {
     for Write { key, value } in writes {
         remove(tables, size, key)?;
-        let row_key = keys::value(size.space, key);
+        let row_key = keys::value(size.state_id, key);
         let Some(value) = value else {
             gaps.values.note_removed(&row_key);
             continue;
@@ -55,7 +55,7 @@ pub(crate) fn write(
         tables.put(&row_key, row::encode(value));
         gaps.values.note_written(&row_key);
         if let Some(at) = value.expires_at {
-            let expiry = keys::value_expires(size.space, at, key);
+            let expiry = keys::value_expires(size.state_id, at, key);
             tables.put(&expiry, Vec::new());
             gaps.expiries.note_written(&expiry);
         }
@@ -65,14 +65,14 @@ pub(crate) fn write(
 
 /// Removes a key, if it exists.
 fn remove(tables: &mut dyn Tables, size: &mut Size, key: &str) -> Result<(), Fault> {
-    let row_key = keys::value(size.space, key);
+    let row_key = keys::value(size.state_id, key);
     let Some(row) = tables.get(&row_key)? else {
         return Ok(());
     };
     let value = decode(&row)?;
     tables.remove(&row_key);
     if let Some(at) = value.expires_at {
-        tables.remove(&keys::value_expires(size.space, at, key));
+        tables.remove(&keys::value_expires(size.state_id, at, key));
     }
     let bytes = (key.len() + value.bytes.len()) as u64;
     assert!(size.keys > 0 && size.bytes >= bytes, "sizes match the rows");
@@ -90,9 +90,9 @@ pub(crate) fn expire(
     at: Timestamp,
     changed: usize,
 ) -> Result<(), Fault> {
-    for key in expiring(tables, gaps, size.space, at, EXPIRED_MAX + 2 * changed)? {
+    for key in expiring(tables, gaps, size.state_id, at, EXPIRED_MAX + 2 * changed)? {
         remove(tables, size, &key)?;
-        gaps.values.note_removed(&keys::value(size.space, &key));
+        gaps.values.note_removed(&keys::value(size.state_id, &key));
     }
     Ok(())
 }
@@ -243,7 +243,7 @@ pub(crate) fn sizes(tables: &dyn Tables) -> Result<BTreeMap<u32, (Size, u64)>, F
         let (space, name) = row_key.ok_or_else(|| damaged("a value of a plugin"))?;
         let value = decode(row)?;
         let (size, expiring) = sizes.entry(space).or_default();
-        size.space = space;
+        size.state_id = space;
         size.keys += 1;
         size.bytes += (name.len() + value.bytes.len()) as u64;
         *expiring += u64::from(value.expires_at.is_some());
@@ -276,7 +276,7 @@ mod tests {
         let mut size = Size::default();
         let mut gaps = StateGaps::default();
         write(&mut tables, &mut gaps, &mut size, &writes).expect("rows");
-        let entries = find(&tables, &gaps, size.space, selection).expect("rows");
+        let entries = find(&tables, &gaps, size.state_id, selection).expect("rows");
         entries.into_iter().map(|(key, _)| key).collect()
     }
 

@@ -1,11 +1,11 @@
 //! Keeps acked entries for `rewind_seconds`, and restores them on a rewind.
 
 use millrace_model::base::row as codec;
-use millrace_model::log::command::{MovedAcked, Part, Rewind};
+use millrace_model::log::command::{MoveChunk, MovedAcked, Rewind};
 use millrace_model::log::outcome::Rewound;
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::totals::Entrance;
-use millrace_model::{Fault, Feature, Marks, PayloadRef, Tables, Timestamp, limit};
+use millrace_model::{EntryMetadata, Fault, Feature, PayloadRef, Tables, Timestamp, limit};
 use serde::{Deserialize, Serialize};
 
 use super::{Arrival, Entry, Queue};
@@ -28,7 +28,7 @@ pub(crate) struct AckedRange {
 pub(crate) struct AckedEntry {
     pub(crate) payload: PayloadRef,
     enqueued_at: Timestamp,
-    marks: Marks,
+    marks: EntryMetadata,
 }
 
 impl AckedEntry {
@@ -81,7 +81,7 @@ impl Queue {
         &self,
         tables: &dyn Tables,
         from: u64,
-    ) -> Result<(Part, Vec<PayloadRef>), Fault> {
+    ) -> Result<(MoveChunk, Vec<PayloadRef>), Fault> {
         let mut entries = Vec::new();
         let mut payloads = Vec::new();
         let mut bytes = 0;
@@ -104,7 +104,7 @@ impl Queue {
             });
         }
 
-        let part = Part::Acked {
+        let part = MoveChunk::Acked {
             queue: self.id,
             from,
             next,
@@ -228,7 +228,7 @@ impl Queue {
             if entry.enqueued_at < rewind.since {
                 continue;
             }
-            let intake = Intake::repair_at(self.rules.format, entry.payload.len);
+            let intake = EnqueueReason::repair_at(self.rules.format, entry.payload.len);
             if !self.vacancy().takes(intake, 1) && self.rules.format.has(Feature::BoundedRewind) {
                 next = Some((sequence, until));
                 break;

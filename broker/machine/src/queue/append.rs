@@ -2,7 +2,7 @@
 
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::Entrance;
-use millrace_model::{Fault, Marks, PayloadRef, Tables, Timestamp};
+use millrace_model::{EntryMetadata, Fault, PayloadRef, Tables, Timestamp};
 
 use super::{Entry, Queue};
 use crate::storage::keys;
@@ -19,7 +19,7 @@ pub(crate) struct Arrival {
     /// from this time.
     pub(crate) accepted_at: Option<Timestamp>,
     /// The lane and the expiry time of the event.
-    pub(crate) marks: Marks,
+    pub(crate) marks: EntryMetadata,
     /// Selects the total that counts the entry.
     pub(crate) entrance: Entrance,
     /// Whether an operator's repair, such as a rewind, redelivers the event. A repair drops no

@@ -1,7 +1,7 @@
 //! The row of an entry: one event in one queue.
 
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
-use millrace_model::{Fault, Lane, Marks, PayloadRef, Stamp, Timestamp, base::row};
+use millrace_model::{EntryMetadata, Fault, Lane, PayloadRef, Stamp, Timestamp, base::row};
 use serde::{Deserialize, Serialize};
 
 /// The row of an entry.
@@ -74,8 +74,8 @@ impl Entry {
     }
 
     /// Returns the properties that the entry keeps when it goes to another queue.
-    pub(crate) fn marks(&self) -> Marks {
-        Marks {
+    pub(crate) fn marks(&self) -> EntryMetadata {
+        EntryMetadata {
             lane: self.lane,
             expires_at: self.expires_at,
             stamp: self.stamp,

@@ -7,7 +7,7 @@ mod urgent;
 
 use millrace_model::base::row as codec;
 use millrace_model::log::command::{Moved, QueueDeparture};
-use millrace_model::log::outcome::Taken;
+use millrace_model::log::outcome::MoveProgress;
 use millrace_model::{Fault, Feature, Lane, PayloadRef, Revision, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -218,26 +218,26 @@ impl Queue {
     }
 
     /// Returns the queue's progress in the move that `revision` began.
-    pub(crate) fn move_progress(&self, revision: Revision) -> Taken {
+    pub(crate) fn move_progress(&self, revision: Revision) -> MoveProgress {
         let Some(incoming) = self
             .incoming()
             .filter(|incoming| incoming.revision == revision)
         else {
-            return Taken::Done;
+            return MoveProgress::Done;
         };
 
         let next = incoming.next;
         if next < incoming.until {
             match self.urgent_from() {
-                Some(next) => Taken::Urgent { next },
-                None if incoming.has_two_passes() => Taken::Rest { next },
-                None => Taken::Entries { next },
+                Some(next) => MoveProgress::Urgent { next },
+                None if incoming.has_two_passes() => MoveProgress::Rest { next },
+                None => MoveProgress::Entries { next },
             }
         } else if let Some(next) = incoming.positions.acked_from {
-            Taken::Acked { next }
+            MoveProgress::Acked { next }
         } else {
             let after = incoming.keys_after;
-            Taken::Keys { after }
+            MoveProgress::Keys { after }
         }
     }
 

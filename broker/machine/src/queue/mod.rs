@@ -46,7 +46,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use millrace_model::base::row as codec;
-use millrace_model::messaging::intake::Vacancy;
+use millrace_model::messaging::intake::FreeCapacity;
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Fault, Feature, QueueId, Refusal, Tables, Timestamp, limit};
 
@@ -293,22 +293,22 @@ impl Queue {
     }
 
     /// Returns the remaining capacity. A closed queue has none.
-    pub(crate) fn vacancy(&self) -> Vacancy {
+    pub(crate) fn vacancy(&self) -> FreeCapacity {
         if self.is_closed_to_entries() {
-            Vacancy::default()
+            FreeCapacity::default()
         } else {
             self.vacancy_if_open()
         }
     }
 
-    pub(crate) fn vacancy_if_open(&self) -> Vacancy {
+    pub(crate) fn vacancy_if_open(&self) -> FreeCapacity {
         let left = |max: Option<u64>, used| max.unwrap_or(u64::MAX).saturating_sub(used);
         let bytes_in_transit = match self.incoming() {
             Some(incoming) if self.rules.format.has(Feature::SafeRepairs) => incoming.bytes,
             _ => 0,
         };
         let entries = self.row.entries + self.in_transit_count();
-        Vacancy {
+        FreeCapacity {
             entries: left(self.rules.entries_max, entries),
             bytes: left(self.rules.bytes_max, self.row.bytes + bytes_in_transit),
             is_empty: entries == 0,

@@ -2,7 +2,7 @@
 //! entries from the buffer of a link.
 
 use millrace_model::messaging::dead_letter::DeadLetterReason;
-use millrace_model::messaging::intake::Intake;
+use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::totals::{Entrance, Exit};
 use millrace_model::{Fault, Feature, Tables, Timestamp, limit};
 
@@ -24,7 +24,7 @@ impl Queue {
         self.can_overflow()
             && arrival.entrance == Entrance::Delivered
             && !arrival.is_repair
-            && !self.vacancy().takes(Intake::New, 1)
+            && !self.vacancy().takes(EnqueueReason::New, 1)
             && !self.is_behind_gap(self.row.tail)
     }
 

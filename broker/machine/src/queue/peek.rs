@@ -2,7 +2,7 @@
 
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::limit::PAGE_ITEMS_MAX;
-use millrace_model::log::query::{EntryState, Peeked, States};
+use millrace_model::log::query::{EntryState, PeekedEntry, States};
 use millrace_model::{Fault, Tables, Timestamp};
 
 use super::window::WINDOW_SCAN;
@@ -42,7 +42,7 @@ impl Queue {
         states: States,
         after: Option<u64>,
         limit: u32,
-    ) -> Result<Vec<Peeked>, Fault> {
+    ) -> Result<Vec<PeekedEntry>, Fault> {
         let limit = limit.min(PAGE_ITEMS_MAX) as usize;
         let from = after.map_or(0, |after| after.saturating_add(1));
 
@@ -73,13 +73,13 @@ impl Queue {
         peeked.collect()
     }
 
-    fn to_peeked(&self, sequence: u64, state: EntryState, entry: Entry) -> Peeked {
+    fn to_peeked(&self, sequence: u64, state: EntryState, entry: Entry) -> PeekedEntry {
         let visible_at = match state {
             EntryState::Ready => self.ready_again_at(&entry),
             EntryState::Delayed => entry.due,
             EntryState::Leased => entry.lease.map(|term| term.visible_at),
         };
-        Peeked {
+        PeekedEntry {
             sequence,
             state,
             enqueued_at: entry.enqueued_at,

@@ -6,7 +6,7 @@ use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason}
 use millrace_model::messaging::totals::Exit;
 use millrace_model::messaging::transaction::OnSilence;
 use millrace_model::{
-    Fault, Feature, Marks, PayloadRef, QueueId, Receipt, Refusal, Tables, Timestamp, limit,
+    EntryMetadata, Fault, Feature, PayloadRef, QueueId, Receipt, Refusal, Tables, Timestamp, limit,
 };
 
 use super::settle_late::LateResult;
@@ -26,7 +26,7 @@ pub(crate) struct DeadEntry {
     pub(crate) letter: Box<DeadLetterOrigin>,
     pub(crate) payload: PayloadRef,
     /// The entry's lane and stamp. Its expiry time is cleared.
-    pub(crate) marks: Marks,
+    pub(crate) marks: EntryMetadata,
     /// The nonce of the lease whose end made it a dead letter, unless it was rejected.
     pub(crate) nonce: Option<u64>,
     /// How long it is delayed in the dead-letter queue.
@@ -328,7 +328,7 @@ impl Queue {
             receive_count: entry.receive_count,
             first_received_at: entry.first_received_at,
             dead_at: at,
-            death: cause,
+            cause,
             reason,
         };
         Some(DeadEntry {

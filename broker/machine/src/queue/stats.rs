@@ -1,6 +1,6 @@
-//! Computes the statistics of a queue, its [`QueueFigures`], for metrics and history.
+//! Computes the statistics of a queue, its [`QueueStats`], for metrics and history.
 
-use millrace_model::observe::metric::{QueueFigures, QueueState};
+use millrace_model::observe::metric::{QueueState, QueueStats};
 
 use super::Queue;
 
@@ -10,7 +10,7 @@ const FULL: u64 = 1_000_000;
 impl Queue {
     /// Returns the statistics as of the last batch. While the queue moves to this group, they
     /// include the entries in transit, which are still in the source group.
-    pub(crate) fn stats(&self) -> QueueFigures {
+    pub(crate) fn stats(&self) -> QueueStats {
         let mut state = QueueState {
             ready: self.ready() + self.blocked_count(),
             leased: self.leases.len(),
@@ -28,10 +28,10 @@ impl Queue {
             state.bytes += in_transit.bytes;
         }
 
-        QueueFigures {
+        QueueStats {
             state,
             totals: self.row.totals,
-            ..QueueFigures::default()
+            ..QueueStats::default()
         }
     }
 

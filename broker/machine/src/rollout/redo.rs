@@ -8,19 +8,21 @@ mod change;
 mod correction;
 pub(crate) mod record;
 
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::jobs::job::JobState;
-use millrace_model::log::command::{Delivery, Located, Park, Redo, Replanned, StartRedo, StopRedo};
-use millrace_model::log::delivered::{Difference, Message};
-use millrace_model::log::query::MadeWanted;
-use millrace_model::messaging::decision::Status;
+use millrace_model::log::command::{
+    Delivery, MessageLocation, Park, Redo, Replanned, StartRedo, StopRedo,
+};
+use millrace_model::log::delivered::{Difference, RecordedDelivery};
+use millrace_model::log::query::DeliveryRecordQuery;
+use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::redo::{RedoCounts, RedoTask};
 use millrace_model::{
     Decisions, Fault, Feature, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId, Tables, limit,
 };
 
 use crate::Machine;
-use crate::jobs::cursor::to_obstacle;
+use crate::jobs::cursor::to_block_reason;
 use crate::messaging::payloads::take_payloads;
 use crate::messaging::plan::{Plan, SplitPlan};
 use crate::queue::Entry;
@@ -56,7 +58,7 @@ impl Comparison<'_> {
     /// Counts an event that stays unchanged.
     fn count(&self, counts: &mut RedoCounts) {
         match self {
-            Self::Fails(park) => counts.fail(Obstacle {
+            Self::Fails(park) => counts.fail(BlockReason {
                 code: park.code.clone(),
                 detail: park.detail.clone(),
                 plugin: park.plugin.clone(),
@@ -192,7 +194,7 @@ impl Machine<dyn Tables> {
                 }
                 Err(refusal) if revisit_from.is_none() => {
                     revisit_from = Some(event.sequence);
-                    task.obstacle = Some(to_obstacle(&refusal));
+                    task.obstacle = Some(to_block_reason(&refusal));
                 }
                 Err(_) => {}
             }
@@ -286,7 +288,7 @@ impl Machine<dyn Tables> {
             return Ok(Comparison::Fails(park));
         }
 
-        let selection = MadeWanted {
+        let selection = DeliveryRecordQuery {
             topic: task.topic,
             subscription: redo.subscription,
             from: event.sequence,
@@ -357,16 +359,16 @@ impl Machine<dyn Tables> {
     /// Finds the state of each wrong message of an event. Refuses while a queue is moving here.
     fn message_states<'m>(
         &self,
-        wrong: impl Iterator<Item = &'m Message>,
-        mut locations: Vec<Located>,
+        wrong: impl Iterator<Item = &'m RecordedDelivery>,
+        mut locations: Vec<MessageLocation>,
         is_dry: bool,
     ) -> Result<Result<Vec<MessageState>, Refusal>, Fault> {
         let mut states = Vec::new();
         for message in wrong {
-            let mut state = if message.detail.status == Status::Retracting && !is_dry {
+            let mut state = if message.detail.status == RecordedStatus::Retracting && !is_dry {
                 Ok(MessageState::Remote)
             } else if self.format.has(Feature::DeliveryRecord) {
-                let recorded = (message.queue, message.sequence, message.form);
+                let recorded = (message.queue, message.sequence, message.content_hash);
                 let index = locations
                     .iter()
                     .position(|location| location.recorded == recorded);
@@ -390,8 +392,8 @@ impl Machine<dyn Tables> {
     /// Finds the state of a message at its recorded sequence, or else where the service found it.
     fn located_state(
         &self,
-        message: &Message,
-        located: Option<Located>,
+        message: &RecordedDelivery,
+        located: Option<MessageLocation>,
     ) -> Result<Result<MessageState, Refusal>, Fault> {
         let recorded = self.state_at(message.queue, message.sequence)?;
         if !matches!(recorded, Ok(MessageState::Gone | MessageState::Remote)) {
@@ -401,7 +403,7 @@ impl Machine<dyn Tables> {
         let Some(located) = located else {
             return Ok(Ok(MessageState::Gone));
         };
-        let Located {
+        let MessageLocation {
             queue, sequence, ..
         } = located;
         if self.queues.get(queue).is_none() {
@@ -475,7 +477,7 @@ fn build_plan<'a>(redo: &'a Redo, deliveries: &'a [Delivery]) -> Plan<'a> {
 }
 
 /// Returns where the service found the wrong messages of an event.
-fn locations_of(redo: &Redo, event: u64) -> Vec<Located> {
+fn locations_of(redo: &Redo, event: u64) -> Vec<MessageLocation> {
     let locations = redo
         .details
         .as_ref()

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::config::queue::DeadLetter;
 use millrace_model::config::topic::Retention;
-use millrace_model::log::command::{CatalogCommand, Change, Expect};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::log::command::{CatalogCommand, CatalogUpdate, Expect};
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
     Command, Fault, Feature, GroupId, Name, Outcome, QueueConfig, QueueId, Revision, TopicConfig,
     TopicId, limit,
@@ -32,12 +32,18 @@ struct MissedMoves {
 }
 
 impl MissedMoves {
-    fn note(&mut self, group: GroupId, change: &Change) {
+    fn note(&mut self, group: GroupId, change: &CatalogUpdate) {
         match change {
-            Change::QueueLeaves { id, .. } => _ = self.queues_left.insert(*id),
-            Change::QueueAwaited { id, .. } => self.has_return |= self.queues_left.contains(id),
-            Change::TopicLeaves { id, to, .. } if *to != group => _ = self.topics_left.insert(*id),
-            Change::TopicLeaves { id, .. } => self.has_return |= self.topics_left.contains(id),
+            CatalogUpdate::QueueLeaves { id, .. } => _ = self.queues_left.insert(*id),
+            CatalogUpdate::QueueAwaited { id, .. } => {
+                self.has_return |= self.queues_left.contains(id)
+            }
+            CatalogUpdate::TopicLeaves { id, to, .. } if *to != group => {
+                _ = self.topics_left.insert(*id)
+            }
+            CatalogUpdate::TopicLeaves { id, .. } => {
+                self.has_return |= self.topics_left.contains(id)
+            }
             _ => {}
         }
     }
@@ -354,7 +360,7 @@ fn put_topic(
             retention_bytes: retention.bytes,
             ..config
         },
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         among: Vec::new(),
         expect,
     }
@@ -374,12 +380,12 @@ fn recovered_name(id: u32) -> Name {
     Name::new(&format!("recovered-{id}")).expect("letters, a hyphen and digits")
 }
 
-fn changes_plugin_state(change: &Change) -> bool {
+fn changes_plugin_state(change: &CatalogUpdate) -> bool {
     match change {
-        Change::OfMovingTopic { change, .. } => changes_plugin_state(change),
+        CatalogUpdate::OfMovingTopic { change, .. } => changes_plugin_state(change),
         _ => matches!(
             change,
-            Change::SubscriptionForgets { .. } | Change::SubscriptionMigrated { .. }
+            CatalogUpdate::SubscriptionForgets { .. } | CatalogUpdate::SubscriptionMigrated { .. }
         ),
     }
 }

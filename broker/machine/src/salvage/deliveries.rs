@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::log::command::{CarriedTo, Delivered};
+use millrace_model::log::command::{Delivered, OutboxTarget};
 use millrace_model::{Catalog, Fault, GroupId, Revision, SubscriptionId};
 
 use super::Salvage;
@@ -22,8 +22,8 @@ impl Salvage<'_> {
         for &from in &groups {
             for &to in &groups {
                 let outbox = self.machine(from).outbox(to);
-                let upto = self.machine(to).last_applied(from);
-                let next_expected = upto + 1;
+                let last_sequence = self.machine(to).last_applied(from);
+                let next_expected = last_sequence + 1;
 
                 if outbox.first > next_expected {
                     let count = outbox.first - next_expected;
@@ -42,9 +42,9 @@ impl Salvage<'_> {
                     self.report("deliveries_ahead", count, text);
                 }
 
-                if upto >= outbox.first {
+                if last_sequence >= outbox.first {
                     self.step(from, |machine| {
-                        machine.drop_delivered(&Delivered { to, upto })
+                        machine.drop_delivered(&Delivered { to, last_sequence })
                     })?;
                 }
             }
@@ -64,10 +64,10 @@ impl Salvage<'_> {
         let mut dropped = 0;
         while let Some((to, batch)) = self.next_batch()? {
             let from = batch.deliver.source;
-            let upto = batch.last();
+            let last_sequence = batch.last();
             dropped += self.apply_batch(catalog, &subscription_groups, batch)?;
             self.step(from, |machine| {
-                machine.drop_delivered(&Delivered { to, upto })
+                machine.drop_delivered(&Delivered { to, last_sequence })
             })?;
         }
 
@@ -122,12 +122,12 @@ impl Salvage<'_> {
         let mut by_group = BTreeMap::<_, Vec<_>>::new();
         for item in batch.deliver.items {
             let group = match &item.to {
-                CarriedTo::Queue { queue, .. }
-                | CarriedTo::DeadLetter { queue, .. }
-                | CarriedTo::Repaired { queue, .. } => {
+                OutboxTarget::Queue { queue, .. }
+                | OutboxTarget::DeadLetter { queue, .. }
+                | OutboxTarget::Repaired { queue, .. } => {
                     catalog.queue(*queue).map(|queue| queue.group)
                 }
-                CarriedTo::Parked { subscription, .. } => {
+                OutboxTarget::Parked { subscription, .. } => {
                     subscription_groups.get(subscription).copied()
                 }
             };

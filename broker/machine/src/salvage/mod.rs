@@ -13,7 +13,7 @@ mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::log::command::Change;
+use millrace_model::log::command::CatalogUpdate;
 use millrace_model::{Fault, GroupId, PayloadRef, Revision, Tables, limit};
 use serde::Serialize;
 
@@ -95,7 +95,7 @@ pub fn reconcile(
         salvage.step(group, |machine| {
             machine.state.revision = catalog.revision;
             machine.state.time = at;
-            machine.change(Change::Format {
+            machine.change(CatalogUpdate::Format {
                 version: catalog.version,
             })
         })?;

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use millrace_model::log::command::{Change, Part};
-use millrace_model::log::outcome::Taken;
+use millrace_model::log::command::{CatalogUpdate, MoveChunk};
+use millrace_model::log::outcome::MoveProgress;
 use millrace_model::{Catalog, Fault, GroupId, Name, Outcome, QueueId, Revision, Tables};
 
 use super::{Salvage, unexpected};
@@ -191,7 +191,7 @@ impl Salvage<'_> {
             let mut next = incoming.next;
             while let Some(part) =
                 self.absent_entries(id, source.group, group, next..incoming.until)?
-                && let Part::Entries { entries, until, .. } = part.take_over.part
+                && let MoveChunk::Entries { entries, until, .. } = part.take_over.part
                 && until > next
             {
                 for (entry, payload) in entries.iter().zip(part.payloads) {
@@ -226,9 +226,11 @@ impl Salvage<'_> {
         range: Range<u64>,
     ) -> Result<Option<MovePart>, Fault> {
         let next = range.start;
-        let mut part = self.machine(from).next_part(id, Taken::Entries { next })?;
+        let mut part = self
+            .machine(from)
+            .next_part(id, MoveProgress::Entries { next })?;
         if let Some(part) = &mut part
-            && let Part::Entries { entries, until, .. } = &mut part.take_over.part
+            && let MoveChunk::Entries { entries, until, .. } = &mut part.take_over.part
         {
             let source_entries = std::mem::take(entries).into_iter();
             for (entry, payload) in source_entries.zip(std::mem::take(&mut part.payloads)) {
@@ -280,11 +282,11 @@ impl Salvage<'_> {
         let queue = self.machine(to).queues.get(id);
         let incoming = queue.as_deref().and_then(Queue::incoming);
         let end = incoming.map_or(u64::MAX, |incoming| incoming.until);
-        let mut progress = queue.map_or(Taken::Begin, |queue| queue.move_progress(revision));
+        let mut progress = queue.map_or(MoveProgress::Begin, |queue| queue.move_progress(revision));
 
         loop {
             let part = match progress {
-                Taken::Entries { next } | Taken::Rest { next } if is_substitute => {
+                MoveProgress::Entries { next } | MoveProgress::Rest { next } if is_substitute => {
                     self.absent_entries(id, from, to, next..end)?
                 }
                 _ => self.machine(from).next_part(id, progress)?,
@@ -298,7 +300,7 @@ impl Salvage<'_> {
             if let Outcome::TakenOver(positions) = &outcome
                 && let [position] = positions[..]
                 && position != progress
-                && position != Taken::Waits
+                && position != MoveProgress::Waits
             {
                 progress = position;
             } else {
@@ -308,7 +310,9 @@ impl Salvage<'_> {
     }
 
     fn drop_queue(&mut self, id: QueueId, group: GroupId) -> Result<(), Fault> {
-        self.step(group, |machine| machine.change(Change::QueueDeleted { id }))
+        self.step(group, |machine| {
+            machine.change(CatalogUpdate::QueueDeleted { id })
+        })
     }
 }
 

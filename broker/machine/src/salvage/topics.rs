@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::catalog::TopicRoute;
 use millrace_model::config::topic::Retention;
-use millrace_model::log::command::{Change, TopicStage};
+use millrace_model::log::command::{CatalogUpdate, TopicStage};
 use millrace_model::{Catalog, Fault, GroupId, Outcome, Revision, SubscriptionId, Tables, TopicId};
 
 use super::{Salvage, unexpected};
@@ -205,10 +205,10 @@ impl Salvage<'_> {
                 local_ids.extend(machine.redos.iter().map(|(id, _)| id));
                 for id in &local_ids - &known_ids {
                     parked += machine.parked.count(id);
-                    machine.change(Change::SubscriptionDeleted { id })?;
+                    machine.change(CatalogUpdate::SubscriptionDeleted { id })?;
                 }
                 for id in Vec::from_iter(machine.topics().filter(|id| !known_topics.contains(id))) {
-                    machine.change(Change::TopicDeleted { id })?;
+                    machine.change(CatalogUpdate::TopicDeleted { id })?;
                 }
                 Ok(())
             })?;
@@ -308,8 +308,8 @@ fn subscriptions(route: &TopicRoute) -> impl Iterator<Item = SubscriptionId> {
 }
 
 /// Builds the change that freezes a topic in its group, and makes the group `to` expect it.
-fn topic_freeze_change(route: &TopicRoute, to: GroupId, revision: Revision) -> Change {
-    Change::TopicLeaves {
+fn topic_freeze_change(route: &TopicRoute, to: GroupId, revision: Revision) -> CatalogUpdate {
+    CatalogUpdate::TopicLeaves {
         id: route.topic.id,
         subscriptions: subscriptions(route).collect(),
         to,
@@ -318,7 +318,7 @@ fn topic_freeze_change(route: &TopicRoute, to: GroupId, revision: Revision) -> C
 }
 
 fn delete_frozen(machine: &mut Machine<dyn Tables>, id: TopicId) -> Result<(), Fault> {
-    machine.change(Change::TopicLeft { id })?;
+    machine.change(CatalogUpdate::TopicLeft { id })?;
     machine.topic_moves.remove(&mut machine.tables, id);
     Ok(())
 }
@@ -328,7 +328,7 @@ fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<()
     let topic = route.topic.id;
     let retention = route.topic.settings.config.retention();
     if retention != Retention::default() || machine.topic_stats(topic).is_some() {
-        machine.change(Change::TopicKeeps {
+        machine.change(CatalogUpdate::SetTopicRetention {
             id: topic,
             retention,
         })?;
@@ -342,7 +342,7 @@ fn configure(machine: &mut Machine<dyn Tables>, route: &TopicRoute) -> Result<()
             machine.tables.remove(&deletion_mark);
         }
 
-        if !subscription.is_follower() {
+        if !subscription.is_asynchronous() {
             machine.drop_cursor(id);
         } else if machine.cursors.get(id).is_none() {
             machine.begin_cursor(id, topic, settings.config.start)?;

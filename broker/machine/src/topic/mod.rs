@@ -23,7 +23,7 @@ use millrace_model::config::topic::Retention;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::command::Routed;
 use millrace_model::messaging::totals::TopicTotals;
-use millrace_model::observe::metric::{TopicFigures, TopicState};
+use millrace_model::observe::metric::{TopicState, TopicStats};
 use millrace_model::{
     Decisions, Fault, PayloadRef, SubscriptionId, Tables, Timestamp, TopicId, limit,
 };
@@ -230,17 +230,17 @@ impl Topics {
     }
 
     /// Returns a topic's statistics, if it has a row.
-    pub(crate) fn stats(&self, id: TopicId) -> Option<TopicFigures> {
+    pub(crate) fn stats(&self, id: TopicId) -> Option<TopicStats> {
         let topic = self.topics.get(id)?;
         let state = TopicState {
             published: topic.last,
             retained: topic.last + 1 - topic.first,
             retained_bytes: topic.bytes,
         };
-        Some(TopicFigures {
+        Some(TopicStats {
             state,
             totals: topic.totals,
-            ..TopicFigures::default()
+            ..TopicStats::default()
         })
     }
 

@@ -1,7 +1,8 @@
 //! Reads and searches the retained events of a topic.
 
 use millrace_model::log::query::{
-    EventRecord, EventsWanted, KeptEvent, KeptEvents, MadeEvents, MadeWanted,
+    DeliveryRecordQuery, DeliveryRecords, EventRecord, EventsWanted, RetainedEventRef,
+    RetainedEvents,
 };
 use millrace_model::rollout::change::Acceptance;
 use millrace_model::{Decisions, Fault, Tables, TopicId, limit};
@@ -19,7 +20,7 @@ const SEARCHED_ROWS_MAX: usize = 4_096;
 const SEARCHED_STEP: u64 = 1_024;
 
 struct EventPage {
-    events: Vec<KeptEvent>,
+    events: Vec<RetainedEventRef>,
     /// Where the next page starts, unless this is the last one.
     next: Option<u64>,
 }
@@ -38,7 +39,7 @@ impl Topics {
         id: TopicId,
         selection: EventsWanted,
         limit: usize,
-    ) -> Result<KeptEvents, Fault> {
+    ) -> Result<RetainedEvents, Fault> {
         let topic = self.topics.get(id).cloned().unwrap_or_default();
         let EventPage { events, next } = match selection {
             EventsWanted::From(sequence) => topic.events_from(tables, id, sequence, limit)?,
@@ -57,7 +58,7 @@ impl Topics {
             }
         };
 
-        Ok(KeptEvents {
+        Ok(RetainedEvents {
             events,
             next,
             first: topic.first,
@@ -81,8 +82,8 @@ impl Topics {
     pub(crate) fn subscription_outputs(
         &self,
         tables: &dyn Tables,
-        selection: &MadeWanted,
-    ) -> Result<MadeEvents, Fault> {
+        selection: &DeliveryRecordQuery,
+    ) -> Result<DeliveryRecords, Fault> {
         let topic = self
             .topics
             .get(selection.topic)
@@ -98,13 +99,13 @@ impl Topics {
                 row_events(&numbered).filter(|event| (from..next).contains(&event.sequence))
             {
                 let position = position(numbered.first, event.sequence);
-                if let Some(outputs) = numbered.row.made_by(position, selection.subscription) {
+                if let Some(outputs) = numbered.row.outputs_of(position, selection.subscription) {
                     events.push((event, outputs));
                 }
             }
         }
         let next = next.max(from);
-        Ok(MadeEvents { events, next })
+        Ok(DeliveryRecords { events, next })
     }
 
     /// Returns how up to `limit` retained events were accepted, from the sequence `from` on.
@@ -157,7 +158,7 @@ impl Topics {
                     .row
                     .decisions(position(numbered.first, event.sequence));
                 for part in &decisions {
-                    items += part.made.len() + part.entries.len();
+                    items += part.decisions.len() + part.entries.len();
                 }
                 records.push(EventRecord {
                     event,
@@ -300,7 +301,7 @@ impl Topic {
             for numbered in rows.iter().rev() {
                 let crcs = numbered.row.id_crcs().rev();
                 let with_crcs = row_events(numbered).rev().zip(crcs);
-                let is_in_range = |event: &KeptEvent| (from..end).contains(&event.sequence);
+                let is_in_range = |event: &RetainedEventRef| (from..end).contains(&event.sequence);
                 let matches = with_crcs.filter(|(event, crc)| *crc == id_crc && is_in_range(event));
                 events.extend(matches.map(|(event, _)| event));
             }
@@ -342,9 +343,9 @@ fn read_rows(
 
 fn row_events(
     NumberedRow { first, row }: &NumberedRow,
-) -> impl DoubleEndedIterator<Item = KeptEvent> {
+) -> impl DoubleEndedIterator<Item = RetainedEventRef> {
     let payloads = row.payloads().enumerate();
-    payloads.map(move |(ordinal, payload)| KeptEvent {
+    payloads.map(move |(ordinal, payload)| RetainedEventRef {
         sequence: first + ordinal as u64,
         accepted_at: row.at,
         payload,

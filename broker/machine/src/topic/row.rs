@@ -113,16 +113,16 @@ impl EventRow {
     }
 
     /// Returns a subscription's latest output for the event at `position`, if it matched the event.
-    pub(super) fn made_by(
+    pub(super) fn outputs_of(
         &self,
         position: u32,
         subscription: SubscriptionId,
     ) -> Option<EventOutputs> {
         let mut later = self.later.iter().rev().filter(|(at, _)| *at == position);
-        let later = later.find_map(|(_, decisions)| decisions.made_by(subscription));
+        let later = later.find_map(|(_, decisions)| decisions.outputs_of(subscription));
         later.or_else(|| {
             let (run, offset) = self.find_run(position)?;
-            run.made_by(offset, subscription)
+            run.outputs_of(offset, subscription)
         })
     }
 
@@ -151,8 +151,12 @@ impl EventRow {
     /// Stores later decisions of one subscription, sorted by position. They replace its earlier
     /// ones.
     pub(super) fn add_decisions(&mut self, decided: Vec<(u32, Decisions)>) {
-        let author =
-            |decisions: &Decisions| decisions.made.first().map(|decision| decision.subscription);
+        let author = |decisions: &Decisions| {
+            decisions
+                .decisions
+                .first()
+                .map(|decision| decision.subscription)
+        };
         let subscription = decided.first().and_then(|(_, decisions)| author(decisions));
         self.later.retain(|(position, earlier)| {
             let is_replaced = || {
@@ -254,7 +258,7 @@ mod tests {
         };
         Decisions {
             revision: Revision(100),
-            made: (1..=subscriptions).map(decision).collect(),
+            decisions: (1..=subscriptions).map(decision).collect(),
             entries: (1..=subscriptions)
                 .map(|queue| (QueueId(queue), 1_000_000 + entry))
                 .collect(),

@@ -30,7 +30,7 @@ impl Run {
         let parked = first.parked.iter().map(advance);
 
         first.revision == next.revision
-            && first.made == next.made
+            && first.decisions == next.decisions
             && first.redone_by == next.redone_by
             && first.times == next.times
             && entries.eq(next.entries.iter().copied())
@@ -48,12 +48,12 @@ impl Run {
     }
 
     /// Returns a subscription's output for the event at `position` in the run, if it matched.
-    pub(super) fn made_by(
+    pub(super) fn outputs_of(
         &self,
         position: u32,
         subscription: SubscriptionId,
     ) -> Option<EventOutputs> {
-        let mut outputs = self.first.made_by(subscription)?;
+        let mut outputs = self.first.outputs_of(subscription)?;
         let entries = outputs.entries.iter_mut().map(|(_, entry)| entry);
         for sequence in entries.chain(&mut outputs.parked) {
             *sequence = offset_sequence(*sequence, position);
@@ -63,7 +63,7 @@ impl Run {
 
     /// Counts the decisions, deliveries and parks, to estimate the size of a row.
     pub(super) fn items(&self) -> usize {
-        1 + self.first.made.len() + self.first.entries.len() + self.first.parked.len()
+        1 + self.first.decisions.len() + self.first.entries.len() + self.first.parked.len()
     }
 }
 

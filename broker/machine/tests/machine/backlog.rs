@@ -7,15 +7,16 @@ use millrace_machine::Receivable;
 use millrace_model::auth::audit::Actor;
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::log::command::{
-    Adopt, CatalogCommand, Change, Elsewhere, EventOptions, Expect, Park, Publish, Purge, Receive,
-    Redrive, Routed, Send, Settle, SettleVerb,
+    Adopt, CatalogCommand, CatalogUpdate, EventOptions, Expect, Park, Publish, Purge, Receive,
+    Redrive, RemoteTargets, Routed, Send, Settle, SettleVerb,
 };
 use millrace_model::log::outcome::Lease;
 use millrace_model::log::query::States;
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
-    Answer, Command, GroupId, Lane, Marks, Name, Outcome, Proposal, Query, QueueConfig, QueueId,
-    QueueKind, Receipt, Refusal, Revision, SubscriptionId, Timestamp, TopicConfig, TopicId, limit,
+    Command, EntryMetadata, GroupId, Lane, Name, Outcome, Proposal, Query, QueryResponse,
+    QueueConfig, QueueId, QueueKind, Receipt, Refusal, Revision, SubscriptionId, Timestamp,
+    TopicConfig, TopicId, limit,
 };
 
 use crate::world::Group;
@@ -25,7 +26,7 @@ const QUEUE: QueueId = QueueId(1);
 /// Creates a group with queues 1 and 2.
 fn group(config: &QueueConfig) -> Group {
     let mut group = Group::new(GroupId::DATA);
-    let change = |id| Change::Queue {
+    let change = |id| CatalogUpdate::Queue {
         id: QueueId(id),
         name: Name::new(&format!("queue{id}")).unwrap(),
         config: config.clone(),
@@ -52,7 +53,7 @@ fn send_marked(
     count: usize,
     bytes: usize,
     delay_ms: Option<u64>,
-    marks: Vec<Marks>,
+    marks: Vec<EntryMetadata>,
 ) {
     let send = Send {
         partitions: None,
@@ -279,9 +280,9 @@ fn a_hundred_thousand_keys_with_one_message_each_leave_nothing_behind() {
     });
     let rows = |group: &Group| group.machine.tables().rows().len();
     let before = rows(&group);
-    let marks = |lane| Marks {
+    let marks = |lane| EntryMetadata {
         lane: Some(Lane(lane)),
-        ..Marks::default()
+        ..EntryMetadata::default()
     };
     for first in (0..KEYS).step_by(1_000) {
         let marks = (first..first + 1_000).map(marks).collect();
@@ -332,7 +333,7 @@ fn a_parked_list_holds_a_bounded_number_of_events() {
             topic: TopicId(1),
             revision: Revision(1),
             since: Revision(0),
-            elsewhere: Elsewhere::default(),
+            elsewhere: RemoteTargets::default(),
             deduplication: None,
             events: vec![event; count],
         };
@@ -434,7 +435,7 @@ fn ready_entries_behind_many_delayed_ones_are_found() {
         limit: 1,
     };
     match group.machine.query(&peek).unwrap() {
-        Answer::Peeked(entries) => assert_eq!(entries[0].sequence, 6_001),
+        QueryResponse::Peeked(entries) => assert_eq!(entries[0].sequence, 6_001),
         other => panic!("{other:?}"),
     }
     assert_eq!(sequences(&receive(&mut group, 1_000, 10)), [6_001, 6_002]);
@@ -449,7 +450,7 @@ fn the_catalog_holds_a_bounded_number_of_resources() {
     let mut group = Group::new(GroupId::CATALOG);
     let catalog = |command| Proposal::bare(Command::from(command));
     let topic = catalog(CatalogCommand::PutTopic {
-        cause: Cause::default(),
+        cause: DeploymentDetails::default(),
         among: vec![],
         name: Name::new("t").unwrap(),
         config: TopicConfig::default(),
@@ -495,7 +496,7 @@ fn the_audit_log_keeps_the_last_records_in_an_intact_chain() {
         before: Some(1_002),
         limit: 10,
     };
-    let Ok(Answer::Trail(records)) = group.machine.query(&query) else {
+    let Ok(QueryResponse::Trail(records)) = group.machine.query(&query) else {
         panic!("records");
     };
     let numbers = records.iter().map(|linked| linked.record.sequence);

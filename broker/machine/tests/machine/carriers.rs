@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use millrace_machine::OutboxBatch;
 use millrace_model::log::command::{
-    Adopt, Change, Delivered, Delivery, Elsewhere, EventOptions, Publish, Routed,
+    Adopt, CatalogUpdate, Delivered, Delivery, EventOptions, Publish, RemoteTargets, Routed,
 };
-use millrace_model::log::query::{Peeked, States};
+use millrace_model::log::query::{PeekedEntry, States};
 use millrace_model::{
-    Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, QueueId, Revision,
-    Timestamp, TopicId,
+    Command, GroupId, Name, Outcome, Proposal, Query, QueryResponse, QueueConfig, QueueId,
+    Revision, Timestamp, TopicId,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -68,7 +68,7 @@ impl Run {
     fn new() -> Self {
         let mut groups: Vec<_> = (0..GROUPS).map(|at| Group::new(group_id(at))).collect();
         for (at, group) in groups.iter_mut().enumerate() {
-            let queue = Change::Queue {
+            let queue = CatalogUpdate::Queue {
                 id: queue_id(at),
                 name: Name::new(&format!("queue{at}")).unwrap(),
                 config: QueueConfig::default(),
@@ -108,7 +108,7 @@ impl Run {
             queue: queue_id(*to),
             payload: 0,
             delay_ms: None,
-            marks: millrace_model::Marks::default(),
+            marks: millrace_model::EntryMetadata::default(),
             partition: None,
         };
         let event = Routed {
@@ -125,7 +125,7 @@ impl Run {
             topic: TopicId(1),
             revision: Revision(1),
             since: Revision(0),
-            elsewhere: Elsewhere {
+            elsewhere: RemoteTargets {
                 queues: others.map(|at| (queue_id(at), group_id(at))).collect(),
                 subscriptions: vec![],
             },
@@ -178,7 +178,7 @@ impl Run {
         if let Some(upto) = self.taken.get(&(home, to)) {
             let delivered = Delivered {
                 to: group_id(to),
-                upto: *upto,
+                last_sequence: *upto,
             };
             self.groups[home].run(Timestamp(1), Command::Delivered(delivered));
         }
@@ -197,10 +197,10 @@ impl Run {
             limit: 1_000,
         };
         let group = &self.groups[to];
-        let Answer::Peeked(entries) = group.machine.query(&query).unwrap() else {
+        let QueryResponse::Peeked(entries) = group.machine.query(&query).unwrap() else {
             panic!("entries");
         };
-        let text = |entry: &Peeked| group.text(entry.payload);
+        let text = |entry: &PeekedEntry| group.text(entry.payload);
         let found: Vec<_> = entries.iter().map(text).collect();
         let mut expected = 0;
         for home in 0..GROUPS {

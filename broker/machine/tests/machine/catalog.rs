@@ -11,7 +11,7 @@ use millrace_model::config::subscription::{
 use millrace_model::document::JsonDocument;
 use millrace_model::jobs::cursor::Run;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
     Command, GroupId, Labels, Name, Outcome, Proposal, QueueConfig, Refusal, Revision,
     SubscriptionConfig, Timestamp, TopicConfig, limit,
@@ -78,7 +78,7 @@ fn proposal(command: &Op) -> Option<Proposal> {
     let mut payloads = vec![];
     let command = match command {
         Op::Topic(topic, small, admission) => C::PutTopic {
-            cause: Cause::default(),
+            cause: DeploymentDetails::default(),
             among: vec![],
             name: name('t', *topic),
             config: TopicConfig {
@@ -107,7 +107,7 @@ fn proposal(command: &Op) -> Option<Proposal> {
             topic: name('t', *topic),
             name: name('s', *own),
             config: subscription(to, *plugin),
-            cause: Cause::default(),
+            cause: DeploymentDetails::default(),
             expect,
         },
         Op::Plugin(version, bytes) => {

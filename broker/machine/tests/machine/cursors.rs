@@ -1,11 +1,11 @@
 //! Asynchronous subscriptions: their script lines, and a property test.
 
 use bytes::Bytes;
-use millrace_model::jobs::cursor::{Cursor, Obstacle};
+use millrace_model::jobs::cursor::{BlockReason, Cursor};
 use millrace_model::log::command::{Advance, Migrate, Replanned, Replay, SetState, StageState};
 use millrace_model::messaging::state::{ImportPart, Size, StateSelection, Value, Write};
 use millrace_model::messaging::timer::TimerId;
-use millrace_model::{Answer, Command, Outcome, Query, Revision, SubscriptionId, Timestamp};
+use millrace_model::{Command, Outcome, Query, QueryResponse, Revision, SubscriptionId, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -72,8 +72,8 @@ pub(crate) fn events(line: &Line<'_>, payloads: &mut Vec<Bytes>) -> Vec<Replanne
 }
 
 /// Builds the obstacle for `stuck=code`.
-pub(crate) fn obstacle(code: &str) -> Obstacle {
-    Obstacle {
+pub(crate) fn obstacle(code: &str) -> BlockReason {
+    BlockReason {
         code: code.to_owned(),
         detail: "as the script says".to_owned(),
         plugin: None,
@@ -245,7 +245,7 @@ impl Run {
     fn cursor(&self) -> (Cursor, u64) {
         let query = Query::Cursor(SubscriptionId(1));
         match self.world.data.machine.query(&query).unwrap() {
-            Answer::Cursor(cursor, last) => (cursor, last),
+            QueryResponse::Cursor(cursor, last) => (cursor, last),
             other => panic!("{other:?}"),
         }
     }
@@ -305,7 +305,7 @@ impl Run {
             wanted: StateSelection::Keys(vec!["last".to_owned()]),
         };
         match self.world.data.machine.query(&query).unwrap() {
-            Answer::State(entries) => {
+            QueryResponse::State(entries) => {
                 let (_, value) = entries.first()?;
                 std::str::from_utf8(&value.bytes).unwrap().parse().ok()
             }

@@ -9,8 +9,8 @@ use millrace_model::log::command::{
     CatalogCommand, EventOptions, Expect, Receive, Send, Settle, SettleVerb,
 };
 use millrace_model::{
-    Command, FormatVersion, GroupId, Lane, Marks, Name, Outcome, Proposal, QueueConfig, QueueId,
-    QueueKind, Receipt,
+    Command, EntryMetadata, FormatVersion, GroupId, Lane, Name, Outcome, Proposal, QueueConfig,
+    QueueId, QueueKind, Receipt,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -89,9 +89,9 @@ impl Run {
     }
 
     fn send(&mut self, keys: &[u64]) {
-        let marks = |key: &u64| Marks {
+        let marks = |key: &u64| EntryMetadata {
             lane: Some(Lane(*key)),
-            ..Marks::default()
+            ..EntryMetadata::default()
         };
         let command = Command::Send(Send {
             queue: QUEUE,

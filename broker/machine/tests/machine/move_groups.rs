@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_machine::Departure;
-use millrace_model::log::command::{CatalogCommand, Part};
-use millrace_model::log::outcome::Taken;
+use millrace_model::log::command::{CatalogCommand, MoveChunk};
+use millrace_model::log::outcome::MoveProgress;
 use millrace_model::{
     Catalog, Command, GroupId, Outcome, Proposal, QueueId, Refusal, Revision, Timestamp,
 };
@@ -21,7 +21,7 @@ pub(crate) struct Groups {
     /// Whether requests are routed by the outdated catalog `before`.
     pub(crate) lags: bool,
     /// The progress of each move, as the mover knows it.
-    pub(crate) taken: BTreeMap<(QueueId, Revision), Taken>,
+    pub(crate) taken: BTreeMap<(QueueId, Revision), MoveProgress>,
     /// The last part that was sent for each queue, with its target group.
     last: BTreeMap<QueueId, (GroupId, Proposal)>,
     /// The next sequence to copy, for each queue whose move is in its first pass.
@@ -95,7 +95,7 @@ impl Groups {
             return;
         };
         let of = (queue, departure.revision);
-        let taken = self.taken.get(&of).copied().unwrap_or(Taken::Begin);
+        let taken = self.taken.get(&of).copied().unwrap_or(MoveProgress::Begin);
         let Some(part) = self.groups[&home].move_part(queue, taken, max) else {
             return self.may_end(home, departure.revision);
         };
@@ -106,10 +106,15 @@ impl Groups {
     }
 
     /// Applies one part of a move in the target group and returns each queue's progress.
-    fn send_part(&mut self, queue: QueueId, to: GroupId, part: Proposal) -> Vec<(QueueId, Taken)> {
+    fn send_part(
+        &mut self,
+        queue: QueueId,
+        to: GroupId,
+        part: Proposal,
+    ) -> Vec<(QueueId, MoveProgress)> {
         let queues = match &part.command {
             Command::TakeOver(it) => match &it.part {
-                Part::Begin(queues) => queues.iter().map(|it| it.queue).collect(),
+                MoveChunk::Begin(queues) => queues.iter().map(|it| it.queue).collect(),
                 _ => vec![queue],
             },
             other => panic!("{other:?}"),
@@ -122,7 +127,7 @@ impl Groups {
         };
         for &(queue, taken) in &needs {
             match taken {
-                Taken::Urgent { next } => self.first_pass.insert(queue, next),
+                MoveProgress::Urgent { next } => self.first_pass.insert(queue, next),
                 _ => self.first_pass.remove(&queue),
             };
         }
@@ -143,7 +148,7 @@ impl Groups {
         let mut of_move = self.groups[&home].machine.departures();
         let is_done = |it: Departure| {
             let taken = self.taken.get(&(it.queue, revision));
-            it.revision != revision || taken == Some(&Taken::Done)
+            it.revision != revision || taken == Some(&MoveProgress::Done)
         };
         let is_over = of_move.all(is_done);
         drop(of_move);
@@ -167,8 +172,11 @@ impl Groups {
         let ask = Command::TakeOver(ask.take_over);
         let to = self.groups.get_mut(&moving.to).unwrap();
         match to.run(self.at, ask) {
-            Outcome::TakenOver(taken) if !taken.contains(&Taken::Waits) => {
-                assert!(taken.iter().all(|it| *it == Taken::Begin), "{taken:?}");
+            Outcome::TakenOver(taken) if !taken.contains(&MoveProgress::Waits) => {
+                assert!(
+                    taken.iter().all(|it| *it == MoveProgress::Begin),
+                    "{taken:?}"
+                );
                 let revision = moving.revision;
                 self.change(CatalogCommand::Leave { revision });
             }

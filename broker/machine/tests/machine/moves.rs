@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use millrace_model::log::command::{
-    Adopt, CatalogCommand, Change, Deduplication, EventOptions, Expect, Purge, Receive, Redrive,
-    RedriveStep, Rewind, Send, Settle, SettleVerb,
+    Adopt, CatalogCommand, CatalogUpdate, Deduplication, EventOptions, Expect, Purge, Receive,
+    Redrive, RedriveStep, Rewind, Send, Settle, SettleVerb,
 };
 use millrace_model::log::query::{EntryState, States};
 use millrace_model::{
-    Answer, Command, DeduplicationKey, Feature, FormatVersion, GroupId, KeyScope, Name, Outcome,
-    PayloadRef, Proposal, Query, QueueConfig, QueueId, QueueKind, Receipt, Refusal, Revision,
-    Timestamp,
+    Command, DeduplicationKey, Feature, FormatVersion, GroupId, KeyScope, Name, Outcome,
+    PayloadRef, Proposal, Query, QueryResponse, QueueConfig, QueueId, QueueKind, Receipt, Refusal,
+    Revision, Timestamp,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -69,7 +69,7 @@ impl Run {
         if format > FormatVersion::MIN {
             run.all
                 .change(CatalogCommand::StartAtVersion { to: format });
-            run.adopt_in_model(Change::Format { version: format });
+            run.adopt_in_model(CatalogUpdate::Format { version: format });
         }
         for queue in 1..=QUEUES {
             run.configure(queue, None);
@@ -125,7 +125,7 @@ impl Run {
             after: None,
             limit: 1_000,
         };
-        let Ok(Answer::Peeked(here)) = group.machine.query(&query) else {
+        let Ok(QueryResponse::Peeked(here)) = group.machine.query(&query) else {
             return vec![];
         };
         let here = BTreeSet::from_iter(here.iter().map(|it| it.sequence));
@@ -176,7 +176,7 @@ impl Run {
             among: vec![],
             expect: Expect::Any,
         });
-        self.adopt_in_model(Change::Queue {
+        self.adopt_in_model(CatalogUpdate::Queue {
             id: QueueId(queue),
             name: name(queue),
             config,
@@ -187,7 +187,7 @@ impl Run {
         (1..=GROUPS).for_each(|group| self.all.adopt(group));
     }
 
-    fn adopt_in_model(&mut self, change: Change) {
+    fn adopt_in_model(&mut self, change: CatalogUpdate) {
         let after = Revision(self.revision);
         self.revision += 1;
         let adopt = Adopt {
@@ -203,7 +203,9 @@ impl Run {
         let to = GroupId(to);
         let name = name(queue);
         let moved = self.all.change(CatalogCommand::MoveQueue { name, to });
-        let stays = before.moving.is_some_and(|it| !it.leaves && it.from == to);
+        let stays = before
+            .moving
+            .is_some_and(|it| !it.handover_started && it.from == to);
         if before.target() == to || stays {
             assert!(matches!(moved, Outcome::Queue { .. }), "{moved:?}");
         } else if before.moving.is_some() {
@@ -251,8 +253,8 @@ impl Run {
         };
         let command = Command::Send(send);
         let outcome = match key.and_then(|key| self.remembered(queue, key)) {
-            Some(Answer::Remembered(Some(results))) => Outcome::Accepted(results),
-            Some(Answer::Refused(_)) => return,
+            Some(QueryResponse::IdempotentResult(Some(results))) => Outcome::Accepted(results),
+            Some(QueryResponse::Refused(_)) => return,
             _ => {
                 let payloads = texts.iter().cloned().map(Bytes::from).collect();
                 let command = command.clone();
@@ -267,11 +269,11 @@ impl Run {
     }
 
     /// Looks up an idempotency key in the source group, if the queue is moving.
-    fn remembered(&self, queue: u32, key: DeduplicationKey) -> Option<Answer> {
+    fn remembered(&self, queue: u32, key: DeduplicationKey) -> Option<QueryResponse> {
         let catalog = self.all.catalog();
         let moving = catalog.queues[&name(queue)].moving?;
-        let moving = Some(moving).filter(|moving| moving.leaves)?;
-        let query = Query::Remembered {
+        let moving = Some(moving).filter(|moving| moving.handover_started)?;
+        let query = Query::IdempotentResult {
             scope: KeyScope::Queue(QueueId(queue)),
             key,
             has_left: true,
@@ -394,7 +396,7 @@ impl Run {
     fn is_complete(&self, queue: u32) -> bool {
         let group = &self.all.groups[&self.all.catalog().queues[&name(queue)].group];
         let left = group.machine.query(&Query::Moving(QueueId(queue))).unwrap();
-        left == Answer::Moving(0)
+        left == QueryResponse::Moving(0)
     }
 
     /// Settles one receipt, unless its entry is in transit.

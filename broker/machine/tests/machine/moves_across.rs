@@ -7,8 +7,8 @@ use bytes::Bytes;
 use millrace_machine::OutboxBatch;
 use millrace_model::config::queue::DeadLetter;
 use millrace_model::log::command::{
-    CatalogCommand, Delivered, Delivery, Elsewhere, EventOptions, Expect, Publish, Receive, Routed,
-    Settle, SettleVerb,
+    CatalogCommand, Delivered, Delivery, EventOptions, Expect, Publish, Receive, RemoteTargets,
+    Routed, Settle, SettleVerb,
 };
 use millrace_model::{
     Command, GroupId, Name, Outcome, Proposal, QueueConfig, QueueId, Receipt, Refusal, Revision,
@@ -151,7 +151,7 @@ impl Run {
             queue: WORK,
             payload: 0,
             delay_ms: None,
-            marks: millrace_model::Marks::default(),
+            marks: millrace_model::EntryMetadata::default(),
             partition: None,
         };
         let to = catalog.placement.queue(WORK);
@@ -160,7 +160,7 @@ impl Run {
             topic: TopicId(home),
             revision: catalog.revision,
             since: Revision(0),
-            elsewhere: Elsewhere {
+            elsewhere: RemoteTargets {
                 queues: away.into_iter().collect(),
                 subscriptions: vec![],
             },
@@ -214,10 +214,10 @@ impl Run {
     }
 
     fn confirm(&mut self, home: u32, to: u32) {
-        if let Some(upto) = self.taken.get(&(home, to)).copied() {
+        if let Some(last_sequence) = self.taken.get(&(home, to)).copied() {
             let to = GroupId(to);
             let group = self.all.groups.get_mut(&GroupId(home)).unwrap();
-            let delivered = Command::Delivered(Delivered { to, upto });
+            let delivered = Command::Delivered(Delivered { to, last_sequence });
             group.run(self.all.at, delivered);
         }
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use millrace_machine::Receivable;
 use millrace_model::log::command::{
-    Adopt, Change, EventOptions, Moved, Part, QueueDeparture, Receive, Send, TakeOver,
+    Adopt, CatalogUpdate, EventOptions, MoveChunk, Moved, QueueDeparture, Receive, Send, TakeOver,
 };
 use millrace_model::messaging::totals::QueueTotals;
 use millrace_model::{
@@ -21,7 +21,7 @@ const SOURCE: GroupId = GroupId(2);
 const READY: u64 = 3;
 
 fn awaited() -> Command {
-    let change = Change::QueueAwaited {
+    let change = CatalogUpdate::QueueAwaited {
         id: QUEUE,
         name: Name::new("work").unwrap(),
         config: QueueConfig::default(),
@@ -37,7 +37,7 @@ fn awaited() -> Command {
     })
 }
 
-fn part(part: Part, payloads: usize) -> Proposal {
+fn part(part: MoveChunk, payloads: usize) -> Proposal {
     let command = Command::TakeOver(TakeOver {
         source: SOURCE,
         revision: BEGAN,
@@ -70,7 +70,7 @@ fn leaving() -> QueueDeparture {
 }
 
 /// Builds a part with the first entries, which have these acceptance times.
-fn ready(enqueued_at: &[Timestamp]) -> Part {
+fn ready(enqueued_at: &[Timestamp]) -> MoveChunk {
     let moved = |(sequence, enqueued_at): (u64, &Timestamp)| Moved {
         sequence,
         enqueued_at: *enqueued_at,
@@ -81,9 +81,9 @@ fn ready(enqueued_at: &[Timestamp]) -> Part {
         lease: None,
         dead_letter: None,
         is_late: false,
-        marks: millrace_model::Marks::default(),
+        marks: millrace_model::EntryMetadata::default(),
     };
-    Part::Entries {
+    MoveChunk::Entries {
         queue: QUEUE,
         from: 1,
         until: 1 + enqueued_at.len() as u64,
@@ -95,7 +95,7 @@ fn ready(enqueued_at: &[Timestamp]) -> Part {
 fn leases_in_transit_count_towards_the_limit() {
     let mut group = Group::new(GroupId::DATA);
     group.run(AT, awaited());
-    group.apply(AT, &[part(Part::Begin(vec![leaving()]), 0)]);
+    group.apply(AT, &[part(MoveChunk::Begin(vec![leaving()]), 0)]);
     group.apply(AT, &[part(ready(&[AT; READY as usize]), READY as usize)]);
     assert_eq!(
         group.machine.receivable(QUEUE),
@@ -143,7 +143,7 @@ fn an_entry_from_a_clock_that_is_ahead_does_not_halt_the_group() {
     };
     let mut group = Group::new(GroupId::DATA);
     group.run(now, awaited());
-    group.apply(now, &[part(Part::Begin(vec![leaving]), 0)]);
+    group.apply(now, &[part(MoveChunk::Begin(vec![leaving]), 0)]);
     group.apply(now, &[part(ready(&[AT, ahead]), 2)]);
     // The first entry is too old, so the second one is the oldest now.
     group.run(now, Command::Tick);

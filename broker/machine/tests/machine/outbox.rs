@@ -1,7 +1,9 @@
 //! The limits of outboxes and of their batches.
 
 use bytes::Bytes;
-use millrace_model::log::command::{Delivered, Delivery, Elsewhere, EventOptions, Publish, Routed};
+use millrace_model::log::command::{
+    Delivered, Delivery, EventOptions, Publish, RemoteTargets, Routed,
+};
 use millrace_model::{
     Command, GroupId, Outcome, Proposal, QueueId, Refusal, Revision, Timestamp, TopicId, limit,
 };
@@ -16,7 +18,7 @@ fn publish(group: &mut Group, bytes: usize, deliveries: usize) -> Outcome {
         queue: QueueId(1),
         payload: 0,
         delay_ms: None,
-        marks: millrace_model::Marks::default(),
+        marks: millrace_model::EntryMetadata::default(),
         partition: None,
     };
     let event = Routed {
@@ -32,7 +34,7 @@ fn publish(group: &mut Group, bytes: usize, deliveries: usize) -> Outcome {
         topic: TopicId(1),
         revision: Revision(0),
         since: Revision(0),
-        elsewhere: Elsewhere {
+        elsewhere: RemoteTargets {
             queues: vec![(QueueId(1), FAR)],
             subscriptions: vec![],
         },
@@ -62,14 +64,20 @@ fn a_full_outbox_refuses_until_deliveries_are_confirmed() {
     assert_eq!(publish(&mut group, 1, 1), full);
     assert_eq!(Refusal::OutboxFull(FAR).code(), "overloaded");
     group.check();
-    let upto = group
+    let last_sequence = group
         .machine
         .next_outbox_batch(FAR, 0)
         .unwrap()
         .unwrap()
         .last();
-    let delivered = Command::Delivered(Delivered { to: FAR, upto });
-    assert_eq!(group.run(Timestamp(2), delivered), Outcome::Carried(upto));
+    let delivered = Command::Delivered(Delivered {
+        to: FAR,
+        last_sequence,
+    });
+    assert_eq!(
+        group.run(Timestamp(2), delivered),
+        Outcome::Carried(last_sequence)
+    );
     assert!(is_accepted(&publish(&mut group, 1, 1)));
     group.check();
 }

@@ -7,13 +7,14 @@ use millrace_model::log::command::{
 use millrace_model::messaging::decision::{Edited, Verdict};
 use millrace_model::messaging::output::byte_hash;
 use millrace_model::{
-    Decision, DeduplicationKey, Lane, Marks, QueueId, Stamp, SubscriptionId, Timestamp, TopicId,
+    Decision, DeduplicationKey, EntryMetadata, Lane, QueueId, Stamp, SubscriptionId, Timestamp,
+    TopicId,
 };
 
 use crate::words::id;
 
 /// Splits the marks off a word: `a%2` has a lane, `a!9000` an expiry time, `a%2!9000` both.
-pub(crate) fn marked(word: &str) -> (&str, Marks) {
+pub(crate) fn marked(word: &str) -> (&str, EntryMetadata) {
     let (word, expires_at) = match word.split_once('!') {
         Some((word, at)) => (word, Some(Timestamp(at.parse().unwrap()))),
         None => (word, None),
@@ -24,7 +25,7 @@ pub(crate) fn marked(word: &str) -> (&str, Marks) {
     };
     (
         word,
-        Marks {
+        EntryMetadata {
             lane,
             expires_at,
             stamp: Stamp::None,
@@ -33,19 +34,20 @@ pub(crate) fn marked(word: &str) -> (&str, Marks) {
 }
 
 /// Parses an event's destinations: `q1` (a queue), `q1%2` (in a lane), `q1%2+500` (delayed),
-/// `q1=other` (with another payload), `s1` (parked). `forms` counts the event's own payloads.
+/// `q1=other` (with another payload), `s1` (parked). `content_hashes` counts the event's own
+/// payloads.
 fn plan(
     places: &str,
     payloads: &mut Vec<Bytes>,
-    mut forms: u32,
+    mut content_hashes: u32,
 ) -> (Vec<Delivery>, Vec<Park>, u32) {
     let (mut deliveries, mut parked) = (Vec::new(), Vec::new());
     for place in places.split(',').filter(|place| !place.is_empty()) {
         let (place, payload) = match place.split_once('=') {
             Some((place, form)) => {
                 payloads.push(form.to_owned().into());
-                forms += 1;
-                (place, forms - 1)
+                content_hashes += 1;
+                (place, content_hashes - 1)
             }
             None => (place, 0),
         };
@@ -73,7 +75,7 @@ fn plan(
             });
         }
     }
-    (deliveries, parked, forms)
+    (deliveries, parked, content_hashes)
 }
 
 /// An event with its options: `text`, `text+500` (delayed), `text@9000` (ready at a time), `text~3`
@@ -143,11 +145,11 @@ fn formed(mut made: Vec<Decision>, deliveries: &[Delivery], texts: &[Bytes]) -> 
         let text = delivery.payload.checked_sub(1);
         text.map_or(0, |at| byte_hash(&texts[at as usize]))
     };
-    let forms: Vec<u64> = deliveries.iter().map(form).collect();
-    if forms.iter().any(|form| *form > 0) {
+    let content_hashes: Vec<u64> = deliveries.iter().map(form).collect();
+    if content_hashes.iter().any(|form| *form > 0) {
         made[0].edited = Some(Edited {
             bytes: 0,
-            forms,
+            content_hashes,
             details: None,
         });
     }
@@ -161,11 +163,11 @@ pub(crate) fn routed(word: &str, payloads: &mut Vec<Bytes>) -> Routed {
     let (text, options) = event(text);
     payloads.push(text);
     let first = payloads.len();
-    let (deliveries, parked, forms) = plan(places, payloads, 1);
+    let (deliveries, parked, content_hashes) = plan(places, payloads, 1);
     let made = decisions(SubscriptionId(0), &deliveries, &parked);
     Routed {
         is_tried: false,
-        payloads: forms,
+        payloads: content_hashes,
         decisions: formed(made, &deliveries, &payloads[first..]),
         deliveries,
         parked,
@@ -192,11 +194,11 @@ pub(crate) fn replanned(
 ) -> Replanned {
     let (sequence, places) = word.split_once(':').unwrap();
     let first = payloads.len();
-    let (deliveries, parked, forms) = plan(places, payloads, 1);
+    let (deliveries, parked, content_hashes) = plan(places, payloads, 1);
     let made = decisions(subscription, &deliveries, &parked);
     Replanned {
         sequence: sequence.parse().unwrap(),
-        payloads: forms - 1,
+        payloads: content_hashes - 1,
         decisions: formed(made, &deliveries, &payloads[first..]),
         deliveries,
         parked,

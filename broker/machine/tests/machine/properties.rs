@@ -8,14 +8,14 @@ use bytes::Bytes;
 use millrace_machine::{Machine, MemoryTables, Receivable};
 use millrace_model::config::topic::Retention;
 use millrace_model::log::command::{
-    Adopt, Carried, CarriedTo, Change, Conclude, Deliver, Delivered, Discard, Elsewhere, Publish,
-    Purge, Receive, ReceiveAfter, Redrive, RedriveParked, RedriveStep, Rewind, Send, Settle,
-    SettleVerb, Settlement, StartRedrive, StopRedrive,
+    Adopt, CatalogUpdate, Deliver, Delivered, Discard, EndTransaction, OutboxItem, OutboxTarget,
+    Publish, Purge, Receive, ReceiveAfter, Redrive, RedriveParked, RedriveStep, RemoteTargets,
+    Rewind, Send, Settle, SettleVerb, Settlement, StartRedrive, StopRedrive,
 };
 use millrace_model::log::query::{EventsWanted, States};
 use millrace_model::{
-    Answer, Batch, Command, Feature, FormatVersion, GroupId, Lane, Marks, Outcome, Proposal, Query,
-    QueueId, Receipt, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
+    Batch, Command, EntryMetadata, Feature, FormatVersion, GroupId, Lane, Outcome, Proposal, Query,
+    QueryResponse, QueueId, Receipt, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -71,7 +71,7 @@ impl Run {
             queues: (1..=QUEUES).map(|slot| (slot, QueueId(slot))).collect(),
             subscriptions: (1..3).map(|slot| (slot, SubscriptionId(slot))).collect(),
         };
-        let format = run.adopt(Change::Format { version });
+        let format = run.adopt(CatalogUpdate::Format { version });
         run.apply(&[Proposal::bare(format)]);
         let all = (1..=QUEUES).map(|queue| Op::Configure(queue, (0, Some(80), None, None, vec![])));
         run.step(Step::Batch(all.collect()));
@@ -133,7 +133,10 @@ impl Run {
                 after: None,
                 limit: 1_000,
             };
-            assert_eq!(machine.query(&query).unwrap(), Answer::Peeked(entries));
+            assert_eq!(
+                machine.query(&query).unwrap(),
+                QueryResponse::Peeked(entries)
+            );
             assert_eq!(
                 machine.receivable(queue).map(Receivable::count),
                 Some(self.naive.receivable(queue))
@@ -155,7 +158,7 @@ impl Run {
                 after: None,
                 limit: 1_000,
             };
-            let parked = Answer::Parked(self.naive.parked(subscription));
+            let parked = QueryResponse::Parked(self.naive.parked(subscription));
             assert_eq!(machine.query(&query).unwrap(), parked);
         }
         if machine.next_due().is_none_or(|due| due > self.at) {
@@ -173,7 +176,7 @@ impl Run {
                 wanted: EventsWanted::From(0),
                 limit: 1_000,
             };
-            let Answer::Events(kept) = machine.query(&query).unwrap() else {
+            let QueryResponse::Events(kept) = machine.query(&query).unwrap() else {
                 panic!("a topic has events");
             };
             self.naive.follow_topic(topic, &kept, is_idle);
@@ -197,15 +200,15 @@ impl Run {
             Op::Delete(queue) => {
                 let id = self.queues[&queue];
                 self.queues.insert(queue, QueueId(id.0 + QUEUES));
-                self.adopt(Change::QueueDeleted { id })
+                self.adopt(CatalogUpdate::QueueDeleted { id })
             }
             Op::Forget(subscription) => {
                 let id = self.subscriptions[&subscription];
                 let next = SubscriptionId(id.0 + 2);
                 self.subscriptions.insert(subscription, next);
-                self.adopt(Change::SubscriptionDeleted { id })
+                self.adopt(CatalogUpdate::SubscriptionDeleted { id })
             }
-            Op::Keep(topic, ms, bytes) => self.adopt(Change::TopicKeeps {
+            Op::Keep(topic, ms, bytes) => self.adopt(CatalogUpdate::SetTopicRetention {
                 id: TopicId(topic),
                 retention: Retention { ms, bytes },
             }),
@@ -244,22 +247,24 @@ impl Run {
                     .collect(),
                 step: None,
             }),
-            Op::Conclude(queue, sequence, events) => Command::Conclude(Conclude {
-                queue: self.queues[&queue],
-                sequence,
-                once: transaction(sequence, !events.is_empty()),
-                revision: Revision(self.revision),
-                since: Revision(0),
-                elsewhere: elsewhere(),
-                events: self.concluded(&events, &mut payloads),
-            }),
+            Op::EndTransaction(queue, sequence, events) => {
+                Command::EndTransaction(EndTransaction {
+                    queue: self.queues[&queue],
+                    sequence,
+                    once: transaction(sequence, !events.is_empty()),
+                    revision: Revision(self.revision),
+                    since: Revision(0),
+                    elsewhere: elsewhere(),
+                    events: self.concluded(&events, &mut payloads),
+                })
+            }
             Op::Deliver(from, at, items, is_new) => {
                 payloads = vec![Bytes::from_static(b"carried"); items.len()];
                 self.deliver(GroupId(from), at, &items, is_new)
             }
             Op::Delivered(to, count) => Command::Delivered(Delivered {
                 to: GroupId(to),
-                upto: self.naive.waiting(GroupId(to)).0 - 1 + count,
+                last_sequence: self.naive.waiting(GroupId(to)).0 - 1 + count,
             }),
             other => self.bare(other),
         };
@@ -351,10 +356,10 @@ impl Run {
     }
 
     /// Returns pseudo-random marks: one of a few lanes, and sometimes an expiry time.
-    fn marks(&self, at: u64) -> Marks {
+    fn marks(&self, at: u64) -> EntryMetadata {
         let any = self.at.0 + self.group.log.len() as u64 + at / 2;
         let expires_at = self.at.plus_ms(any % 7 * 1_000);
-        Marks {
+        EntryMetadata {
             lane: Some(Lane(any % 3)),
             expires_at: any.is_multiple_of(5).then_some(expires_at),
             stamp: [Stamp::None, Stamp::Random(any)][any as usize % 2],
@@ -370,17 +375,17 @@ impl Run {
     /// Builds deliveries from another group, which may repeat earlier ones or follow a gap.
     fn deliver(&self, source: GroupId, at: u64, items: &[Arriving], is_new: bool) -> Command {
         let last = self.taken.get(&source).copied().unwrap_or(0);
-        let item = |(ordinal, (to_queue, slot, delay_ms, late)): (usize, &Arriving)| Carried {
+        let item = |(ordinal, (to_queue, slot, delay_ms, late)): (usize, &Arriving)| OutboxItem {
             payload: ordinal as u32,
             accepted_at: Timestamp(self.at.0 + 100 - (late + 100).min(self.at.0)),
             to: if *to_queue {
-                CarriedTo::Queue {
+                OutboxTarget::Queue {
                     queue: self.queue(*slot),
                     delay_ms: *delay_ms,
                     marks: self.marks(ordinal as u64),
                 }
             } else {
-                CarriedTo::Parked {
+                OutboxTarget::Parked {
                     subscription: self.subscription(*slot % 3 + 1),
                     code: "paused".to_owned(),
                     detail: format!("after {late}"),
@@ -422,7 +427,7 @@ impl Run {
         let named = dead.map(|(dead, max_receives)| (name(dead), max_receives));
         let mut config = queue_config(kind(queue), (delay, retention, max, retries), named);
         self.limits.entry(queue).or_default().set(&mut config);
-        self.adopt(Change::Queue {
+        self.adopt(CatalogUpdate::Queue {
             id: self.queues[&queue],
             name: name(queue),
             config,
@@ -431,7 +436,7 @@ impl Run {
         })
     }
 
-    fn adopt(&mut self, change: Change) -> Command {
+    fn adopt(&mut self, change: CatalogUpdate) -> Command {
         self.revision += 1;
         Command::Adopt(Adopt {
             revision: Revision(self.revision),
@@ -442,8 +447,8 @@ impl Run {
 }
 
 /// Returns the remote destinations.
-fn elsewhere() -> Elsewhere {
-    Elsewhere {
+fn elsewhere() -> RemoteTargets {
+    RemoteTargets {
         queues: FAR_QUEUES.to_vec(),
         subscriptions: vec![FAR_LIST],
     }

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::document::JsonDocument;
-use millrace_model::log::command::{Located, Redo, RedoDetails, StartRedo, StopRedo, Withhold};
-use millrace_model::log::delivered::Message;
-use millrace_model::log::query::{Peeked, States};
-use millrace_model::messaging::decision::Status;
+use millrace_model::log::command::{
+    MessageLocation, Redo, RedoDetails, StartRedo, StopRedo, Withhold,
+};
+use millrace_model::log::delivered::RecordedDelivery;
+use millrace_model::log::query::{PeekedEntry, States};
+use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::redo::{Corrected, RedoMode, RedoOptions, RedoTask};
 use millrace_model::{
-    Answer, Command, Name, Outcome, Query, QueueId, Revision, SubscriptionId, TopicId,
+    Command, Name, Outcome, Query, QueryResponse, QueueId, Revision, SubscriptionId, TopicId,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -89,14 +91,14 @@ fn settled(line: &Line<'_>) -> Vec<u64> {
 
 /// An unchanged message of event 4 that was recorded at one place and waits at another:
 /// `4:q1/2:q3/1`.
-fn located(word: &str) -> Located {
+fn located(word: &str) -> MessageLocation {
     let place = |place: &str| {
         let (queue, sequence) = place.split_once('/').unwrap();
         (QueueId(words::id(queue)), sequence.parse::<u64>().unwrap())
     };
     let parts: Vec<_> = word.split(':').collect();
     let (recorded, (queue, sequence)) = (place(parts[1]), place(parts[2]));
-    Located {
+    MessageLocation {
         event: parts[0].parse().unwrap(),
         recorded: (recorded.0, recorded.1, 0),
         queue,
@@ -105,10 +107,10 @@ fn located(word: &str) -> Located {
 }
 
 /// Formats a message of a delivery record.
-pub(crate) fn describe_message(message: &Message) -> String {
+pub(crate) fn describe_message(message: &RecordedDelivery) -> String {
     let place = format!("q{} {}", message.queue, message.sequence);
     match message.detail.status {
-        Status::Current => place,
+        RecordedStatus::Current => place,
         status => format!("{place} {status:?}"),
     }
 }
@@ -287,10 +289,10 @@ impl Run {
                 limit: 1_000,
             };
             let answer = self.world.data.machine.query(&query).unwrap();
-            let Answer::Peeked(entries) = answer else {
+            let QueryResponse::Peeked(entries) = answer else {
                 panic!("{answer:?}")
             };
-            let text = |entry: &Peeked| self.world.data.text(entry.payload);
+            let text = |entry: &PeekedEntry| self.world.data.text(entry.payload);
             for entry in &entries {
                 *waiting.entry((queue, text(entry))).or_default() += 1;
             }

@@ -5,7 +5,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use millrace_machine::{Machine, Survivors, reconcile, references};
 use millrace_model::{
-    Answer, Batch, Command, Fault, Feature, GroupId, PayloadRef, Proposal, Query, Tables, Timestamp,
+    Batch, Command, Fault, Feature, GroupId, PayloadRef, Proposal, Query, QueryResponse, Tables,
+    Timestamp,
 };
 
 use crate::move_groups::Groups;
@@ -103,7 +104,7 @@ impl Cut {
             for queue in queues {
                 assert_eq!(
                     machine.query(&Query::Moving(queue)).unwrap(),
-                    Answer::Moving(0)
+                    QueryResponse::Moving(0)
                 );
             }
             let topics = catalog
@@ -118,7 +119,7 @@ impl Cut {
                     .all(|id| topics.clone().any(|it| it.topic.id == id))
             );
             let cursors: BTreeSet<_> = topics
-                .flat_map(|it| it.followers())
+                .flat_map(|it| it.asynchronous_subscriptions())
                 .map(|it| it.id)
                 .collect();
             assert_eq!(cursors, machine.cursors().map(|it| it.0).collect());

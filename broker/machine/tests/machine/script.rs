@@ -203,7 +203,7 @@ impl Script {
                 queue: QueueId(line.id(0)),
                 receipts: line.settlements().iter().map(|it| it.receipt).collect(),
             },
-            "remembered" => Query::Remembered {
+            "remembered" => Query::IdempotentResult {
                 scope: match line.word(0).split_at(1) {
                     ("t", _) => KeyScope::Topic(TopicId(line.id(0))),
                     _ => KeyScope::Queue(QueueId(line.id(0))),

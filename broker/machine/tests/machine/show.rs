@@ -4,17 +4,17 @@ use std::fmt::Write as _;
 
 use millrace_machine::Applied;
 use millrace_model::NamedConfig;
-use millrace_model::auth::audit::{ChainedRecord, Record};
+use millrace_model::auth::audit::{AuditEntry, ChainedRecord};
 use millrace_model::catalog::Named;
 use millrace_model::jobs::redrive::RedriveTask;
-use millrace_model::log::command::{Adopt, Change};
-use millrace_model::log::outcome::{Lease, Settled, Taken};
-use millrace_model::log::query::{EntryState, KeptEvents, ParkedEvent, Peeked};
+use millrace_model::log::command::{Adopt, CatalogUpdate};
+use millrace_model::log::outcome::{Lease, MoveProgress, Settled};
+use millrace_model::log::query::{EntryState, ParkedEvent, PeekedEntry, RetainedEvents};
 use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::observe::metric::Figures;
+use millrace_model::observe::metric::Stats;
 use millrace_model::{
-    Answer, Catalog, Decisions, FormatVersion, GroupId, Outcome, Refusal, Timestamp,
+    Catalog, Decisions, FormatVersion, GroupId, Outcome, QueryResponse, Refusal, Timestamp,
 };
 
 use crate::world::Group;
@@ -154,17 +154,17 @@ fn redrive(task: &RedriveTask) -> String {
 }
 
 /// Formats the part that an incoming queue needs next.
-fn taken(taken: &Taken) -> String {
+fn taken(taken: &MoveProgress) -> String {
     match taken {
-        Taken::Waits => "to wait".to_owned(),
-        Taken::Begin => "the beginning".to_owned(),
-        Taken::Entries { next } => format!("entries from {next}"),
-        Taken::Urgent { next } => format!("urgent entries from {next}"),
-        Taken::Rest { next } => format!("other entries from {next}"),
-        Taken::Acked { next } => format!("acked entries from {next}"),
-        Taken::Keys { after: None } => "keys".to_owned(),
-        Taken::Keys { after: Some(key) } => format!("keys after {}", key[15]),
-        Taken::Done => "nothing".to_owned(),
+        MoveProgress::Waits => "to wait".to_owned(),
+        MoveProgress::Begin => "the beginning".to_owned(),
+        MoveProgress::Entries { next } => format!("entries from {next}"),
+        MoveProgress::Urgent { next } => format!("urgent entries from {next}"),
+        MoveProgress::Rest { next } => format!("other entries from {next}"),
+        MoveProgress::Acked { next } => format!("acked entries from {next}"),
+        MoveProgress::Keys { after: None } => "keys".to_owned(),
+        MoveProgress::Keys { after: Some(key) } => format!("keys after {}", key[15]),
+        MoveProgress::Done => "nothing".to_owned(),
     }
 }
 
@@ -196,7 +196,7 @@ fn lease(group: &Group, lease: &Lease) -> String {
 
 fn letter(letter: &DeadLetterOrigin) -> String {
     let (queue, sequence, at) = (&letter.name, letter.sequence, letter.dead_at.0);
-    match letter.death {
+    match letter.cause {
         DeadLetterReason::Receives => match &letter.reason {
             Some(reason) => format!(" from {queue}, where its last nack said: {reason}"),
             None => format!(" from {queue}"),
@@ -217,7 +217,7 @@ fn settled(settled: &Settled) -> String {
 }
 
 /// Formats the non-zero statistics, without ages.
-pub(crate) fn stats<F: Figures>(figures: Option<F>) -> Vec<String> {
+pub(crate) fn stats<F: Stats>(figures: Option<F>) -> Vec<String> {
     let Some(figures) = figures else {
         return vec!["nothing is known".to_owned()];
     };
@@ -229,16 +229,18 @@ pub(crate) fn stats<F: Figures>(figures: Option<F>) -> Vec<String> {
     vec![values.collect::<Vec<_>>().join(", ")]
 }
 
-pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
+pub(crate) fn answer(group: &Group, answer: &QueryResponse) -> Vec<String> {
     match answer {
-        Answer::Vacancy(vacancy) => vec![format!("{vacancy:?}")],
-        Answer::Footprint(footprint) => vec![format!("{footprint:?}")],
-        Answer::Records(all) => vec![format!("{all:?}")],
-        Answer::Acceptances(all) => vec![format!("{all:?}")],
-        Answer::Handover(position) => vec![format!("{position:?}")],
-        Answer::Refused(refusal) => vec![format!("refused {}", refused(refusal))],
-        Answer::Component(bytes) => vec![format!("bytes {:?}", String::from_utf8_lossy(bytes))],
-        Answer::Counters(counters) => {
+        QueryResponse::FreeCapacity(capacity) => vec![format!("{capacity:?}")],
+        QueryResponse::Footprint(footprint) => vec![format!("{footprint:?}")],
+        QueryResponse::Records(all) => vec![format!("{all:?}")],
+        QueryResponse::Acceptances(all) => vec![format!("{all:?}")],
+        QueryResponse::Handover(position) => vec![format!("{position:?}")],
+        QueryResponse::Refused(refusal) => vec![format!("refused {}", refused(refusal))],
+        QueryResponse::Component(bytes) => {
+            vec![format!("bytes {:?}", String::from_utf8_lossy(bytes))]
+        }
+        QueryResponse::Counters(counters) => {
             let age = counters.oldest_ready_age_seconds;
             let age = age.map_or("none".to_owned(), |age| format!("{age}s"));
             vec![format!(
@@ -246,34 +248,40 @@ pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
                 counters.ready, counters.leased, counters.delayed, counters.bytes
             )]
         }
-        Answer::Peeked(entries) => entries.iter().map(|entry| peeked(group, entry)).collect(),
-        Answer::Parked(events) => events.iter().map(|event| parked(group, event)).collect(),
-        Answer::Catalog(catalog) => self::catalog(catalog),
-        Answer::Moving(entries) => vec![format!("{entries} are not handed over")],
-        Answer::Redrives(redrives) => redrives.iter().map(redrive).collect(),
-        Answer::LeasesOf(leases) => leases.iter().map(|it| lease(group, it)).collect(),
-        Answer::LastUse(at) => vec![at.0.to_string()],
-        Answer::Trail(records) => records.iter().map(record).collect(),
-        Answer::Leased(receipts) => receipts.iter().map(|it| it.sequence.to_string()).collect(),
-        Answer::Remembered(None) => vec!["not remembered".to_owned()],
-        Answer::Remembered(Some(results)) => results.iter().map(accepted).collect(),
-        Answer::Events(kept) => self::kept(group, kept),
-        Answer::Redos(all) => all.iter().map(|(_, task)| redos::describe(task)).collect(),
-        Answer::Made(made) => vec![format!("{} events, next {}", made.events.len(), made.next)],
-        Answer::Decisions(None) => vec!["not kept".to_owned()],
-        Answer::Decisions(Some(all)) => all.iter().flat_map(decisions).collect(),
-        Answer::Cursor(cursor, last) => {
+        QueryResponse::Peeked(entries) => {
+            entries.iter().map(|entry| peeked(group, entry)).collect()
+        }
+        QueryResponse::Parked(events) => events.iter().map(|event| parked(group, event)).collect(),
+        QueryResponse::Catalog(catalog) => self::catalog(catalog),
+        QueryResponse::Moving(entries) => vec![format!("{entries} are not handed over")],
+        QueryResponse::Redrives(redrives) => redrives.iter().map(redrive).collect(),
+        QueryResponse::LeasesOf(leases) => leases.iter().map(|it| lease(group, it)).collect(),
+        QueryResponse::LastUse(at) => vec![at.0.to_string()],
+        QueryResponse::Trail(records) => records.iter().map(record).collect(),
+        QueryResponse::Leased(receipts) => {
+            receipts.iter().map(|it| it.sequence.to_string()).collect()
+        }
+        QueryResponse::IdempotentResult(None) => vec!["not remembered".to_owned()],
+        QueryResponse::IdempotentResult(Some(results)) => results.iter().map(accepted).collect(),
+        QueryResponse::Events(kept) => self::kept(group, kept),
+        QueryResponse::Redos(all) => all.iter().map(|(_, task)| redos::describe(task)).collect(),
+        QueryResponse::Made(made) => {
+            vec![format!("{} events, next {}", made.events.len(), made.next)]
+        }
+        QueryResponse::Decisions(None) => vec!["not kept".to_owned()],
+        QueryResponse::Decisions(Some(all)) => all.iter().flat_map(decisions).collect(),
+        QueryResponse::Cursor(cursor, last) => {
             let lag = cursor.lag(*last);
             vec![format!("{}, lag {lag}", cursors::describe(cursor))]
         }
-        Answer::Time(at) => vec![at.0.to_string()],
-        Answer::Timers(page) => {
+        QueryResponse::Time(at) => vec![at.0.to_string()],
+        QueryResponse::Timers(page) => {
             let timers = page.entries.iter();
             let timers = timers.map(|(key, it)| format!("{key} at {}", it.expires_at.unwrap().0));
             let counts = format!("{} pending, {} overdue", page.size.keys, page.overdue);
             timers.chain([counts]).collect()
         }
-        Answer::State(entries) => {
+        QueryResponse::State(entries) => {
             let entries = entries.iter();
             let shown = entries.map(|(key, value)| {
                 let until = value.expires_at.map(|at| format!(" until {}", at.0));
@@ -281,11 +289,11 @@ pub(crate) fn answer(group: &Group, answer: &Answer) -> Vec<String> {
             });
             shown.collect()
         }
-        Answer::Audit(audit) => vec![format!("violations {:?}", audit.violations)],
+        QueryResponse::Audit(audit) => vec![format!("violations {:?}", audit.violations)],
     }
 }
 
-fn peeked(group: &Group, entry: &Peeked) -> String {
+fn peeked(group: &Group, entry: &PeekedEntry) -> String {
     let state = match entry.state {
         EntryState::Ready => "ready",
         EntryState::Delayed => "delayed",
@@ -303,7 +311,7 @@ fn peeked(group: &Group, entry: &Peeked) -> String {
 
 fn decisions(decisions: &Decisions) -> Vec<String> {
     let (mut entries, mut parked) = (decisions.entries.iter(), decisions.parked.iter());
-    let lines = decisions.made.iter().map(|made| {
+    let lines = decisions.decisions.iter().map(|made| {
         let entries = entries.by_ref().take(made.deliveries as usize);
         let messages = made.messages(entries.copied());
         let mut places: Vec<_> = messages.iter().map(redos::describe_message).collect();
@@ -319,7 +327,7 @@ fn decisions(decisions: &Decisions) -> Vec<String> {
     lines.collect()
 }
 
-fn kept(group: &Group, kept: &KeptEvents) -> Vec<String> {
+fn kept(group: &Group, kept: &RetainedEvents) -> Vec<String> {
     let events = kept.events.iter().map(|event| {
         let (sequence, at) = (event.sequence, event.accepted_at.0);
         format!("{sequence} {:?} at {at}", group.text(event.payload))
@@ -362,7 +370,11 @@ fn catalog(catalog: &Catalog) -> Vec<String> {
         let (id, version) = (queue.id, set.version);
         let group = group_of(queue.group);
         let moving = queue.moving.map_or_else(String::new, |it| {
-            let verb = if it.leaves { "leaves" } else { "is to leave" };
+            let verb = if it.handover_started {
+                "leaves"
+            } else {
+                "is to leave"
+            };
             format!(" {verb} group {} for {}", it.from, it.to)
         });
         let left = queue.left.iter().map(|it| format!(" left group {it}"));
@@ -375,7 +387,7 @@ fn catalog(catalog: &Catalog) -> Vec<String> {
     for ((name, version), plugin) in &catalog.plugins {
         lines.push(format!("plugin {name}@{version} {}", plugin.digest));
     }
-    lines.extend(catalog.standing.iter().map(|(name, standing)| {
+    lines.extend(catalog.alarm_states.iter().map(|(name, standing)| {
         let firing: Vec<_> = standing.firing.keys().collect();
         format!(
             "alarm {name} fires for {firing:?}, said last {}",
@@ -383,12 +395,21 @@ fn catalog(catalog: &Catalog) -> Vec<String> {
         )
     }));
     lines.extend(catalog.alarm_log.values().map(|record| {
-        let telling = record.telling.iter();
-        let telling = telling.map(|it| format!(" {} {}", it.notifier, waits(it.waits())));
-        let (updates, telling) = (record.news.kind.word(), telling.collect::<String>());
-        let objects: Vec<_> = record.news.objects.iter().map(|it| &it.name).collect();
+        let notifications = record.notifications.iter();
+        let notifications =
+            notifications.map(|it| format!(" {} {}", it.notifier, waits(it.waits())));
+        let (updates, notifications) = (
+            record.transition.kind.word(),
+            notifications.collect::<String>(),
+        );
+        let objects: Vec<_> = record
+            .transition
+            .objects
+            .iter()
+            .map(|it| &it.name)
+            .collect();
         format!(
-            "said {}: {} {updates} {objects:?}{telling}",
+            "said {}: {} {updates} {objects:?}{notifications}",
             record.number, record.alarm
         )
     }));
@@ -410,13 +431,13 @@ fn group_of(group: GroupId) -> String {
 pub(crate) fn updates(updates: &Adopt) -> Vec<String> {
     let mut lines = vec![format!("revision {}", updates.revision)];
     lines.extend(updates.changes.iter().map(|change| match change {
-        Change::TopicLeaves { .. }
-        | Change::TopicLeft { .. }
-        | Change::OfMovingTopic { .. }
-        | Change::Recovery(_) => {
+        CatalogUpdate::TopicLeaves { .. }
+        | CatalogUpdate::TopicLeft { .. }
+        | CatalogUpdate::OfMovingTopic { .. }
+        | CatalogUpdate::Recovery(_) => {
             format!("{change:?}")
         }
-        Change::Queue {
+        CatalogUpdate::Queue {
             id,
             name,
             dead_letter,
@@ -425,27 +446,27 @@ pub(crate) fn updates(updates: &Adopt) -> Vec<String> {
             Some(dead) => format!("queue {name} q{id} dead letters to q{dead}"),
             None => format!("queue {name} q{id}"),
         },
-        Change::QueueDeleted { id } => format!("queue q{id} gone"),
-        Change::TopicKeeps { id, retention } => {
+        CatalogUpdate::QueueDeleted { id } => format!("queue q{id} gone"),
+        CatalogUpdate::SetTopicRetention { id, retention } => {
             let ms = retention
                 .ms
                 .map_or("ever".to_owned(), |ms| format!("{ms} ms"));
             format!("topic t{id} keeps {} bytes for {ms}", retention.bytes)
         }
-        Change::TopicDeleted { id } => format!("topic t{id} gone"),
-        Change::SubscriptionDeleted { id } => format!("subscription s{id} gone"),
-        Change::SubscriptionFollows { id, topic, .. } => {
+        CatalogUpdate::TopicDeleted { id } => format!("topic t{id} gone"),
+        CatalogUpdate::SubscriptionDeleted { id } => format!("subscription s{id} gone"),
+        CatalogUpdate::CreateCursor { id, topic, .. } => {
             format!("subscription s{id} follows t{topic}")
         }
-        Change::SubscriptionForgets { id } => format!("subscription s{id} forgets"),
-        Change::SubscriptionMigrates { id, .. } => format!("subscription s{id} migrates"),
-        Change::SubscriptionMigrated { id, takes_over } => {
+        CatalogUpdate::SubscriptionForgets { id } => format!("subscription s{id} forgets"),
+        CatalogUpdate::SubscriptionMigrates { id, .. } => format!("subscription s{id} migrates"),
+        CatalogUpdate::SubscriptionMigrated { id, takes_over } => {
             format!("subscription s{id} migrated, takes over: {takes_over}")
         }
-        Change::QueueLeaves { id, to, revision } => {
+        CatalogUpdate::QueueLeaves { id, to, revision } => {
             format!("queue q{id} leaves for group {to} since {revision}")
         }
-        Change::QueueAwaited {
+        CatalogUpdate::QueueAwaited {
             id,
             name,
             dead_letter,
@@ -456,15 +477,15 @@ pub(crate) fn updates(updates: &Adopt) -> Vec<String> {
             let dead = dead_letter.map_or_else(String::new, |id| format!(" dead letters to q{id}"));
             format!("queue {name} q{id} awaited from group {from} since {revision}{dead}")
         }
-        Change::Format { version } => format!("format {version}"),
-        Change::QueueStays { id } => format!("queue q{id} stays"),
-        Change::QueueLeft { id, revision } => format!("queue q{id} left since {revision}"),
+        CatalogUpdate::Format { version } => format!("format {version}"),
+        CatalogUpdate::QueueStays { id } => format!("queue q{id} stays"),
+        CatalogUpdate::QueueLeft { id, revision } => format!("queue q{id} left since {revision}"),
     }));
     lines
 }
 
 fn record(linked: &ChainedRecord) -> String {
-    let Record {
+    let AuditEntry {
         sequence,
         actor,
         action,

@@ -43,7 +43,7 @@ pub(crate) enum Op {
     /// Rewinds a queue by this many milliseconds, from a sequence on.
     Rewind(u32, u64, u64),
     /// Commits a transaction with these events, or rolls it back if there are none.
-    Conclude(u32, u64, Vec<Event>),
+    EndTransaction(u32, u64, Vec<Event>),
     Tick,
     Forget(u32),
     /// The source group, the offset from its last applied sequence, the items, and whether the
@@ -180,7 +180,7 @@ fn command() -> impl Strategy<Value = Op> {
         1 => (1..3_u32, prop::option::weighted(0.8, 1..6_u64))
             .prop_map(|(subscription, sequence)| Op::Discard(subscription, sequence)),
         3 => (queue(), 1..20_u64, vec(event(), 0..3))
-            .prop_map(|(queue, sequence, events)| Op::Conclude(queue, sequence, events)),
+            .prop_map(|(queue, sequence, events)| Op::EndTransaction(queue, sequence, events)),
         2 => (queue(), 0..90_000_u64, 0..8_u64)
             .prop_map(|(queue, ago, from)| Op::Rewind(queue, ago, from)),
         8 => Just(Op::Tick),

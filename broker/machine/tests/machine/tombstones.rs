@@ -9,8 +9,8 @@ use millrace_machine::Machine;
 use millrace_model::messaging::state::StateSelection;
 use millrace_model::tables::Row;
 use millrace_model::{
-    Answer, Batch, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, SubscriptionId,
-    Tables, Timestamp,
+    Batch, Command, Fault, GroupId, Outcome, PayloadRef, Proposal, Query, QueryResponse,
+    SubscriptionId, Tables, Timestamp,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -129,7 +129,7 @@ impl Node {
                 limit,
             },
         };
-        let Answer::State(entries) = self.data.query(&query).unwrap() else {
+        let QueryResponse::State(entries) = self.data.query(&query).unwrap() else {
             panic!("no state");
         };
         entries.into_iter().map(|(key, _)| key).collect()

@@ -2,12 +2,14 @@
 
 use millrace_model::catalog::Movable;
 use millrace_model::log::command::{
-    CatalogCommand, Elsewhere, EventOptions, Expect, Park, Publish, Routed, TakeTopic, TopicStage,
+    CatalogCommand, EventOptions, Expect, Park, Publish, RemoteTargets, Routed, TakeTopic,
+    TopicStage,
 };
 use millrace_model::log::query::EventsWanted;
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
-    Answer, Command, GroupId, Name, Outcome, Proposal, Query, QueueConfig, Refusal, TopicConfig,
+    Command, GroupId, Name, Outcome, Proposal, Query, QueryResponse, QueueConfig, Refusal,
+    TopicConfig,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -55,7 +57,7 @@ impl Run {
     }
 
     fn step(&mut self, step: Step) {
-        let (topic, expect, cause) = (name("t"), Expect::Any, Cause::default());
+        let (topic, expect, cause) = (name("t"), Expect::Any, DeploymentDetails::default());
         let command = match step {
             Step::Publish => unreachable!("both runs publish together"),
             Step::Copy(again) => return self.copy(again),
@@ -140,7 +142,7 @@ impl Run {
             topic: route.topic.id,
             revision: catalog.revision,
             since: route.since,
-            elsewhere: Elsewhere::default(),
+            elsewhere: RemoteTargets::default(),
             deduplication: None,
             events: vec![event],
         };
@@ -161,7 +163,7 @@ impl Run {
         let topic = self.all.catalog().topics["t"].topic.clone();
         let Some(moving) = topic.moving else { return };
         let (revision, needs) = (moving.revision, self.all.catalog().revision);
-        if !moving.leaves {
+        if !moving.handover_started {
             self.all.change(CatalogCommand::Leave { revision });
             return;
         }
@@ -231,16 +233,16 @@ impl Run {
         queries
             .iter()
             .flat_map(|query| match home.machine.query(query).unwrap() {
-                Answer::Events(page) => page
+                QueryResponse::Events(page) => page
                     .events
                     .iter()
                     .map(|it| line(it.sequence, it.payload))
                     .collect(),
-                Answer::Parked(events) => events
+                QueryResponse::Parked(events) => events
                     .iter()
                     .map(|it| line(it.sequence, it.payload))
                     .collect(),
-                Answer::Cursor(cursor, last) => vec![format!("{cursor:?} {last}")],
+                QueryResponse::Cursor(cursor, last) => vec![format!("{cursor:?} {last}")],
                 other => panic!("{other:?}"),
             })
             .collect()

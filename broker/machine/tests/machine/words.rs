@@ -11,14 +11,14 @@ use millrace_model::config::lookup::LookupVersion;
 use millrace_model::config::plugin::{Description, World};
 use millrace_model::document::JsonDocument;
 use millrace_model::log::command::{
-    CatalogCommand, Close, CloseIf, Conclude, Deduplication, Delivered, Discard, Elsewhere, Expect,
-    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, RetryNow, Rewind, Send,
-    SettleVerb, Settlement, StartRedrive, StopRedrive,
+    CatalogCommand, Close, CloseIf, Deduplication, Delivered, Discard, EndTransaction, Expect,
+    Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, RemoteTargets, RetryNow,
+    Rewind, Send, SettleVerb, Settlement, StartRedrive, StopRedrive,
 };
-use millrace_model::rollout::deployment::{Cause, OldState};
+use millrace_model::rollout::deployment::{DeploymentDetails, OldState};
 use millrace_model::{
-    Command, Declined, DeduplicationKey, FormatVersion, GroupId, Name, PluginVersion, Proposal,
-    QueueId, Receipt, Revision, SubscriptionId, Timestamp, TopicId,
+    Command, DeduplicationKey, EarlyRejection, FormatVersion, GroupId, Name, PluginVersion,
+    Proposal, QueueId, Receipt, Revision, SubscriptionId, Timestamp, TopicId,
 };
 use serde::de::DeserializeOwned;
 
@@ -86,8 +86,8 @@ const OPTIONS: &[&str] = &[
 ];
 
 /// Builds a refusal by the service, with this code.
-pub(crate) fn declined(code: &str) -> Declined {
-    Declined {
+pub(crate) fn declined(code: &str) -> EarlyRejection {
+    EarlyRejection {
         code: code.to_owned(),
         detail: format!("refused with {code}"),
         pointer: None,
@@ -174,7 +174,7 @@ impl<'a> Line<'a> {
     }
 
     /// Parses the declined events of a request, by index: `declined=0:no,2:bad`.
-    fn declined(&self) -> Vec<(u32, Declined)> {
+    fn declined(&self) -> Vec<(u32, EarlyRejection)> {
         let words = self.option("declined").into_iter();
         let words = words.flat_map(|words| words.split(','));
         let declined = words.map(|word| {
@@ -194,14 +194,14 @@ impl<'a> Line<'a> {
     }
 
     /// Parses the remote destinations: `away=q2@2,s1@3`.
-    pub(crate) fn elsewhere(&self) -> Elsewhere {
-        let mut elsewhere = Elsewhere::default();
+    pub(crate) fn elsewhere(&self) -> RemoteTargets {
+        let mut elsewhere = RemoteTargets::default();
         let away = self.option("away").into_iter();
-        for (thing, group) in away.flat_map(|away| away.split(',')).map(at_group) {
-            if thing.starts_with('q') {
-                elsewhere.queues.push((QueueId(id(thing)), group));
+        for (resource, group) in away.flat_map(|away| away.split(',')).map(at_group) {
+            if resource.starts_with('q') {
+                elsewhere.queues.push((QueueId(id(resource)), group));
             } else {
-                let subscription = SubscriptionId(id(thing));
+                let subscription = SubscriptionId(id(resource));
                 elsewhere.subscriptions.push((subscription, group));
             }
         }
@@ -242,8 +242,8 @@ impl<'a> Line<'a> {
 
 /// Parses a resource and its group: `q2@2`.
 fn at_group(text: &str) -> (&str, GroupId) {
-    let (thing, group) = text.split_once('@').unwrap();
-    (thing, GroupId(group.parse().unwrap()))
+    let (resource, group) = text.split_once('@').unwrap();
+    (resource, GroupId(group.parse().unwrap()))
 }
 
 /// Parses the number after a letter.
@@ -273,7 +273,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
     let format = || FormatVersion(line.word(0).parse().unwrap());
     let command = match line.verb {
         "put-topic" => CatalogCommand::PutTopic {
-            cause: Cause::default(),
+            cause: DeploymentDetails::default(),
             name: line.name(0),
             config: line.config(),
             among: line.among(),
@@ -288,7 +288,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
             topic: line.name(0),
             name: line.name(1),
             config: line.config(),
-            cause: Cause {
+            cause: DeploymentDetails {
                 reason: line.option("reason").map(str::to_owned),
                 score: None,
                 deploys_routing: false,
@@ -406,10 +406,10 @@ fn plugin(line: &Line<'_>) -> PluginVersion {
 }
 
 /// Parses the end of a transaction: `commit q1 3 text:q2` or `rollback q1 3`.
-fn conclude(line: &Line<'_>, revision: Revision, payloads: &mut Vec<Bytes>) -> Conclude {
+fn conclude(line: &Line<'_>, revision: Revision, payloads: &mut Vec<Bytes>) -> EndTransaction {
     let events = line.words[2..].iter();
     let sequence = line.word(1).parse().unwrap();
-    Conclude {
+    EndTransaction {
         queue: QueueId(line.id(0)),
         sequence,
         once: transaction(sequence, line.verb == "commit"),
@@ -465,7 +465,7 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
                 partitions: None,
             })
         }
-        "commit" | "rollback" => Command::Conclude(conclude(line, revision, &mut payloads)),
+        "commit" | "rollback" => Command::EndTransaction(conclude(line, revision, &mut payloads)),
         "receive" => leases::receive(line),
         "ack" | "nack" | "extend" | "reject" | "settle" => Command::Settle(leases::settle(line)),
         "rewind" => Command::Rewind(Rewind {
@@ -520,7 +520,7 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
         }),
         "delivered" => Command::Delivered(Delivered {
             to: GroupId(line.word(0).parse().unwrap()),
-            upto: line.word(1).parse().unwrap(),
+            last_sequence: line.word(1).parse().unwrap(),
         }),
         "confirm" => links::confirm(line),
         "tick" => Command::Tick,

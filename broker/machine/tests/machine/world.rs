@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_machine::{Applied, Machine, MemoryTables, MovePart, references};
-use millrace_model::log::command::Part;
-use millrace_model::log::outcome::Taken;
+use millrace_model::log::command::MoveChunk;
+use millrace_model::log::outcome::MoveProgress;
 use millrace_model::{
     Batch, Command, GroupId, Outcome, PayloadRef, Proposal, QueueId, Revision, Timestamp,
 };
@@ -62,13 +62,18 @@ impl Group {
     }
 
     /// Reads the next part of a frozen queue, cut to at most `max` entries.
-    pub(crate) fn move_part(&self, queue: QueueId, taken: Taken, max: usize) -> Option<Proposal> {
+    pub(crate) fn move_part(
+        &self,
+        queue: QueueId,
+        taken: MoveProgress,
+        max: usize,
+    ) -> Option<Proposal> {
         let part = self.machine.next_part(queue, taken).unwrap()?;
         let MovePart {
             mut take_over,
             mut payloads,
         } = part;
-        if let Part::Entries { until, entries, .. } | Part::Urgent { until, entries, .. } =
+        if let MoveChunk::Entries { until, entries, .. } | MoveChunk::Urgent { until, entries, .. } =
             &mut take_over.part
             && entries.len() > max
         {
@@ -76,14 +81,14 @@ impl Group {
             entries.truncate(max);
             payloads.truncate(max);
         }
-        if let Part::Acked { next, entries, .. } = &mut take_over.part
+        if let MoveChunk::Acked { next, entries, .. } = &mut take_over.part
             && entries.len() > max
         {
             *next = Some(entries[max].sequence);
             entries.truncate(max);
             payloads.truncate(max);
         }
-        if let Part::Keys { keys, is_last, .. } = &mut take_over.part
+        if let MoveChunk::Keys { keys, is_last, .. } = &mut take_over.part
             && keys.len() > max
         {
             *is_last = false;
@@ -122,7 +127,7 @@ pub(crate) struct World {
     /// The data groups that are not selected.
     others: BTreeMap<GroupId, Group>,
     /// The progress of each move, as the mover knows it.
-    taken: BTreeMap<QueueId, Taken>,
+    taken: BTreeMap<QueueId, MoveProgress>,
 }
 
 impl World {
@@ -164,7 +169,11 @@ impl World {
     pub(crate) fn hand_over(&mut self, queue: QueueId, max: usize) -> (&Group, Applied) {
         let mut departures = self.data.machine.departures();
         let departure = departures.find(|it| it.queue == queue).expect("it leaves");
-        let taken = self.taken.get(&queue).copied().unwrap_or(Taken::Begin);
+        let taken = self
+            .taken
+            .get(&queue)
+            .copied()
+            .unwrap_or(MoveProgress::Begin);
         let part = self.data.move_part(queue, taken, max).expect("a part");
         let target = self.others.entry(departure.to);
         let target = target.or_insert_with(|| Group::new(departure.to));

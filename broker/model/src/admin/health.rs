@@ -17,7 +17,8 @@ use condition::Leading;
 pub use condition::{Condition, Symptom};
 pub use decisions::StopObstacle;
 pub use facts::{
-    GroupFacts, Lapse, MemberFacts, NodeFacts, Phase, ReplicaVitals, Role, Shortfall, Vitals,
+    GroupFacts, MemberFacts, NodeFacts, Phase, ReplicaProblem, ReplicaVitals, Role, Shortfall,
+    Vitals,
 };
 pub use symptoms::{LAG_MAX, LATE_WRITE, SLOW_SYNC, VERY_SLOW_SYNC};
 

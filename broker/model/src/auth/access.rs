@@ -399,8 +399,8 @@ impl<'a> AccessRequest<'a> {
     ///
     /// # Errors
     /// A human-readable message if either is invalid.
-    pub fn parse(action: &str, thing: &'a str) -> Result<Self, String> {
-        let (kind, name) = pattern::thing(thing)?;
+    pub fn parse(action: &str, resource: &'a str) -> Result<Self, String> {
+        let (kind, name) = pattern::parse_resource(resource)?;
         let action = action.parse::<ActionPattern>()?.single(kind)?;
         let name = match name.rsplit_once(':') {
             // The last number is the collaborator's home account, not the owner of the entry.
@@ -420,7 +420,7 @@ impl AccessRequest<'_> {
 
     /// The resource, as in `queue/orders`.
     #[must_use]
-    pub fn thing_text(&self) -> String {
+    pub fn resource_text(&self) -> String {
         let kind = self.kind.word();
         if !self.kind.has_names() {
             return kind.to_owned();
@@ -437,7 +437,7 @@ impl AccessRequest<'_> {
 
 impl fmt::Display for AccessRequest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut resource = self.thing_text();
+        let mut resource = self.resource_text();
         if self.kind == Kind::Collaborator {
             // The catalog has a dot where the API has a colon.
             resource = resource.replacen('.', ":", 1);

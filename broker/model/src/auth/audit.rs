@@ -29,7 +29,7 @@ pub struct Actor {
 
 /// One change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub struct AuditEntry {
     /// The number of the record, from 1, without gaps.
     pub sequence: u64,
     /// When it was made.
@@ -48,7 +48,7 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChainedRecord {
     /// The record.
-    pub record: Record,
+    pub record: AuditEntry,
     /// The digest of the record and the previous hash. Changing, dropping or reordering records
     /// changes all later hashes.
     pub hash: Digest,
@@ -57,7 +57,7 @@ pub struct ChainedRecord {
 impl ChainedRecord {
     /// Chains `record` to the one with the hash `before`, which is `None` for the first record.
     #[must_use]
-    pub fn new(before: Option<Digest>, record: Record) -> Self {
+    pub fn new(before: Option<Digest>, record: AuditEntry) -> Self {
         let hash = link(before, &record);
         Self { record, hash }
     }
@@ -70,7 +70,7 @@ impl ChainedRecord {
 }
 
 /// BLAKE3 of the previous hash as 64 hex digits (empty for the first record) and the record's JSON.
-fn link(before: Option<Digest>, record: &Record) -> Digest {
+fn link(before: Option<Digest>, record: &AuditEntry) -> Digest {
     let before = before.map_or_else(String::new, |hash| hash.to_string());
     digest::of(&[before.as_bytes(), &row::encode_json(record)].concat())
 }

@@ -20,9 +20,9 @@ const SHORT_BYTES: usize = 128;
 const MISSING_BYTES_MAX: u8 = 64;
 
 /// A struct that may grow.
-pub(crate) struct Growing<T>(pub(crate) T);
+pub(crate) struct Extensible<T>(pub(crate) T);
 
-impl<T: Serialize> Serialize for Growing<T> {
+impl<T: Serialize> Serialize for Extensible<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut fields = Buffer {
             short: [0; SHORT_BYTES],
@@ -93,7 +93,7 @@ impl postcard::ser_flavors::Flavor for &mut Buffer {
     }
 }
 
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Growing<T> {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Extensible<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = Fields {
             left: Deserialize::deserialize(deserializer)?,
@@ -145,7 +145,7 @@ impl<'de> Flavor<'de> for Fields<'de> {
 
 /// A list of items that may grow: `#[serde(with = "encoding::list")]`.
 pub mod list {
-    use super::{Deserialize, Deserializer, Growing, Serialize, Serializer};
+    use super::{Deserialize, Deserializer, Extensible, Serialize, Serializer};
 
     /// Writes each item with a length prefix.
     ///
@@ -155,7 +155,7 @@ pub mod list {
         items: &[T],
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(items.iter().map(Growing))
+        serializer.collect_seq(items.iter().map(Extensible))
     }
 
     /// Inverse of [`serialize()`].
@@ -167,8 +167,8 @@ pub mod list {
         T: Deserialize<'de>,
         D: Deserializer<'de>,
     {
-        let items = Vec::<Growing<T>>::deserialize(deserializer)?;
-        Ok(items.into_iter().map(|Growing(item)| item).collect())
+        let items = Vec::<Extensible<T>>::deserialize(deserializer)?;
+        Ok(items.into_iter().map(|Extensible(item)| item).collect())
     }
 }
 
@@ -260,7 +260,7 @@ mod tests {
     }
 
     fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> postcard::Result<T> {
-        postcard::from_bytes(bytes).map(|Growing(value)| value)
+        postcard::from_bytes(bytes).map(|Extensible(value)| value)
     }
 
     #[test]
@@ -269,7 +269,7 @@ mod tests {
             id: 300,
             items: vec![7, 8],
         };
-        let bytes = postcard::to_stdvec(&Growing(&first)).expect("a form");
+        let bytes = postcard::to_stdvec(&Extensible(&first)).expect("a form");
         let second = Second {
             id: 300,
             items: vec![(7, None), (8, None)],
@@ -288,7 +288,7 @@ mod tests {
             name: "n".repeat(SHORT_BYTES),
             due: Some(1),
         };
-        let bytes = postcard::to_stdvec(&Growing(&second)).expect("a form");
+        let bytes = postcard::to_stdvec(&Extensible(&second)).expect("a form");
         assert!(read::<First>(&bytes).is_err());
         for cut in 0..bytes.len() {
             assert!(read::<Second>(&bytes[..cut]).is_err(), "cut at {cut}");
@@ -299,7 +299,7 @@ mod tests {
     #[test]
     fn a_length_that_lies_ends() {
         // A huge list length, followed by no items.
-        let bytes = postcard::to_stdvec(&Growing((1_u64, u64::MAX >> 1))).expect("a form");
+        let bytes = postcard::to_stdvec(&Extensible((1_u64, u64::MAX >> 1))).expect("a form");
         assert!(read::<First>(&bytes).is_err());
     }
 }

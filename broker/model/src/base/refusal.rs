@@ -82,7 +82,8 @@ pub enum Refusal {
     /// The event was rejected before the command was built. The result is stored under the
     /// request's `Idempotency-Key`.
     #[error("{}", .0.detail)]
-    Declined(Box<Declined>),
+    #[serde(rename = "Declined")]
+    EarlyRejection(Box<EarlyRejection>),
     /// Two queues are of different kinds.
     #[error("{0}")]
     KindsDiffer(String),
@@ -228,7 +229,7 @@ impl From<&Name> for WhichQueue {
 /// The response for an event that was rejected before its command was built, by validation, a
 /// schema or a plugin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Declined {
+pub struct EarlyRejection {
     /// The stable code.
     pub code: String,
     /// A human-readable message.
@@ -239,7 +240,7 @@ pub struct Declined {
     pub errors: Vec<Problem>,
 }
 
-impl Declined {
+impl EarlyRejection {
     /// Truncates `detail` to [`limit::DECLINED_BYTES_MAX`] bytes, and likewise `errors` and
     /// `pointer` together. The last errors are dropped first, then the pointer.
     #[must_use]
@@ -269,7 +270,7 @@ impl Refusal {
     /// A refusal whose code has no variant of its own.
     #[must_use]
     pub fn with_code(code: &str, detail: String) -> Self {
-        Self::Declined(Box::new(Declined {
+        Self::EarlyRejection(Box::new(EarlyRejection {
             code: code.to_owned(),
             detail,
             pointer: None,
@@ -281,7 +282,7 @@ impl Refusal {
     #[must_use]
     pub fn code(&self) -> &str {
         match self {
-            Self::Declined(declined) => &declined.code,
+            Self::EarlyRejection(declined) => &declined.code,
             Self::TopicNotFound(_) => "topic_not_found",
             Self::SubscriptionNotFound(_) => "subscription_not_found",
             Self::QueueNotFound(_) => "queue_not_found",
@@ -341,9 +342,9 @@ impl Refusal {
 mod tests {
     use super::*;
 
-    fn declined(pointer: usize, errors: usize) -> Declined {
+    fn declined(pointer: usize, errors: usize) -> EarlyRejection {
         let problem = Problem::new("/data/n", "schema_violation", "x".repeat(1_000));
-        Declined {
+        EarlyRejection {
             code: "schema_violation".to_owned(),
             detail: "it breaks the schema".to_owned(),
             pointer: Some("p".repeat(pointer)),

@@ -4,7 +4,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::base::encoding::Growing;
+use crate::base::encoding::Extensible;
 pub use crate::base::encoding::list;
 use crate::base::fault::Fault;
 
@@ -18,7 +18,7 @@ const ROW_BYTES: usize = 64;
 #[must_use]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let row = Vec::with_capacity(ROW_BYTES);
-    postcard::to_extend(&Growing(value), row)
+    postcard::to_extend(&Extensible(value), row)
         .expect("rows have a binary form, and memory takes every write")
 }
 
@@ -30,7 +30,7 @@ pub fn decode<T: DeserializeOwned>(what: &str, row: &[u8]) -> Result<T, Fault> {
     let fault =
         |reason: &dyn std::fmt::Display| Fault::new(&format!("decode the row of {what}"), reason);
     match postcard::take_from_bytes(row) {
-        Ok((Growing(value), [])) => Ok(value),
+        Ok((Extensible(value), [])) => Ok(value),
         Ok(_) => Err(fault(&"trailing bytes")),
         Err(error) => Err(fault(&error)),
     }

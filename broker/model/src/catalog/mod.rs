@@ -117,7 +117,7 @@ impl Topic {
     #[must_use]
     pub fn arriving_from(&self) -> Option<GroupId> {
         let moving = self.moving?;
-        moving.leaves.then_some(moving.from)
+        moving.handover_started.then_some(moving.from)
     }
 
     /// The deployments of its admission plugin, oldest first. Format 1 records none, so a plugin
@@ -223,7 +223,7 @@ impl Subscription {
 
     /// Whether it is asynchronous: it reads the retained events of its topic.
     #[must_use]
-    pub fn is_follower(&self) -> bool {
+    pub fn is_asynchronous(&self) -> bool {
         !self.settings.config.run.is_at_publish()
     }
 }
@@ -276,9 +276,9 @@ impl TopicRoute {
     }
 
     /// The asynchronous subscriptions, which read the topic's retained events.
-    pub fn followers(&self) -> impl Iterator<Item = &Arc<Subscription>> {
+    pub fn asynchronous_subscriptions(&self) -> impl Iterator<Item = &Arc<Subscription>> {
         let subscriptions = self.subscriptions.values();
-        subscriptions.filter(|subscription| subscription.is_follower())
+        subscriptions.filter(|subscription| subscription.is_asynchronous())
     }
 }
 
@@ -350,9 +350,9 @@ pub struct Catalog {
     /// Alarms by name, including the built-in ones of every account ([`alarm::shipped`]).
     pub alarms: SharedMap<Name, Arc<Alarm>>,
     /// The state of each alarm that has ever fired. It changes without a revision, as the log does.
-    pub standing: SharedMap<Name, Arc<alarm::AlarmStatus>>,
+    pub alarm_states: SharedMap<Name, Arc<alarm::AlarmStatus>>,
     /// The alarm log, by record number.
-    pub alarm_log: SharedMap<u64, Arc<alarm::Record>>,
+    pub alarm_log: SharedMap<u64, Arc<alarm::AlarmLogEntry>>,
     /// Notifiers by name.
     pub notifiers: SharedMap<Name, Arc<Notifier>>,
     /// Silences by name.
@@ -382,7 +382,7 @@ pub struct Catalog {
     /// The resource counts of each account.
     pub sizes: Sizes,
     /// The last [`crate::limit::FORMER_SUBSCRIPTIONS_MAX`] former subscriptions, in order.
-    pub former: SharedMap<u64, Arc<FormerSubscription>>,
+    pub archived_subscriptions: SharedMap<u64, Arc<FormerSubscription>>,
     /// The changes of routing, of all accounts even in the view of one.
     pub changes: Changes,
 }
@@ -415,7 +415,7 @@ impl Catalog {
         let present = route
             .into_iter()
             .flat_map(|route| route.subscriptions.values());
-        let former = self.former.values();
+        let former = self.archived_subscriptions.values();
         let former = former.filter(|former| former.topic == topic && revision < former.until);
 
         // The close of a change keeps the version, so several can match. The oldest comes last.

@@ -81,7 +81,7 @@ impl Placement {
     /// Records the start of the handover, in the move that `revision` began.
     pub fn leave(&mut self, id: QueueId, revision: Revision) {
         if let Some(moving) = self.moves.get_mut(&(revision, id)) {
-            moving.leaves = true;
+            moving.handover_started = true;
         }
     }
 
@@ -110,7 +110,7 @@ impl Placement {
     /// The moving queues whose handover has not begun.
     pub fn bound(&self) -> impl Iterator<Item = (QueueId, Moving)> {
         let moves = self.moves.iter().map(|((_, id), moving)| (*id, *moving));
-        moves.filter(|(_, moving)| !moving.leaves)
+        moves.filter(|(_, moving)| !moving.handover_started)
     }
 
     /// Records the removal of a queue, which must not be moving.

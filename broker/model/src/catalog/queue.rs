@@ -79,7 +79,8 @@ pub struct Moving {
     pub revision: Revision,
     /// Whether the handover has begun. Until then the old group serves the queue, and the new group
     /// gets ready.
-    pub leaves: bool,
+    #[serde(rename = "leaves")]
+    pub handover_started: bool,
 }
 
 impl Queue {

@@ -83,7 +83,7 @@ impl Subscription {
         if let Some(rules) = rules {
             rules.apply_to_subscription(&mut side.settings.config);
             let number = side.versions.number_of(&rules.version);
-            side.versions.in_force = number.unwrap_or(side.versions.in_force);
+            side.versions.baseline = number.unwrap_or(side.versions.baseline);
         }
         Some(Arc::new(side))
     }

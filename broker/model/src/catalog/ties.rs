@@ -18,7 +18,7 @@ impl Queue {
 
     /// Whether it rejects publishes when it is full. It must then be in the group of its topics.
     #[must_use]
-    pub fn is_limited(&self) -> bool {
+    pub fn rejects_when_full(&self) -> bool {
         self.settings.config.overflow == Overflow::Refuse && self.is_bounded()
     }
 }
@@ -67,9 +67,10 @@ impl Catalog {
     }
 
     /// The other resources that must share a group with this one, or a queue's limit or a
-    /// transaction would not work. These are the direct constraints: [`Self::tied`] follows them.
+    /// transaction would not work. These are the direct constraints: [`Self::colocation_set`]
+    /// follows them.
     #[must_use]
-    pub fn ties(&self, resource: &Movable) -> Vec<Movable> {
+    pub fn colocation_constraints(&self, resource: &Movable) -> Vec<Movable> {
         // A queue can reject a publish only in the group that accepts the publish. So it belongs
         // with every topic that leads to it, directly or through other topics.
         let mut colocated = match resource {
@@ -77,14 +78,14 @@ impl Catalog {
             Movable::Topic(name) => self
                 .reachable(name)
                 .into_iter()
-                .filter(|queue| queue.is_limited())
+                .filter(|queue| queue.rejects_when_full())
                 .map(|queue| Movable::Queue(queue.name.clone()))
                 .collect(),
             Movable::Queue(name)
                 if self
                     .queues
                     .get(name)
-                    .is_some_and(|queue| queue.is_limited()) =>
+                    .is_some_and(|queue| queue.rejects_when_full()) =>
             {
                 let upstream =
                     transitive_closure(resource.clone(), |reached| self.feeders(reached));
@@ -121,11 +122,15 @@ impl Catalog {
     }
 
     /// The resource, and all that must be in its group: those connected to it, in any number of
-    /// steps, by [`Self::ties`] or by dead-letter settings.
+    /// steps, by [`Self::colocation_constraints`] or by dead-letter settings.
     #[must_use]
-    pub fn tied(&self, resource: Movable) -> BTreeSet<Movable> {
+    pub fn colocation_set(&self, resource: Movable) -> BTreeSet<Movable> {
         transitive_closure(resource, |reached| {
-            [self.ties(reached), self.dead_letter_neighbours(reached)].concat()
+            [
+                self.colocation_constraints(reached),
+                self.dead_letter_neighbours(reached),
+            ]
+            .concat()
         })
     }
 
@@ -169,8 +174,8 @@ impl Catalog {
             Movable::Queue(name) => {
                 let topics = self
                     .uses
-                    .keepers_of(name)
-                    .chain(self.uses.visitors_of(name));
+                    .topics_blocking_deletion(name)
+                    .chain(self.uses.topics_allowing_deletion(name));
                 topics.cloned().map(Movable::Topic).collect()
             }
             Movable::Partition(..) => Vec::new(),

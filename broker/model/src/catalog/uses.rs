@@ -173,7 +173,9 @@ impl Uses {
     /// Whether a reference from a subscription or another queue blocks the deletion of a queue.
     #[must_use]
     pub fn has_queue(&self, name: &Name) -> bool {
-        let mut users = self.sources_of(name).chain(self.keepers_of(name));
+        let mut users = self
+            .sources_of(name)
+            .chain(self.topics_blocking_deletion(name));
         users.next().is_some()
     }
 
@@ -183,12 +185,12 @@ impl Uses {
     }
 
     /// The topics whose subscriptions lead to a queue and block its deletion, by name.
-    pub fn keepers_of(&self, queue: &Name) -> impl Iterator<Item = &Name> {
+    pub fn topics_blocking_deletion(&self, queue: &Name) -> impl Iterator<Item = &Name> {
         self.keepers.of(queue)
     }
 
     /// The names of the topics that deliver to a queue, but do not prevent its deletion.
-    pub fn visitors_of(&self, queue: &Name) -> impl Iterator<Item = &Name> {
+    pub fn topics_allowing_deletion(&self, queue: &Name) -> impl Iterator<Item = &Name> {
         self.visitors.of(queue)
     }
 
@@ -217,7 +219,7 @@ impl Uses {
 
 /// Whether a subscription of `topic` that leads to `queue` allows its deletion.
 fn visits(topic: &Name, config: &SubscriptionConfig, queue: &Name) -> bool {
-    config.is_loose() || queue.account() != topic.account()
+    config.allows_missing_queues() || queue.account() != topic.account()
 }
 
 fn version(plugin: &PluginBinding) -> (Name, String) {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use path::{ClusterTag, LINK_HEADER, Path};
-pub use progress::{BatchHead, BatchReceipt, BatchRefusal, Mark, Progress, Record, Tally};
+pub use progress::{BatchHead, BatchReceipt, BatchRefusal, Mark, Progress, StoredLinkState, Tally};
 pub use remote::{Remote, RemoteKind};
 pub use status::{Activities, Activity, Cause, LinkCounters, LinkState};
 

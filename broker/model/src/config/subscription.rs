@@ -108,7 +108,7 @@ impl SubscriptionConfig {
 
     /// Whether the queues that the subscription leads to may be missing.
     #[must_use]
-    pub fn is_loose(&self) -> bool {
+    pub fn allows_missing_queues(&self) -> bool {
         self.notification
             .as_ref()
             .is_some_and(|notification| notification.loose)

@@ -77,7 +77,7 @@ pub struct Cursor {
     /// The replay in progress.
     pub replay: Option<Replaying>,
     /// Why the next event has not been processed yet.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<BlockReason>,
     /// The size of its plugin's state.
     pub state: state::Size,
     /// The migration of that state to the next plugin. Until it completes, the subscription is
@@ -100,7 +100,7 @@ pub struct Replaying {
 
 /// The reason why a subscription is blocked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Obstacle {
+pub struct BlockReason {
     /// Stable code.
     pub code: String,
     /// A human-readable message.

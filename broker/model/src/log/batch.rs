@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes};
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::base::encoding::{self, Growing};
+use crate::base::encoding::{self, Extensible};
 use crate::base::fault::Fault;
 use crate::base::id::PayloadRef;
 use crate::base::version;
@@ -45,7 +45,7 @@ impl Proposal {
     /// The size in a batch, in bytes: the encoded command and its payloads.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let encoded = postcard::experimental::serialized_size(&Growing(Written::of(self)));
+        let encoded = postcard::experimental::serialized_size(&Extensible(Written::of(self)));
         let encoded = encoded.expect("commands have a binary form");
         encoded + self.payloads.iter().map(Bytes::len).sum::<usize>()
     }
@@ -183,7 +183,7 @@ impl<'p, I: Iterator<Item = &'p Proposal> + Clone> Serialize for Items<I> {
         // The encoding begins with the count, which an iterator need not know.
         let mut items = serializer.serialize_seq(Some(self.0.clone().count()))?;
         for proposal in self.0.clone() {
-            items.serialize_element(&Growing(Written::of(proposal)))?;
+            items.serialize_element(&Extensible(Written::of(proposal)))?;
         }
         items.end()
     }
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
     use crate::base::id::{QueueId, Revision, SubscriptionId, TopicId};
     use crate::log::command::{
-        Delivery, Elsewhere, EventOptions, Park, Publish, Routed, Send, Settle, SettleVerb,
+        Delivery, EventOptions, Park, Publish, RemoteTargets, Routed, Send, Settle, SettleVerb,
     };
     use crate::messaging::receipt::Receipt;
     use proptest::collection::vec;
@@ -226,7 +226,7 @@ mod tests {
             queue: QueueId(1),
             payload: 1,
             delay_ms: None,
-            marks: crate::Marks::default(),
+            marks: crate::EntryMetadata::default(),
             partition: None,
         };
         let routed = Routed {
@@ -242,7 +242,7 @@ mod tests {
             topic: TopicId(1),
             revision: Revision(9),
             since: Revision(0),
-            elsewhere: Elsewhere::default(),
+            elsewhere: RemoteTargets::default(),
             deduplication: None,
             events: vec![routed],
         };
@@ -291,7 +291,7 @@ mod tests {
             queue: QueueId(queue),
             payload,
             delay_ms,
-            marks: crate::Marks::default(),
+            marks: crate::EntryMetadata::default(),
             partition: None,
         })
     }
@@ -321,7 +321,7 @@ mod tests {
                 topic: TopicId(1),
                 revision: Revision(u64::MAX),
                 since: Revision(0),
-                elsewhere: Elsewhere::default(),
+                elsewhere: RemoteTargets::default(),
                 deduplication: None,
                 events,
             })
@@ -357,7 +357,7 @@ mod tests {
             topic: TopicId(1),
             revision: Revision(9),
             since: Revision(0),
-            elsewhere: Elsewhere::default(),
+            elsewhere: RemoteTargets::default(),
             deduplication: None,
             events: vec![Routed {
                 is_tried: false,
@@ -366,7 +366,7 @@ mod tests {
                     queue: QueueId(1),
                     payload: 0,
                     delay_ms: None,
-                    marks: crate::Marks::default(),
+                    marks: crate::EntryMetadata::default(),
                     partition: None,
                 }],
                 parked: vec![],

@@ -32,30 +32,32 @@ use serde::{Deserialize, Serialize};
 use crate::base::encoding::json_text;
 use crate::base::id::QueueId;
 
-pub use across::{Carried, CarriedTo, Deliver, Delivered, Elsewhere};
-pub use adopt::{Adopt, Change};
+pub use across::{Deliver, Delivered, OutboxItem, OutboxTarget, RemoteTargets};
+pub use adopt::{Adopt, CatalogUpdate};
 pub use catalog::CatalogCommand;
 pub use change::{ChangeAction, MemberWrite, OpenChange, UpdateChange};
 pub use close::{Close, CloseIf};
-pub use conclude::{Conclude, Concluded};
+pub use conclude::{Concluded, EndTransaction};
 pub use correct::{CorrectEvents, EventCorrection, Withhold};
 pub use cursor::{Advance, Migrate, Replay, SetState, StageState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};
-pub use keyed::Keyed;
+pub use keyed::IdempotentCommand;
 pub use link::{Confirm, ConfirmWithTally, Pull, PullKind, PullOrigin, Transfer, Transferred};
-pub use moving::{Moved, MovedAcked, Part, QueueDeparture, QueueHistory, StoredResult, TakeOver};
-pub use paired::Paired;
+pub use moving::{
+    MoveChunk, Moved, MovedAcked, QueueDeparture, QueueHistory, StoredResult, TakeOver,
+};
+pub use paired::TypedCommand;
 pub use parked::{Discard, RedriveParked, Replanned, TimerChanges};
 pub use publish::{
     Deduplication, Delivery, EventDeduplication, EventOptions, Park, Publish, Routed, Send,
 };
-pub use redo::{Located, Redo, RedoDetails, StartRedo, StopRedo};
+pub use redo::{MessageLocation, Redo, RedoDetails, StartRedo, StopRedo};
 pub use redrives::{Redrive, RedriveSelected, RedriveStep, StartRedrive, StopRedrive};
 pub use settle::{Receive, ReceiveAfter, RetryNow, Rewind, Settle, SettleVerb, Settlement};
 pub use split::SplitPart;
 pub use topic_move::TakeTopic;
-pub use within::Within;
+pub use within::WithRemoteQueues;
 
 pub use crate::log::outcome::TopicStage;
 
@@ -98,7 +100,8 @@ pub enum Command {
         bytes: u64,
     },
     /// Ends a transaction.
-    Conclude(Conclude),
+    #[serde(rename = "Conclude")]
+    EndTransaction(EndTransaction),
     /// Restores acked entries.
     Rewind(Rewind),
     /// Starts a background redrive.
@@ -126,7 +129,8 @@ pub enum Command {
     /// Closes a queue for a conditional deletion.
     Close(Close),
     /// Runs another command once for an idempotency key.
-    Keyed(Keyed),
+    #[serde(rename = "Keyed")]
+    Idempotent(IdempotentCommand),
     /// Moves dead letters back, from a cursor on.
     RedriveStep(RedriveStep),
     /// Takes over a part of a topic that moves here.
@@ -138,7 +142,8 @@ pub enum Command {
     /// Deletes what the target of a link has confirmed.
     Confirm(Confirm),
     /// Runs another command within the limits of queues in other groups.
-    Within(Within),
+    #[serde(rename = "Within")]
+    WithRemoteQueues(WithRemoteQueues),
     /// Stores messages that a link has pulled, or its dead letters.
     Pull(Box<Pull>),
     /// Deletes what the target of a link has confirmed, and stores the link's tally.

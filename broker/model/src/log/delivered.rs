@@ -14,26 +14,29 @@
 use crate::base::id::QueueId;
 use crate::limit;
 use crate::log::command::Delivery;
-use crate::messaging::decision::{Decision, Decisions, Detail, Edited, EventOutputs, Status};
+use crate::messaging::decision::{
+    Decision, Decisions, Detail, Edited, EventOutputs, RecordedStatus,
+};
 use crate::messaging::output::{Destination, Original, Output, UNTOUCHED};
 
 /// One message that a subscription has delivered for an event, or plans to deliver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Message {
+pub struct RecordedDelivery {
     /// The queue that it went to.
     pub queue: QueueId,
     /// Its sequence there; 0 if another group assigned it, or it is not sent yet.
     pub sequence: u64,
-    /// The hash of its content, or [`UNTOUCHED`] for the unchanged event. See [`Edited::forms`].
-    pub form: u64,
+    /// The hash of its content, or [`UNTOUCHED`] for the unchanged event. See
+    /// [`Edited::content_hashes`].
+    pub content_hash: u64,
     /// Its delay, piece number and status.
     pub detail: Detail,
 }
 
-impl Message {
+impl RecordedDelivery {
     /// The same message with another status.
     #[must_use]
-    pub fn with_status(mut self, status: Status) -> Self {
+    pub fn with_status(mut self, status: RecordedStatus) -> Self {
         self.detail.status = status;
         self
     }
@@ -41,7 +44,7 @@ impl Message {
     /// Whether it belongs to the last decision.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        self.detail.status == Status::Current
+        self.detail.status == RecordedStatus::Current
     }
 
     /// Whether `output` would repeat this message: it has the same queue, content and delay.
@@ -54,20 +57,20 @@ impl Message {
         // Format 1 recorded no delay, so every delay matches. Of an edited event it hashed the
         // bytes instead of the content.
         let is_format_1 = self.detail.is_format_1;
-        if is_format_1 && self.form != UNTOUCHED {
-            return self.form == output.byte_hash;
+        if is_format_1 && self.content_hash != UNTOUCHED {
+            return self.content_hash == output.byte_hash;
         }
 
         let delay_matches = is_format_1 || self.detail.delay_ms == output.delay_ms;
-        delay_matches && original.is_same_content(self.form, output.content)
+        delay_matches && original.is_same_content(self.content_hash, output.content)
     }
 
     /// Whether this recorded message makes it unnecessary to send `wanted`, which must be
     /// [aligned](align). A message that is being retracted does not, since it may be gone.
     fn satisfies(&self, wanted: &Self) -> bool {
-        self.detail.status != Status::Retracting
+        self.detail.status != RecordedStatus::Retracting
             && self.queue == wanted.queue
-            && self.form == wanted.form
+            && self.content_hash == wanted.content_hash
             && self.detail.delay_ms == wanted.detail.delay_ms
     }
 }
@@ -76,13 +79,13 @@ impl Decision {
     /// Joins the queue and sequence of each message, given in `entries`, with the content hash and
     /// the detail that the decision has at the same position.
     #[must_use]
-    pub fn messages(&self, entries: impl Iterator<Item = (QueueId, u64)>) -> Vec<Message> {
+    pub fn messages(&self, entries: impl Iterator<Item = (QueueId, u64)>) -> Vec<RecordedDelivery> {
         entries
             .enumerate()
-            .map(|(index, (queue, sequence))| Message {
+            .map(|(index, (queue, sequence))| RecordedDelivery {
                 queue,
                 sequence,
-                form: self.form(index),
+                content_hash: self.content_hash(index),
                 detail: self.detail(index),
             })
             .collect()
@@ -98,7 +101,7 @@ impl Decision {
 
         // A decision has no details if no plugin ran, and then the default is exact. If one did
         // run, the decision is from format 1, and the delay that the plugin asked for is unknown.
-        let plugin_ran = self.fuel > 0 || self.form(index) != UNTOUCHED;
+        let plugin_ran = self.fuel > 0 || self.content_hash(index) != UNTOUCHED;
         Detail {
             is_format_1: plugin_ran,
             ..Detail::default()
@@ -109,13 +112,13 @@ impl Decision {
     /// have no sequence yet. Those beyond the decision's own count are made by the subscriptions of
     /// topics that the event is forwarded to.
     #[must_use]
-    pub fn planned(&self, deliveries: &[Delivery]) -> Vec<Message> {
+    pub fn planned(&self, deliveries: &[Delivery]) -> Vec<RecordedDelivery> {
         self.messages(deliveries.iter().map(|delivery| (delivery.queue, 0)))
     }
 
     /// Stores the number, the content hashes and the details of `messages` in the decision. The
     /// caller stores their queues and sequences. Needs [`Feature::DeliveryRecord`](crate::Feature).
-    pub fn set_messages(&mut self, messages: &[Message]) {
+    pub fn set_messages(&mut self, messages: &[RecordedDelivery]) {
         // Default details at the end are not stored: a reader fills them in.
         let mut details: Vec<_> = messages.iter().map(|message| message.detail).collect();
         while details.last() == Some(&Detail::default()) {
@@ -125,7 +128,10 @@ impl Decision {
         self.deliveries = u32::try_from(messages.len()).unwrap_or(u32::MAX);
         self.edited = Some(Edited {
             bytes: self.edited.as_ref().map_or(0, |edited| edited.bytes),
-            forms: messages.iter().map(|message| message.form).collect(),
+            content_hashes: messages
+                .iter()
+                .map(|message| message.content_hash)
+                .collect(),
             details: Some(details),
         });
     }
@@ -134,7 +140,7 @@ impl Decision {
 impl EventOutputs {
     /// The subscription's delivery record for the event.
     #[must_use]
-    pub fn messages(&self) -> Vec<Message> {
+    pub fn messages(&self) -> Vec<RecordedDelivery> {
         self.decision.messages(self.entries.iter().copied())
     }
 
@@ -157,14 +163,14 @@ impl Decisions {
         if earlier_messages.is_empty() {
             return;
         }
-        let Some(decision) = self.made.first_mut() else {
+        let Some(decision) = self.decisions.first_mut() else {
             return;
         };
 
         // Only the messages of the new decision are current.
         for message in &mut earlier_messages {
             if message.is_current() {
-                message.detail.status = Status::Replayed;
+                message.detail.status = RecordedStatus::Replayed;
             }
         }
 
@@ -193,13 +199,13 @@ impl Decisions {
 /// state machine only has to compare them for equality.
 pub fn align(
     original: &Original<'_>,
-    record: &[Message],
+    record: &[RecordedDelivery],
     outputs: &[Output],
-    wanted: &mut [Message],
+    wanted: &mut [RecordedDelivery],
 ) {
     // A recorded message matches at most one output, and none if it is being retracted.
-    let mut unmatched: Vec<&Message> = record.iter().collect();
-    unmatched.retain(|recorded| recorded.detail.status != Status::Retracting);
+    let mut unmatched: Vec<&RecordedDelivery> = record.iter().collect();
+    unmatched.retain(|recorded| recorded.detail.status != RecordedStatus::Retracting);
 
     for (output, wanted_message) in outputs.iter().zip(wanted) {
         let matching = unmatched
@@ -210,7 +216,7 @@ pub fn align(
         };
 
         let recorded = unmatched.remove(index);
-        wanted_message.form = recorded.form;
+        wanted_message.content_hash = recorded.content_hash;
         wanted_message.detail.delay_ms = recorded.detail.delay_ms;
         wanted_message.detail.is_format_1 = recorded.detail.is_format_1;
     }
@@ -238,7 +244,7 @@ impl Difference {
     /// The exception is a surplus copy of a wanted message from before a replay. The replay
     /// duplicated it on purpose, so it is neither right nor wrong.
     #[must_use]
-    pub fn between(record: &[Message], wanted: &[Message]) -> Self {
+    pub fn between(record: &[RecordedDelivery], wanted: &[RecordedDelivery]) -> Self {
         // Every wanted message is missing until it has a partner.
         let mut difference = Self {
             missing: (0..wanted.len()).collect(),
@@ -255,11 +261,11 @@ impl Difference {
                 difference.missing.remove(position);
                 difference.right.push(record_index);
                 // If an earlier decision made the message, the last one did not want it.
-                difference.is_change |= status != Status::Current;
+                difference.is_change |= status != RecordedStatus::Current;
                 continue;
             }
 
-            let is_replayed_copy = status == Status::Replayed
+            let is_replayed_copy = status == RecordedStatus::Replayed
                 && wanted.iter().any(|message| recorded.satisfies(message));
             if !is_replayed_copy {
                 difference.wrong.push(record_index);
@@ -281,17 +287,17 @@ mod tests {
     use crate::messaging::decision::Verdict;
     use crate::messaging::output::content;
 
-    fn messages(all: &[(u32, u64)]) -> Vec<Message> {
-        let message = |(queue, form): &(u32, u64)| Message {
+    fn messages(all: &[(u32, u64)]) -> Vec<RecordedDelivery> {
+        let message = |(queue, form): &(u32, u64)| RecordedDelivery {
             queue: QueueId(*queue),
             sequence: 1,
-            form: *form,
+            content_hash: *form,
             detail: Detail::default(),
         };
         all.iter().map(message).collect()
     }
 
-    fn made(messages: &[Message]) -> EventOutputs {
+    fn made(messages: &[RecordedDelivery]) -> EventOutputs {
         let mut decision = Decision {
             subscription: SubscriptionId(1),
             outcome: Verdict::Delivered,
@@ -364,17 +370,23 @@ mod tests {
         for form in 1..=3 {
             let next = made(&messages(&[(1, form); 400]));
             let mut decisions = Decisions {
-                made: vec![next.decision],
+                decisions: vec![next.decision],
                 entries: next.entries,
                 ..Decisions::default()
             };
             decisions.continue_record(&record);
             assert_eq!(decisions.violation(), None);
-            record = decisions.made_by(SubscriptionId(1)).expect("its decision");
+            record = decisions
+                .outputs_of(SubscriptionId(1))
+                .expect("its decision");
         }
         let record = record.messages();
-        let count = |form| record.iter().filter(|it| it.form == form).count();
+        let count = |form| record.iter().filter(|it| it.content_hash == form).count();
         assert_eq!([3, 2, 1].map(count), [400, 400, 200]);
-        assert!(record.iter().all(|it| it.is_current() == (it.form == 3)));
+        assert!(
+            record
+                .iter()
+                .all(|it| it.is_current() == (it.content_hash == 3))
+        );
     }
 }

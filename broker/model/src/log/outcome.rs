@@ -89,7 +89,7 @@ pub enum Outcome {
     /// ([`crate::Command::Delivered`]) up to this sequence.
     Carried(u64),
     /// The progress of each queue of a [`crate::Command::TakeOver`], in order.
-    TakenOver(Vec<Taken>),
+    TakenOver(Vec<MoveProgress>),
     /// Acked entries were restored.
     Rewound(Rewound),
     /// The status of a redrive.
@@ -241,7 +241,7 @@ pub struct Rewound {
 
 /// The part of a moving queue that its new group needs next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Taken {
+pub enum MoveProgress {
     /// Stale rows of the queue are being deleted first: retry shortly.
     Waits,
     /// Entries from this sequence on.

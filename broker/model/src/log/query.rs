@@ -15,7 +15,7 @@ use crate::jobs::redrive::RedriveTask;
 use crate::log::outcome::{Accepted, Lease};
 use crate::messaging::dead_letter::DeadLetterOrigin;
 use crate::messaging::decision::{Decisions, EventOutputs};
-use crate::messaging::intake::Vacancy;
+use crate::messaging::intake::FreeCapacity;
 use crate::messaging::partition::Handover;
 use crate::messaging::receipt::Receipt;
 use crate::messaging::stamp::Stamp;
@@ -60,7 +60,8 @@ pub enum Query {
     /// The digest of all tables, and whether every invariant holds.
     Audit,
     /// The stored result of a request with this key in this group.
-    Remembered {
+    #[serde(rename = "Remembered")]
+    IdempotentResult {
         /// The scope in which the key is unique.
         scope: KeyScope,
         /// The key and the digest of the request.
@@ -128,7 +129,7 @@ pub enum Query {
     /// The last redo of a subscription; without one, every redo that runs.
     Redos(Option<SubscriptionId>),
     /// The deliveries that a subscription made of retained events.
-    Made(MadeWanted),
+    Made(DeliveryRecordQuery),
     /// Continues the search for keys that a partition has yet to hand over.
     Handover {
         /// The partition.
@@ -139,7 +140,8 @@ pub enum Query {
         from: Handover,
     },
     /// The mark of a link's stream, or with stream 0 the progress in a link's buffer. The response
-    /// is [`Answer::Remembered`], with one number in each `sequence`. Refused during a move.
+    /// is [`QueryResponse::IdempotentResult`], with one number in each `sequence`. Refused during a
+    /// move.
     LinkRecord(KeyScope, u64),
     /// A [`Query::Peek`] at a link's buffer that is refused during a move, and so omits no entry.
     LinkBuffer {
@@ -151,7 +153,8 @@ pub enum Query {
         limit: u32,
     },
     /// The remaining capacity of a queue.
-    Vacancy(QueueId),
+    #[serde(rename = "Vacancy")]
+    FreeCapacity(QueueId),
     /// The size of the data that a move of a queue would copy.
     QueueFootprint(QueueId),
     /// The size of the data that a move of a topic with these subscriptions would copy.
@@ -202,7 +205,7 @@ pub enum Query {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
     /// The event.
-    pub event: KeptEvent,
+    pub event: RetainedEventRef,
     /// How it was accepted.
     pub acceptance: Acceptance,
     /// The decisions of its publish, and then the later ones.
@@ -220,7 +223,7 @@ pub struct Footprint {
 
 /// Asks for the deliveries that a subscription made of a range of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MadeWanted {
+pub struct DeliveryRecordQuery {
     /// The topic.
     pub topic: TopicId,
     /// The subscription.
@@ -272,7 +275,7 @@ impl States {
 
 /// The response to a [`Query`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum QueryResponse {
     /// The query was refused.
     Refused(Refusal),
     /// The catalog.
@@ -282,17 +285,17 @@ pub enum Answer {
     /// Counters, as of the last batch.
     Counters(QueueCounters),
     /// Entries, in order of their sequence.
-    Peeked(Vec<Peeked>),
+    Peeked(Vec<PeekedEntry>),
     /// Parked events, in order of their sequence.
     Parked(Vec<ParkedEvent>),
     /// The audit.
     Audit(Audit),
     /// The stored result of the request, if any: one item per event.
-    Remembered(Option<Vec<Result<Accepted, Refusal>>>),
+    IdempotentResult(Option<Vec<Result<Accepted, Refusal>>>),
     /// Entries that are not handed over yet.
     Moving(u64),
     /// Events of a topic.
-    Events(KeptEvents),
+    Events(RetainedEvents),
     /// The decisions about an event; `None` if the topic does not retain it. First those of the
     /// publish, then those of deliveries from a subscription's parked list, which replace that
     /// subscription's first decision.
@@ -314,11 +317,11 @@ pub enum Answer {
     /// Redos, by subscription.
     Redos(Vec<(SubscriptionId, RedoTask)>),
     /// The deliveries of a subscription.
-    Made(MadeEvents),
+    Made(DeliveryRecords),
     /// The position of the handover search.
     Handover(Handover),
     /// The vacancy of a queue.
-    Vacancy(Vacancy),
+    FreeCapacity(FreeCapacity),
     /// The size of a queue or topic.
     Footprint(Footprint),
     /// Timers of a subscription.
@@ -333,18 +336,18 @@ pub enum Answer {
 
 /// The deliveries that a subscription made of a range of retained events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MadeEvents {
+pub struct DeliveryRecords {
     /// The events that it matched, oldest first.
-    pub events: Vec<(KeptEvent, EventOutputs)>,
+    pub events: Vec<(RetainedEventRef, EventOutputs)>,
     /// The first event that was not examined.
     pub next: u64,
 }
 
 /// A page of a topic's retained events.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeptEvents {
+pub struct RetainedEvents {
     /// The events, in the order that was asked for.
-    pub events: Vec<KeptEvent>,
+    pub events: Vec<RetainedEventRef>,
     /// The sequence at which the next page continues (from it, or before it), if there is more.
     pub next: Option<u64>,
     /// The first retained sequence; greater than `last` if the topic retains no event.
@@ -355,7 +358,7 @@ pub struct KeptEvents {
 
 /// One retained event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeptEvent {
+pub struct RetainedEventRef {
     /// Its sequence.
     pub sequence: u64,
     /// When it was accepted.
@@ -366,7 +369,7 @@ pub struct KeptEvent {
 
 /// One entry as peek shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Peeked {
+pub struct PeekedEntry {
     /// Its sequence.
     pub sequence: u64,
     /// Its state.
@@ -388,7 +391,7 @@ pub struct Peeked {
     pub stamp: Stamp,
 }
 
-impl Peeked {
+impl PeekedEntry {
     /// Since when a ready entry has been ready.
     #[must_use]
     pub fn ready_at(&self) -> Timestamp {

@@ -60,7 +60,8 @@ pub struct DeadLetterOrigin {
     /// When it became a dead letter.
     pub dead_at: Timestamp,
     /// Why the entry became a dead letter.
-    pub death: DeadLetterReason,
+    #[serde(rename = "death")]
+    pub cause: DeadLetterReason,
     /// The reason that the consumer gave when it rejected the message.
     pub reason: Option<String>,
 }

@@ -41,7 +41,8 @@ pub struct Edited {
     pub bytes: u32,
     /// The form of each delivery, in order: the hash of its content, or at format 1 of its bytes
     /// (see the module `output`). 0, or none, stands for the unchanged event.
-    pub forms: Vec<u64>,
+    #[serde(rename = "forms")]
+    pub content_hashes: Vec<u64>,
     /// More about each delivery, in order; those beyond the end have the default. `None` at
     /// format 1.
     #[serde(skip)]
@@ -58,12 +59,12 @@ pub struct Detail {
     /// Whether it was recorded at format 1: its form is a hash of bytes, and its delay is unknown.
     pub is_format_1: bool,
     /// Which decision it belongs to.
-    pub status: Status,
+    pub status: RecordedStatus,
 }
 
 /// The relation of a recorded delivery to the last decision about its event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Status {
+pub enum RecordedStatus {
     /// It belongs to that decision.
     #[default]
     Current,
@@ -75,7 +76,7 @@ pub enum Status {
     Retracting,
 }
 
-impl Status {
+impl RecordedStatus {
     /// Whether a redo that finds the delivery wrong reports it even if it cannot retract it.
     #[must_use]
     pub fn is_uncounted(self) -> bool {
@@ -127,11 +128,14 @@ impl Decision {
     /// WebAssembly instructions of one unit of fuel.
     pub const FUEL_UNIT: u64 = 256;
 
-    /// The form of the delivery at `place`, as [`Edited::forms`] has it.
+    /// The form of the delivery at `place`, as [`Edited::content_hashes`] has it.
     #[must_use]
-    pub fn form(&self, place: usize) -> u64 {
-        let forms = self.edited.as_ref().map_or(&[][..], |edited| &edited.forms);
-        forms.get(place).copied().unwrap_or(0)
+    pub fn content_hash(&self, place: usize) -> u64 {
+        let content_hashes = self
+            .edited
+            .as_ref()
+            .map_or(&[][..], |edited| &edited.content_hashes);
+        content_hashes.get(place).copied().unwrap_or(0)
     }
 
     /// A reason, cut to [`limit::DECISION_REASON_BYTES_MAX`].
@@ -226,7 +230,8 @@ pub struct Decisions {
     pub revision: Revision,
     /// The decisions of the subscriptions that matched the event, in the order in which it reached
     /// them: the first [`limit::DECISIONS_KEPT_MAX`].
-    pub made: Vec<Decision>,
+    #[serde(rename = "made")]
+    pub decisions: Vec<Decision>,
     /// The queue and entry sequence of each delivery, up to the same limit.
     pub entries: Vec<(QueueId, u64)>,
     /// The sequence of the event in the parked list of each subscription that parked it.
@@ -266,7 +271,7 @@ impl Decisions {
     /// Whether it is at its limit, so that decisions or deliveries may be missing.
     #[must_use]
     pub fn may_be_cut(&self) -> bool {
-        self.made.len().max(self.entries.len()) >= limit::DECISIONS_KEPT_MAX
+        self.decisions.len().max(self.entries.len()) >= limit::DECISIONS_KEPT_MAX
     }
 
     /// An empty record for the redo of a change, which runs the routing of `revision`.
@@ -282,7 +287,7 @@ impl Decisions {
     pub fn each(&self) -> impl Iterator<Item = (&Decision, &[(QueueId, u64)], Option<u64>)> {
         let mut remaining_entries = &self.entries[..];
         let mut parked_sequences = self.parked.iter().copied();
-        self.made.iter().map(move |decision| {
+        self.decisions.iter().map(move |decision| {
             // If an event has many deliveries, only the first ones are kept.
             let count = remaining_entries.len().min(decision.deliveries as usize);
             let (entries, rest) = remaining_entries.split_at(count);
@@ -299,7 +304,7 @@ impl Decisions {
 
     /// The outputs of one subscription, if it matched the event.
     #[must_use]
-    pub fn made_by(&self, subscription: SubscriptionId) -> Option<EventOutputs> {
+    pub fn outputs_of(&self, subscription: SubscriptionId) -> Option<EventOutputs> {
         let (decision, entries, parked) = self
             .each()
             .find(|(decision, ..)| decision.subscription == subscription)?;
@@ -326,12 +331,12 @@ impl Decisions {
     /// The invariant that the decisions break, if any.
     #[must_use]
     pub fn violation(&self) -> Option<&'static str> {
-        let deliveries = self.made.iter().map(|made| made.deliveries as usize);
+        let deliveries = self.decisions.iter().map(|made| made.deliveries as usize);
         if deliveries.sum::<usize>().min(limit::DECISIONS_KEPT_MAX) != self.entries.len() {
             return Some("its decisions have more or fewer deliveries than it has");
         }
         let parks = self
-            .made
+            .decisions
             .iter()
             .filter(|made| made.outcome == Verdict::Parked);
         (parks.count() != self.parked.len()).then_some("its decisions have other parks than it has")
@@ -355,7 +360,7 @@ mod tests {
         };
         let edited = |details| Edited {
             bytes: 9,
-            forms: vec![7],
+            content_hashes: vec![7],
             details,
         };
         let detailed = Some(edited(Some(vec![Detail::default()])));
@@ -382,7 +387,7 @@ mod tests {
             reason: None,
         };
         let decisions = Decisions {
-            made: vec![
+            decisions: vec![
                 decision(1, Verdict::Parked, 0),
                 decision(2, Verdict::Delivered, 2),
                 decision(3, Verdict::Parked, 0),
@@ -392,7 +397,7 @@ mod tests {
             parked: vec![8, 9],
             ..Decisions::default()
         };
-        let made = |subscription| decisions.made_by(SubscriptionId(subscription));
+        let made = |subscription| decisions.outputs_of(SubscriptionId(subscription));
         let places = |subscription| made(subscription).map(|made| (made.entries, made.parked));
         assert_eq!(
             places(2),

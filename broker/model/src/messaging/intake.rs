@@ -1,4 +1,4 @@
-//! Decides whether a queue accepts an event. Every path into a queue calls [`Vacancy::takes`],
+//! Decides whether a queue accepts an event. Every path into a queue calls [`FreeCapacity::takes`],
 //! except for events that have nowhere else to stay: dead letters, deliveries from other
 //! groups, and the rest of a split that was let in.
 
@@ -8,7 +8,7 @@ use crate::base::version::{Feature, FormatVersion};
 
 /// Why an event enters a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Intake {
+pub enum EnqueueReason {
     /// It is new, and a `drop_oldest` queue drops other messages for it.
     New,
     /// It was accepted before, and can stay where it is. It must fit without dropping a message.
@@ -18,7 +18,7 @@ pub enum Intake {
     },
 }
 
-impl Intake {
+impl EnqueueReason {
     /// A repair of an event of this size. Earlier formats treat it as a new event.
     #[must_use]
     pub fn repair_at(format: FormatVersion, bytes: u32) -> Self {
@@ -40,7 +40,7 @@ impl Intake {
 
 /// The remaining capacity of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vacancy {
+pub struct FreeCapacity {
     /// Messages until `max_entries`.
     pub entries: u64,
     /// Bytes until `max_bytes`.
@@ -51,18 +51,20 @@ pub struct Vacancy {
     pub drops_oldest: bool,
 }
 
-impl Vacancy {
+impl FreeCapacity {
     /// Whether the queue takes `count` messages at once.
     #[must_use]
-    pub const fn takes(self, intake: Intake, count: u64) -> bool {
+    pub const fn takes(self, intake: EnqueueReason, count: u64) -> bool {
         match intake {
-            Intake::New if self.drops_oldest => true,
+            EnqueueReason::New if self.drops_oldest => true,
             // Such a queue keeps a single message of any size.
-            Intake::Repair { bytes } if self.drops_oldest => {
+            EnqueueReason::Repair { bytes } if self.drops_oldest => {
                 let is_alone = self.is_empty && count == 1;
                 count <= self.entries && (is_alone || bytes.saturating_mul(count) <= self.bytes)
             }
-            Intake::New | Intake::Repair { .. } => count <= self.entries && self.bytes > 0,
+            EnqueueReason::New | EnqueueReason::Repair { .. } => {
+                count <= self.entries && self.bytes > 0
+            }
         }
     }
 

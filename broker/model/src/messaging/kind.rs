@@ -11,8 +11,8 @@ use crate::time::Timestamp;
 
 /// The metadata that a queue needs of an event, which is not read again after it was accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "EncodedMarks", into = "EncodedMarks")]
-pub struct Marks {
+#[serde(from = "EncodedEntryMetadata", into = "EncodedEntryMetadata")]
+pub struct EntryMetadata {
     /// Its lane, in a queue that has lanes.
     pub lane: Option<Lane>,
     /// When it expires.
@@ -22,16 +22,16 @@ pub struct Marks {
 }
 
 #[derive(Serialize, Deserialize)]
-struct EncodedMarks(Option<Lane>, Stamped<Timestamp>);
+struct EncodedEntryMetadata(Option<Lane>, Stamped<Timestamp>);
 
-impl From<Marks> for EncodedMarks {
-    fn from(marks: Marks) -> Self {
+impl From<EntryMetadata> for EncodedEntryMetadata {
+    fn from(marks: EntryMetadata) -> Self {
         Self(marks.lane, Stamped::new(marks.expires_at, marks.stamp))
     }
 }
 
-impl From<EncodedMarks> for Marks {
-    fn from(EncodedMarks(lane, expires_at): EncodedMarks) -> Self {
+impl From<EncodedEntryMetadata> for EntryMetadata {
+    fn from(EncodedEntryMetadata(lane, expires_at): EncodedEntryMetadata) -> Self {
         let (expires_at, stamp) = expires_at.split();
         Self {
             lane,
@@ -41,7 +41,7 @@ impl From<EncodedMarks> for Marks {
     }
 }
 
-impl Marks {
+impl EntryMetadata {
     /// The same marks without an expiry time.
     #[must_use]
     pub fn without_expiry(self) -> Self {
@@ -77,8 +77,8 @@ impl QueueKind {
 
     /// The marks of an event that such a queue needs. `key` is used for events without a key.
     #[must_use]
-    pub fn marks(self, event: &Event, key: &str) -> Marks {
-        Marks {
+    pub fn marks(self, event: &Event, key: &str) -> EntryMetadata {
+        EntryMetadata {
             lane: self.lane(event, key),
             expires_at: event.expires_at(),
             stamp: Stamp::None,

@@ -1,17 +1,17 @@
-//! [`Memory`]: a plugin's access to its state while it handles events.
+//! [`PluginStateAccess`]: a plugin's access to its state while it handles events.
 
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::base::future::BoxFuture;
-use crate::messaging::state::{Entry, Refusal, Value, Write, Writes};
+use crate::messaging::state::{Entry, StateWriteError, Value, Write, Writes};
 use crate::messaging::timer::Timer;
 use crate::time::Timestamp;
 
 /// The state changed after planning began, so the whole plan is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the state of the subscription was changed concurrently")]
-pub struct Moved;
+pub struct StateConflict;
 
 /// The result of one step of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,18 +24,18 @@ pub enum Scanned {
 
 /// The state of one subscription while its plugin handles events in order. Each event sees the
 /// changes of the earlier ones.
-pub trait Memory: Debug + Send + Sync + 'static {
+pub trait PluginStateAccess: Debug + Send + Sync + 'static {
     /// A temporary overlay for the version that decides no events during a trial. `None` if there
     /// is no trial, or if both versions decide events.
-    fn beside(&self) -> Option<Arc<dyn Memory>> {
+    fn beside(&self) -> Option<Arc<dyn PluginStateAccess>> {
         None
     }
 
-    /// In the state of [`Memory::beside`]: keeps the changes so far, even if the deciding version
-    /// fails on the present event or timer.
+    /// In the state of [`PluginStateAccess::beside`]: keeps the changes so far, even if the
+    /// deciding version fails on the present event or timer.
     fn keep(&self) {}
 
-    /// Sets the savepoint for [`Memory::undo`], in place of an earlier one.
+    /// Sets the savepoint for [`PluginStateAccess::undo`], in place of an earlier one.
     fn save(&self);
 
     /// Drops all changes since the savepoint, including those of events that have ended.
@@ -51,37 +51,43 @@ pub trait Memory: Debug + Send + Sync + 'static {
     /// The values of keys, in order.
     ///
     /// # Errors
-    /// [`Moved`].
-    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>>;
+    /// [`StateConflict`].
+    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, StateConflict>>;
 
     /// Up to `limit` keys with a prefix after `after`, in order. Does a bounded amount of work.
     ///
     /// # Errors
-    /// [`Moved`].
+    /// [`StateConflict`].
     fn scan(
         &self,
         prefix: String,
         after: Option<String>,
         limit: u32,
-    ) -> BoxFuture<'_, Result<Scanned, Moved>>;
+    ) -> BoxFuture<'_, Result<Scanned, StateConflict>>;
 
     /// Changes a key; the inner error is the reason for a refusal.
     ///
     /// # Errors
-    /// [`Moved`].
-    fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>>;
+    /// [`StateConflict`].
+    fn write(
+        &self,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Result<(), StateWriteError>, StateConflict>>;
 
-    /// As [`Memory::write`], for a timer that is set or cancelled.
+    /// As [`PluginStateAccess::write`], for a timer that is set or cancelled.
     ///
     /// # Errors
-    /// [`Moved`].
-    fn write_timer(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>>;
+    /// [`StateConflict`].
+    fn write_timer(
+        &self,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Result<(), StateWriteError>, StateConflict>>;
 
     /// The pending timer with this key.
     ///
     /// # Errors
-    /// [`Moved`].
-    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, Moved>>;
+    /// [`StateConflict`].
+    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, StateConflict>>;
 
     /// The earliest timer that was set here, and is not committed.
     fn next_timer(&self) -> Option<Timer>;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::{DeduplicationKey, GroupId, QueueId};
 use crate::limit;
-use crate::messaging::kind::{Marks, QueueKind};
+use crate::messaging::kind::{EntryMetadata, QueueKind};
 use crate::time::Timestamp;
 
 /// The low bits of a sequence count within a partition.
@@ -29,7 +29,11 @@ pub fn of_sequence(sequence: u64) -> u32 {
 
 /// The hash that selects an event's partition; `None` if any partition will do.
 #[must_use]
-pub fn routing_key(kind: QueueKind, marks: Marks, once: Option<DeduplicationKey>) -> Option<u64> {
+pub fn routing_key(
+    kind: QueueKind,
+    marks: EntryMetadata,
+    once: Option<DeduplicationKey>,
+) -> Option<u64> {
     if kind == QueueKind::Fifo {
         return Some(marks.lane.unwrap_or_default().0);
     }

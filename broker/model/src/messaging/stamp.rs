@@ -94,7 +94,7 @@ impl<T> Stamped<T> {
 mod tests {
     use super::*;
     use crate::log::outcome::Accepted;
-    use crate::{Lane, Marks};
+    use crate::{EntryMetadata, Lane};
 
     fn bytes(value: &impl Serialize) -> Vec<u8> {
         postcard::to_stdvec(value).expect("encodes")
@@ -104,7 +104,7 @@ mod tests {
     fn structs_without_a_stamp_have_the_bytes_of_format_1() {
         for is_set in [false, true] {
             let (lane, expires_at) = (Some(Lane(3)), is_set.then_some(Timestamp(900)));
-            let mut marks = Marks {
+            let mut marks = EntryMetadata {
                 lane,
                 expires_at,
                 stamp: Stamp::None,

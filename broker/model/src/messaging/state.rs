@@ -19,7 +19,7 @@ pub struct Value {
 impl Value {
     /// Whether the value is visible to an event accepted at `at`.
     #[must_use]
-    pub fn is_there(&self, at: Timestamp) -> bool {
+    pub fn is_live_at(&self, at: Timestamp) -> bool {
         self.expires_at.is_none_or(|expires_at| at < expires_at)
     }
 }
@@ -62,7 +62,8 @@ pub type Entry = (String, Value);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
     /// The id under which the group stores it; 0 if there is no state.
-    pub space: u32,
+    #[serde(rename = "space")]
+    pub state_id: u32,
     /// The number of keys.
     pub keys: u64,
     /// Bytes of keys and values.
@@ -119,7 +120,7 @@ pub enum StateSelection {
 
 /// Why a write is refused. The order is part of the contract with plugins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum StateWriteError {
     /// The key is empty or too long.
     BadKey,
     /// The value is too large, or the event changes too much.

@@ -14,14 +14,14 @@ use utoipa::ToSchema;
 
 use crate::base::name::{Name, fits};
 use crate::limit;
-use crate::observe::metric::{Figures, Kind, Object};
+use crate::observe::metric::{Kind, Object, Stats};
 use crate::problem::{Problem, out_of_range};
-use crate::with_figures;
+use crate::with_stats;
 
 pub use email::{Email, MailAddress};
 pub use log::{
-    AlarmChanges, AlarmDelivery, AlarmEvaluation, AlarmStatus, Fired, Firing, Kind as NewsKind,
-    ObjectValue, Record,
+    AlarmChanges, AlarmDelivery, AlarmEvaluation, AlarmLogEntry, AlarmStatus, Fired, Firing,
+    Kind as NewsKind, ObjectValue,
 };
 pub use note::Note;
 pub use notifier::{HiddenUrl, NotifierConfig, Slack, Target, Webhook};
@@ -230,7 +230,7 @@ impl AlarmConfig {
     #[must_use]
     pub fn kind(&self) -> Option<Kind> {
         let (_, name) = self.series();
-        with_figures!(self.object()?, F => F::series(name).map(|series| series.kind))
+        with_stats!(self.object()?, F => F::series(name).map(|series| series.kind))
     }
 
     /// The kind of objects that the alarm watches.

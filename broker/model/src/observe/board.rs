@@ -1,6 +1,6 @@
 //! A registry of the current stats of queues, topics and other resources.
 //!
-//! The thread that applies batches writes the stats through a [`BoardWriter`]. It takes no lock
+//! The thread that applies batches writes the stats through a [`StatsWriter`]. It takes no lock
 //! once a resource has stats, so readers never delay an event. A read during a write may mix the
 //! stats of two batches.
 
@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::base::digest;
 use crate::base::id::{GroupId, QueueId, SubscriptionId, TopicId};
-use crate::observe::metric::{Figures, Object};
-use crate::with_figures;
+use crate::observe::metric::{Object, Stats};
+use crate::with_stats;
 
 pub use block::{Block, BlockVersion};
 
@@ -23,25 +23,25 @@ pub use block::{Block, BlockVersion};
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
 pub enum StatsKey {
-    /// A queue, with [`crate::observe::metric::QueueFigures`].
+    /// A queue, with [`crate::observe::metric::QueueStats`].
     Queue(QueueId),
-    /// A topic, with [`crate::observe::metric::TopicFigures`].
+    /// A topic, with [`crate::observe::metric::TopicStats`].
     Topic(TopicId),
-    /// A subscription, with [`crate::observe::metric::SubscriptionFigures`].
+    /// A subscription, with [`crate::observe::metric::SubscriptionStats`].
     Subscription(SubscriptionId),
-    /// A version of a plugin, with [`crate::observe::metric::PluginFigures`]: [`StatsKey::plugin`].
+    /// A version of a plugin, with [`crate::observe::metric::PluginStats`]: [`StatsKey::plugin`].
     Plugin(u64),
-    /// A group, with [`crate::observe::metric::GroupFigures`].
+    /// A group, with [`crate::observe::metric::GroupStats`].
     Group(GroupId),
-    /// A node, with [`crate::observe::metric::NodeFigures`].
+    /// A node, with [`crate::observe::metric::NodeStats`].
     Node(u64),
-    /// The sum of all queues, including deleted ones. Not on any board.
+    /// The sum of all queues, including deleted ones. Not in any registry.
     Queues,
     /// The sum of all topics, likewise.
     Topics,
-    /// A link, with [`crate::observe::metric::LinkFigures`]: [`crate::catalog::Link::id`].
+    /// A link, with [`crate::observe::metric::LinkStats`]: [`crate::catalog::Link::id`].
     Link(u64),
-    /// A user, with [`crate::observe::metric::UserFigures`]: [`StatsKey::user`].
+    /// A user, with [`crate::observe::metric::UserStats`]: [`StatsKey::user`].
     User(u64),
 }
 
@@ -76,7 +76,7 @@ impl StatsKey {
     /// The number of values in its stats.
     #[must_use]
     pub fn count(self) -> usize {
-        with_figures!(self.object(), F => <F as Figures>::COUNT)
+        with_stats!(self.object(), F => <F as Stats>::COUNT)
     }
 }
 
@@ -86,7 +86,7 @@ fn short_digest(name: &str) -> u64 {
     u64::from_le_bytes(*first)
 }
 
-/// The stats of one resource, as [`Figures::write`] lays them out. Allocated on the first non-zero
+/// The stats of one resource, as [`Stats::write`] lays them out. Allocated on the first non-zero
 /// value, since there may be a million unused queues.
 type Cells = Arc<[AtomicU64]>;
 
@@ -95,7 +95,7 @@ const SOME: usize = 1_024;
 
 /// The stats of a group's resources, as its replica on this node has them.
 #[derive(Debug, Default)]
-pub struct Board {
+pub struct StatsRegistry {
     cells: Mutex<BTreeMap<StatsKey, Option<Cells>>>,
     changes: Mutex<Changes>,
 }
@@ -103,7 +103,7 @@ pub struct Board {
 /// A change counter for each block that has a queue.
 type Changes = BTreeMap<Block, Arc<AtomicU64>>;
 
-impl Board {
+impl StatsRegistry {
     /// The stats of a resource, if this group has it.
     #[must_use]
     pub fn get(&self, resource: StatsKey) -> Option<Vec<u64>> {
@@ -155,17 +155,17 @@ impl Board {
         // Copied, because the visitor may be slow and new queues must not wait for the lock.
         let some: Vec<_> = (self.lock().range(range))
             .take(SOME)
-            .map(|(thing, cells)| (*thing, cells.clone()))
+            .map(|(resource, cells)| (*resource, cells.clone()))
             .collect();
         let mut values = Vec::new();
-        for (thing, cells) in &some {
+        for (resource, cells) in &some {
             let Some(cells) = cells else {
-                look(*thing, &ZEROS[..thing.count()]);
+                look(*resource, &ZEROS[..resource.count()]);
                 continue;
             };
             values.clear();
             values.extend(read(cells));
-            look(*thing, &values);
+            look(*resource, &values);
         }
         some.last().map(|(last, _)| *last)
     }
@@ -192,54 +192,54 @@ pub fn is_blank(values: &[u64]) -> bool {
     ZEROS.starts_with(values)
 }
 
-/// The only writer of a [`Board`].
+/// The only writer of a [`StatsRegistry`].
 #[derive(Debug)]
-pub struct BoardWriter {
-    board: Arc<Board>,
+pub struct StatsWriter {
+    registry: Arc<StatsRegistry>,
     /// The cells that are in use.
     known: BTreeMap<StatsKey, Cells>,
     changes: Changes,
 }
 
-impl BoardWriter {
-    /// The writer of an empty board.
+impl StatsWriter {
+    /// The writer of an empty registry.
     #[must_use]
-    pub fn new(board: Arc<Board>) -> Self {
+    pub fn new(registry: Arc<StatsRegistry>) -> Self {
         Self {
-            board,
+            registry,
             known: BTreeMap::new(),
             changes: Changes::new(),
         }
     }
 
     /// Writes the stats of a resource; `None` removes it.
-    pub fn write<F: Figures>(&mut self, thing: StatsKey, figures: Option<&F>) {
-        let Some(figures) = figures else {
-            return self.remove(thing);
+    pub fn write<F: Stats>(&mut self, resource: StatsKey, stats: Option<&F>) {
+        let Some(stats) = stats else {
+            return self.remove(resource);
         };
         let mut values = [0; VALUES_MAX];
         let values = &mut values[..F::COUNT];
-        figures.write(values);
-        self.write_values(thing, values);
+        stats.write(values);
+        self.write_values(resource, values);
     }
 
-    /// Removes a resource from the board.
-    pub fn remove(&mut self, thing: StatsKey) {
-        self.known.remove(&thing);
-        if self.board.lock().remove(&thing).is_some()
-            && let Some(block) = Block::of(thing)
+    /// Removes a resource from the registry.
+    pub fn remove(&mut self, resource: StatsKey) {
+        self.known.remove(&resource);
+        if self.registry.lock().remove(&resource).is_some()
+            && let Some(block) = Block::of(resource)
         {
-            self.count_change(thing);
-            if self.board.lock().range(block.queues()).next().is_none() {
+            self.count_change(resource);
+            if self.registry.lock().range(block.queues()).next().is_none() {
                 self.changes.remove(&block);
-                self.board.changes().remove(&block);
+                self.registry.changes().remove(&block);
             }
         }
     }
 
     fn count_change(&mut self, resource: StatsKey) {
         if let Some(block) = Block::of(resource) {
-            let shared = || Arc::clone(self.board.changes().entry(block).or_default());
+            let shared = || Arc::clone(self.registry.changes().entry(block).or_default());
             self.changes
                 .entry(block)
                 .or_insert_with(shared)
@@ -247,7 +247,7 @@ impl BoardWriter {
         }
     }
 
-    /// Writes the [`StatsKey::count`] values of a resource, as [`Board::get`] returns them.
+    /// Writes the [`StatsKey::count`] values of a resource, as [`StatsRegistry::get`] returns them.
     pub fn write_values(&mut self, resource: StatsKey, values: &[u64]) {
         if let Some(cells) = self.known.get(&resource) {
             if read(cells).eq(values.iter().copied()) {
@@ -261,56 +261,56 @@ impl BoardWriter {
 
         let cells: Option<Cells> = (!is_blank(values))
             .then(|| values.iter().map(|value| AtomicU64::new(*value)).collect());
-        let before = self.board.lock().insert(resource, cells.clone());
+        let before = self.registry.lock().insert(resource, cells.clone());
         if cells.is_some() || !matches!(before, Some(None)) {
             self.count_change(resource);
         }
         self.known.extend(cells.map(|cells| (resource, cells)));
     }
 
-    /// Clears the board, before it is rewritten.
+    /// Clears the registry, before it is rewritten.
     pub fn clear(&mut self) {
         self.known.clear();
-        self.board.lock().clear();
+        self.registry.lock().clear();
         self.changes.clear();
-        self.board.changes().clear();
+        self.registry.changes().clear();
     }
 }
 
 /// The maximum number of values of one resource.
 const VALUES_MAX: usize = 40;
 
-const _: () = assert!(<crate::observe::metric::QueueFigures as Figures>::COUNT <= VALUES_MAX);
-const _: () = assert!(<crate::observe::metric::TopicFigures as Figures>::COUNT <= VALUES_MAX);
+const _: () = assert!(<crate::observe::metric::QueueStats as Stats>::COUNT <= VALUES_MAX);
+const _: () = assert!(<crate::observe::metric::TopicStats as Stats>::COUNT <= VALUES_MAX);
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::metric::{QueueFigures, QueueState};
+    use crate::observe::metric::{QueueState, QueueStats};
 
     #[test]
     fn stats_are_visible_until_their_resource_is_deleted() {
-        let board = Arc::new(Board::default());
-        let mut writer = BoardWriter::new(Arc::clone(&board));
-        let thing = StatsKey::Queue(QueueId(7));
-        assert_eq!(board.get(thing), None);
+        let registry = Arc::new(StatsRegistry::default());
+        let mut writer = StatsWriter::new(Arc::clone(&registry));
+        let resource = StatsKey::Queue(QueueId(7));
+        assert_eq!(registry.get(resource), None);
         for ready in [0, 3, 0, 5] {
             let state = QueueState {
                 ready,
                 ..QueueState::default()
             };
-            let figures = QueueFigures {
+            let stats = QueueStats {
                 state,
-                ..QueueFigures::default()
+                ..QueueStats::default()
             };
-            writer.write(thing, Some(&figures));
-            let seen = board.get(thing).expect("just written");
-            assert_eq!(QueueFigures::read(&seen), Some(figures));
+            writer.write(resource, Some(&stats));
+            let seen = registry.get(resource).expect("just written");
+            assert_eq!(QueueStats::read(&seen), Some(stats));
         }
         let mut seen = Vec::new();
-        board.each(|thing, values| seen.push((thing, values[0])));
-        assert_eq!(seen, [(thing, 5)]);
-        writer.write::<QueueFigures>(thing, None);
-        assert_eq!(board.get(thing), None);
+        registry.each(|resource, values| seen.push((resource, values[0])));
+        assert_eq!(seen, [(resource, 5)]);
+        writer.write::<QueueStats>(resource, None);
+        assert_eq!(registry.get(resource), None);
     }
 }

@@ -3,8 +3,8 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::observe::metric::{Figures, Object};
-use crate::{Advice, with_figures};
+use crate::observe::metric::{Object, Stats};
+use crate::{Advice, with_stats};
 
 /// What needs attention in an account and its cluster.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -69,7 +69,7 @@ impl Finding {
     #[must_use]
     pub fn about(self, kind: Object, name: &str) -> ResourceFinding {
         ResourceFinding {
-            kind: with_figures!(kind, F => <F as Figures>::KIND),
+            kind: with_stats!(kind, F => <F as Stats>::KIND),
             name: name.to_owned(),
             finding: self,
         }

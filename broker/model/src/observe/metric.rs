@@ -1,6 +1,6 @@
 //! The metric series of queues, topics, subscriptions, plugins, groups, nodes, links and users.
 //!
-//! [`Figures::TABLE`] is the only place where a series is declared. `GET /v1/series`, the history,
+//! [`Stats::TABLE`] is the only place where a series is declared. `GET /v1/series`, the history,
 //! `GET /v1/live`, `/metrics/objects` and the documentation are derived from it.
 
 mod group;
@@ -16,17 +16,17 @@ mod user;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::with_figures;
+use crate::with_stats;
 
-pub use group::GroupFigures;
-pub use link::LinkFigures;
-pub use node::NodeFigures;
-pub use plugin::PluginFigures;
-pub use queue::{QueueFigures, QueueState};
-pub use receivers::ReceiverFigures;
-pub use subscription::SubscriptionFigures;
-pub use topic::{ArrivalFigures, TopicFigures, TopicState};
-pub use user::UserFigures;
+pub use group::GroupStats;
+pub use link::LinkStats;
+pub use node::NodeStats;
+pub use plugin::PluginStats;
+pub use queue::{QueueState, QueueStats};
+pub use receivers::ReceiverStats;
+pub use subscription::SubscriptionStats;
+pub use topic::{ArrivalStats, TopicState, TopicStats};
+pub use user::UserStats;
 
 /// A kind of resource that has series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Object {
     /// Its name, as in `queue:orders` and `queue.ready`.
     #[must_use]
     pub fn word(self) -> &'static str {
-        with_figures!(self, F => F::KIND)
+        with_stats!(self, F => F::KIND)
     }
 
     /// The kind with this name.
@@ -82,52 +82,52 @@ impl Object {
     }
 }
 
-/// Evaluates an expression with a kind's stats type: `with_figures!(object, F => F::COUNT)`.
+/// Evaluates an expression with a kind's stats type: `with_stats!(object, F => F::COUNT)`.
 #[macro_export]
-macro_rules! with_figures {
+macro_rules! with_stats {
     ($object:expr, $figures:ident => $do:expr) => {
         match $object {
             $crate::observe::metric::Object::Queue => {
-                type $figures = $crate::observe::metric::QueueFigures;
+                type $figures = $crate::observe::metric::QueueStats;
                 $do
             }
             $crate::observe::metric::Object::Topic => {
-                type $figures = $crate::observe::metric::TopicFigures;
+                type $figures = $crate::observe::metric::TopicStats;
                 $do
             }
             $crate::observe::metric::Object::Subscription => {
-                type $figures = $crate::observe::metric::SubscriptionFigures;
+                type $figures = $crate::observe::metric::SubscriptionStats;
                 $do
             }
             $crate::observe::metric::Object::Plugin => {
-                type $figures = $crate::observe::metric::PluginFigures;
+                type $figures = $crate::observe::metric::PluginStats;
                 $do
             }
             $crate::observe::metric::Object::Group => {
-                type $figures = $crate::observe::metric::GroupFigures;
+                type $figures = $crate::observe::metric::GroupStats;
                 $do
             }
             $crate::observe::metric::Object::Link => {
-                type $figures = $crate::observe::metric::LinkFigures;
+                type $figures = $crate::observe::metric::LinkStats;
                 $do
             }
             $crate::observe::metric::Object::User => {
-                type $figures = $crate::observe::metric::UserFigures;
+                type $figures = $crate::observe::metric::UserStats;
                 $do
             }
             $crate::observe::metric::Object::Node => {
-                type $figures = $crate::observe::metric::NodeFigures;
+                type $figures = $crate::observe::metric::NodeStats;
                 $do
             }
         }
     };
 }
 
-/// Implements [`Figures`] for a flat list of numbers, given its kind, its `/metrics/objects`
+/// Implements [`Stats`] for a flat list of numbers, given its kind, its `/metrics/objects`
 /// families and its series.
 macro_rules! counted {
     ($name:ident, $kind:literal, [$($family:expr,)*], [$($row:expr,)*]) => {
-        impl super::Figures for $name {
+        impl super::Stats for $name {
             const COUNT: usize = Self::COUNT;
             const KIND: &'static str = $kind;
             const FAMILIES: &'static [(&'static str, &'static str)] = &[$($family,)*];
@@ -154,7 +154,7 @@ macro_rules! counted {
 pub(crate) use counted;
 
 /// The stats of a resource, as integers.
-pub trait Figures: Copy + Default + Sized + 'static {
+pub trait Stats: Copy + Default + Sized + 'static {
     /// The number of values.
     const COUNT: usize;
     /// The kind of resource, as in `queue:orders`.
@@ -164,10 +164,10 @@ pub trait Figures: Copy + Default + Sized + 'static {
     /// Its series.
     const TABLE: &'static [Metric<Self>];
 
-    /// Writes the numbers to a list of [`Figures::COUNT`].
+    /// Writes the numbers to a list of [`Stats::COUNT`].
     fn write(&self, values: &mut [u64]);
 
-    /// Reads what [`Figures::write`] has written; `None` if the list has another length.
+    /// Reads what [`Stats::write`] has written; `None` if the list has another length.
     fn read(values: &[u64]) -> Option<Self>;
 
     /// The stats that remain when the resource is deleted.
@@ -259,7 +259,7 @@ pub struct Export {
     pub label: Option<(&'static str, &'static str)>,
 }
 
-impl<F: Figures> Metric<F> {
+impl<F: Stats> Metric<F> {
     const fn new(
         name: &'static str,
         kind: Kind,
@@ -301,8 +301,8 @@ impl<F: Figures> Metric<F> {
         clippy::cast_precision_loss,
         reason = "15 digits are enough for whoever looks at a chart"
     )]
-    pub fn value(&self, figures: &F, at: u64) -> f64 {
-        let value = (self.read)(figures);
+    pub fn value(&self, stats: &F, at: u64) -> f64 {
+        let value = (self.read)(stats);
         match self.form {
             Form::Whole => value as f64,
             Form::Millionths => value as f64 / 1e6,
@@ -320,7 +320,7 @@ mod tests {
 
     use super::*;
 
-    fn check<F: Figures + PartialEq + std::fmt::Debug>() {
+    fn check<F: Stats + PartialEq + std::fmt::Debug>() {
         let named = F::TABLE.iter().filter(|metric| !metric.name.is_empty());
         let names: Vec<_> = named.map(|metric| metric.name).collect();
         let all: BTreeSet<_> = names.iter().collect();
@@ -337,9 +337,9 @@ mod tests {
         let places = exports.iter().map(|export| (export.family, export.label));
         assert_eq!(places.collect::<BTreeSet<_>>().len(), exports.len());
         let values: Vec<_> = (1..=F::COUNT as u64).map(|value| value * value).collect();
-        let figures = F::read(&values).expect("as many as there are");
+        let stats = F::read(&values).expect("as many as there are");
         let mut again = vec![0; F::COUNT];
-        figures.write(&mut again);
+        stats.write(&mut again);
         assert_eq!(again, values);
         assert_eq!(F::read(&values[1..]), None);
     }
@@ -347,27 +347,27 @@ mod tests {
     #[test]
     fn each_series_is_declared_once_and_figures_come_back() {
         for object in Object::ALL {
-            with_figures!(object, F => check::<F>());
+            with_stats!(object, F => check::<F>());
             assert_eq!(Object::of(object.word()), Some(object));
         }
     }
 
     /// Simulates a torn read: each value is from a different batch.
-    fn torn<F: Figures>() {
+    fn torn<F: Stats>() {
         for newest_first in [true, false] {
             let count = F::COUNT as u64;
             let values = (0..count).map(|at| if newest_first { count - at } else { at });
-            let figures = F::read(&values.collect::<Vec<_>>()).expect("as many as there are");
+            let stats = F::read(&values.collect::<Vec<_>>()).expect("as many as there are");
             for metric in F::TABLE {
-                assert!(metric.value(&figures, 0) <= 1e3, "{:?}", metric.export);
+                assert!(metric.value(&stats, 0) <= 1e3, "{:?}", metric.export);
             }
         }
     }
 
     #[test]
     fn figures_of_two_batches_are_numbers_still() {
-        torn::<QueueFigures>();
-        torn::<TopicFigures>();
+        torn::<QueueStats>();
+        torn::<TopicStats>();
     }
 
     #[test]
@@ -377,32 +377,32 @@ mod tests {
             fill: 250_000,
             ..QueueState::default()
         };
-        let figures = QueueFigures {
+        let stats = QueueStats {
             state,
-            ..QueueFigures::default()
+            ..QueueStats::default()
         };
-        let value = |name, at| QueueFigures::series(name).map(|it| it.value(&figures, at));
+        let value = |name, at| QueueStats::series(name).map(|it| it.value(&stats, at));
         assert_eq!(value("oldest_seconds", 1_060), Some(60.0));
         assert_eq!(value("fill_ratio", 0), Some(0.25));
         assert_eq!(value("ready", 0), Some(0.0));
         assert_eq!(value("", 0), None);
         let unattended = |ready, leased, received_at| {
-            let mut figures = figures;
-            (figures.state.ready, figures.state.leased) = (ready, leased);
-            figures.receivers.received_at = received_at;
-            let series = QueueFigures::series("unattended_seconds").expect("one");
-            series.value(&figures, 1_060)
+            let mut stats = stats;
+            (stats.state.ready, stats.state.leased) = (ready, leased);
+            stats.receivers.received_at = received_at;
+            let series = QueueStats::series("unattended_seconds").expect("one");
+            series.value(&stats, 1_060)
         };
         assert_eq!((unattended(1, 0, 0), unattended(1, 0, 1_040)), (60.0, 20.0));
         assert_eq!(
             (unattended(0, 0, 1_040), unattended(1, 1, 1_040)),
             (0.0, 0.0)
         );
-        let node = |certificate_ends| NodeFigures {
+        let node = |certificate_ends| NodeStats {
             certificate_ends,
-            ..NodeFigures::default()
+            ..NodeStats::default()
         };
-        let ends = NodeFigures::series("certificate_seconds").expect("one");
+        let ends = NodeStats::series("certificate_seconds").expect("one");
         assert_eq!(ends.value(&node(1_060), 1_000), 60.0);
         assert_eq!(ends.value(&node(0), 1_000), f64::INFINITY);
     }

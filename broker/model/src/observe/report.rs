@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::{GroupId, QueueId, SubscriptionId, TopicId};
 use crate::observe::histogram::Spent;
 use crate::observe::metric::{
-    ArrivalFigures, GroupFigures, NodeFigures, PluginFigures, ReceiverFigures, SubscriptionFigures,
+    ArrivalStats, GroupStats, NodeStats, PluginStats, ReceiverStats, SubscriptionStats,
 };
 use crate::time::Timestamp;
 
@@ -22,21 +22,22 @@ pub struct Report {
     /// The stats of the node. The receiver of the report computes those that need two readings: the
     /// clock offset and the recent activity. Until then, `sync_micros` is the duration of the write
     /// in progress.
-    pub node: NodeFigures,
+    pub node: NodeStats,
     /// Its CPU, memory and file usage.
     pub usage: Usage,
     /// The groups that it leads.
-    pub groups: Vec<(GroupId, GroupFigures)>,
+    pub groups: Vec<(GroupId, GroupStats)>,
     /// The batches of commands that it has committed to each group since its start.
     pub commits: BTreeMap<GroupId, Spent>,
     /// The subscriptions that have parked events in these groups.
     pub parked: Vec<(SubscriptionId, u64)>,
     /// The subscriptions that process retained events of these groups, each with its lag and its
     /// number of missed events.
-    pub followers: Vec<(SubscriptionId, u64, u64)>,
+    #[serde(rename = "followers")]
+    pub cursor_lags: Vec<(SubscriptionId, u64, u64)>,
     /// The stats of the receives that this node serves. At most
     /// [`crate::limit::REPORT_COUNTS_MAX`].
-    pub receivers: BTreeMap<QueueId, ReceiverFigures>,
+    pub receivers: BTreeMap<QueueId, ReceiverStats>,
     /// Counts of subscriptions, topics and plugins.
     pub counts: Counts,
 }
@@ -60,11 +61,11 @@ pub struct Usage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
     /// The decisions of subscriptions about published events.
-    pub subscriptions: BTreeMap<SubscriptionId, SubscriptionFigures>,
+    pub subscriptions: BTreeMap<SubscriptionId, SubscriptionStats>,
     /// The refused and unmatched events of topics.
-    pub topics: BTreeMap<TopicId, ArrivalFigures>,
+    pub topics: BTreeMap<TopicId, ArrivalStats>,
     /// The stats of plugin versions, by `NAME@VERSION`.
-    pub plugins: BTreeMap<String, PluginFigures>,
+    pub plugins: BTreeMap<String, PluginStats>,
 }
 
 /// Reports when this node's certificates expire. Implemented by `broker/server`.

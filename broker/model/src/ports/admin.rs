@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::log::Unavailable;
-use super::status::Status;
+use super::status::ClusterStatus;
 use crate::admin::layout::{ClusterPlan, LayoutChange};
 use crate::base::fault::Fault;
 use crate::base::future::BoxFuture;
@@ -15,7 +15,7 @@ use crate::catalog::{Movable, MoveRequest};
 pub trait ClusterAdmin: Send + Sync + 'static {
     /// Like [`crate::ReplicatedLog::status`], but with each group as its leader sees it, if the
     /// leader responds in time.
-    fn cluster_status(&self) -> BoxFuture<'_, Status>;
+    fn cluster_status(&self) -> BoxFuture<'_, ClusterStatus>;
 
     /// Takes a consistent backup of all groups. It contains everything that was acknowledged before
     /// the call. An open backup pins parts of the log, so it must be read within 30 minutes.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::status::Status;
+use super::status::ClusterStatus;
 use crate::base::fault::Fault;
 use crate::base::future::BoxFuture;
 use crate::base::id::QueueId;
@@ -16,7 +16,7 @@ use crate::catalog::{Catalog, Queue};
 use crate::log::batch::Proposal;
 use crate::log::command::{CatalogCommand, Command, Receive, Settle};
 use crate::log::outcome::{Lease, Outcome};
-use crate::log::query::{Answer, Query};
+use crate::log::query::{Query, QueryResponse};
 use crate::time::Timestamp;
 
 /// The deliveries between groups that [`ReplicatedLog::relayed`] waits for.
@@ -66,7 +66,7 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         group: GroupId,
         receive: Receive,
         wait: Duration,
-    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>>;
+    ) -> BoxFuture<'_, Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable>>;
 
     /// Settles leases, and leases what is ready then, if possible in one log entry. Returns the
     /// outcome of `settle` and the messages, which are empty if the receive fails. If the caller
@@ -80,7 +80,7 @@ pub trait ReplicatedLog: Send + Sync + 'static {
         settle: Settle,
         receive: Receive,
         _will_wait: bool,
-    ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
+    ) -> BoxFuture<'_, Result<(Outcome, Vec<LeasedEvent>), Unavailable>> {
         Box::pin(async move {
             let outcome = self
                 .commit(group, Proposal::bare(Command::Settle(settle)))
@@ -109,14 +109,22 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`Unavailable`] when the group cannot respond.
-    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>>;
+    fn query(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>>;
 
     /// Queries this node, whose response may be stale: for callers that can detect that. Faster
     /// than [`ReplicatedLog::query`], which is the default.
     ///
     /// # Errors
     /// [`Unavailable`] when the group cannot respond.
-    fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+    fn query_stale(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
         self.query(group, query)
     }
 
@@ -137,7 +145,7 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     fn fill<'a>(
         &'a self,
         group: GroupId,
-        messages: &'a mut [Message],
+        messages: &'a mut [LeasedEvent],
     ) -> BoxFuture<'a, Result<(), Unavailable>> {
         Box::pin(async move {
             if messages.iter().all(|message| !message.event.is_empty()) {
@@ -189,7 +197,7 @@ pub trait ReplicatedLog: Send + Sync + 'static {
     fn data_groups(&self) -> Vec<GroupId>;
 
     /// The status of this node and its groups, from local state. Cheap.
-    fn status(&self) -> Status;
+    fn status(&self) -> ClusterStatus;
 
     /// Identifies the cluster to links; `None` before it has formed. Views of the log lack it.
     fn cluster_tag(&self) -> Option<crate::config::link::ClusterTag> {
@@ -233,7 +241,7 @@ pub trait CatalogCopy: Send {
 
 /// A leased entry with its event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Message {
+pub struct LeasedEvent {
     /// The lease.
     pub lease: Lease,
     /// The stored event: CloudEvents JSON text. Empty if the receive did not include it.

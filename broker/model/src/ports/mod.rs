@@ -18,6 +18,6 @@ pub mod tables;
 pub mod watch;
 
 pub use admin::{ChangeError, ClusterAdmin, MemberChange, Pieces};
-pub use log::{CatalogCopy, Message, Relay, ReplicatedLog, Unavailable};
+pub use log::{CatalogCopy, LeasedEvent, Relay, ReplicatedLog, Unavailable};
 pub use reports::{ByNode, LocalPlugins, NodeReports};
-pub use status::{GroupStatus, MemberStatus, NodeFormats, Status};
+pub use status::{ClusterStatus, GroupStatus, MemberStatus, NodeFormats};

@@ -12,11 +12,11 @@ use crate::config::pipeline::Pipeline;
 use crate::config::plugin::{Description, PluginVersion, Wishes};
 use crate::config::subscription::PluginBinding;
 use crate::event::Event;
-use crate::jobs::cursor::Obstacle;
+use crate::jobs::cursor::BlockReason;
 use crate::limit;
 use crate::log::command::{Delivery, Park};
 use crate::messaging::decision::{Decision, Verdict};
-use crate::messaging::memory::Memory;
+use crate::messaging::memory::PluginStateAccess;
 use crate::messaging::output::Output;
 use crate::messaging::state::{Entry, Write, Writes};
 use crate::problem::Problem;
@@ -103,7 +103,7 @@ pub trait Router: Send + Sync + 'static {
     fn migrate(
         &self,
         request: MigrateRequest,
-    ) -> BoxFuture<'_, Result<Result<Migrated, Obstacle>, PlanError>> {
+    ) -> BoxFuture<'_, Result<Result<Migrated, BlockReason>, PlanError>> {
         let place = request.subscription.name.to_string();
         Box::pin(async { Err(PlanError::Unavailable(place)) })
     }
@@ -164,7 +164,7 @@ pub struct PlanRequest {
     /// The topic with its subscriptions.
     pub route: Arc<TopicRoute>,
     /// The subscriptions to plan for.
-    pub scope: Scope,
+    pub scope: PlanScope,
     /// The events.
     pub events: Arc<[Event]>,
     /// When the broker accepted them.
@@ -178,7 +178,7 @@ pub struct PlanRequest {
     pub are_timers: bool,
     /// The plugin state; `None` unless the plugin is stateful and the events are planned for its
     /// subscription alone.
-    pub memory: Option<Arc<dyn Memory>>,
+    pub memory: Option<Arc<dyn PluginStateAccess>>,
     /// The side of a change that the events take.
     pub side: PlanSide,
 }
@@ -207,7 +207,7 @@ pub struct MigrateRequest {
     /// The time from which times to live count.
     pub at: Timestamp,
     /// The state that the next plugin builds.
-    pub memory: Arc<dyn Memory>,
+    pub memory: Arc<dyn PluginStateAccess>,
 }
 
 /// The result of one migration step.
@@ -221,7 +221,7 @@ pub struct Migrated {
 
 /// The subscriptions of a topic for which events are planned.
 #[derive(Clone, Debug)]
-pub enum Scope {
+pub enum PlanScope {
     /// All of them: a publish.
     Topic,
     /// This one: a redrive of parked events.
@@ -248,7 +248,7 @@ pub struct BacktestRequest {
     /// When the broker accepted each of them. A redo uses the same times.
     pub accepted_at: Vec<Timestamp>,
     /// A temporary state for each of `versions`, if either is stateful.
-    pub scratch: Option<[Arc<dyn Memory>; 2]>,
+    pub scratch: Option<[Arc<dyn PluginStateAccess>; 2]>,
     /// After the last event, the timers in `scratch` fire up to this time. With [`Timestamp::MAX`]
     /// each fires once: the timers that it sets are dropped.
     pub until: Option<Timestamp>,
@@ -300,7 +300,7 @@ pub struct Plan {
     /// retains no events.
     pub decisions: Vec<Decision>,
     /// [`Output::byte_hash`] of the first deliveries, if they were edited. Only in a
-    /// [`Scope::Redrive`].
+    /// [`PlanScope::Redrive`].
     pub byte_hashes: Vec<u64>,
     /// The last revision that changed the subscriptions of a topic that the event reached.
     pub since: Revision,

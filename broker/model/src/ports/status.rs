@@ -10,7 +10,7 @@ use crate::base::version::FormatVersion;
 
 /// The status of a node and its groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Status {
+pub struct ClusterStatus {
     /// This node.
     pub node: u64,
     /// Why the node is not ready to serve; empty when it is.

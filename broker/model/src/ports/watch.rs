@@ -4,22 +4,22 @@ use crate::observe::board::StatsKey;
 
 /// The current and past stats of resources. Implemented by `broker/watch`.
 ///
-/// Stats are lists in the layout of [`crate::observe::metric::Figures::write`].
+/// Stats are lists in the layout of [`crate::observe::metric::Stats::write`].
 pub trait Watch: Send + Sync + 'static {
     /// The current stats of a resource on this node, if any.
-    fn now(&self, thing: StatsKey) -> Option<Vec<u64>>;
+    fn now(&self, resource: StatsKey) -> Option<Vec<u64>>;
 
     /// The last known stats of a resource, from before the node's start if there are no newer ones.
-    fn last(&self, thing: StatsKey) -> Option<Vec<u64>> {
-        self.now(thing)
+    fn last(&self, resource: StatsKey) -> Option<Vec<u64>> {
+        self.now(resource)
     }
 
     /// The history of a resource, for a user. The node evicts unrequested histories first.
-    fn past(&self, thing: StatsKey, range: Range) -> TimeSeries;
+    fn past(&self, resource: StatsKey, range: Range) -> TimeSeries;
 
     /// Like [`Watch::past`], for the broker's own reads, which cover all resources.
-    fn glance(&self, thing: StatsKey, range: Range) -> TimeSeries {
-        self.past(thing, range)
+    fn glance(&self, resource: StatsKey, range: Range) -> TimeSeries {
+        self.past(resource, range)
     }
 
     /// Whether a resource had only zeros at a time in the last hour. The history cannot show that,

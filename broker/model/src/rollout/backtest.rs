@@ -13,7 +13,7 @@ use crate::base::unknown::Unknowns;
 use crate::config::routing::{Destinations, OwnFilter};
 use crate::decimal::Decimal;
 use crate::filter::FilterConfig;
-use crate::rollout::deployment::{Candidate, Candidates, Wanted};
+use crate::rollout::deployment::{Candidate, Candidates, VersionRequest};
 use crate::rollout::score::Both;
 
 pub use forecast::{QueueForecast, RedoForecast};
@@ -70,8 +70,8 @@ pub struct Backtest {
 impl Backtest {
     /// The version to compare.
     #[must_use]
-    pub fn wanted(&self) -> Wanted<'_> {
-        Wanted {
+    pub fn wanted(&self) -> VersionRequest<'_> {
+        VersionRequest {
             stages: Candidates::of(self.plugin.as_ref(), self.plugins.as_deref()),
             filter: self.filter.as_ref(),
             to: self.to.as_ref(),

@@ -35,7 +35,7 @@ pub type Candidates<'c> = Fields<'c, Candidate>;
 
 /// The fields of a request that describe a version. Each part that it does not name stays.
 #[derive(Debug)]
-pub struct Wanted<'c> {
+pub struct VersionRequest<'c> {
     /// The fields `plugin` and `plugins`.
     pub stages: Candidates<'c>,
     /// The field `filter`.
@@ -48,7 +48,7 @@ pub struct Wanted<'c> {
     pub may_be_empty: bool,
 }
 
-impl<'c> Wanted<'c> {
+impl<'c> VersionRequest<'c> {
     /// A request that names only its stages.
     #[must_use]
     pub fn of(stages: Candidates<'c>) -> Self {

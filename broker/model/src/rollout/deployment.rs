@@ -13,7 +13,7 @@ use crate::config::routing::OwnFilter;
 use crate::config::subscription::{Canary, Destinations};
 use crate::filter::FilterConfig;
 use crate::problem::Problem;
-pub use crate::rollout::candidate::{Candidate, Candidates, Wanted};
+pub use crate::rollout::candidate::{Candidate, Candidates, VersionRequest};
 use crate::rollout::score::{DeploymentId, Figures};
 use crate::time::Timestamp;
 
@@ -60,7 +60,7 @@ pub struct Deployment {
 
 /// The recorded details of a change of plugins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cause {
+pub struct DeploymentDetails {
     /// The reason.
     pub reason: Option<String>,
     /// The score of the canary that ends with this deployment.
@@ -77,7 +77,7 @@ pub struct Cause {
     pub adopts_timers: bool,
 }
 
-impl Cause {
+impl DeploymentDetails {
     pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -159,7 +159,7 @@ impl Deployment {
 
     /// The state of the deployment at `index` of a history, and the deployment that ended it.
     #[must_use]
-    pub fn fate(history: &[Self], index: usize) -> (State, Option<&Self>) {
+    pub fn state_at(history: &[Self], index: usize) -> (State, Option<&Self>) {
         let deployment = &history[index];
         let later = &history[index + 1..];
 
@@ -338,8 +338,8 @@ pub struct Deploy {
 impl Deploy {
     /// The version to deploy.
     #[must_use]
-    pub fn wanted(&self) -> Wanted<'_> {
-        Wanted {
+    pub fn wanted(&self) -> VersionRequest<'_> {
+        VersionRequest {
             stages: Candidates::of(self.plugin.as_ref(), self.plugins.as_deref()),
             filter: self.filter.as_ref(),
             to: self.to.as_ref(),
@@ -434,7 +434,7 @@ mod tests {
             ("5", Some("6")),
         ]);
         let fates = (0..all.len()).map(|place| {
-            let (state, end) = Deployment::fate(&all, place);
+            let (state, end) = Deployment::state_at(&all, place);
             (state, end.map(|end| end.number))
         });
         let expected = [

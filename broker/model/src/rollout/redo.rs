@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use crate::base::encoding::json_text;
 use crate::base::id::{QueueId, TopicId};
 use crate::config::pipeline::Pipeline;
-use crate::jobs::cursor::Obstacle;
+use crate::jobs::cursor::BlockReason;
 use crate::jobs::job::{JobState, long_job};
 use crate::time::Timestamp;
 
@@ -41,7 +41,7 @@ pub struct RedoTask {
     /// The results so far.
     pub found: RedoCounts,
     /// Why the next event is blocked, or why the redo failed.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<BlockReason>,
     /// When it began.
     pub started_at: Timestamp,
     /// When it ended, if it has.
@@ -168,7 +168,7 @@ pub struct RedoCounts {
     /// Events that the plugin fails on: they stay as they are.
     pub failed: u64,
     /// Why it failed on the first of them.
-    pub failure: Option<Obstacle>,
+    pub failure: Option<BlockReason>,
     /// Events left unchanged because their deliveries are not fully known: they were or would be
     /// forwarded to a topic, or have more than [`crate::limit::DECISIONS_KEPT_MAX`] deliveries.
     pub passed_over: u64,
@@ -204,7 +204,7 @@ impl RedoCounts {
     }
 
     /// Counts an event that the plugin fails on.
-    pub fn fail(&mut self, why: Obstacle) {
+    pub fn fail(&mut self, why: BlockReason) {
         self.failed += 1;
         self.failure.get_or_insert(why);
     }

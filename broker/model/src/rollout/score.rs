@@ -137,9 +137,9 @@ pub struct Score {
     /// Whether a result of the new version was seen to depend on other events.
     pub is_impure: bool,
     /// The current version.
-    pub from: Tally,
+    pub from: VersionCounters,
     /// The new version.
-    pub to: Tally,
+    pub to: VersionCounters,
     /// Events on which only the new version failed. Peers send it beside the score, whose wire
     /// form is that of format 2.
     #[serde(skip)]
@@ -164,11 +164,11 @@ pub struct TimerScore {
 
 /// The counters of one version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tally {
+pub struct VersionCounters {
     /// Events that it failed on.
     pub failed: u64,
     /// The instructions that it used per event.
-    pub fuel: Spread,
+    pub fuel: CostHistogram,
 }
 
 impl Score {
@@ -192,7 +192,7 @@ impl Score {
     /// The summary that users see.
     #[must_use]
     pub fn figures(&self) -> Figures {
-        let of = |figure: fn(&Tally) -> u64| Both {
+        let of = |figure: fn(&VersionCounters) -> u64| Both {
             from: figure(&self.from),
             to: figure(&self.to),
         };
@@ -209,7 +209,7 @@ impl Score {
 /// A histogram of the instructions or nanoseconds that events took. Each bucket ends about a
 /// quarter higher than the one before. Empty before the first event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Spread(Vec<u64>);
+pub struct CostHistogram(Vec<u64>);
 
 /// The number of buckets: enough for more instructions than a call may take.
 const BUCKETS: usize = 64;
@@ -220,7 +220,7 @@ const FIRST_BUCKET: f64 = 512.0;
 /// Buckets for each doubling of the value.
 const BUCKETS_EACH_OCTAVE: f64 = 3.0;
 
-impl Spread {
+impl CostHistogram {
     /// Counts an event.
     pub fn count(&mut self, taken: u64) {
         self.0.resize(BUCKETS, 0);
@@ -302,9 +302,9 @@ mod tests {
 
     fn score(events: u64, drifted: u64, failed: [u64; 2], fuel: [u64; 2]) -> Score {
         let tally = |at: usize| {
-            let mut tally = Tally {
+            let mut tally = VersionCounters {
                 failed: failed[at],
-                ..Tally::default()
+                ..VersionCounters::default()
             };
             (0..events).for_each(|_| tally.fuel.count(fuel[at]));
             tally
@@ -375,7 +375,7 @@ mod tests {
 
     #[test]
     fn the_99th_of_a_hundred_counts() {
-        let mut fuel = Spread::default();
+        let mut fuel = CostHistogram::default();
         (0..99).for_each(|_| fuel.count(1_000));
         fuel.count(1_000_000);
         assert!(fuel.percentile(99) < 1_300);

@@ -12,7 +12,7 @@ use crate::config::lookup::Pins;
 use crate::config::plugin::PluginVersion;
 use crate::document::{self, JsonDocument};
 use crate::event::Event;
-use crate::messaging::memory::Memory;
+use crate::messaging::memory::PluginStateAccess;
 use crate::messaging::state::Entry;
 use crate::time::Timestamp;
 
@@ -92,7 +92,7 @@ pub struct TrialRequest {
     /// When they were accepted.
     pub accepted_at: Timestamp,
     /// The plugin's state, if it is stateful.
-    pub memory: Option<Arc<dyn Memory>>,
+    pub memory: Option<Arc<dyn PluginStateAccess>>,
     /// The state that the plugin migrates first: keys with their values, in order.
     pub old_state: Vec<Entry>,
 }

@@ -15,7 +15,7 @@ use crate::config::routing::Routing;
 use crate::limit;
 use crate::rollout::deployment::Deployment;
 
-pub use timers::Heir;
+pub use timers::LegacyTimerOwner;
 
 /// Whether a plugin imports the interface `timers`. Only the catalog knows that.
 pub type HasTimers<'h> = &'h dyn Fn(&PluginBinding) -> bool;
@@ -34,7 +34,7 @@ pub struct Version {
 
 /// The version on trial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trial {
+pub struct VersionOnTrial {
     /// Its number.
     pub version: u64,
     /// As [`Canary::share_percent`].
@@ -51,16 +51,17 @@ pub struct Versions {
     /// The highest number so far.
     pub last: u64,
     /// The version for the events outside the trial's share. It remains if the trial fails.
-    pub in_force: u64,
+    #[serde(rename = "in_force")]
+    pub baseline: u64,
     /// The version on trial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trial: Option<Trial>,
+    pub trial: Option<VersionOnTrial>,
     /// The versions that may have timers, in the order in which they last handled events.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub timed: Vec<u64>,
+    #[serde(rename = "timed", default, skip_serializing_if = "Vec::is_empty")]
+    pub with_timers: Vec<u64>,
     /// The legacy owner: the version that owns the timers which name none of those versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub heir: Option<Heir>,
+    pub heir: Option<LegacyTimerOwner>,
 }
 
 impl Versions {
@@ -92,28 +93,28 @@ impl Versions {
 
     /// The *active* versions, which handle new events: one, or two during a canary. The trial is
     /// last. A version whose share is 0 % is not active.
-    pub fn deciding(&self) -> impl Iterator<Item = u64> + use<> {
+    pub fn active_versions(&self) -> impl Iterator<Item = u64> + use<> {
         let trial_percent = self.trial.map_or(0, |trial| trial.share_percent);
-        let in_force = (trial_percent < 100).then_some(self.in_force);
+        let baseline = (trial_percent < 100).then_some(self.baseline);
         let on_trial = match self.trial {
             Some(trial) if trial_percent > 0 => Some(trial.version),
             _ => None,
         };
-        in_force.into_iter().chain(on_trial)
+        baseline.into_iter().chain(on_trial)
     }
 
-    /// Puts `in_force` in force, and `canary` on trial. Each gets the number of a kept version with
+    /// Puts `baseline` in force, and `canary` on trial. Each gets the number of a kept version with
     /// the same content, or else a new number.
     pub fn select(
         &mut self,
-        in_force: Routing,
+        baseline: Routing,
         canary: Option<&Canary>,
         has_timers: HasTimers<'_>,
     ) {
-        let on_trial = canary.map(|canary| (canary.routing(&in_force), canary.share_percent));
+        let on_trial = canary.map(|canary| (canary.routing(&baseline), canary.share_percent));
 
-        self.in_force = self.find_or_add(in_force, has_timers);
-        self.trial = on_trial.map(|(routing, share_percent)| Trial {
+        self.baseline = self.find_or_add(baseline, has_timers);
+        self.trial = on_trial.map(|(routing, share_percent)| VersionOnTrial {
             version: self.find_or_add(routing, has_timers),
             share_percent,
         });
@@ -147,9 +148,9 @@ impl Versions {
     pub fn describe(&self, deployment: &mut Deployment, in_force_before: Option<u64>) {
         if let Some(trial) = self.trial {
             deployment.version = Some(trial.version);
-            deployment.previous_version = Some(self.in_force);
+            deployment.previous_version = Some(self.baseline);
         } else {
-            deployment.version = Some(self.in_force);
+            deployment.version = Some(self.baseline);
             deployment.previous_version = in_force_before;
         }
     }
@@ -183,9 +184,9 @@ impl Versions {
 
     /// Whether a version is in force, is on trial, may have timers, or is named by a deployment.
     fn is_needed(&self, number: u64, history: &[Deployment]) -> bool {
-        number == self.in_force
+        number == self.baseline
             || self.trial.is_some_and(|trial| trial.version == number)
-            || self.timed.contains(&number)
+            || self.with_timers.contains(&number)
             || history.iter().any(|deployment| {
                 deployment.version == Some(number) || deployment.previous_version == Some(number)
             })
@@ -201,14 +202,17 @@ impl Versions {
     /// Whether the versions in force and on trial have the content that a configuration gives them,
     /// and every version that may have timers is kept.
     #[must_use]
-    pub fn match_with(&self, in_force: &Routing, canary: Option<&Canary>) -> bool {
+    pub fn match_with(&self, baseline: &Routing, canary: Option<&Canary>) -> bool {
         let routing_of = |number| self.get(number).map(|version| &version.routing);
-        let configured_trial = canary.map(|canary| canary.routing(in_force));
+        let configured_trial = canary.map(|canary| canary.routing(baseline));
         let stored_trial = self.trial.and_then(|trial| routing_of(trial.version));
 
-        routing_of(self.in_force) == Some(in_force)
+        routing_of(self.baseline) == Some(baseline)
             && stored_trial == configured_trial.as_ref()
-            && self.timed.iter().all(|number| self.get(*number).is_some())
+            && self
+                .with_timers
+                .iter()
+                .all(|number| self.get(*number).is_some())
     }
 }
 

@@ -22,7 +22,9 @@ use crate::config::subscription::{
 use crate::config::topic::TopicConfig;
 use crate::log::command::{CatalogCommand, OpenChange};
 use crate::log::outcome::Outcome;
-use crate::observe::alarm::{AlarmConfig, AlarmStatus, NotifierConfig, Record, SilenceConfig};
+use crate::observe::alarm::{
+    AlarmConfig, AlarmLogEntry, AlarmStatus, NotifierConfig, SilenceConfig,
+};
 use crate::rollout::change::{MemberConfig, MemberName, Membership, OtherSide};
 use crate::rollout::deployment::Deployment;
 use crate::rollout::version::Versions;
@@ -122,11 +124,11 @@ impl Names for NotifierConfig {
 }
 
 /// The alarm's object keeps the name that it has in the account.
-impl Names for Record {
+impl Names for AlarmLogEntry {
     fn names(&mut self, change: Change<'_>) {
         change(Role::Own, &mut self.alarm);
         self.rule.names(change);
-        for notification in &mut self.telling {
+        for notification in &mut self.notifications {
             change(Role::Own, &mut notification.notifier);
         }
     }

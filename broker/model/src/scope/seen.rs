@@ -28,7 +28,10 @@ impl Catalog {
 
         view.follow_topics(&mut seen.topics, (&past.topics, &whole.topics));
         view.follow_by_name(&mut seen.queues, (&past.queues, &whole.queues));
-        view.follow_by_name(&mut seen.standing, (&past.standing, &whole.standing));
+        view.follow_by_name(
+            &mut seen.alarm_states,
+            (&past.alarm_states, &whole.alarm_states),
+        );
         for_each_named!(C => view.follow_named::<C>(&mut seen, past, whole));
 
         let plugins = (&past.plugins, &whole.plugins);
@@ -49,8 +52,8 @@ impl Catalog {
         });
         // Not filtered: readers only look up the subscriptions of topics in the account's view.
         view.follow(
-            &mut seen.former,
-            (&past.former, &whole.former),
+            &mut seen.archived_subscriptions,
+            (&past.archived_subscriptions, &whole.archived_subscriptions),
             |number, _| Some(*number),
         );
 
@@ -154,16 +157,17 @@ impl View {
     ) {
         for item in past.diff(present) {
             match item {
-                DiffItem::Add(full, thing)
+                DiffItem::Add(full, resource)
                 | DiffItem::Update {
-                    new: (full, thing), ..
+                    new: (full, resource),
+                    ..
                 } => {
-                    if let Some(key) = key(full, thing) {
-                        seen.insert(key, self.shown(thing));
+                    if let Some(key) = key(full, resource) {
+                        seen.insert(key, self.shown(resource));
                     }
                 }
-                DiffItem::Remove(full, thing) => {
-                    if let Some(key) = key(full, thing) {
+                DiffItem::Remove(full, resource) => {
+                    if let Some(key) = key(full, resource) {
                         seen.remove(&key);
                     }
                 }
@@ -172,11 +176,11 @@ impl View {
     }
 
     /// The resource with the account's names. The default account uses the full names.
-    fn shown<V: Names + Clone>(self, thing: &Arc<V>) -> Arc<V> {
+    fn shown<V: Names + Clone>(self, resource: &Arc<V>) -> Arc<V> {
         if self.0.is_default() {
-            return Arc::clone(thing);
+            return Arc::clone(resource);
         }
-        let mut shown = V::clone(thing);
+        let mut shown = V::clone(resource);
         self.0.shorten(&mut shown);
         Arc::new(shown)
     }

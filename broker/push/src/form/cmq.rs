@@ -1,18 +1,18 @@
 //! Requests as Tencent CMQ makes them (<https://cloud.tencent.com/document/product/406/7413>).
 
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, USER_AGENT};
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Account, Event};
 use serde_json::json;
 
-use super::{Parcel, structured};
+use super::{PushRequest, structured};
 
 /// The `User-Agent` of Tencent's service: endpoints may check it.
 const AGENT: &str = "Qcloud Notification Service Agent";
 
 /// The message and its metadata, as JSON. The queue of a CMQ subscription is named
 /// `topic.subscription`.
-pub(super) fn whole(message: Message, queue: &str) -> Parcel {
+pub(super) fn whole(message: LeasedEvent, queue: &str) -> PushRequest {
     let Ok(event) = Event::from_json(message.event.clone()) else {
         return structured(message);
     };
@@ -27,7 +27,7 @@ pub(super) fn whole(message: Message, queue: &str) -> Parcel {
         "msgBody": event.message_text(),
         "publishTime": message.lease.enqueued_at.0 / 1_000,
     });
-    Parcel {
+    PushRequest {
         headers: headers(&event, &message),
         messages: vec![message],
         body: body.to_string().into(),
@@ -35,18 +35,18 @@ pub(super) fn whole(message: Message, queue: &str) -> Parcel {
 }
 
 /// The body of the message alone.
-pub(super) fn simplified(message: Message) -> Parcel {
+pub(super) fn simplified(message: LeasedEvent) -> PushRequest {
     let Ok(event) = Event::from_json(message.event.clone()) else {
         return structured(message);
     };
-    Parcel {
+    PushRequest {
         headers: headers(&event, &message),
         messages: vec![message],
         body: event.data.bytes(),
     }
 }
 
-fn headers(event: &Event, message: &Message) -> HeaderMap {
+fn headers(event: &Event, message: &LeasedEvent) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));

@@ -8,14 +8,14 @@ use millrace_model::config::push::Push;
 use millrace_model::document;
 use millrace_model::event::message::NOTIFICATION;
 use millrace_model::messaging::notification::{ConfirmToken, unsubscribe_text};
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Event, Labels, Name};
 use millrace_service::Service;
 use millrace_trust::{Notary, SignatureVersion};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::{IsStamped, Parcel};
+use super::{IsStamped, PushRequest};
 
 /// The `User-Agent` of SNS. Some endpoints check it.
 const AGENT: &str = "Amazon Simple Notification Service Agent";
@@ -74,7 +74,7 @@ impl Notification {
 }
 
 /// A request with one event. Whatever the broker did not wrap itself is posted raw and unsigned.
-pub(super) fn parcel(message: Message, push: &Push, is_stamped: IsStamped<'_>) -> Parcel {
+pub(super) fn parcel(message: LeasedEvent, push: &Push, is_stamped: IsStamped<'_>) -> PushRequest {
     let event = Event::from_json(message.event.clone()).unwrap_or_default();
     let body = event.data.bytes();
     let notification_type = if event.kind == NOTIFICATION
@@ -86,7 +86,7 @@ pub(super) fn parcel(message: Message, push: &Push, is_stamped: IsStamped<'_>) -
         None
     };
 
-    Parcel {
+    PushRequest {
         headers: headers(&event.id, notification_type.as_deref(), push),
         messages: vec![message],
         body,
@@ -156,17 +156,17 @@ pub(crate) fn signature_version(service: &Service, queue: &Name, push: &Push) ->
 /// The body of a request, signed if it is a notification. Signing takes milliseconds, so it runs on
 /// a blocking thread.
 pub(crate) async fn signed(
-    parcel: &Parcel,
+    request: &PushRequest,
     notary: Arc<Notary>,
     version: SignatureVersion,
 ) -> Bytes {
-    let body = parcel.body.clone();
-    if parcel.headers.contains_key(RAW) {
+    let body = request.body.clone();
+    if request.headers.contains_key(RAW) {
         return body;
     }
     let signed = tokio::task::spawn_blocking(move || sign(&body, &notary, version));
     let signed = signed.await.ok().flatten();
-    signed.unwrap_or_else(|| parcel.body.clone())
+    signed.unwrap_or_else(|| request.body.clone())
 }
 
 fn sign(body: &Bytes, notary: &Notary, version: SignatureVersion) -> Option<Bytes> {

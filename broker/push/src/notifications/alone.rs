@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::observe::alarm::{AlarmChanges, Fired, NewsKind, ObjectValue, Record};
+use millrace_model::observe::alarm::{AlarmChanges, AlarmLogEntry, Fired, NewsKind, ObjectValue};
 use millrace_model::{Name, Timestamp};
 use millrace_service::Service;
 use tokio::time::Instant;
@@ -13,22 +13,22 @@ use tokio::time::Instant;
 const LOST_MAX: Duration = Duration::from_secs(30);
 
 /// A notification, and the notifier that gets it.
-pub(super) type Alert = (Name, Arc<Record>);
+pub(super) type Alert = (Name, Arc<AlarmLogEntry>);
 
 /// The state behind the notifications about the majority and the heartbeats.
 #[derive(Debug, Default)]
-pub(super) struct Alone {
+pub(super) struct QuorumLossState {
     /// Since when there is no majority.
     lost: Option<(Instant, Timestamp)>,
     /// The notification about the lost majority.
-    told: Option<Record>,
+    told: Option<AlarmLogEntry>,
     /// The notifiers that it went to. A node without its catalog knows none.
     notified: Vec<Name>,
     /// The time of the last check for due heartbeats.
     looked_at: Option<Timestamp>,
 }
 
-impl Alone {
+impl QuorumLossState {
     /// The notifications that became due since the last call.
     pub(super) fn alerts(&mut self, service: &Service) -> Vec<Alert> {
         let now = service.context().clock().now();
@@ -39,15 +39,15 @@ impl Alone {
         let beats = service.observe().heartbeats(before, now).into_iter();
         let beats = beats.map(|(notifier, beat)| {
             let news = AlarmChanges::new(NewsKind::Heartbeat, false, Vec::new());
-            let record = Record::unlogged(notifier.clone(), beat, now, news);
+            let record = AlarmLogEntry::unlogged(notifier.clone(), beat, now, news);
             (notifier, Arc::new(record))
         });
         beats.collect()
     }
 
     /// The end of an emergency goes only to the notifiers that were sent its beginning.
-    fn address(&mut self, record: Record, mut notifiers: Vec<Name>) -> Vec<Alert> {
-        match record.news.kind {
+    fn address(&mut self, record: AlarmLogEntry, mut notifiers: Vec<Name>) -> Vec<Alert> {
+        match record.transition.kind {
             NewsKind::Cleared => notifiers.retain(|notifier| self.notified.contains(notifier)),
             _ => self.notified.clone_from(&notifiers),
         }
@@ -60,13 +60,13 @@ impl Alone {
 
     /// The notification that the majority is lost or back, if one is due. `lost` is the last entry
     /// of the catalog while there is no majority.
-    fn emergency(&mut self, lost: Option<u64>, now: Timestamp) -> Option<Record> {
+    fn emergency(&mut self, lost: Option<u64>, now: Timestamp) -> Option<AlarmLogEntry> {
         let Some(last) = lost else {
             self.lost = None;
             let mut cleared = self.told.take()?;
             cleared.at = now;
-            cleared.news.kind = NewsKind::Cleared;
-            for object in &mut cleared.news.objects {
+            cleared.transition.kind = NewsKind::Cleared;
+            for object in &mut cleared.transition.objects {
                 object.value = 1.into();
             }
             return Some(cleared);
@@ -80,11 +80,11 @@ impl Alone {
         let fired = Fired {
             since,
             value: 0.into(),
-            told_at: None,
+            notified_at: None,
         };
         let news = AlarmChanges::new(NewsKind::Firing, false, vec![ObjectValue::new("0", &fired)]);
         let alarm = Name::new("no-majority").expect("letters and a hyphen");
-        self.told = Some(Record::unlogged(alarm, last, now, news));
+        self.told = Some(AlarmLogEntry::unlogged(alarm, last, now, news));
         self.told.clone()
     }
 }
@@ -95,7 +95,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lost_majority_and_its_end_are_each_notified_once() {
-        let (mut alone, mut said) = (Alone::default(), Vec::new());
+        let (mut alone, mut said) = (QuorumLossState::default(), Vec::new());
         for second in 0..50 {
             let lost = (10..45).contains(&second).then_some(7);
             let record = alone.emergency(lost, Timestamp(second * 1_000));
@@ -110,7 +110,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_notifier_that_was_sent_the_loss_is_sent_its_end() {
         let [old, new] = ["old", "new"].map(|it| Name::new(it).unwrap());
-        let mut alone = Alone::default();
+        let mut alone = QuorumLossState::default();
         assert!(alone.emergency(Some(7), Timestamp(0)).is_none());
         tokio::time::advance(LOST_MAX).await;
         let firing = alone.emergency(Some(7), Timestamp(1)).unwrap();

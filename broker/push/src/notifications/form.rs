@@ -6,7 +6,7 @@ use lettre::Message;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use millrace_model::Account;
-use millrace_model::observe::alarm::{Email, NewsKind, ObjectValue, Record};
+use millrace_model::observe::alarm::{AlarmLogEntry, Email, NewsKind, ObjectValue};
 use millrace_model::observe::metric::Object;
 use serde_json::{Value, json};
 
@@ -19,10 +19,12 @@ const LINES: usize = 20;
 const SUBJECT_OBJECTS: usize = 3;
 
 /// The `CloudEvent` of a record.
-pub(super) fn event(record: &Record, origin: &Origin) -> Value {
-    let Record { rule, news, .. } = record;
+pub(super) fn event(record: &AlarmLogEntry, origin: &Origin) -> Value {
+    let AlarmLogEntry {
+        rule, transition, ..
+    } = record;
     let alarm = name(record);
-    let objects = news.objects.iter().map(|observed| {
+    let objects = transition.objects.iter().map(|observed| {
         let since = observed.since.to_string();
         let mut object = json!({"name": observed.name, "value": observed.value, "since": since});
         if let Some(diagnosis) = &observed.diagnosis {
@@ -31,11 +33,11 @@ pub(super) fn event(record: &Record, origin: &Origin) -> Value {
         object
     });
 
-    let kind = match news.kind {
+    let kind = match transition.kind {
         NewsKind::Test | NewsKind::Heartbeat => "notifiers",
         NewsKind::Firing | NewsKind::Cleared => "alarms",
     };
-    let note = match news.kind {
+    let note = match transition.kind {
         NewsKind::Heartbeat => "Alarms are being evaluated.".to_owned(),
         _ => rule.note.text(),
     };
@@ -44,7 +46,7 @@ pub(super) fn event(record: &Record, origin: &Origin) -> Value {
         "specversion": "1.0",
         "id": origin.notification_id(record),
         "source": format!("/{kind}/{alarm}"),
-        "type": format!("millrace.alarm.{}", news.kind.word()),
+        "type": format!("millrace.alarm.{}", transition.kind.word()),
         "time": record.at.to_string(),
         "severity": rule.severity,
         "data": {
@@ -55,7 +57,7 @@ pub(super) fn event(record: &Record, origin: &Origin) -> Value {
             "comparison": rule.comparison,
             "threshold": rule.threshold,
             "objects": objects.collect::<Vec<_>>(),
-            "more": news.more,
+            "more": transition.more,
             "note": note,
             "cluster": {"id": origin.id, "name": origin.name, "on_hold": origin.is_held},
         },
@@ -63,8 +65,8 @@ pub(super) fn event(record: &Record, origin: &Origin) -> Value {
 }
 
 /// The message of a record for Slack, and for what takes the same form.
-pub(super) fn slack(record: &Record, origin: &Origin) -> Value {
-    let sign = match record.news.kind {
+pub(super) fn slack(record: &AlarmLogEntry, origin: &Origin) -> Value {
+    let sign = match record.transition.kind {
         NewsKind::Firing => ":red_circle:",
         NewsKind::Cleared => ":large_green_circle:",
         NewsKind::Test => ":wave:",
@@ -83,13 +85,13 @@ pub(super) fn slack(record: &Record, origin: &Origin) -> Value {
 /// # Errors
 /// A message that says why it cannot be built.
 pub(super) fn mail(
-    record: &Record,
+    record: &AlarmLogEntry,
     origin: &Origin,
     from: &Mailbox,
     to: &Email,
 ) -> Result<Message, String> {
     let head = format!("{}{} {}", origin.prefix(), name(record), said(record));
-    let objects = record.news.objects.iter().take(SUBJECT_OBJECTS);
+    let objects = record.transition.objects.iter().take(SUBJECT_OBJECTS);
     let objects: Vec<_> = objects.map(|object| called(record, object)).collect();
     let subject = match &*objects {
         [] => head.clone(),
@@ -123,13 +125,13 @@ pub(super) fn mail(
 }
 
 /// The alarm, or the notifier, as its own account calls it.
-fn name(record: &Record) -> &str {
+fn name(record: &AlarmLogEntry) -> &str {
     Account::split(record.alarm.as_str()).1
 }
 
 /// The words that follow the name of the alarm or notifier in the headline.
-fn said(record: &Record) -> String {
-    match record.news.kind {
+fn said(record: &AlarmLogEntry) -> String {
+    match record.transition.kind {
         NewsKind::Firing => format!("is firing ({})", record.rule.severity.word()),
         NewsKind::Cleared => "has cleared".to_owned(),
         NewsKind::Test => "test notification".to_owned(),
@@ -138,26 +140,28 @@ fn said(record: &Record) -> String {
 }
 
 /// The rule, the objects, and what to do.
-fn lines_of(record: &Record) -> Vec<String> {
-    let Record { rule, news, .. } = record;
+fn lines_of(record: &AlarmLogEntry) -> Vec<String> {
+    let AlarmLogEntry {
+        rule, transition, ..
+    } = record;
     let metric = &rule.metric;
     let sign = rule.comparison.sign();
     let threshold = &rule.threshold;
 
     let mut lines = Vec::new();
-    let is_empty = matches!(news.kind, NewsKind::Test | NewsKind::Heartbeat);
+    let is_empty = matches!(transition.kind, NewsKind::Test | NewsKind::Heartbeat);
     if !is_empty {
         lines.push(format!("{metric} {sign} {threshold}"));
     }
 
-    let shown = news.objects.iter().take(LINES);
+    let shown = transition.objects.iter().take(LINES);
     lines.extend(shown.map(|object| line(record, object)));
-    let others = news.objects.len().saturating_sub(LINES) as u64 + news.more;
+    let others = transition.objects.len().saturating_sub(LINES) as u64 + transition.more;
     if others > 0 {
         lines.push(format!("… and {others} more"));
     }
 
-    let has_note = !matches!(news.kind, NewsKind::Cleared | NewsKind::Heartbeat);
+    let has_note = !matches!(transition.kind, NewsKind::Cleared | NewsKind::Heartbeat);
     if !rule.note.is_empty() && has_note {
         lines.push(rule.note.text());
     }
@@ -165,17 +169,17 @@ fn lines_of(record: &Record) -> Vec<String> {
 }
 
 /// The name of an object. Groups and nodes have only a number, so their kind is put in front.
-fn called(record: &Record, seen: &ObjectValue) -> String {
+fn called(record: &AlarmLogEntry, seen: &ObjectValue) -> String {
     match record.rule.object() {
         Some(kind @ (Object::Group | Object::Node)) => format!("{} {}", kind.word(), seen.name),
         _ => seen.name.clone(),
     }
 }
 
-fn line(record: &Record, object: &ObjectValue) -> String {
+fn line(record: &AlarmLogEntry, object: &ObjectValue) -> String {
     let name = called(record, object);
     let ObjectValue { value, since, .. } = object;
-    match record.news.kind {
+    match record.transition.kind {
         NewsKind::Cleared => format!("• {name}: {value} now; was firing since {since}"),
         _ => {
             let why = object.diagnosis.as_ref().map(|why| format!(". {why}"));
@@ -196,7 +200,7 @@ mod tests {
 
     use super::*;
 
-    fn record(kind: &str) -> Record {
+    fn record(kind: &str) -> AlarmLogEntry {
         let record = json!({
             "number": 7, "at": 60_000, "alarm": "backlog",
             "telling": [{"notifier": "ops", "ended_at": null, "failure": null}],
@@ -243,7 +247,7 @@ mod tests {
     #[test]
     fn no_name_or_note_adds_a_field_to_a_mail() {
         let mut record = record("firing");
-        record.news.objects[0].name = "a\r\nBcc: b@example.org".to_owned();
+        record.transition.objects[0].name = "a\r\nBcc: b@example.org".to_owned();
         record.rule.note = "now\r\n.\r\nMAIL FROM:<x@example.org>".to_owned().into();
         let from = "Millrace <m@example.org>".parse().expect("an address");
         let to = json!({"to": ["ops@example.org", "a@example.org"]});

@@ -1,11 +1,11 @@
 //! Sends a notification by e-mail, to each address once.
 
-use millrace_model::observe::alarm::{Email, Record};
+use millrace_model::observe::alarm::{AlarmLogEntry, Email};
 
 use super::progress::Progress;
 use super::{Failure, NotificationSender, form, trial};
-use crate::health::Blame;
-use crate::mailer::Scope;
+use crate::health::FailureCause;
+use crate::mailer::FailureScope;
 
 /// After this many failures of the server, the remaining addresses wait for the next round.
 const SERVER_FAILURES_MAX: u32 = 2;
@@ -16,14 +16,14 @@ impl NotificationSender {
     pub(super) async fn write_to(
         &self,
         email: &Email,
-        record: &Record,
+        record: &AlarmLogEntry,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
         let mailer = self.mailer.as_ref().ok_or_else(|| Failure {
             reason: "no mail server is configured on this node: set smtp_url and smtp_from"
                 .to_owned(),
             is_final: false,
-            blame: Blame::Endpoint,
+            blame: FailureCause::Endpoint,
         })?;
 
         let mail = form::mail(record, &self.origin(), &mailer.from, email);
@@ -50,11 +50,11 @@ impl NotificationSender {
 
             match mailer.send(to, &text).await {
                 Ok(()) => drop(mailed.insert(address, None)),
-                Err(error) if error.scope == Scope::Final => {
+                Err(error) if error.scope == FailureScope::Final => {
                     mailed.insert(address, Some(error.reason));
                 }
                 Err(error) => {
-                    if error.scope == Scope::Server {
+                    if error.scope == FailureScope::Server {
                         server_failures += 1;
                         *progress.server_failures.entry(address.clone()).or_default() += 1;
                     }
@@ -81,9 +81,9 @@ impl NotificationSender {
         }
 
         let blame = if server_failures > 0 && !reached_some {
-            Blame::Endpoint
+            FailureCause::Endpoint
         } else {
-            Blame::Message
+            FailureCause::Message
         };
         Err(Failure {
             reason,

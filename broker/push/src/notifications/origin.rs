@@ -1,7 +1,7 @@
 //! The cluster that a notification comes from. Several clusters can share an endpoint.
 
 use millrace_model::config::link::ClusterTag;
-use millrace_model::observe::alarm::Record;
+use millrace_model::observe::alarm::AlarmLogEntry;
 
 /// The sending cluster, at the time of sending.
 #[derive(Debug, Default)]
@@ -16,9 +16,11 @@ pub(super) struct Origin {
 impl Origin {
     /// The id of a record's notification. A heartbeat or emergency of another cluster can have the
     /// same record id, and receivers would drop it as a duplicate.
-    pub(super) fn notification_id(&self, record: &Record) -> String {
+    pub(super) fn notification_id(&self, record: &AlarmLogEntry) -> String {
         match self.id {
-            Some(cluster) if record.telling.is_empty() => format!("{}_{cluster}", record.id()),
+            Some(cluster) if record.notifications.is_empty() => {
+                format!("{}_{cluster}", record.id())
+            }
             _ => record.id(),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::Name;
-use millrace_model::observe::alarm::Record;
+use millrace_model::observe::alarm::AlarmLogEntry;
 
 /// After this many failures the notifications of an alarm let those of other alarms go first.
 const TRIES_PER_TURN: u32 = 3;
@@ -30,7 +30,7 @@ pub(super) struct Progress {
 impl Progress {
     /// Begins a round: forgets what is not pending any more, and sorts `records` into the order in
     /// which to try them. Those of one alarm keep their order.
-    pub(super) fn begin_round(&mut self, records: &mut [Arc<Record>]) {
+    pub(super) fn begin_round(&mut self, records: &mut [Arc<AlarmLogEntry>]) {
         let numbers: BTreeSet<_> = records.iter().map(|record| record.number).collect();
         let alarms: BTreeSet<_> = records.iter().map(|record| record.alarm.clone()).collect();
         self.ended.retain(|number, _| numbers.contains(number));

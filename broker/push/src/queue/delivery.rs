@@ -10,18 +10,18 @@ use http::{Method, Response, StatusCode};
 use hyper::body::Incoming;
 use millrace_model::config::push::PushFormat;
 use millrace_model::observe::push_status::PushAttempt;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Event, QueueKind, Receipt};
 use millrace_service::{Principal, SettleAction};
 use millrace_trust::webhook;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::Pushed;
-use crate::answer::{self, Verdict};
-use crate::form::{self, Parcel, batch};
+use super::PushQueue;
+use crate::answer::{self, PushResult};
+use crate::form::{self, PushRequest, batch};
 use crate::handshake::REQUEST_ORIGIN;
-use crate::health::{Attempt, Blame};
+use crate::health::{Attempt, FailureCause};
 use crate::id;
 use crate::settler::Done;
 use crate::throttle::Excuse;
@@ -36,23 +36,25 @@ const GONE_MAX: Duration = Duration::from_secs(60);
 /// From this attempt on a message is posted alone instead of in a batch.
 const ALONE_FROM_ATTEMPT: u32 = 3;
 
-impl Pushed {
+impl PushQueue {
     /// Posts the messages of one request. If the endpoint refuses a batch and a message may be the
     /// reason, each is posted alone.
-    pub(super) async fn post(&self, parcel: Parcel, done: &mpsc::Sender<Done>) {
+    pub(super) async fn post(&self, request: PushRequest, done: &mpsc::Sender<Done>) {
         let until = Instant::now() + self.timeout();
-        let (parcel, mut alone) = self.without_suspects(parcel);
+        let (request, mut alone) = self.without_suspects(request);
 
         let mut refusal = None;
-        if let Some(mut parcel) = parcel {
-            let verdict = self.try_once(&parcel).await;
-            let may_be_message = verdict.as_ref().is_some_and(Verdict::may_be_due_to_message);
-            if may_be_message && parcel.messages.len() > 1 {
-                parcel.messages.append(&mut alone);
-                alone = parcel.messages;
+        if let Some(mut request) = request {
+            let verdict = self.try_once(&request).await;
+            let may_be_message = verdict
+                .as_ref()
+                .is_some_and(PushResult::may_be_due_to_message);
+            if may_be_message && request.messages.len() > 1 {
+                request.messages.append(&mut alone);
+                alone = request.messages;
                 refusal = verdict;
             } else {
-                for message in parcel.messages {
+                for message in request.messages {
                     self.settle(message.lease.receipt, verdict.as_ref(), done)
                         .await;
                 }
@@ -65,20 +67,20 @@ impl Pushed {
     /// Takes the messages that keep failing out of a batch, so that they cannot use up the attempts
     /// of the others, and those whose dead-letter headers differ from the first one's. In a FIFO
     /// queue all are taken out, to keep their order.
-    fn without_suspects(&self, parcel: Parcel) -> (Option<Parcel>, Vec<Message>) {
-        let cause = parcel.messages.first().map(form::dead_letter_headers);
-        let is_suspect = |message: &Message| {
+    fn without_suspects(&self, request: PushRequest) -> (Option<PushRequest>, Vec<LeasedEvent>) {
+        let cause = request.messages.first().map(form::dead_letter_headers);
+        let is_suspect = |message: &LeasedEvent| {
             let tries = message.lease.receipt.receive_count;
             tries >= ALONE_FROM_ATTEMPT
                 || (tries > 1 && self.is_last(tries))
                 || cause.as_ref() != Some(&form::dead_letter_headers(message))
         };
-        let splits = parcel.messages.len() > 1 && parcel.messages.iter().any(is_suspect);
+        let splits = request.messages.len() > 1 && request.messages.iter().any(is_suspect);
         if !splits || !self.shared.service.messaging().has_uncounted_return() {
-            return (Some(parcel), Vec::new());
+            return (Some(request), Vec::new());
         }
 
-        let messages = parcel.messages.into_iter();
+        let messages = request.messages.into_iter();
         let (alone, rest): (Vec<_>, Vec<_>) =
             messages.partition(|message| self.is_fifo() || is_suspect(message));
         ((!rest.is_empty()).then(|| batch(rest)), alone)
@@ -89,8 +91,8 @@ impl Pushed {
     /// and fail with the `refusal` of their batch.
     async fn post_alone(
         &self,
-        messages: Vec<Message>,
-        refusal: Option<Verdict>,
+        messages: Vec<LeasedEvent>,
+        refusal: Option<PushResult>,
         until: Instant,
         done: &mpsc::Sender<Done>,
     ) {
@@ -124,7 +126,7 @@ impl Pushed {
             // At format 1 the messages behind a dead letter have used up their attempts with it,
             // so this is their only chance to be posted alone.
             let frees_key = fallback.is_some() && self.is_last(receipt.receive_count);
-            if verdict != Some(Verdict::Taken) && !frees_key {
+            if verdict != Some(PushResult::Taken) && !frees_key {
                 held_keys.extend(key);
             }
             let verdict = verdict.as_ref().or(fallback.as_ref());
@@ -134,7 +136,7 @@ impl Pushed {
 
     /// The key whose messages are posted in order; none if the queue keeps no order. Events without
     /// a key have that of their subscription, which a message does not name: they share one key.
-    fn order_key(&self, message: &Message) -> Option<String> {
+    fn order_key(&self, message: &LeasedEvent) -> Option<String> {
         if !self.is_fifo() {
             return None;
         }
@@ -160,29 +162,29 @@ impl Pushed {
 
     async fn send(
         &self,
-        parcel: &Parcel,
+        request: &PushRequest,
         body: Bytes,
         mut headers: HeaderMap,
     ) -> Result<Response<Incoming>, String> {
         // The broker's own headers win.
-        headers.extend(parcel.headers.clone());
-        if let Some(first) = parcel.messages.first() {
+        headers.extend(request.headers.clone());
+        if let Some(first) = request.messages.first() {
             headers.extend(form::dead_letter_headers(first));
         }
         if let Some(origin) = self.origin() {
             headers.insert(REQUEST_ORIGIN, origin.clone());
         }
-        self.sign(&mut headers, &parcel.messages, &body);
+        self.sign(&mut headers, &request.messages, &body);
 
         let sent = self
-            .poster
+            .client
             .send(Method::POST, &self.url, headers, body, self.timeout());
         sent.await
     }
 
     /// Makes one attempt. Returns `None` if it does not count, because there is no token or the
     /// broker has sent too much.
-    async fn try_once(&self, parcel: &Parcel) -> Option<Verdict> {
+    async fn try_once(&self, parcel: &PushRequest) -> Option<PushResult> {
         let body = match self.keys.get().and_then(|keys| keys.notary.as_ref()) {
             Some(notary) => {
                 let service = &self.shared.service;
@@ -208,7 +210,7 @@ impl Pushed {
                 answer::read(response, has_credentials, &self.push.reject_statuses).await
             }
 
-            Err(reason) => (Verdict::Silent(reason.clone()), reason),
+            Err(reason) => (PushResult::Silent(reason.clone()), reason),
         };
 
         let took = began.elapsed();
@@ -218,16 +220,19 @@ impl Pushed {
         let attempt = self.attempt(&parcel.messages);
         if let Some(Excuse { pause }) = excuse
             && !self.allows_one_request()
-            && matches!(verdict, Verdict::Refused { .. })
+            && matches!(verdict, PushResult::Refused { .. })
             && self.shared.service.messaging().has_uncounted_return()
         {
             // The endpoint works, so this only starts the pause.
-            self.health.failed(Blame::Message, attempt, pause);
+            self.health.failed(FailureCause::Message, attempt, pause);
             return None;
         }
 
-        self.rotation()
-            .posted(attempt == Attempt::Retry, verdict == Verdict::Taken, took);
+        self.rotation().posted(
+            attempt == Attempt::Retry,
+            verdict == PushResult::Taken,
+            took,
+        );
         self.update_health(&verdict, attempt).await;
         Some(verdict)
     }
@@ -236,12 +241,12 @@ impl Pushed {
     /// `None` if no token is left.
     async fn send_with_fresh_token(
         &self,
-        parcel: &Parcel,
+        request: &PushRequest,
         body: Bytes,
         headers: HeaderMap,
     ) -> Option<Result<Response<Incoming>, String>> {
         let token = headers.get(AUTHORIZATION).cloned();
-        let response = self.send(parcel, body.clone(), headers).await;
+        let response = self.send(request, body.clone(), headers).await;
         let (Some(tokens), Some(token)) = (&self.tokens, token) else {
             return Some(response);
         };
@@ -250,7 +255,7 @@ impl Pushed {
         }
 
         let headers = self.credential_headers().await?;
-        let response = self.send(parcel, body, headers).await;
+        let response = self.send(request, body, headers).await;
         if refuses_token(&response) {
             tokens.note_futile_renewal();
         }
@@ -260,7 +265,7 @@ impl Pushed {
     fn record_request(
         &self,
         began: Instant,
-        first: &Message,
+        first: &LeasedEvent,
         status: Option<StatusCode>,
         text: String,
     ) {
@@ -294,7 +299,7 @@ impl Pushed {
         );
     }
 
-    fn attempt(&self, messages: &[Message]) -> Attempt {
+    fn attempt(&self, messages: &[LeasedEvent]) -> Attempt {
         if messages
             .iter()
             .all(|message| message.lease.receipt.receive_count > 1)
@@ -308,7 +313,7 @@ impl Pushed {
     }
 
     /// Adds the headers that identify the message, and the signature if the queue has keys.
-    fn sign(&self, headers: &mut HeaderMap, messages: &[Message], body: &[u8]) {
+    fn sign(&self, headers: &mut HeaderMap, messages: &[LeasedEvent], body: &[u8]) {
         let Some(first) = messages.first() else {
             return;
         };
@@ -338,15 +343,15 @@ impl Pushed {
     }
 
     /// Updates the health of the endpoint, and pauses the queue after 410 Gone.
-    async fn update_health(&self, verdict: &Verdict, attempt: Attempt) {
+    async fn update_health(&self, verdict: &PushResult, attempt: Attempt) {
         let queue = &self.queue.name;
         match verdict {
-            Verdict::Taken if self.health.succeeded() => {
+            PushResult::Taken if self.health.succeeded() => {
                 self.shared.metrics.note_away(self.queue.id, false);
                 tracing::info!(%queue, "the endpoint accepts messages again");
             }
-            Verdict::Taken | Verdict::Rejected(_) => {}
-            Verdict::Refused {
+            PushResult::Taken | PushResult::Rejected(_) => {}
+            PushResult::Refused {
                 blame,
                 reason,
                 retry_after,
@@ -355,10 +360,13 @@ impl Pushed {
                 let status = reason.split(": ").next().unwrap_or_default();
                 self.failed(*blame, attempt, status, *retry_after);
             }
-            Verdict::Silent(reason) => self.failed(Blame::Endpoint, attempt, reason, None),
-            Verdict::Gone => {
+            PushResult::Silent(reason) => {
+                self.failed(FailureCause::Endpoint, attempt, reason, None)
+            }
+            PushResult::Gone => {
                 // The task of a paused queue ends a moment later: nothing may go out until then.
-                self.health.failed(Blame::Endpoint, attempt, Some(GONE_MAX));
+                self.health
+                    .failed(FailureCause::Endpoint, attempt, Some(GONE_MAX));
                 let service = &self.shared.service;
                 match service
                     .catalog()
@@ -376,7 +384,7 @@ impl Pushed {
     pub(super) async fn settle(
         &self,
         receipt: Receipt,
-        verdict: Option<&Verdict>,
+        verdict: Option<&PushResult>,
         done: &mpsc::Sender<Done>,
     ) {
         let fail = |reason: &String, retry_after: Option<Duration>| {
@@ -395,16 +403,16 @@ impl Pushed {
                 SettleAction::Return
             }
             // A batch can keep its request slot for further posts.
-            Some(Verdict::Taken)
+            Some(PushResult::Taken)
                 if self.push.format != PushFormat::Batch && self.accepted.offer(receipt) =>
             {
                 return;
             }
-            Some(Verdict::Taken) => SettleAction::Succeed,
-            Some(Verdict::Rejected(reason)) => SettleAction::Reject(Some(reason.clone())),
-            Some(Verdict::Gone) => SettleAction::nack(Some(0)),
-            Some(Verdict::Silent(reason)) => fail(reason, None),
-            Some(Verdict::Refused {
+            Some(PushResult::Taken) => SettleAction::Succeed,
+            Some(PushResult::Rejected(reason)) => SettleAction::Reject(Some(reason.clone())),
+            Some(PushResult::Gone) => SettleAction::nack(Some(0)),
+            Some(PushResult::Silent(reason)) => fail(reason, None),
+            Some(PushResult::Refused {
                 reason,
                 retry_after,
                 ..

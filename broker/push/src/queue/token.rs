@@ -11,7 +11,7 @@ use millrace_model::config::push::oauth::{NO_TOKEN, PushOAuth};
 use tokio::time::Instant;
 
 use crate::answer::shortened;
-use crate::post::Poster;
+use crate::post::PushClient;
 use issuer::{Issuer, Token};
 
 /// The longest wait for a token, in seconds. A shorter timeout of the push applies too.
@@ -58,7 +58,11 @@ struct Discards {
 
 impl Tokens {
     /// `shared` is the node's poster, which has its address guard and proxy.
-    pub(super) fn new(oauth: &PushOAuth, shared: &Poster, timeout_seconds: u32) -> Option<Self> {
+    pub(super) fn new(
+        oauth: &PushOAuth,
+        shared: &PushClient,
+        timeout_seconds: u32,
+    ) -> Option<Self> {
         let timeout = Duration::from_secs(timeout_seconds.min(SECONDS_MAX).into());
         Some(Self {
             issuer: Issuer::new(oauth, shared, timeout)?,

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use millrace_cli::output::Output;
-use millrace_model::auth::audit::{Actor, ChainedRecord, Record};
+use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::id::{KeyId, Revision};
 use millrace_model::{Name, Timestamp};
@@ -70,7 +70,7 @@ impl Saved {
             from: self.from,
             via: self.via,
         };
-        let record = Record {
+        let record = AuditEntry {
             sequence: self.sequence,
             at: Timestamp::read(&self.at)?,
             actor,

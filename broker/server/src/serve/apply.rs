@@ -9,7 +9,7 @@ use millrace_cli::{AppliedConfig, ApplyError, StartupConfig};
 use millrace_cluster::Cluster;
 use millrace_gateway::Gateway;
 use millrace_model::ReplicatedLog as _;
-use millrace_service::{Principal, Who};
+use millrace_service::{Principal, PrincipalId};
 use tokio::time::sleep;
 
 use crate::config::Config;
@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Whoever starts the node is its operator. No token in the file of operators has this number.
-const OPERATOR: Who = Who::Operator(u64::MAX);
+const OPERATOR: PrincipalId = PrincipalId::Operator(u64::MAX);
 
 /// The file of `--apply`.
 pub(super) struct Startup {

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use millrace_model::config::lookup::find_sealing_key;
-use millrace_model::{Answer, BoxFuture, Catalog, GroupId, Query, ReplicatedLog};
+use millrace_model::{BoxFuture, Catalog, GroupId, Query, QueryResponse, ReplicatedLog};
 use millrace_plugin_host::Components;
 use millrace_service::SealingKeys;
 
@@ -44,12 +44,12 @@ impl Components for StoredComponents {
         let query = Query::Component(digest.to_owned());
         Box::pin(async move {
             match self.log.query(GroupId::CATALOG, query).await {
-                Ok(Answer::Component(mut bytes)) => {
+                Ok(QueryResponse::Component(mut bytes)) => {
                     // A lookup stays in memory, without the spare capacity of its read.
                     bytes.shrink_to_fit();
                     Ok(bytes.into())
                 }
-                Ok(Answer::Refused(refusal)) => Err(refusal.to_string()),
+                Ok(QueryResponse::Refused(refusal)) => Err(refusal.to_string()),
                 Ok(other) => Err(format!("unexpected response from the catalog: {other:?}")),
                 Err(unavailable) => Err(unavailable.to_string()),
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_cluster::Cluster;
 use millrace_model::ReplicatedLog;
-use millrace_model::observe::board::Board;
+use millrace_model::observe::board::StatsRegistry;
 use millrace_watch::Watcher;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -15,9 +15,13 @@ use prometheus_client::registry::Registry;
 use crate::config::Config;
 
 /// Opens the history of the groups' stats, and of the nodes' reports in `reports`.
-pub(super) fn open(config: &Config, cluster: &Arc<Cluster>, reports: &Arc<Board>) -> Arc<Watcher> {
+pub(super) fn open(
+    config: &Config,
+    cluster: &Arc<Cluster>,
+    reports: &Arc<StatsRegistry>,
+) -> Arc<Watcher> {
     let groups = Arc::clone(cluster);
-    let group_stats = move || groups.boards();
+    let group_stats = move || groups.stats_registries();
     let watcher = Watcher::open(
         &config.data,
         config.history_bytes_max,

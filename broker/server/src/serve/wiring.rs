@@ -11,7 +11,7 @@ use millrace_cluster::{Cluster, ClusterOptions};
 use millrace_compat::{CompatAdapter, Settings};
 use millrace_gateway::{Docs, DocsFile, Gateway, GatewayConfig, ProtocolAdapter, Providers};
 use millrace_link::Links;
-use millrace_model::observe::board::Board;
+use millrace_model::observe::board::StatsRegistry;
 use millrace_model::observe::push_status::PushStatus;
 use millrace_model::{FormatVersion, ReplicatedLog};
 use millrace_plugin_host::{Compilation, Host, Limits, LogRing, ScoreBoard};
@@ -80,7 +80,7 @@ pub(super) async fn run(
     let components = Arc::new(StoredComponents::new(Arc::clone(&log)));
     let host = sandbox(Arc::clone(&components), &config, plugin_log, scores)?;
     host_slot.get_or_init(|| Arc::<Host>::downgrade(&host));
-    let node_reports = Arc::new(Board::default());
+    let node_reports = Arc::new(StatsRegistry::default());
     let watcher = history::open(&config, &cluster, &node_reports);
 
     let (service, gateway, supervisor, senders) = front(
@@ -136,7 +136,12 @@ fn load_shared_secrets(
 }
 
 /// Starts the work that the broker does without a request.
-fn run_jobs(supervisor: &Supervisor, service: &Service, nodes: Arc<Board>, senders: Senders) {
+fn run_jobs(
+    supervisor: &Supervisor,
+    service: &Service,
+    nodes: Arc<StatsRegistry>,
+    senders: Senders,
+) {
     service.jobs().run_cursors(supervisor);
     service.jobs().run_handovers(supervisor);
     service.jobs().run_schedules(supervisor);

@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 use millrace_model::admin::health::StopObstacle;
 use millrace_model::admin::layout::{BalancingUpdate, ClusterPlan, LayoutChange};
 use millrace_model::log::command::CatalogCommand;
-use millrace_model::ports::{ChangeError, MemberChange, Status};
+use millrace_model::ports::{ChangeError, ClusterStatus, MemberChange};
 use millrace_model::{Feature, GroupId, Proposal, limit};
 
 use crate::auth::access::{Action, Resource};
@@ -37,7 +37,7 @@ impl Admin<'_> {
     ///
     /// # Errors
     /// None: what is not known is left out.
-    pub async fn cluster(self, principal: Principal) -> Result<Status, ServiceError> {
+    pub async fn cluster(self, principal: Principal) -> Result<ClusterStatus, ServiceError> {
         self.auth()
             .authorize(principal, Action::Get, Resource::Cluster)
             .await?;

@@ -9,10 +9,10 @@ use millrace_model::ClusterAdmin;
 use tokio::sync::Semaphore;
 
 use crate::auth::AuthState;
-use crate::{Auth, Part};
+use crate::{Auth, ServiceHandle};
 
 /// Readiness, cluster membership and backups.
-pub type Admin<'a> = Part<'a, AdminState>;
+pub type Admin<'a> = ServiceHandle<'a, AdminState>;
 
 /// The state of [`Admin`], and the handles that it uses.
 pub struct AdminState {
@@ -37,6 +37,6 @@ impl AdminState {
 
 impl<'a> Admin<'a> {
     fn auth(self) -> Auth<'a> {
-        Part::new(self.context, &self.state.auth)
+        ServiceHandle::new(self.context, &self.state.auth)
     }
 }

@@ -20,7 +20,7 @@ use crate::{Auth, Identity, LoginId, ServiceError};
 
 pub(crate) use millrace_model::auth::access::{Action, Resource};
 
-pub(crate) use evaluation::{ForeignDecision, enabled, may, may_by, may_user};
+pub(crate) use evaluation::{OwnerConsent, enabled, key_is_allowed, may_user, policies_allow};
 pub(crate) use lease::AuthLease;
 pub(crate) use signer::SharedSecrets;
 pub use signer::{SealingKeys, Signer};
@@ -32,7 +32,7 @@ const TOKEN: &str = "mrt_";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Principal {
     /// The caller's identity.
-    pub who: Who,
+    pub who: PrincipalId,
     /// The address that the request came from.
     pub from: Option<IpAddr>,
     /// Whether the request came over TLS.
@@ -45,7 +45,7 @@ pub struct Principal {
 
 /// The kind of a caller, with the id of its credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum PrincipalId {
     /// Any caller of a node that requires no token. It may do everything.
     Anybody,
     /// A caller with the token of this number in the node's own file. It may do everything.
@@ -61,7 +61,7 @@ pub enum Who {
     Nobody,
 }
 
-impl Who {
+impl PrincipalId {
     /// Whether policies decide what this caller may do.
     pub(crate) fn is_user(self) -> bool {
         matches!(self, Self::Key(_) | Self::Login(_))
@@ -79,11 +79,11 @@ impl Who {
 
 impl Principal {
     /// The broker itself.
-    pub const BROKER: Self = Self::new(Who::Broker, None);
+    pub const BROKER: Self = Self::new(PrincipalId::Broker, None);
 
     /// A caller at this address, in the native protocol.
     #[must_use]
-    pub const fn new(who: Who, from: Option<IpAddr>) -> Self {
+    pub const fn new(who: PrincipalId, from: Option<IpAddr>) -> Self {
         Self {
             who,
             from,
@@ -118,9 +118,9 @@ impl Principal {
     }
 
     /// The identity whose rights apply.
-    fn acting(self) -> Who {
+    fn acting(self) -> PrincipalId {
         if self.has_broker_rights {
-            Who::Broker
+            PrincipalId::Broker
         } else {
             self.who
         }
@@ -148,7 +148,7 @@ impl<'a> Auth<'a> {
 
     /// The owner of a user's token, if this node knows that it is valid.
     #[must_use]
-    pub fn known(self, token: &[u8]) -> Option<Who> {
+    pub fn known(self, token: &[u8]) -> Option<PrincipalId> {
         let owner = self.owner(token)?;
         self.state.lease.is_current().then_some(owner)
     }
@@ -157,7 +157,7 @@ impl<'a> Auth<'a> {
     ///
     /// # Errors
     /// `invalid_credentials`, or an availability error.
-    pub async fn authenticate(self, token: &[u8]) -> Result<Who, ServiceError> {
+    pub async fn authenticate(self, token: &[u8]) -> Result<PrincipalId, ServiceError> {
         if let Some(who) = self.known(token) {
             return Ok(who);
         }
@@ -170,7 +170,7 @@ impl<'a> Auth<'a> {
 
     /// The owner of a user's token, according to this node's copy of the catalog.
     #[must_use]
-    pub fn owner(self, token: &[u8]) -> Option<Who> {
+    pub fn owner(self, token: &[u8]) -> Option<PrincipalId> {
         let rest = std::str::from_utf8(token).ok()?.strip_prefix(TOKEN)?;
         let (id, secret) = rest.split_once('_')?;
         let id = KeyId(id.parse().ok()?);
@@ -178,7 +178,7 @@ impl<'a> Auth<'a> {
         let key = catalog.keys.get(&id)?;
         // The comparison need not take constant time: a part of a digest reveals no token.
         let is_token = key.config.access.is_none() && key.digest == digest::of(secret.as_bytes());
-        (is_token && self.admit_key(&catalog, key)).then_some(Who::Key(id))
+        (is_token && self.admit_key(&catalog, key)).then_some(PrincipalId::Key(id))
     }
 
     /// Records that a client has presented a key, and returns whether the key is valid.
@@ -209,13 +209,13 @@ impl<'a> Auth<'a> {
     /// The full name of the caller, if it is a user in the catalog.
     pub(crate) fn user_of(self, principal: Principal) -> Option<Name> {
         match principal.who {
-            Who::Key(id) => self
+            PrincipalId::Key(id) => self
                 .context
                 .full_catalog()
                 .keys
                 .get(&id)
                 .map(|key| key.user.clone()),
-            Who::Login(id) => match &self.login(id)?.identity {
+            PrincipalId::Login(id) => match &self.login(id)?.identity {
                 Identity::User(name) => Some(name.clone()),
                 Identity::Subject(_) => None,
             },
@@ -254,7 +254,7 @@ impl<'a> Auth<'a> {
         resource: Resource<'a>,
     ) -> Option<BoxFuture<'a, Result<(), ServiceError>>> {
         let who = principal.acting();
-        if who == Who::Nobody || self.is_revoked_operator(who) {
+        if who == PrincipalId::Nobody || self.is_revoked_operator(who) {
             return Some(Box::pin(async { Err(unknown()) }));
         }
         let rule = self.link_rule(who, action, resource);
@@ -306,7 +306,7 @@ impl<'a> Auth<'a> {
     ) -> Result<(), ServiceError> {
         let who = principal.acting();
         let access = principal.context(access).within(self.context.account());
-        if !who.is_user() || self.may_with(who, &access, ForeignDecision::Invites) {
+        if !who.is_user() || self.may_with(who, &access, OwnerConsent::AssumeAllGranted) {
             return Ok(());
         }
         Err(self.forbidden(principal, &access))
@@ -339,11 +339,11 @@ impl<'a> Auth<'a> {
         self.may(principal.acting(), &access)
     }
 
-    fn may(self, who: Who, access: &AccessRequest<'_>) -> bool {
-        self.may_with(who, access, ForeignDecision::IsAsked)
+    fn may(self, who: PrincipalId, access: &AccessRequest<'_>) -> bool {
+        self.may_with(who, access, OwnerConsent::Evaluate)
     }
 
-    fn may_with(self, who: Who, access: &AccessRequest<'_>, consent: ForeignDecision) -> bool {
+    fn may_with(self, who: PrincipalId, access: &AccessRequest<'_>, consent: OwnerConsent) -> bool {
         match &self.state.plan_rights {
             Some(catalog) => self.may_under(catalog, who, &access.as_read(), consent),
             None => self.may_under(&self.context.full_catalog(), who, access, consent),
@@ -353,18 +353,18 @@ impl<'a> Auth<'a> {
     fn may_under(
         self,
         catalog: &Catalog,
-        who: Who,
+        who: PrincipalId,
         access: &AccessRequest<'_>,
-        consent: ForeignDecision,
+        consent: OwnerConsent,
     ) -> bool {
         match who {
-            Who::Key(key) => {
+            PrincipalId::Key(key) => {
                 let key = self.valid_key(catalog, key);
-                key.is_some_and(|key| may(catalog, key, access, consent))
+                key.is_some_and(|key| key_is_allowed(catalog, key, access, consent))
             }
-            Who::Login(login) => self.may_login(catalog, login, access, consent),
-            Who::Anybody | Who::Operator(_) | Who::Broker => true,
-            Who::Nobody => false,
+            PrincipalId::Login(login) => self.may_login(catalog, login, access, consent),
+            PrincipalId::Anybody | PrincipalId::Operator(_) | PrincipalId::Broker => true,
+            PrincipalId::Nobody => false,
         }
     }
 }

@@ -5,7 +5,7 @@ use millrace_model::auth::audit::{Actor, ChainedRecord};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Account, Command, GroupId, Proposal, Query};
 
-use crate::auth::access::{Action, Resource, Who};
+use crate::auth::access::{Action, PrincipalId, Resource};
 use crate::base::lookup;
 use crate::{Auth, Principal, ServiceError};
 
@@ -29,7 +29,7 @@ impl Auth<'_> {
     /// Attributes a command to its caller, for the audit log. The broker's own commands are not
     /// recorded, since their reasons are stored elsewhere.
     pub(crate) fn by(self, principal: Principal, command: CatalogCommand) -> Command {
-        if principal.who == Who::Broker {
+        if principal.who == PrincipalId::Broker {
             return Command::from(command);
         }
         Command::from(CatalogCommand::By {
@@ -59,7 +59,7 @@ impl Auth<'_> {
         let note = CatalogCommand::Note {
             actor: self.actor(principal),
             action: access.action_text(),
-            resource: access.thing_text(),
+            resource: access.resource_text(),
         };
         let proposal = Proposal::bare(Command::from(note));
         self.context

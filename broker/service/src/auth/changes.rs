@@ -183,7 +183,7 @@ impl Auth<'_> {
             .await?;
         match &mut result {
             Err(Refusal::InUse(reason)) => *reason = self.redact_names(principal, reason, None),
-            Err(Refusal::Declined(declined)) => {
+            Err(Refusal::EarlyRejection(declined)) => {
                 declined.detail = self.redact_names(principal, &declined.detail, None);
             }
             _ => {}
@@ -205,7 +205,9 @@ impl Auth<'_> {
         command: CatalogCommand,
     ) -> Result<(), ServiceError> {
         self.check_spelling(&command)?;
-        let target = command.access_request().map(|access| access.thing_text());
+        let target = command
+            .access_request()
+            .map(|access| access.resource_text());
         let proposal = Proposal::bare(self.by(principal, command));
         let read = |outcome| matches!(outcome, Outcome::Deleted).then_some(());
         match self

@@ -11,8 +11,8 @@ use millrace_model::auth::access::{AccessRequest, Requester};
 use millrace_model::{Catalog, Name, Timestamp};
 use tokio::sync::watch;
 
-use crate::auth::access::{ForeignDecision, enabled, may_by, may_user};
-use crate::{Auth, ServiceError, Who};
+use crate::auth::access::{OwnerConsent, enabled, may_user, policies_allow};
+use crate::{Auth, PrincipalId, ServiceError};
 
 /// A client that has proved its identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,19 +128,19 @@ impl Auth<'_> {
 
     /// The principal of a login, if this node knows that the login is valid.
     #[must_use]
-    pub fn known_login(self, id: LoginId) -> Option<Who> {
+    pub fn known_login(self, id: LoginId) -> Option<PrincipalId> {
         let is_good = self.is_valid_login(&self.context.full_catalog(), id);
-        (is_good && self.state.lease.is_current()).then_some(Who::Login(id))
+        (is_good && self.state.lease.is_current()).then_some(PrincipalId::Login(id))
     }
 
     /// Confirms that a login is valid, and returns its principal.
     ///
     /// # Errors
     /// `invalid_credentials`, or an availability error.
-    pub async fn confirm_login(self, id: LoginId) -> Result<Who, ServiceError> {
+    pub async fn confirm_login(self, id: LoginId) -> Result<PrincipalId, ServiceError> {
         self.renew_lease().await?;
         if self.is_valid_login(&self.context.full_catalog(), id) {
-            return Ok(Who::Login(id));
+            return Ok(PrincipalId::Login(id));
         }
         let login = self.login(id).map(|login| login.identity.clone());
         let detail = match login {
@@ -175,7 +175,7 @@ impl Auth<'_> {
         catalog: &Catalog,
         id: LoginId,
         access: &AccessRequest<'_>,
-        consent: ForeignDecision,
+        consent: OwnerConsent,
     ) -> bool {
         let login = self
             .login(id)
@@ -185,7 +185,7 @@ impl Auth<'_> {
             Some(Identity::User(name)) => {
                 enabled(catalog, name).is_some_and(|user| may_user(catalog, user, access, consent))
             }
-            Some(Identity::Subject(subject)) => may_by(
+            Some(Identity::Subject(subject)) => policies_allow(
                 catalog,
                 Requester::Subject,
                 subject.policies.iter(),

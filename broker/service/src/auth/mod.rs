@@ -14,12 +14,12 @@ use std::sync::{Arc, OnceLock};
 
 use millrace_model::{Account, Catalog, NodeReports};
 
-use crate::Part;
+use crate::ServiceHandle;
 use access::{AuthLease, SharedSecrets};
 use logins::Logins;
 
 /// Authentication and authorization; keys, resource policies and the audit log.
-pub type Auth<'a> = Part<'a, AuthState>;
+pub type Auth<'a> = ServiceHandle<'a, AuthState>;
 
 /// The state of [`Auth`].
 #[derive(Default)]

@@ -15,7 +15,7 @@ use millrace_model::catalog::User;
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::{Account, Name, Refusal, Timestamp, base::digest, problem};
 
-use crate::auth::access::{Action, ForeignDecision, Resource, Who, enabled, may_user, token};
+use crate::auth::access::{Action, OwnerConsent, PrincipalId, Resource, enabled, may_user, token};
 use crate::base::lookup;
 use crate::{Auth, Identity, Principal, ServiceError, Subject};
 
@@ -54,7 +54,7 @@ impl Auth<'_> {
         };
 
         let user = match principal.who {
-            Who::Login(id) => match self.login(id).map(|login| login.identity.clone()) {
+            PrincipalId::Login(id) => match self.login(id).map(|login| login.identity.clone()) {
                 Some(Identity::User(name)) => Some(name.short(account)),
                 Some(Identity::Subject(subject)) => {
                     me.subject = Some(subject);
@@ -62,11 +62,14 @@ impl Auth<'_> {
                 }
                 None => None,
             },
-            Who::Key(id) => {
+            PrincipalId::Key(id) => {
                 me.key = catalog.keys.get(&id).cloned();
                 me.key.as_ref().map(|key| key.user.clone())
             }
-            Who::Anybody | Who::Operator(_) | Who::Broker | Who::Nobody => None,
+            PrincipalId::Anybody
+            | PrincipalId::Operator(_)
+            | PrincipalId::Broker
+            | PrincipalId::Nobody => None,
         };
         me.user = user.and_then(|name| catalog.users.get(&name).cloned());
         me
@@ -82,7 +85,7 @@ impl Auth<'_> {
     }
 
     /// Whether a user may do something, with a key that has no restriction: `action` as in
-    /// `queue:receive`, `thing` as in `queue/orders`, asked for `from` an address.
+    /// `queue:receive`, `resource` as in `queue/orders`, asked for `from` an address.
     ///
     /// # Errors
     /// `forbidden`, `user_not_found`, `invalid_name`, `invalid_parameter`, or an availability
@@ -92,18 +95,18 @@ impl Auth<'_> {
         principal: Principal,
         name: &str,
         action: &str,
-        thing: &str,
+        resource: &str,
         from: Option<IpAddr>,
     ) -> Result<bool, ServiceError> {
         let user = self.user(principal, name).await?;
-        let access = AccessRequest::parse(action, thing)
+        let access = AccessRequest::parse(action, resource)
             .map_err(|why| ServiceError::problem("action", "invalid_parameter", why))?;
         let access = access.from(from).within(self.context.account());
 
         let whole = self.context.full_catalog();
         let name = user.name.full(self.context.account());
         let user = enabled(&whole, &name);
-        Ok(user.is_some_and(|user| may_user(&whole, user, &access, ForeignDecision::IsAsked)))
+        Ok(user.is_some_and(|user| may_user(&whole, user, &access, OwnerConsent::Evaluate)))
     }
 
     /// The keys of a user, the oldest first.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use millrace_model::ports::ChangeError;
 use millrace_model::router::{ConfigureError, InvalidComponent, PlanError, Rejection};
-use millrace_model::{Declined, Problem, Refusal, Unavailable, limit, problem};
+use millrace_model::{EarlyRejection, Problem, Refusal, Unavailable, limit, problem};
 
 /// Where the configuration of a plugin stands in a subscription.
 const PLUGIN_CONFIG: &str = "/plugin/config";
@@ -77,7 +77,7 @@ impl ServiceError {
                 let mut declined = self.to_declined();
                 declined.pointer = declined.pointer.map(|inner| format!("{pointer}{inner}"));
                 declined.errors = problem::below(pointer, declined.errors);
-                Refusal::Declined(Box::new(declined)).into()
+                Refusal::EarlyRejection(Box::new(declined)).into()
             }
             other => other,
         }
@@ -145,8 +145,8 @@ impl ServiceError {
 
     /// Returns the error as a client gets it, and as it is recorded under an idempotency key.
     #[must_use]
-    pub fn to_declined(&self) -> Declined {
-        let mut declined = Declined {
+    pub fn to_declined(&self) -> EarlyRejection {
+        let mut declined = EarlyRejection {
             code: self.code().to_owned(),
             detail: problem::excerpt(self.to_string()),
             pointer: None,
@@ -154,7 +154,7 @@ impl ServiceError {
         };
 
         match self {
-            Self::Refused(Refusal::Declined(declined)) => return (**declined).clone(),
+            Self::Refused(Refusal::EarlyRejection(declined)) => return (**declined).clone(),
             Self::Problem(problem) | Self::Later(problem, _) => {
                 declined.pointer = Some(problem.pointer.clone());
             }
@@ -199,7 +199,7 @@ impl ServiceError {
                 *pointer = format!("{place}{rest}");
             }
         }
-        Refusal::Declined(Box::new(declined)).into()
+        Refusal::EarlyRejection(Box::new(declined)).into()
     }
 }
 
@@ -263,7 +263,7 @@ mod tests {
     fn a_recorded_error_is_returned_unchanged() {
         let told =
             ServiceError::problem("/data", "schema_violation", "must be a number").to_declined();
-        let again = ServiceError::Refused(Refusal::Declined(Box::new(told.clone())));
+        let again = ServiceError::Refused(Refusal::EarlyRejection(Box::new(told.clone())));
         assert_eq!(again.to_declined(), told);
         assert_eq!(again.code(), "schema_violation");
     }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use millrace_model::GroupId;
 use millrace_model::observe::trace::SPANS;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use serde::Deserialize;
 use tracing::{Level, Span};
 
@@ -24,7 +24,7 @@ struct TraceContext<'event> {
 }
 
 /// Links the current span to the producer span of each message.
-pub(crate) fn link(messages: &[Message]) {
+pub(crate) fn link(messages: &[LeasedEvent]) {
     if !tracing::enabled!(target: SPANS, Level::INFO) {
         return;
     }

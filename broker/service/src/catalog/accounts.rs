@@ -6,7 +6,7 @@ use millrace_model::auth::user::{AccountConfig, CollaboratorConfig};
 use millrace_model::catalog::{Account, Collaborator};
 use millrace_model::{Name, Refusal, base::account};
 
-use crate::catalog::resource::{Change, NamedResource};
+use crate::catalog::resource::{AuthorizedPut, NamedResource};
 use crate::{Context, ServiceError};
 
 /// The default account is not in the catalog, so it is not listed.
@@ -14,7 +14,10 @@ impl NamedResource for Account {
     const GRANTS_RIGHTS: bool = true;
     const IS_GLOBAL: bool = true;
 
-    async fn validate(change: Change<'_>, config: &mut AccountConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        change: AuthorizedPut<'_>,
+        config: &mut AccountConfig,
+    ) -> Result<(), ServiceError> {
         change.api.auth().check_number(change.name)?;
         ServiceError::check(config.problems())
     }
@@ -28,7 +31,10 @@ impl NamedResource for Account {
 impl NamedResource for Collaborator {
     const GRANTS_RIGHTS: bool = true;
 
-    async fn validate(_: Change<'_>, config: &mut CollaboratorConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        _: AuthorizedPut<'_>,
+        config: &mut CollaboratorConfig,
+    ) -> Result<(), ServiceError> {
         ServiceError::check(config.0.problems())
     }
 

@@ -7,7 +7,7 @@ use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::config::pipeline::Fields;
 use millrace_model::config::plugin::World;
 use millrace_model::config::subscription::{Destinations, PluginBinding};
-use millrace_model::rollout::deployment::{Candidates, Permissions, Wanted};
+use millrace_model::rollout::deployment::{Candidates, Permissions, VersionRequest};
 use millrace_model::rollout::trial::{PluginAnswer, TrialRequest};
 use millrace_model::{Catalog, Event, Name, PluginVersion, SubscriptionConfig, config};
 
@@ -124,9 +124,9 @@ impl CatalogApi<'_> {
         wanted: Candidates<'_>,
         to: Option<&Destinations>,
     ) -> Result<Permissions, ServiceError> {
-        let wanted = Wanted {
+        let wanted = VersionRequest {
             to,
-            ..Wanted::of(wanted)
+            ..VersionRequest::of(wanted)
         };
         self.authorize_version(principal, &wanted).await?;
 

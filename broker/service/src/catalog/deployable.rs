@@ -1,5 +1,5 @@
-//! [`Deployable`]: a subscription or the admission of a topic. Both run a version of plugins, and
-//! have the same deployments and backtests.
+//! [`DeploymentTarget`]: a subscription or the admission of a topic. Both run a version of plugins,
+//! and have the same deployments and backtests.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use millrace_model::config::subscription::{Canary, Destinations, PluginBinding};
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::rollout::change::Membership;
-use millrace_model::rollout::deployment::{Cause, Deployment, Wanted};
+use millrace_model::rollout::deployment::{Deployment, DeploymentDetails, VersionRequest};
 use millrace_model::rollout::score::{DeploymentId, Score};
 use millrace_model::rollout::version::Versions;
 use millrace_model::{Catalog, Feature, Revision, SubscriptionId};
@@ -45,13 +45,13 @@ impl<'a> PluginTarget<'a> {
 
 /// A [`PluginTarget`] at one revision of the catalog.
 #[derive(Clone, Debug)]
-pub(crate) struct Deployable {
+pub(crate) struct DeploymentTarget {
     pub(crate) topic: Arc<Topic>,
     /// `None` for the topic's admission.
     pub(crate) subscription: Option<Arc<Subscription>>,
 }
 
-impl Deployable {
+impl DeploymentTarget {
     pub(crate) fn new(topic: &Arc<Topic>, subscription: Option<&Arc<Subscription>>) -> Self {
         Self {
             topic: Arc::clone(topic),
@@ -161,7 +161,7 @@ impl Deployable {
     }
 
     /// Returns the content of the version on trial.
-    pub(crate) fn tried(&self) -> Option<Routing> {
+    pub(crate) fn trial_routing(&self) -> Option<Routing> {
         self.canary().map(|canary| canary.routing(&self.routing()))
     }
 
@@ -207,7 +207,7 @@ impl Deployable {
     pub(crate) fn propose(
         &self,
         catalog: &Catalog,
-        wanted: &Wanted<'_>,
+        wanted: &VersionRequest<'_>,
     ) -> Result<Proposed, ServiceError> {
         let base = match wanted.number {
             Some(number) => Proposed::from_routing(self.version(catalog, number)?),
@@ -232,7 +232,7 @@ impl Deployable {
     pub(crate) fn propose_deployment(
         &self,
         catalog: &Catalog,
-        wanted: &Wanted<'_>,
+        wanted: &VersionRequest<'_>,
     ) -> Result<Proposed, ServiceError> {
         if wanted.number.is_some() {
             return self.propose(catalog, wanted);
@@ -242,7 +242,7 @@ impl Deployable {
         }
 
         let named_trial = self
-            .tried()
+            .trial_routing()
             .filter(|trial| phase::has_plugins(&trial.stages, &wanted.stages));
         let Some(trial) = named_trial else {
             return self.propose(catalog, wanted);
@@ -258,7 +258,7 @@ impl Deployable {
     fn with_named_parts(
         &self,
         mut proposed: Proposed,
-        wanted: &Wanted<'_>,
+        wanted: &VersionRequest<'_>,
     ) -> Result<Proposed, ServiceError> {
         if self.subscription.is_none() {
             let (pointer, part) = if wanted.to.is_some() {
@@ -318,19 +318,19 @@ impl CatalogApi<'_> {
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-    ) -> Result<Deployable, ServiceError> {
+    ) -> Result<DeploymentTarget, ServiceError> {
         self.auth()
             .authorize(principal, Action::Get, target.resource())
             .await?;
-        Deployable::find(&*self.context.fresh().await?, target)
+        DeploymentTarget::find(&*self.context.fresh().await?, target)
     }
 
-    /// Makes the checks of a `PUT` on the result of [`Deployable::with`], except the purity check:
-    /// the plugin was checked before, or this is a rollback, which nothing may block.
+    /// Makes the checks of a `PUT` on the result of [`DeploymentTarget::with`], except the purity
+    /// check: the plugin was checked before, or this is a rollback, which nothing may block.
     pub(crate) async fn check_deployable(
         self,
         principal: Principal,
-        next: &Deployable,
+        next: &DeploymentTarget,
     ) -> Result<(), ServiceError> {
         let Some(subscription) = &next.subscription else {
             let config = &next.topic.settings.config;
@@ -361,13 +361,13 @@ impl CatalogApi<'_> {
         Ok(())
     }
 
-    /// Stores the result of [`Deployable::with`], unless the original has changed meanwhile.
+    /// Stores the result of [`DeploymentTarget::with`], unless the original has changed meanwhile.
     pub(crate) async fn store_deployable(
         self,
         principal: Principal,
-        next: &Deployable,
-        cause: Cause,
-    ) -> Result<Deployable, ServiceError> {
+        next: &DeploymentTarget,
+        cause: DeploymentDetails,
+    ) -> Result<DeploymentTarget, ServiceError> {
         let topic = &next.topic;
         let expect = Expect::Version(next.revision());
 
@@ -380,7 +380,7 @@ impl CatalogApi<'_> {
                 expect,
             };
             let stored: Put<Topic> = self.auth().put(principal, command).await?;
-            return Ok(Deployable::new(&stored.thing, None));
+            return Ok(DeploymentTarget::new(&stored.thing, None));
         };
 
         let command = CatalogCommand::PutSubscription {
@@ -391,7 +391,7 @@ impl CatalogApi<'_> {
             expect,
         };
         let stored: Put<Subscription> = self.auth().put(principal, command).await?;
-        Ok(Deployable::new(topic, Some(&stored.thing)))
+        Ok(DeploymentTarget::new(topic, Some(&stored.thing)))
     }
 
     /// Returns the score of a deployment on trial, summed over all nodes that respond.

@@ -167,7 +167,9 @@ pub(crate) fn exclusive_subscriptions(
     for route in catalog.topics.values().filter(is_in_account) {
         for subscription in route.subscriptions.values() {
             let config = &subscription.settings.config;
-            if !config.is_loose() && subscription.destinations_in_use().any(is_this_queue) {
+            if !config.allows_missing_queues()
+                && subscription.destinations_in_use().any(is_this_queue)
+            {
                 if !subscription.destinations_in_use().all(is_this_queue) {
                     return None;
                 }

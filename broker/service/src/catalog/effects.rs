@@ -112,7 +112,7 @@ impl CatalogApi<'_> {
         after: &SubscriptionConfig,
     ) -> Result<(), ServiceError> {
         let before = route.subscriptions.get(name);
-        let was_asynchronous = before.is_some_and(|stored| stored.is_follower());
+        let was_asynchronous = before.is_some_and(|stored| stored.is_asynchronous());
         let starts_cursor = !after.run.is_at_publish() && !was_asynchronous;
         if starts_cursor && let Some(start) = after.start {
             self.authorize_start(principal, route, start).await?;
@@ -202,7 +202,7 @@ impl CatalogApi<'_> {
         subscription: &Subscription,
     ) -> Result<(), ServiceError> {
         let archived = catalog
-            .former
+            .archived_subscriptions
             .values()
             .map(|archived| &archived.subscription)
             .filter(|archived| archived.id == subscription.id);

@@ -7,7 +7,7 @@ use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Catalog, Feature, Name};
 
-use super::resource::{Change, NamedResource};
+use super::resource::{AuthorizedPut, NamedResource};
 use crate::auth::access::Principal;
 use crate::base::error::ServiceError;
 use crate::base::feature::check_feature;
@@ -28,7 +28,10 @@ impl NamedResource for Link {
         Ok(name)
     }
 
-    async fn validate(change: Change<'_>, config: &mut LinkConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        change: AuthorizedPut<'_>,
+        config: &mut LinkConfig,
+    ) -> Result<(), ServiceError> {
         ServiceError::check(config.problems())?;
         for resource in Vec::from_iter(config.uses()) {
             match (config.direction, resource) {
@@ -55,7 +58,7 @@ impl NamedResource for Link {
     }
 
     async fn check(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         config: &LinkConfig,
     ) -> Result<(), ServiceError> {

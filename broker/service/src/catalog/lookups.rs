@@ -15,7 +15,7 @@ use millrace_model::{Catalog, GroupId, Name, Query, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::catalog::plugins::check_version;
-use crate::limits::memory::Charge;
+use crate::limits::memory::MemoryReservation;
 use crate::{CatalogApi, Principal, ServiceError, Span};
 
 /// Most users of each lookup in a list.
@@ -133,7 +133,7 @@ impl CatalogApi<'_> {
         principal: Principal,
         name: &Name,
         version: &str,
-    ) -> Result<(Vec<u8>, Charge), ServiceError> {
+    ) -> Result<(Vec<u8>, MemoryReservation), ServiceError> {
         let stored = self.find_lookup(principal, Action::Use, name, version);
         let stored = stored.await?;
         if stored.is_secret() {
@@ -143,13 +143,13 @@ impl CatalogApi<'_> {
 
         // A line is 10 bytes longer than its stored row, and the upload had at most the limit.
         let lines_bytes = (stored.bytes + 10 * stored.rows).min(limit::LOOKUP_BYTES_MAX as u64);
-        let charge = self.context.charge(lines_bytes as usize).await?;
+        let reservation = self.context.charge(lines_bytes as usize).await?;
         let query = Query::Component(stored.digest.clone());
         let bytes: Vec<u8> = self.context.read(GroupId::CATALOG, query).await??;
 
         let convert = move || LookupTable::open(bytes.into()).map(|table| table.to_lines());
         match LANE.run(self.context.account(), convert).await {
-            Ok(Some(lines)) => Ok((lines, charge)),
+            Ok(Some(lines)) => Ok((lines, reservation)),
             _ => Err(ServiceError::bug("a stored lookup cannot be read")),
         }
     }

@@ -35,10 +35,10 @@ use millrace_model::{ClusterAdmin, NodeReports};
 
 use crate::auth::AuthState;
 use crate::messaging::MessagingState;
-use crate::{Auth, Messaging, Part};
+use crate::{Auth, Messaging, ServiceHandle};
 
 /// Named resources (topics, queues, users, alarms and others), subscriptions and plugins.
-pub type CatalogApi<'a> = Part<'a, CatalogState>;
+pub type CatalogApi<'a> = ServiceHandle<'a, CatalogState>;
 
 /// The state of [`CatalogApi`], and the handles that it uses.
 pub struct CatalogState {
@@ -66,10 +66,10 @@ impl CatalogState {
 
 impl<'a> CatalogApi<'a> {
     pub(crate) fn auth(self) -> Auth<'a> {
-        Part::new(self.context, &self.state.auth)
+        ServiceHandle::new(self.context, &self.state.auth)
     }
 
     fn messaging(self) -> Messaging<'a> {
-        Part::new(self.context, &self.state.messaging)
+        ServiceHandle::new(self.context, &self.state.messaging)
     }
 }

@@ -210,7 +210,7 @@ impl CatalogApi<'_> {
 
     /// Counts the entries of a moving queue that have not arrived yet; `None` if that is unknown.
     pub(crate) async fn entries_left(self, queue: &Queue) -> Option<u64> {
-        if queue.moving.is_some_and(|moving| !moving.leaves) {
+        if queue.moving.is_some_and(|moving| !moving.handover_started) {
             let counters = self.context.read(queue.group, Query::Counters(queue.id));
             let counters: QueueCounters = counters.await.ok()?.ok()?;
             return Some(counters.ready + counters.leased + counters.delayed);

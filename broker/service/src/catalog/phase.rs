@@ -67,7 +67,7 @@ impl<'c> Phase<'c> {
 
     /// Returns the version from before the open trial, or the only version if there is no trial.
     pub(crate) fn baseline(&self) -> &Routing {
-        self.version(self.versions.in_force)
+        self.version(self.versions.baseline)
     }
 
     /// Returns the version on trial. A migration is not a trial, since nothing is compared.
@@ -78,8 +78,8 @@ impl<'c> Phase<'c> {
 
     /// Returns the trial version during a guarded switch, and otherwise the baseline.
     pub(crate) fn active(&self) -> &Routing {
-        let first_running = self.versions.deciding().next();
-        self.version(first_running.unwrap_or(self.versions.in_force))
+        let first_running = self.versions.active_versions().next();
+        self.version(first_running.unwrap_or(self.versions.baseline))
     }
 
     fn version(&self, number: u64) -> &Routing {
@@ -104,7 +104,7 @@ impl<'c> Phase<'c> {
 
     /// Returns whether two versions share the events.
     pub(crate) fn is_canary(&self) -> bool {
-        self.versions.deciding().count() > 1
+        self.versions.active_versions().count() > 1
     }
 
     /// Returns whether the trial version handles all events.
@@ -116,7 +116,7 @@ impl<'c> Phase<'c> {
     ///
     /// # Errors
     /// `deployment_open` during a canary, where there is no such version.
-    pub(crate) fn sole(&self) -> Result<&[PluginBinding], ServiceError> {
+    pub(crate) fn single_version(&self) -> Result<&[PluginBinding], ServiceError> {
         if self.is_canary() {
             return Err(deployment_open(format!(
                 "a canary handles {} % of the events: name the version, or end the trial first",
@@ -161,7 +161,7 @@ impl<'c> Phase<'c> {
     /// # Errors
     /// `deployment_open` if the request omits a configuration, and both versions of a canary have
     /// the requested plugins.
-    pub(crate) fn inherited_by_sole(
+    pub(crate) fn config_source_for_single_version(
         &self,
         requested: &Candidates<'_>,
     ) -> Result<&[PluginBinding], ServiceError> {

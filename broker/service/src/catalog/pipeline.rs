@@ -5,7 +5,7 @@ use millrace_model::config::plugin::World;
 use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::{Canary, Destinations};
 use millrace_model::filter::FilterConfig;
-use millrace_model::rollout::deployment::{Candidates, Permissions, Wanted};
+use millrace_model::rollout::deployment::{Candidates, Permissions, VersionRequest};
 use millrace_model::{Catalog, Feature, Name, Pipeline, SubscriptionConfig, limit};
 
 use crate::auth::access::{Action, Resource};
@@ -102,7 +102,7 @@ impl CatalogApi<'_> {
     pub(crate) async fn authorize_version(
         self,
         principal: Principal,
-        wanted: &Wanted<'_>,
+        wanted: &VersionRequest<'_>,
     ) -> Result<(), ServiceError> {
         ServiceError::check(wanted.problem().into_iter().collect())?;
         let names = wanted.stages.stages().iter().map(|stage| &stage.name);

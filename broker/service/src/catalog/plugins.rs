@@ -13,7 +13,7 @@ use millrace_model::{
 };
 
 use crate::auth::access::{Action, Resource};
-use crate::limits::memory::Charge;
+use crate::limits::memory::MemoryReservation;
 use crate::{CatalogApi, Principal, Put, ServiceError, Span, schema};
 
 /// A plugin with its versions, in order of their text.
@@ -147,7 +147,7 @@ impl CatalogApi<'_> {
         self,
         principal: Principal,
         version: &PluginVersion,
-    ) -> Result<(Vec<u8>, Charge), ServiceError> {
+    ) -> Result<(Vec<u8>, MemoryReservation), ServiceError> {
         let plugin = Resource::Plugin(version.name.as_str());
         self.auth()
             .authorize(principal, Action::Get, plugin)

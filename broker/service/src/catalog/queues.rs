@@ -6,14 +6,14 @@ use futures::future::try_join_all;
 use millrace_model::catalog::{Movable, Queue};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::log::query::{Peeked, States};
+use millrace_model::log::query::{PeekedEntry, States};
 use millrace_model::{
     Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Refusal, Versioned,
 };
 
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
-use crate::catalog::resource::{Change, NamedResource, Stored};
+use crate::catalog::resource::{AuthorizedPut, NamedResource, Stored};
 use crate::context::commit::GroupResult;
 use crate::{CatalogApi, Principal, ServiceError, Span};
 
@@ -55,7 +55,7 @@ impl Stored for Queue {
     }
 
     fn put_command(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         mut config: QueueConfig,
         expect: Expect,
@@ -99,7 +99,10 @@ impl Stored for Queue {
 }
 
 impl NamedResource for Queue {
-    async fn validate(change: Change<'_>, config: &mut QueueConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        change: AuthorizedPut<'_>,
+        config: &mut QueueConfig,
+    ) -> Result<(), ServiceError> {
         if let Some(dead_letter) = &config.dead_letter {
             let queue = Resource::Queue(dead_letter.queue.as_str());
             change.authorize(Action::Send, queue).await?;
@@ -113,11 +116,11 @@ impl NamedResource for Queue {
     }
 
     async fn check(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         config: &QueueConfig,
     ) -> Result<(), ServiceError> {
-        let Change {
+        let AuthorizedPut {
             api,
             principal,
             name,
@@ -129,7 +132,7 @@ impl NamedResource for Queue {
     /// The catalog checks the groups of a queue and its dead-letter queue last, so a request that
     /// fails on them is otherwise valid.
     async fn resolve(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         command: &CatalogCommand,
         refusal: &Refusal,
     ) -> Result<bool, ServiceError> {
@@ -154,7 +157,7 @@ impl NamedResource for Queue {
             .await
     }
 
-    async fn take_effect(change: Change<'_>) {
+    async fn take_effect(change: AuthorizedPut<'_>) {
         change
             .api
             .await_ties(Movable::Queue(change.name.clone()))
@@ -225,7 +228,7 @@ impl CatalogApi<'_> {
             after: None,
             limit: 1,
         };
-        let entries = self.context.read::<Vec<Peeked>>(queue.group, query);
+        let entries = self.context.read::<Vec<PeekedEntry>>(queue.group, query);
         if let Ok([oldest, ..]) = entries.await?.as_deref() {
             let age = self.context.clock().now().since(oldest.ready_at()) / 1_000;
             counted.oldest_ready_age_seconds = counted.oldest_ready_age_seconds.max(Some(age));

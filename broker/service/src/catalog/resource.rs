@@ -53,7 +53,7 @@ pub trait Stored: CatalogEntry + Send + Sync + 'static {
     /// # Errors
     /// The command cannot express the configuration.
     fn put_command(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         config: Self::Config,
         expect: Expect,
@@ -76,13 +76,13 @@ pub trait NamedResource: Stored {
     /// Validates and normalizes a configuration, and authorizes the use of the resources that it
     /// names. Runs before the catalog is read.
     fn validate(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         config: &mut Self::Config,
     ) -> impl Future<Output = Result<(), ServiceError>> + Send;
 
     /// Checks a valid configuration against the current catalog.
     fn check(
-        _change: Change<'_>,
+        _change: AuthorizedPut<'_>,
         _catalog: &Catalog,
         _config: &Self::Config,
     ) -> impl Future<Output = Result<(), ServiceError>> + Send {
@@ -91,7 +91,7 @@ pub trait NamedResource: Stored {
 
     /// Adds data from other nodes to the command, such as the score of a canary.
     fn annotate(
-        _change: Change<'_>,
+        _change: AuthorizedPut<'_>,
         _catalog: &Catalog,
         _command: &mut CatalogCommand,
     ) -> impl Future<Output = ()> + Send {
@@ -101,7 +101,7 @@ pub trait NamedResource: Stored {
     /// Removes the cause of a refusal that is not the client's concern. Returns whether the command
     /// should be tried again.
     fn resolve(
-        _change: Change<'_>,
+        _change: AuthorizedPut<'_>,
         _command: &CatalogCommand,
         _refusal: &Refusal,
     ) -> impl Future<Output = Result<bool, ServiceError>> + Send {
@@ -109,7 +109,7 @@ pub trait NamedResource: Stored {
     }
 
     /// Waits until a stored change has taken effect.
-    fn take_effect(_change: Change<'_>) -> impl Future<Output = ()> + Send {
+    fn take_effect(_change: AuthorizedPut<'_>) -> impl Future<Output = ()> + Send {
         ready(())
     }
 
@@ -153,13 +153,13 @@ pub trait NamedResource: Stored {
 
 /// An authorized request to put a resource.
 #[derive(Clone, Copy, Debug)]
-pub struct Change<'a> {
+pub struct AuthorizedPut<'a> {
     pub(crate) api: CatalogApi<'a>,
     pub(crate) principal: Principal,
     pub(crate) name: &'a Name,
 }
 
-impl Change<'_> {
+impl AuthorizedPut<'_> {
     /// Requires a further permission of the caller.
     pub(crate) async fn authorize(
         self,
@@ -221,7 +221,7 @@ impl CatalogApi<'_> {
         precondition: &Precondition,
     ) -> Result<Put<R>, ServiceError> {
         let name = self.may_change::<R>(principal, Action::Put, name).await?;
-        let change = Change {
+        let change = AuthorizedPut {
             api: self,
             principal,
             name: &name,
@@ -369,7 +369,7 @@ where
     }
 
     fn put_command(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         _: &Catalog,
         config: C,
         expect: Expect,

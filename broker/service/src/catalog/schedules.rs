@@ -7,13 +7,16 @@ use millrace_model::catalog::Schedule;
 use millrace_model::config::schedule::ScheduleConfig;
 use millrace_model::{Catalog, Feature, Timestamp};
 
-use crate::catalog::resource::{Change, NamedResource};
+use crate::catalog::resource::{AuthorizedPut, NamedResource};
 use crate::messaging::transactions::check_for_destination;
 use crate::{CatalogApi, Incoming, ServiceError};
 use times::Times;
 
 impl NamedResource for Schedule {
-    async fn validate(change: Change<'_>, config: &mut ScheduleConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        change: AuthorizedPut<'_>,
+        config: &mut ScheduleConfig,
+    ) -> Result<(), ServiceError> {
         let auth = change.api.auth();
         auth.authorize_for(change.principal, config.to.as_ref())
             .await?;
@@ -21,7 +24,7 @@ impl NamedResource for Schedule {
     }
 
     async fn check(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         config: &ScheduleConfig,
     ) -> Result<(), ServiceError> {

@@ -7,7 +7,7 @@ use millrace_model::config::plugin::World;
 use millrace_model::config::subscription::{DestinationRef, Destinations, PluginBinding};
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::rollout::deployment::{Cause, Deployment, OldState, Permissions};
+use millrace_model::rollout::deployment::{Deployment, DeploymentDetails, OldState, Permissions};
 use millrace_model::{Catalog, Feature, Name, Revision, SubscriptionConfig, problem};
 
 use crate::auth::access::{Action, Resource};
@@ -232,9 +232,9 @@ impl CatalogApi<'_> {
             topic,
             name,
             config,
-            cause: Cause {
+            cause: DeploymentDetails {
                 score: score.map(|score| score.figures()),
-                ..Cause::default()
+                ..DeploymentDetails::default()
             },
             expect,
         };

@@ -18,7 +18,7 @@ const ARRIVAL_MAX: Duration = Duration::from_secs(20);
 
 /// Returns the resource, followed by all resources that must move with it.
 pub(super) fn with_ties(catalog: &Catalog, resource: &Movable) -> Result<Vec<Movable>, Refusal> {
-    let mut resources = Vec::from_iter(catalog.tied(resource.clone()));
+    let mut resources = Vec::from_iter(catalog.colocation_set(resource.clone()));
     if resources.len() > limit::MOVE_TIED_MAX {
         return Err(Refusal::LimitReached(
             "topics and queues that must move together".to_owned(),
@@ -90,7 +90,7 @@ impl CatalogApi<'_> {
             return;
         }
 
-        let mut tied = catalog.ties(&resource);
+        let mut tied = catalog.colocation_constraints(&resource);
         tied.push(resource);
         if tied.len() > 1 && !are_together(&catalog, &tied) {
             self.await_together(&tied).await;
@@ -112,7 +112,7 @@ impl CatalogApi<'_> {
         }
 
         // Move at most the queue and its dead-letter queue.
-        let resources = Vec::from_iter(catalog.tied(queue));
+        let resources = Vec::from_iter(catalog.colocation_set(queue));
         if resources.len() > 2 {
             return;
         }
@@ -191,8 +191,8 @@ impl CatalogApi<'_> {
             return Ok(true);
         }
 
-        let tied_to_first = catalog.tied(first.clone());
-        let only_tied_to_second = &catalog.tied(second.clone()) - &tied_to_first;
+        let tied_to_first = catalog.colocation_set(first.clone());
+        let only_tied_to_second = &catalog.colocation_set(second.clone()) - &tied_to_first;
         let resources = tied_to_first
             .into_iter()
             .chain(only_tied_to_second)

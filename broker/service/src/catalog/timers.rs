@@ -114,7 +114,7 @@ fn check_count(
         _ => next.routing(),
     };
     let is_new = versions.number_of(&new).is_none() && has_timers(catalog, &new.stages);
-    if versions.timed.len() < max || !is_new {
+    if versions.with_timers.len() < max || !is_new {
         return Ok(());
     }
 
@@ -132,7 +132,7 @@ fn check_migration(
     new: &Sides,
 ) -> Result<(), ServiceError> {
     for old in versions
-        .timed
+        .with_timers
         .iter()
         .filter_map(|number| versions.get(*number))
     {
@@ -166,7 +166,7 @@ impl CatalogApi<'_> {
         }
 
         // The background job may not have released the unused versions yet.
-        let versions_with_timers = current.versions.timed.len();
+        let versions_with_timers = current.versions.with_timers.len();
         let migrates = next.migration().is_some();
         if versions_with_timers >= limit::TIMED_VERSIONS_MAX
             || (migrates && versions_with_timers > 1)

@@ -7,15 +7,15 @@ use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::config::plugin::World;
 use millrace_model::config::webhook::{IncomingWebhook, SECRETS};
 use millrace_model::log::command::{CatalogCommand, Expect};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{Catalog, Feature, Name, Pipeline, Refusal, TopicConfig, Versioned, problem};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
-use crate::catalog::deployable::{Deployable, check_guard};
+use crate::catalog::deployable::{DeploymentTarget, check_guard};
 use crate::catalog::phase;
 use crate::catalog::pipeline::{Proposed, check_admission_format, check_canary_format};
-use crate::catalog::resource::{self, Change, NamedResource, Stored};
+use crate::catalog::resource::{self, AuthorizedPut, NamedResource, Stored};
 use crate::{CatalogApi, Precondition, Principal, ServiceError, Span, schema};
 
 impl Stored for Topic {
@@ -51,7 +51,7 @@ impl Stored for Topic {
     }
 
     fn put_command(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         config: TopicConfig,
         expect: Expect,
@@ -64,7 +64,7 @@ impl Stored for Topic {
             )?;
         }
         Ok(CatalogCommand::PutTopic {
-            cause: Cause::default(),
+            cause: DeploymentDetails::default(),
             name: change.name.clone(),
             config,
             among: change.api.context.placement_groups(),
@@ -82,7 +82,10 @@ impl Stored for Topic {
 }
 
 impl NamedResource for Topic {
-    async fn validate(change: Change<'_>, config: &mut TopicConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        change: AuthorizedPut<'_>,
+        config: &mut TopicConfig,
+    ) -> Result<(), ServiceError> {
         change.api.validate_topic(change.principal, config).await?;
         if let Some(canary) = &mut config.admission_canary {
             (canary.plugin, canary.plugins) = Pipeline::from(canary.stages()).into_fields();
@@ -91,7 +94,7 @@ impl NamedResource for Topic {
     }
 
     async fn check(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         config: &TopicConfig,
     ) -> Result<(), ServiceError> {
@@ -134,12 +137,12 @@ impl NamedResource for Topic {
     }
 
     /// Records the score of a canary that the change ends.
-    async fn annotate(change: Change<'_>, catalog: &Catalog, command: &mut CatalogCommand) {
+    async fn annotate(change: AuthorizedPut<'_>, catalog: &Catalog, command: &mut CatalogCommand) {
         if let CatalogCommand::PutTopic { config, cause, .. } = command
             && let Some(current) = Self::find(catalog, change.name.as_str())
             && current.settings.config.admission_canary != config.admission_canary
         {
-            let on_trial = Deployable::new(&current, None).on_trial();
+            let on_trial = DeploymentTarget::new(&current, None).on_trial();
             let score = change.api.score(on_trial).await;
             cause.score = score.map(|score| score.figures());
         }
@@ -270,7 +273,7 @@ impl CatalogApi<'_> {
 /// Checks a new or changed webhook. Choosing its secret or signature scheme amounts to publishing,
 /// and needs that permission.
 async fn check_webhook(
-    change: Change<'_>,
+    change: AuthorizedPut<'_>,
     catalog: &Catalog,
     before: Option<&IncomingWebhook>,
     after: &IncomingWebhook,

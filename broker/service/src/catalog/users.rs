@@ -7,12 +7,12 @@ use millrace_model::{Catalog, Feature, Name, Refusal};
 
 use crate::ServiceError;
 use crate::base::feature::check_feature;
-use crate::catalog::resource::{Change, NamedResource};
+use crate::catalog::resource::{AuthorizedPut, NamedResource};
 
 impl NamedResource for User {
     const GRANTS_RIGHTS: bool = true;
 
-    async fn validate(_: Change<'_>, config: &mut UserConfig) -> Result<(), ServiceError> {
+    async fn validate(_: AuthorizedPut<'_>, config: &mut UserConfig) -> Result<(), ServiceError> {
         ServiceError::check(config.problems())
     }
 }
@@ -22,7 +22,7 @@ impl NamedResource for Team {
     /// Only a team without members can be deleted.
     const DELETE_REVOKES: bool = false;
 
-    async fn validate(_: Change<'_>, config: &mut TeamConfig) -> Result<(), ServiceError> {
+    async fn validate(_: AuthorizedPut<'_>, config: &mut TeamConfig) -> Result<(), ServiceError> {
         ServiceError::check(config.problems())
     }
 }
@@ -32,12 +32,12 @@ impl NamedResource for Team {
 impl NamedResource for Policy {
     const GRANTS_RIGHTS: bool = true;
 
-    async fn validate(_: Change<'_>, config: &mut PolicyConfig) -> Result<(), ServiceError> {
+    async fn validate(_: AuthorizedPut<'_>, config: &mut PolicyConfig) -> Result<(), ServiceError> {
         ServiceError::check(config.problems())
     }
 
     async fn check(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         config: &PolicyConfig,
     ) -> Result<(), ServiceError> {

@@ -16,9 +16,9 @@ use tokio::time::Instant;
 
 use crate::base::lookup;
 use crate::catalog::CatalogState;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::context::part::OwnedPart;
-use crate::limits::memory::{cut, response_bytes};
+use crate::limits::memory::{response_bytes, truncate_to_response_limit};
 use crate::{CatalogApi, Leadership, PluginTarget, Principal, ServiceError, Supervisor, Task};
 pub use unnumbered::UnnumberedTimers;
 
@@ -72,7 +72,7 @@ struct Tally {
 
 impl Tally {
     fn add(&mut self, versions: &Versions, event: &Event) {
-        let origins = versions.setters(event);
+        let origins = versions.origin_versions(event);
         if timer::versions(event).is_empty() {
             *self.unnumbered.entry(origins.clone()).or_default() += 1;
         }
@@ -88,13 +88,13 @@ impl Tally {
 fn firing_version(versions: &Versions, origins: &[u64]) -> Option<u64> {
     // Prefer an active version that set the timer. During a canary, the trial comes last and wins.
     let active_origin = versions
-        .deciding()
+        .active_versions()
         .filter(|version| origins.contains(version))
         .last();
-    let preferred = active_origin.or(versions.deciding().next())?;
+    let preferred = active_origin.or(versions.active_versions().next())?;
 
     // If no version can fire the timer, it waits for the last one that set it.
-    let best = versions.finishers(preferred, origins).next();
+    let best = versions.versions_able_to_fire(preferred, origins).next();
     best.or(origins.last().copied())
 }
 
@@ -115,7 +115,10 @@ fn unneeded(versions: &Versions, tally: &Tally) -> Vec<u64> {
 impl PendingTimers {
     fn of(subscription: &Subscription, tally: &Tally, pending: u64) -> Self {
         let versions = &subscription.versions;
-        let newest = versions.deciding().last().unwrap_or(versions.in_force);
+        let newest = versions
+            .active_versions()
+            .last()
+            .unwrap_or(versions.baseline);
         let mut timers = Self {
             unnumbered: UnnumberedTimers::of(subscription, tally),
             pending,
@@ -125,7 +128,7 @@ impl PendingTimers {
         for (origins, count) in &tally.by_origins {
             if let Some(firing) = firing_version(versions, origins) {
                 *timers.by_version.entry(firing).or_default() += count;
-                if versions.deciding().all(|active| active != firing) {
+                if versions.active_versions().all(|active| active != firing) {
                     timers.behind += count;
                 }
             }
@@ -149,11 +152,11 @@ impl CatalogApi<'_> {
     ) -> Result<VersionList, ServiceError> {
         self.deployable(principal, target).await?;
         let catalog = self.context.fresh_for_topic(target.topic).await?;
-        let deployable = Deployable::find(&catalog, target)?;
+        let deployable = DeploymentTarget::find(&catalog, target)?;
         let versions = deployable.versions(&catalog)?.into_owned();
 
         let mut timers = PendingTimers::default();
-        if !versions.timed.is_empty()
+        if !versions.with_timers.is_empty()
             && let Some(subscription) = &deployable.subscription
         {
             let route = lookup::topic(&catalog, target.topic)?;
@@ -183,13 +186,14 @@ impl CatalogApi<'_> {
 
         // Usually only one version has timers, and owns them all. Then only one page is searched
         // for timers without a number.
-        if versions.timed.len() == 1 {
-            if pending > 0 && unnumbered::possible_origins(subscription, &versions.timed).len() > 1
+        if versions.with_timers.len() == 1 {
+            if pending > 0
+                && unnumbered::possible_origins(subscription, &versions.with_timers).len() > 1
             {
                 self.tally_pending(route, subscription, None, &mut tally)
                     .await?;
             }
-            tally.by_origins = BTreeMap::from([(versions.timed.clone(), pending)]);
+            tally.by_origins = BTreeMap::from([(versions.with_timers.clone(), pending)]);
             return Ok(PendingTimers::of(subscription, &tally, pending));
         }
 
@@ -264,7 +268,7 @@ impl CatalogApi<'_> {
             .messaging()
             .parked_page(group, subscription.id, after, limit::PAGE_ITEMS_MAX)
             .await?;
-        cut(&mut page, |parked| parked.payload);
+        truncate_to_response_limit(&mut page, |parked| parked.payload);
 
         let payloads = Vec::from_iter(page.iter().map(|parked| parked.payload));
         let bytes = response_bytes(payloads.iter().copied());

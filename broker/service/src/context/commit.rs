@@ -4,12 +4,12 @@ use millrace_model::auth::audit::ChainedRecord;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::jobs::redrive::RedriveTask;
-use millrace_model::log::command::Paired;
+use millrace_model::log::command::TypedCommand;
 use millrace_model::log::outcome::{Accepted, Lease};
-use millrace_model::log::query::{KeptEvents, MadeEvents, ParkedEvent, Peeked};
+use millrace_model::log::query::{DeliveryRecords, ParkedEvent, PeekedEntry, RetainedEvents};
 use millrace_model::rollout::redo::RedoTask;
 use millrace_model::{
-    Answer, Command, Decisions, GroupId, Outcome, Proposal, Query, Receipt, Refusal,
+    Command, Decisions, GroupId, Outcome, Proposal, Query, QueryResponse, Receipt, Refusal,
     SubscriptionId, Timestamp, messaging::state,
 };
 
@@ -20,7 +20,7 @@ pub(crate) type GroupResult<T> = Result<Result<T, Refusal>, ServiceError>;
 
 impl Context {
     /// Commits a command.
-    pub(crate) async fn commit<C: Paired>(
+    pub(crate) async fn commit<C: TypedCommand>(
         &self,
         group: GroupId,
         proposal: Proposal<C>,
@@ -29,11 +29,11 @@ impl Context {
             command: proposal.command.into(),
             payloads: proposal.payloads,
         };
-        self.commit_any(group, proposal, C::told).await
+        self.commit_any(group, proposal, C::from_outcome).await
     }
 
     /// Commits a command without payloads.
-    pub(crate) fn commit_bare<C: Paired>(
+    pub(crate) fn commit_bare<C: TypedCommand>(
         &self,
         group: GroupId,
         command: C,
@@ -100,7 +100,7 @@ impl Context {
     ) -> GroupResult<T> {
         let wrong = || ServiceError::bug("a query returned a result of the wrong type");
         match self.log().query(group, query).await? {
-            Answer::Refused(refusal) => Ok(Err(refusal)),
+            QueryResponse::Refused(refusal) => Ok(Err(refusal)),
             answer => T::of(answer).map(Ok).ok_or_else(wrong),
         }
     }
@@ -114,23 +114,23 @@ fn is_repair(command: &Command) -> bool {
         | Command::CorrectEvents(_)
         | Command::RedriveStep(_)
         | Command::RedriveSelected(_) => true,
-        Command::Keyed(keyed) => keyed.command.as_deref().is_some_and(is_repair),
+        Command::Idempotent(keyed) => keyed.command.as_deref().is_some_and(is_repair),
         _ => false,
     }
 }
 
-/// The content of one variant of [`Answer`].
+/// The content of one variant of [`QueryResponse`].
 pub(crate) trait QueryResult: Sized {
     /// Returns `None` for another variant.
-    fn of(answer: Answer) -> Option<Self>;
+    fn of(answer: QueryResponse) -> Option<Self>;
 }
 
 macro_rules! query_results {
     ($($variant:ident => $result:ty,)*) => {$(
         impl QueryResult for $result {
-            fn of(answer: Answer) -> Option<Self> {
+            fn of(answer: QueryResponse) -> Option<Self> {
                 match answer {
-                    Answer::$variant(result) => Some(result),
+                    QueryResponse::$variant(result) => Some(result),
                     _ => None,
                 }
             }
@@ -144,22 +144,22 @@ query_results! {
     Records => Vec<millrace_model::log::query::EventRecord>,
     Counters => QueueCounters,
     Decisions => Option<Vec<Decisions>>,
-    Events => KeptEvents,
+    Events => RetainedEvents,
     Handover => millrace_model::messaging::partition::Handover,
     LastUse => Timestamp,
     Leased => Vec<Receipt>,
     LeasesOf => Vec<Lease>,
-    Made => MadeEvents,
+    Made => DeliveryRecords,
     Moving => u64,
     Parked => Vec<ParkedEvent>,
-    Peeked => Vec<Peeked>,
+    Peeked => Vec<PeekedEntry>,
     Redos => Vec<(SubscriptionId, RedoTask)>,
     Redrives => Vec<RedriveTask>,
-    Remembered => Option<Vec<Result<Accepted, Refusal>>>,
+    IdempotentResult => Option<Vec<Result<Accepted, Refusal>>>,
     State => Vec<state::Entry>,
     Timers => millrace_model::messaging::timer::TimerPage,
     Trail => Vec<ChainedRecord>,
-    Vacancy => millrace_model::messaging::intake::Vacancy,
+    FreeCapacity => millrace_model::messaging::intake::FreeCapacity,
 }
 
 /// The cursor of a subscription, and the end of its topic.
@@ -172,9 +172,9 @@ pub struct CursorStatus {
 }
 
 impl QueryResult for CursorStatus {
-    fn of(answer: Answer) -> Option<Self> {
+    fn of(answer: QueryResponse) -> Option<Self> {
         match answer {
-            Answer::Cursor(cursor, last) => Some(Self { cursor, last }),
+            QueryResponse::Cursor(cursor, last) => Some(Self { cursor, last }),
             _ => None,
         }
     }

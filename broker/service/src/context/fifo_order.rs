@@ -10,7 +10,7 @@ use std::sync::Arc;
 use millrace_model::catalog::{Queue, Subscription, Topic};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::Transferred;
-use millrace_model::log::command::{Delivery, Elsewhere, RedriveSelected, RedriveStep};
+use millrace_model::log::command::{Delivery, RedriveSelected, RedriveStep, RemoteTargets};
 use millrace_model::ports::Relay;
 use millrace_model::{Catalog, Command, GroupId, QueueId, QueueKind};
 
@@ -31,7 +31,8 @@ impl Context {
     /// Returns the destinations of `command` in group `home`. Empty if no delivery can leave that
     /// group.
     pub(super) fn addressed(&self, home: GroupId, command: &Command) -> Addressed {
-        let find = |deliveries: &mut dyn Iterator<Item = &Vec<Delivery>>, elsewhere: &Elsewhere| {
+        let find = |deliveries: &mut dyn Iterator<Item = &Vec<Delivery>>,
+                    elsewhere: &RemoteTargets| {
             let catalog = self.full_catalog();
             if elsewhere.is_empty() && catalog.placement.groups().all(|group| group == home) {
                 return Addressed::new();
@@ -62,7 +63,7 @@ impl Context {
             Command::Transfer(transfer) => transferred(&transfer.events),
             Command::SplitPart(part) => transferred(&part.events),
             Command::Pull(pull) => transferred(&pull.events),
-            Command::Conclude(end) => planned!(end, concluded => concluded.event),
+            Command::EndTransaction(end) => planned!(end, concluded => concluded.event),
             Command::RedriveParked(redrive) => planned!(redrive, event => event),
             Command::Advance(advance) => planned!(advance, event => event),
             Command::CorrectEvents(command) => planned!(command, event => event),
@@ -91,7 +92,7 @@ impl Context {
                     has_partition: false,
                 }])
             }
-            Command::Keyed(keyed) => match keyed.command.as_deref() {
+            Command::Idempotent(keyed) => match keyed.command.as_deref() {
                 Some(inner) => self.addressed(home, inner),
                 None => Addressed::new(),
             },

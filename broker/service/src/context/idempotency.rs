@@ -2,7 +2,7 @@
 
 use millrace_model::base::digest::Digester;
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::log::command::{EventDeduplication, Keyed, Paired};
+use millrace_model::log::command::{EventDeduplication, IdempotentCommand, TypedCommand};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::{
     Command, DeduplicationKey, Feature, GroupId, KeyScope, Outcome, Proposal, Query, Refusal,
@@ -61,7 +61,7 @@ pub(crate) struct Target {
 #[derive(Debug)]
 pub(crate) enum Execution<T> {
     First(T),
-    /// The record of the first run: see [`Keyed`].
+    /// The record of the first run: see [`IdempotentCommand`].
     Repeat(Vec<u64>),
 }
 
@@ -101,7 +101,7 @@ impl Context {
             once: self.once(key, queue.settings.config.deduplication_seconds),
             old_group: queue
                 .moving
-                .filter(|moving| moving.leaves)
+                .filter(|moving| moving.handover_started)
                 .map(|moving| moving.from),
         }
     }
@@ -128,7 +128,7 @@ impl Context {
     }
 
     /// Commits a command, unless its key was seen. `context` goes in front of its record.
-    pub(crate) async fn commit_keyed<C: Paired>(
+    pub(crate) async fn commit_keyed<C: TypedCommand>(
         &self,
         target: Target,
         context: &[u64],
@@ -148,7 +148,7 @@ impl Context {
             }
         }
 
-        let command = Command::Keyed(Keyed {
+        let command = Command::Idempotent(IdempotentCommand {
             scope: target.scope,
             once,
             context: context.to_vec(),
@@ -157,14 +157,14 @@ impl Context {
         let payloads = proposal.payloads;
         let read = |outcome: Outcome| match record(&outcome) {
             Some(record) => Some(Execution::Repeat(record)),
-            None => C::told(outcome).map(Execution::First),
+            None => C::from_outcome(outcome).map(Execution::First),
         };
         self.commit_any(target.group, Proposal { command, payloads }, read)
             .await
     }
 
     /// Commits a command without payloads in the group of `queue`, unless `key` was seen there.
-    pub(crate) fn commit_once<C: Paired>(
+    pub(crate) fn commit_once<C: TypedCommand>(
         &self,
         queue: &Queue,
         key: Option<IdempotencyKey>,
@@ -183,7 +183,7 @@ impl Context {
         let Some(once) = target.once else {
             return Ok(context);
         };
-        let proposal = Proposal::bare(Command::Keyed(Keyed {
+        let proposal = Proposal::bare(Command::Idempotent(IdempotentCommand {
             scope: target.scope,
             once,
             context,
@@ -226,7 +226,7 @@ impl Context {
         key: DeduplicationKey,
         has_left: bool,
     ) -> GroupResult<Option<Vec<Result<Accepted, Refusal>>>> {
-        let query = Query::Remembered {
+        let query = Query::IdempotentResult {
             scope,
             key,
             has_left,

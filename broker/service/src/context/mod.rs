@@ -30,10 +30,10 @@ use millrace_model::{
 };
 use tokio::sync::watch;
 
-use crate::limits::memory::admission::{Admission, Payer};
+use crate::limits::memory::admission::{Payer, RequestBudgets};
 use crate::limits::quotas::InFlightRequest;
 use crate::{
-    Charge, Clock, Entropy, Holder, MemoryBudget, Permit, ServiceError, ShippedPlugin,
+    Clock, Entropy, Holder, MemoryBudget, MemoryReservation, Permit, ServiceError, ShippedPlugin,
     ShippedPlugins,
 };
 use scope::AccountScope;
@@ -72,7 +72,7 @@ struct Node {
     shipped: ShippedPlugins,
     clock: Clock,
     entropy: Entropy,
-    admission: Admission,
+    admission: RequestBudgets,
     default_scope: AccountScope,
     /// The scopes of the other accounts that requests have named.
     scopes: RwLock<BTreeMap<Account, Arc<AccountScope>>>,
@@ -88,7 +88,7 @@ impl Context {
         shipped: ShippedPlugins,
         clock: Clock,
         entropy: Entropy,
-        admission: Admission,
+        admission: RequestBudgets,
         responses: MemoryBudget,
     ) -> Self {
         let default_scope = AccountScope::new(Account::DEFAULT, log.clone(), router.clone());
@@ -320,7 +320,7 @@ impl Context {
     ///
     /// # Errors
     /// `overloaded`.
-    pub async fn charge(&self, bytes: usize) -> Result<Charge, ServiceError> {
+    pub async fn charge(&self, bytes: usize) -> Result<MemoryReservation, ServiceError> {
         let holder = Holder::account(self.account());
         self.responses().take(holder, bytes).await
     }

@@ -8,13 +8,13 @@ use super::Context;
 /// One part of the service, such as [`Messaging`](crate::Messaging), bound to a [`Context`].
 ///
 /// `S` holds the part's own state and the states of the lower parts that it calls, so its fields
-/// list all that the part can reach. A `Part` is two references, and is passed by value.
-pub struct Part<'a, S> {
+/// list all that the part can reach. A `ServiceHandle` is two references, and is passed by value.
+pub struct ServiceHandle<'a, S> {
     pub(crate) context: &'a Context,
     pub(crate) state: &'a Arc<S>,
 }
 
-impl<'a, S> Part<'a, S> {
+impl<'a, S> ServiceHandle<'a, S> {
     pub(crate) fn new(context: &'a Context, state: &'a Arc<S>) -> Self {
         Self { context, state }
     }
@@ -33,29 +33,29 @@ impl<'a, S> Part<'a, S> {
     }
 }
 
-impl<S> Clone for Part<'_, S> {
+impl<S> Clone for ServiceHandle<'_, S> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<S> Copy for Part<'_, S> {}
+impl<S> Copy for ServiceHandle<'_, S> {}
 
-impl<S> fmt::Debug for Part<'_, S> {
+impl<S> fmt::Debug for ServiceHandle<'_, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Part").field(self.context).finish()
     }
 }
 
-/// A [`Part`] that owns its context and state.
+/// A [`ServiceHandle`] that owns its context and state.
 pub(crate) struct OwnedPart<S> {
     context: Context,
     state: Arc<S>,
 }
 
 impl<S> OwnedPart<S> {
-    pub(crate) fn part(&self) -> Part<'_, S> {
-        Part::new(&self.context, &self.state)
+    pub(crate) fn part(&self) -> ServiceHandle<'_, S> {
+        ServiceHandle::new(&self.context, &self.state)
     }
 }
 

@@ -78,6 +78,6 @@ impl Context {
 
         let mut declined = error.to_declined();
         declined.detail = format!("{error}; the broker ships with {}", similar.label());
-        Refusal::Declined(Box::new(declined)).into()
+        Refusal::EarlyRejection(Box::new(declined)).into()
     }
 }

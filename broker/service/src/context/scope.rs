@@ -12,22 +12,22 @@ use bytes::Bytes;
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::plugin::Wishes;
 use millrace_model::config::subscription::PluginBinding;
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::log::command::Settle;
 use millrace_model::log::command::{CatalogCommand, Receive};
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
-use millrace_model::ports::{ByNode, CatalogCopy, Message, Relay, Status};
+use millrace_model::ports::{ByNode, CatalogCopy, ClusterStatus, LeasedEvent, Relay};
 use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
     AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
-    InvalidComponent, MigrateRequest, Migrated, PlanError, Scope, TopicRules,
+    InvalidComponent, MigrateRequest, Migrated, PlanError, PlanScope, TopicRules,
 };
 use millrace_model::{
-    Account, Answer, BoxFuture, Catalog, Command, GroupId, NodeReports, Outcome, PayloadRef, Plan,
-    PlanRequest, PluginVersion, Proposal, Query, QueueId, Refusal, ReplicatedLog, Revision, Router,
-    TopicId, Unavailable,
+    Account, BoxFuture, Catalog, Command, GroupId, NodeReports, Outcome, PayloadRef, Plan,
+    PlanRequest, PluginVersion, Proposal, Query, QueryResponse, QueueId, Refusal, ReplicatedLog,
+    Revision, Router, TopicId, Unavailable,
 };
 
 /// The replicated log and the router, restricted to one account.
@@ -175,7 +175,7 @@ impl ReplicatedLog for AccountScope {
         group: GroupId,
         receive: Receive,
         wait: Duration,
-    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
+    ) -> BoxFuture<'_, Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable>> {
         let received = self.log.receive(group, receive, wait);
         if self.account.is_default() {
             return received;
@@ -195,7 +195,7 @@ impl ReplicatedLog for AccountScope {
         settle: Settle,
         receive: Receive,
         will_wait: bool,
-    ) -> BoxFuture<'_, Result<(Outcome, Vec<Message>), Unavailable>> {
+    ) -> BoxFuture<'_, Result<(Outcome, Vec<LeasedEvent>), Unavailable>> {
         let exchanged = self
             .log
             .settle_and_receive(group, settle, receive, will_wait);
@@ -220,7 +220,11 @@ impl ReplicatedLog for AccountScope {
         self.log.ready(group, queue, wait)
     }
 
-    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+    fn query(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
         let queried = self.log.query(group, query);
         if self.account.is_default() {
             return queried;
@@ -228,10 +232,10 @@ impl ReplicatedLog for AccountScope {
         Box::pin(async move {
             let mut answer = queried.await?;
             match &mut answer {
-                Answer::Peeked(entries) => entries
+                QueryResponse::Peeked(entries) => entries
                     .iter_mut()
                     .for_each(|entry| self.shorten_letter(&mut entry.dead_letter)),
-                Answer::LeasesOf(leases) => leases
+                QueryResponse::LeasesOf(leases) => leases
                     .iter_mut()
                     .for_each(|lease| self.shorten_letter(&mut lease.dead_letter)),
                 _ => {}
@@ -240,8 +244,12 @@ impl ReplicatedLog for AccountScope {
         })
     }
 
-    fn look(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
-        self.log.look(group, query)
+    fn query_stale(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
+        self.log.query_stale(group, query)
     }
 
     fn payloads(
@@ -292,7 +300,7 @@ impl ReplicatedLog for AccountScope {
         self.log.data_groups()
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> ClusterStatus {
         self.log.status()
     }
 }
@@ -300,10 +308,10 @@ impl ReplicatedLog for AccountScope {
 impl Router for AccountScope {
     fn plan(&self, mut request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>> {
         let only: &mut [_] = match &mut request.scope {
-            Scope::Redrive(one) | Scope::Follow(one) | Scope::Repeat(one) => {
+            PlanScope::Redrive(one) | PlanScope::Follow(one) | PlanScope::Repeat(one) => {
                 std::slice::from_mut(one)
             }
-            Scope::Topic => &mut [],
+            PlanScope::Topic => &mut [],
         };
         self.whole(&mut request.catalog, &mut request.route, only);
         let planned = self.router.plan(request);
@@ -387,7 +395,7 @@ impl Router for AccountScope {
     fn migrate(
         &self,
         mut request: MigrateRequest,
-    ) -> BoxFuture<'_, Result<Result<Migrated, Obstacle>, PlanError>> {
+    ) -> BoxFuture<'_, Result<Result<Migrated, BlockReason>, PlanError>> {
         let own = std::slice::from_mut(&mut request.subscription);
         self.whole(&mut request.catalog, &mut request.route, own);
         self.router.migrate(request)

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
-use millrace_model::log::command::Within;
-use millrace_model::messaging::intake::Vacancy;
+use millrace_model::log::command::WithRemoteQueues;
+use millrace_model::messaging::intake::FreeCapacity;
 use millrace_model::{Catalog, Command, Feature, GroupId, Query, QueueId, Refusal};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -83,7 +83,7 @@ impl Context {
     ) -> Result<Command, ServiceError> {
         let vacancies =
             try_join_all(queues.iter().map(|queue| self.vacancy(Arc::clone(queue)))).await?;
-        Ok(Command::Within(Within {
+        Ok(Command::WithRemoteQueues(WithRemoteQueues {
             vacancies: vacancies.into_iter().flatten().collect(),
             command: Box::new(command),
         }))
@@ -94,12 +94,15 @@ impl Context {
     async fn vacancy(
         &self,
         mut queue: Arc<Queue>,
-    ) -> Result<Option<(QueueId, String, Vacancy)>, ServiceError> {
+    ) -> Result<Option<(QueueId, String, FreeCapacity)>, ServiceError> {
         let until = Instant::now() + MOVE_MAX;
         let mut attempt = 0;
         loop {
-            match self.read(queue.group, Query::Vacancy(queue.id)).await? {
-                Ok(vacancy) => return Ok(Some((queue.id, queue.name.to_string(), vacancy))),
+            match self
+                .read(queue.group, Query::FreeCapacity(queue.id))
+                .await?
+            {
+                Ok(capacity) => return Ok(Some((queue.id, queue.name.to_string(), capacity))),
                 Err(Refusal::QueueMoving(_) | Refusal::QueueNotFound(_)) => {}
                 Err(refusal) => return Err(refusal.into()),
             }
@@ -123,5 +126,5 @@ fn is_kept_with_topics(catalog: &Catalog, queue: &Queue) -> bool {
     let is_unpartitioned = catalog
         .whole_queue(queue.id)
         .is_some_and(|whole| !whole.is_partitioned());
-    catalog.layout.balancing.is_some() && queue.is_limited() && is_unpartitioned
+    catalog.layout.balancing.is_some() && queue.rejects_when_full() && is_unpartitioned
 }

@@ -17,10 +17,10 @@ use crate::catalog::CatalogState;
 use crate::messaging::MessagingState;
 use crate::messaging::metrics::Metrics;
 use crate::rollout::RolloutState;
-use crate::{Auth, CatalogApi, Messaging, Part, Rollout};
+use crate::{Auth, CatalogApi, Messaging, Rollout, ServiceHandle};
 
 /// Cursors, schedules, redrives and the deletion of idle queues.
-pub type Jobs<'a> = Part<'a, JobsState>;
+pub type Jobs<'a> = ServiceHandle<'a, JobsState>;
 
 /// The state of [`Jobs`], and the handles that it uses.
 pub struct JobsState {
@@ -51,18 +51,18 @@ impl JobsState {
 
 impl<'a> Jobs<'a> {
     fn auth(self) -> Auth<'a> {
-        Part::new(self.context, &self.state.auth)
+        ServiceHandle::new(self.context, &self.state.auth)
     }
 
     fn messaging(self) -> Messaging<'a> {
-        Part::new(self.context, &self.state.messaging)
+        ServiceHandle::new(self.context, &self.state.messaging)
     }
 
     fn catalog(self) -> CatalogApi<'a> {
-        Part::new(self.context, &self.state.catalog)
+        ServiceHandle::new(self.context, &self.state.catalog)
     }
 
     fn rollout(self) -> Rollout<'a> {
-        Part::new(self.context, &self.state.rollout)
+        ServiceHandle::new(self.context, &self.state.rollout)
     }
 }

@@ -36,7 +36,7 @@ pub struct MemoryBudget {
 
 /// Room that was taken, given back when it is dropped.
 #[derive(Debug)]
-pub struct Charge {
+pub struct MemoryReservation {
     _units: OwnedSemaphorePermit,
     share: Option<Share>,
 }
@@ -44,7 +44,7 @@ pub struct Charge {
 /// The text of an answer with its room.
 struct ChargedBody<T> {
     text: T,
-    _charge: Charge,
+    _charge: MemoryReservation,
 }
 
 impl<T: AsRef<[u8]>> AsRef<[u8]> for ChargedBody<T> {
@@ -75,7 +75,11 @@ impl MemoryBudget {
     ///
     /// # Errors
     /// `overloaded` when there is none in time.
-    pub async fn take(&self, holder: Holder, bytes: usize) -> Result<Charge, ServiceError> {
+    pub async fn take(
+        &self,
+        holder: Holder,
+        bytes: usize,
+    ) -> Result<MemoryReservation, ServiceError> {
         if bytes as u64 <= limit::RECEIVE_ALONG_BYTES_MAX {
             return self.take_units(bytes).await;
         }
@@ -103,7 +107,11 @@ impl MemoryBudget {
     ///
     /// # Errors
     /// `overloaded`.
-    pub fn try_take(&self, holder: Holder, bytes: usize) -> Result<Charge, ServiceError> {
+    pub fn try_take(
+        &self,
+        holder: Holder,
+        bytes: usize,
+    ) -> Result<MemoryReservation, ServiceError> {
         let mut share = self.shares.open(holder);
         if bytes as u64 > limit::RECEIVE_ALONG_BYTES_MAX && !share.try_grow(bytes) {
             return Err(ServiceError::Overloaded(RESPONSES_FULL));
@@ -116,26 +124,28 @@ impl MemoryBudget {
         &self,
         share: Share,
         bytes: usize,
-    ) -> Result<Charge, ServiceError> {
+    ) -> Result<MemoryReservation, ServiceError> {
         Ok(self.take_units(bytes).await?.with(share))
     }
 
     /// More than the whole budget takes all of it.
-    async fn take_units(&self, bytes: usize) -> Result<Charge, ServiceError> {
-        if let Ok(charge) = self.try_take_units(bytes) {
-            return Ok(charge);
+    async fn take_units(&self, bytes: usize) -> Result<MemoryReservation, ServiceError> {
+        if let Ok(reservation) = self.try_take_units(bytes) {
+            return Ok(reservation);
         }
         let units = Arc::clone(&self.units).acquire_many_owned(units(bytes).min(self.units_max));
         let taken = tokio::time::timeout(BUDGET_WAIT_MAX, units).await;
         let permit = taken.map_err(|_| ServiceError::Overloaded(RESPONSES_FULL))?;
-        Ok(Charge::new(permit.expect("the semaphore is never closed")))
+        Ok(MemoryReservation::new(
+            permit.expect("the semaphore is never closed"),
+        ))
     }
 
-    fn try_take_units(&self, bytes: usize) -> Result<Charge, ServiceError> {
+    fn try_take_units(&self, bytes: usize) -> Result<MemoryReservation, ServiceError> {
         let units = units(bytes).min(self.units_max);
         let taken = Arc::clone(&self.units).try_acquire_many_owned(units);
         let units = taken.map_err(|_| ServiceError::Overloaded(RESPONSES_FULL))?;
-        Ok(Charge::new(units))
+        Ok(MemoryReservation::new(units))
     }
 }
 
@@ -143,7 +153,7 @@ fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
-impl Charge {
+impl MemoryReservation {
     fn new(units: OwnedSemaphorePermit) -> Self {
         Self {
             _units: units,
@@ -168,7 +178,7 @@ impl Charge {
 
 /// A part of a list of events, with the room that it takes.
 #[derive(Debug)]
-pub struct Listed<T> {
+pub struct ReservedPage<T> {
     /// The items in order, each with its stored event.
     pub items: Vec<(T, Bytes)>,
     /// The last sequence, if there may be more behind it.
@@ -176,7 +186,7 @@ pub struct Listed<T> {
     /// About how many bytes the answer has.
     pub bytes: usize,
     /// The room for them.
-    pub charge: Charge,
+    pub charge: MemoryReservation,
 }
 
 /// Estimate of the memory that an answer takes: the events at `places`, and the fields around them.
@@ -189,7 +199,10 @@ pub(crate) fn response_bytes(places: impl Iterator<Item = PayloadRef>) -> usize 
 
 /// Cuts a list where its events pass [`limit::RECEIVE_BYTES_MAX`], but always keeps the first item.
 /// Returns whether the limit was passed.
-pub(crate) fn cut<T>(items: &mut Vec<T>, place: impl Fn(&T) -> PayloadRef) -> bool {
+pub(crate) fn truncate_to_response_limit<T>(
+    items: &mut Vec<T>,
+    place: impl Fn(&T) -> PayloadRef,
+) -> bool {
     let mut bytes = 0;
     let mut fits = |item: &T| {
         bytes += u64::from(place(item).len);
@@ -218,8 +231,8 @@ mod tests {
         assert!(budget.check().is_err() && budget.try_take(holder, 1).is_err());
         let waits = budget.take(holder, 1);
         assert_eq!(waits.await.expect_err("no room").code(), "overloaded");
-        let (charge, ()) = tokio::join!(budget.take(holder, 1), async { drop(text) });
-        charge.expect("room again");
+        let (reservation, ()) = tokio::join!(budget.take(holder, 1), async { drop(text) });
+        reservation.expect("room again");
         budget.check().expect("room again");
     }
 }

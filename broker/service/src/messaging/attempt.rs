@@ -3,7 +3,7 @@
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::{Receive, Settle, SettleVerb};
 use millrace_model::log::outcome::Lease;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Query, limit};
 
 use crate::context::commit::GroupResult;
@@ -35,7 +35,7 @@ impl Messaging<'_> {
         self,
         queue: &Queue,
         receive: Receive,
-    ) -> GroupResult<Vec<Message>> {
+    ) -> GroupResult<Vec<LeasedEvent>> {
         let mut renewed = Ok(Ok(Vec::new()));
         for index in 0..queue.partition_count() {
             renewed = match self
@@ -57,7 +57,7 @@ impl Messaging<'_> {
         self,
         queue: &Queue,
         receive: Receive,
-    ) -> GroupResult<Vec<Message>> {
+    ) -> GroupResult<Vec<LeasedEvent>> {
         let leases = match self.leases_of(queue, receive.nonce).await? {
             Ok(leases) if !leases.is_empty() => leases,
             outcome => return Ok(outcome.map(|_| Vec::new())),
@@ -85,8 +85,8 @@ impl Messaging<'_> {
 }
 
 /// Wraps leases in messages whose events have not been read yet.
-pub(crate) fn to_unread_messages(leases: Vec<Lease>) -> Vec<Message> {
-    let message = |lease| Message {
+pub(crate) fn to_unread_messages(leases: Vec<Lease>) -> Vec<LeasedEvent> {
+    let message = |lease| LeasedEvent {
         lease,
         event: bytes::Bytes::new(),
     };

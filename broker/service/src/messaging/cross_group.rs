@@ -1,6 +1,6 @@
 //! Finds the queues and subscriptions of a plan that are in other groups than the event.
 
-use millrace_model::log::command::{Delivery, Elsewhere, Park};
+use millrace_model::log::command::{Delivery, Park, RemoteTargets};
 use millrace_model::{Catalog, GroupId};
 
 /// Returns the destinations outside group `home`, given the deliveries and parks of each event.
@@ -8,9 +8,9 @@ pub(crate) fn elsewhere<'a>(
     catalog: &Catalog,
     home: GroupId,
     plans: impl Iterator<Item = (&'a Vec<Delivery>, &'a Vec<Park>)>,
-) -> Elsewhere {
+) -> RemoteTargets {
     let placement = &catalog.placement;
-    let mut remote = Elsewhere::default();
+    let mut remote = RemoteTargets::default();
     if placement.groups().all(|group| group == home) {
         return remote;
     }

@@ -373,7 +373,7 @@ impl Messaging<'_> {
             name: self.context.account().full(&letter.name).into_owned(),
             reason: (letter.reason.as_deref())
                 .map(|reason| cut(reason, limit::REJECT_REASON_BYTES_MAX)),
-            death: letter.death.stored_at(self.context.format()),
+            cause: letter.cause.stored_at(self.context.format()),
             ..*letter
         });
 

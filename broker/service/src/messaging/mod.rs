@@ -48,12 +48,12 @@ use tokio::sync::{Semaphore, broadcast};
 use crate::auth::AuthState;
 use crate::limits::rates::{Limited, Rates};
 use crate::schema::Schemas;
-use crate::{Auth, Options, Part, ServiceError, SplitStep};
+use crate::{Auth, Options, ServiceError, ServiceHandle, SplitStep};
 use metrics::Metrics;
 use storage_quota::StorageUsage;
 
 /// Publishing, sending, receiving and settling; access to stored events.
-pub type Messaging<'a> = Part<'a, MessagingState>;
+pub type Messaging<'a> = ServiceHandle<'a, MessagingState>;
 
 /// The state of [`Messaging`], and the handles that it uses.
 pub struct MessagingState {
@@ -134,6 +134,6 @@ impl<'a> Messaging<'a> {
     }
 
     fn auth(self) -> Auth<'a> {
-        Part::new(self.context, &self.state.auth)
+        ServiceHandle::new(self.context, &self.state.auth)
     }
 }

@@ -1,7 +1,7 @@
 //! Batches that stop at their first refused event: those of links, and those with `is_ordered`.
 
 use bytes::Bytes;
-use millrace_model::log::command::{Paired, Publish, Transfer, Transferred};
+use millrace_model::log::command::{Publish, Transfer, Transferred, TypedCommand};
 use millrace_model::{Command, Feature, GroupId, Proposal};
 
 use super::event::{CheckedEvent, Options, Refused};
@@ -38,10 +38,10 @@ pub(super) async fn commit(
     group: GroupId,
     events: Transferred,
     payloads: Vec<Bytes>,
-) -> GroupResult<<Publish as Paired>::Outcome> {
+) -> GroupResult<<Publish as TypedCommand>::Outcome> {
     let command = Command::Transfer(Box::new(Transfer { head: None, events }));
     context
-        .commit_any(group, Proposal { command, payloads }, Publish::told)
+        .commit_any(group, Proposal { command, payloads }, Publish::from_outcome)
         .await
 }
 

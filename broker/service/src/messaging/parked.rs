@@ -17,7 +17,7 @@ use millrace_model::{Account, Event, GroupId, Proposal, Query, SubscriptionId, l
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::context::idempotency::{Execution, numbers};
-use crate::limits::memory::{Listed, cut};
+use crate::limits::memory::{ReservedPage, truncate_to_response_limit};
 use crate::{IdempotencyKey, Messaging, Principal, ServiceError};
 
 /// The parked list of a subscription.
@@ -234,7 +234,7 @@ impl Messaging<'_> {
         list: ParkedList<'_>,
         selection: &ParkedSelection,
         limit: u32,
-    ) -> Result<Listed<ParkedEvent>, ServiceError> {
+    ) -> Result<ReservedPage<ParkedEvent>, ServiceError> {
         self.auth()
             .authorize(principal, Action::Peek, list.resource())
             .await?;
@@ -261,7 +261,7 @@ impl Messaging<'_> {
         principal: Principal,
         list: ParkedList<'_>,
         sequence: u64,
-    ) -> Result<(Listed<ParkedEvent>, Vec<(u64, LogLine)>), ServiceError> {
+    ) -> Result<(ReservedPage<ParkedEvent>, Vec<(u64, LogLine)>), ServiceError> {
         let selection = ParkedSelection {
             sequences: Some(BTreeSet::from([sequence])),
             ..ParkedSelection::default()
@@ -361,13 +361,13 @@ impl Messaging<'_> {
         subscription: SubscriptionId,
         selection: &ParkedSelection,
         max: u32,
-    ) -> Result<Listed<ParkedEvent>, ServiceError> {
+    ) -> Result<ReservedPage<ParkedEvent>, ServiceError> {
         let matches = self.find_parked(group, subscription, selection, max);
         let ParkedMatches {
             found: mut parked,
             mut next,
         } = matches.await?;
-        if cut(&mut parked, |event| event.payload) {
+        if truncate_to_response_limit(&mut parked, |event| event.payload) {
             next = parked.last().map(|event| event.sequence);
         }
         self.listed(group, parked, |event| event.payload, next)

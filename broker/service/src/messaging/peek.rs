@@ -1,10 +1,10 @@
 //! Reads the entries of a queue without leasing them.
 
-use millrace_model::log::query::{Peeked, States};
+use millrace_model::log::query::{PeekedEntry, States};
 use millrace_model::{GroupId, PayloadRef, Query, messaging::partition};
 
 use crate::auth::access::{Action, Resource};
-use crate::limits::memory::{Listed, cut, response_bytes};
+use crate::limits::memory::{ReservedPage, response_bytes, truncate_to_response_limit};
 use crate::{Messaging, Principal, ServiceError};
 
 /// Selects a page of a queue's entries.
@@ -39,7 +39,7 @@ impl Messaging<'_> {
         principal: Principal,
         queue: &str,
         request: PeekRequest,
-    ) -> Result<Listed<Peeked>, ServiceError> {
+    ) -> Result<ReservedPage<PeekedEntry>, ServiceError> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
@@ -66,7 +66,7 @@ impl Messaging<'_> {
         }
 
         let is_full = entries.len() >= request.limit as usize;
-        let is_truncated = cut(&mut entries, |entry| entry.payload);
+        let is_truncated = truncate_to_response_limit(&mut entries, |entry| entry.payload);
         let next = if is_full || is_truncated {
             entries.last().map(|entry| entry.sequence)
         } else {
@@ -86,7 +86,7 @@ impl Messaging<'_> {
             events.extend(self.context.log().payloads(group, payloads).await?);
         }
 
-        Ok(Listed {
+        Ok(ReservedPage {
             items: entries.into_iter().zip(events).collect(),
             next,
             bytes,
@@ -101,12 +101,12 @@ impl Messaging<'_> {
         items: Vec<T>,
         payload_of: fn(&T) -> PayloadRef,
         next: Option<u64>,
-    ) -> Result<Listed<T>, ServiceError> {
+    ) -> Result<ReservedPage<T>, ServiceError> {
         let payloads: Vec<_> = items.iter().map(payload_of).collect();
         let bytes = response_bytes(payloads.iter().copied());
         let charge = self.context.charge(bytes).await?;
         let events = self.context.log().payloads(group, payloads).await?;
-        Ok(Listed {
+        Ok(ReservedPage {
             items: items.into_iter().zip(events).collect(),
             next,
             bytes,
@@ -119,7 +119,7 @@ impl Messaging<'_> {
         self,
         queue: &str,
         sequence: u64,
-    ) -> Result<Option<Peeked>, ServiceError> {
+    ) -> Result<Option<PeekedEntry>, ServiceError> {
         let (_, mut entries) = self
             .entries(
                 queue,
@@ -136,7 +136,7 @@ impl Messaging<'_> {
         queue: &str,
         index: u32,
         request: PeekRequest,
-    ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
+    ) -> Result<(GroupId, Vec<PeekedEntry>), ServiceError> {
         let read = self.context.locate(queue, |_, queue| async move {
             let queue = queue.partition(index);
             let query = Query::Peek {
@@ -152,6 +152,6 @@ impl Messaging<'_> {
     }
 }
 
-fn is_in_partition(entry: &Peeked, index: u32) -> bool {
+fn is_in_partition(entry: &PeekedEntry, index: u32) -> bool {
     partition::of_sequence(entry.sequence) == index
 }

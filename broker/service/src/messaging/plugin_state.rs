@@ -12,13 +12,13 @@ use millrace_model::catalog::Catalog;
 use millrace_model::config::pipeline::{PluginBinding, label};
 use millrace_model::config::plugin::World;
 use millrace_model::jobs::cursor::Cursor;
-use millrace_model::messaging::memory::{Memory, Moved, Scanned};
+use millrace_model::messaging::memory::{PluginStateAccess, Scanned, StateConflict};
 use millrace_model::messaging::state::{
-    Entry, Migration, Refusal, Size, StateSelection, Value, Write, Writes,
+    Entry, Migration, Size, StateSelection, StateWriteError, Value, Write, Writes,
 };
 use millrace_model::messaging::timer::Timer;
 use millrace_model::{
-    Answer, BoxFuture, GroupId, Query, SubscriptionConfig, SubscriptionId, Timestamp, limit,
+    BoxFuture, GroupId, Query, QueryResponse, SubscriptionConfig, SubscriptionId, Timestamp, limit,
 };
 
 use crate::base::lookup::ResolvedSubscription;
@@ -215,7 +215,7 @@ impl StepMemory {
     }
 
     /// Returns the handle through which the router uses the state.
-    pub(crate) fn lend(self: &Arc<Self>) -> Arc<dyn Memory> {
+    pub(crate) fn lend(self: &Arc<Self>) -> Arc<dyn PluginStateAccess> {
         Arc::<Self>::clone(self)
     }
 
@@ -231,7 +231,7 @@ impl StepMemory {
     }
 
     /// Reads committed values from this node's replica.
-    async fn read(&self, wanted: StateSelection) -> Result<Vec<Entry>, Moved> {
+    async fn read(&self, wanted: StateSelection) -> Result<Vec<Entry>, StateConflict> {
         let Some(committed) = &self.committed else {
             return Ok(Vec::new());
         };
@@ -246,14 +246,14 @@ impl StepMemory {
             wanted,
         };
         let log = committed.context.log();
-        match log.look(committed.group, query).await {
-            Ok(Answer::State(entries)) => Ok(entries),
-            _ => Err(Moved),
+        match log.query_stale(committed.group, query).await {
+            Ok(QueryResponse::State(entries)) => Ok(entries),
+            _ => Err(StateConflict),
         }
     }
 
     /// Returns the live value of each key: the step's own write, or else the committed value.
-    async fn find(&self, keys: Vec<String>) -> Result<Vec<Option<Value>>, Moved> {
+    async fn find(&self, keys: Vec<String>) -> Result<Vec<Option<Value>>, StateConflict> {
         let (at, written): (_, Vec<_>) = {
             let changes = &self.changes().values;
             let written = keys.iter().map(|key| changes.written.get(key).cloned());
@@ -273,7 +273,7 @@ impl StepMemory {
 
         let values = keys.iter().zip(written).map(|(key, written)| {
             let value = written.unwrap_or_else(|| committed.get(key).cloned());
-            value.filter(|value| value.is_there(at))
+            value.filter(|value| value.is_live_at(at))
         });
         Ok(values.collect())
     }
@@ -285,7 +285,7 @@ impl StepMemory {
         prefix: String,
         mut after: Option<String>,
         limit: u32,
-    ) -> Result<Scanned, Moved> {
+    ) -> Result<Scanned, StateConflict> {
         let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX);
         let at = self.changes().values.at;
         let mut page_size = limit;
@@ -313,7 +313,7 @@ impl StepMemory {
             let live: Vec<_> = merged
                 .into_iter()
                 .filter_map(|(key, value)| Some((key, value?)))
-                .filter(|(_, value)| value.is_there(at))
+                .filter(|(_, value)| value.is_live_at(at))
                 .take(limit as usize)
                 .collect();
 
@@ -338,7 +338,7 @@ impl StepMemory {
         after: Option<String>,
         limit: u32,
         at: Timestamp,
-    ) -> Result<Vec<Entry>, Moved> {
+    ) -> Result<Vec<Entry>, StateConflict> {
         let expired = || self.expired.lock().unwrap_or_else(PoisonError::into_inner);
         let cached = expired().get(prefix).cloned();
         let expired_up_to = cached.and_then(|(since, key)| (since <= at).then_some(key));
@@ -351,7 +351,7 @@ impl StepMemory {
         let page = self.read(selection).await?;
 
         // If no live value precedes the page, its leading expired values extend the known range.
-        let leading_expired = page.iter().take_while(|(_, value)| !value.is_there(at));
+        let leading_expired = page.iter().take_while(|(_, value)| !value.is_live_at(at));
         if starts_at_front && let Some((key, _)) = leading_expired.last() {
             let mut expired = expired();
             if expired.len() < EXPIRED_PREFIXES_MAX || expired.contains_key(prefix) {
@@ -362,7 +362,7 @@ impl StepMemory {
     }
 
     /// Returns whether this value fits within the limits of the state.
-    async fn has_capacity(&self, key: &str, value: &Value) -> Result<bool, Moved> {
+    async fn has_capacity(&self, key: &str, value: &Value) -> Result<bool, StateConflict> {
         if self.is_copy {
             return Ok(self.changes().bytes() < COPY_BYTES_MAX);
         }
@@ -382,25 +382,25 @@ impl StepMemory {
     }
 
     /// Checks a write against the limits of the state, and applies it to the step's changes.
-    async fn change(&self, write: Write) -> Result<Result<(), Refusal>, Moved> {
+    async fn change(&self, write: Write) -> Result<Result<(), StateWriteError>, StateConflict> {
         if !(1..=limit::STATE_KEY_BYTES_MAX).contains(&write.key.len()) {
-            return Ok(Err(Refusal::BadKey));
+            return Ok(Err(StateWriteError::BadKey));
         }
         let value = write.value.as_ref();
         if value.is_some_and(|value| value.bytes.len() > limit::STATE_VALUE_BYTES_MAX) {
-            return Ok(Err(Refusal::TooLarge));
+            return Ok(Err(StateWriteError::TooLarge));
         }
         if let Some(value) = value
             && !self.has_capacity(&write.key, value).await?
         {
-            return Ok(Err(Refusal::Full));
+            return Ok(Err(StateWriteError::Full));
         }
         Ok(self.changes().values.write(write))
     }
 }
 
-impl Memory for StepMemory {
-    fn beside(&self) -> Option<Arc<dyn Memory>> {
+impl PluginStateAccess for StepMemory {
+    fn beside(&self) -> Option<Arc<dyn PluginStateAccess>> {
         self.copy.as_ref().map(Self::lend)
     }
 
@@ -426,7 +426,7 @@ impl Memory for StepMemory {
         self.changes().end(succeeded)
     }
 
-    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>> {
+    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, StateConflict>> {
         Box::pin(self.find(keys))
     }
 
@@ -435,19 +435,25 @@ impl Memory for StepMemory {
         prefix: String,
         after: Option<String>,
         limit: u32,
-    ) -> BoxFuture<'_, Result<Scanned, Moved>> {
+    ) -> BoxFuture<'_, Result<Scanned, StateConflict>> {
         Box::pin(self.list(prefix, after, limit))
     }
 
-    fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+    fn write(
+        &self,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Result<(), StateWriteError>, StateConflict>> {
         Box::pin(self.change(write))
     }
 
-    fn write_timer(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+    fn write_timer(
+        &self,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Result<(), StateWriteError>, StateConflict>> {
         Box::pin(self.change_timer(write))
     }
 
-    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, Moved>> {
+    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, StateConflict>> {
         Box::pin(self.find_timer(key))
     }
 

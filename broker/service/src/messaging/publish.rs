@@ -21,7 +21,7 @@ use bytes::Bytes;
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::log::command::Delivery;
 use millrace_model::log::outcome::Accepted;
-use millrace_model::router::{Explained, PlanSide, Scope};
+use millrace_model::router::{Explained, PlanScope, PlanSide};
 use millrace_model::{
     Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, QueueId, Refusal, limit,
 };
@@ -442,7 +442,7 @@ impl Messaging<'_> {
         PlanRequest {
             catalog: Arc::clone(catalog),
             route: Arc::clone(route),
-            scope: Scope::Topic,
+            scope: PlanScope::Topic,
             events,
             accepted_at: self.context.clock().now(),
             explain: false,

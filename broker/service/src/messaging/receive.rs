@@ -13,7 +13,7 @@ use futures::future::Either;
 use millrace_model::QueueId;
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::{Receive, Settle, SettleVerb};
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Feature, GroupId, QueueKind, Refusal, limit};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ use crate::base::{lookup, spans};
 use crate::context::commit::GroupResult;
 use crate::context::locate::Binding;
 use crate::limits::memory::shares::{Holder, Share};
-use crate::limits::memory::{Charge, response_bytes};
+use crate::limits::memory::{MemoryReservation, response_bytes};
 use crate::{Attempt, Context, Messaging, Principal, ServiceError};
 
 /// The parameters of a receive.
@@ -44,11 +44,11 @@ pub struct ReceiveRequest {
 #[derive(Debug, Default)]
 pub struct Received {
     /// Empty if no message arrived in time.
-    pub messages: Vec<Message>,
+    pub messages: Vec<LeasedEvent>,
     /// The estimated size of the response, in bytes.
     pub bytes: usize,
     /// The memory reserved for the response; `None` without messages.
-    pub charge: Option<Charge>,
+    pub charge: Option<MemoryReservation>,
 }
 
 /// The messages that a receive leased. If this is dropped before they are handed out, because the
@@ -58,7 +58,7 @@ struct Leased {
     group: GroupId,
     holder: Holder,
     queue: QueueId,
-    messages: Vec<Message>,
+    messages: Vec<LeasedEvent>,
 }
 
 impl Drop for Leased {
@@ -133,7 +133,7 @@ impl<'a> Messaging<'a> {
         });
         let leased = leased.await?;
         if !leased.messages.is_empty() {
-            return Box::pin(self.hand_out(leased, None)).await;
+            return Box::pin(self.load_messages(leased, None)).await;
         }
 
         self.receive_with(nonce, Binding::First, principal, queue, request, left)
@@ -197,7 +197,7 @@ impl<'a> Messaging<'a> {
         }
 
         // Boxed, to keep the future of a waiting long poll small.
-        Box::pin(self.hand_out(leased, None)).await
+        Box::pin(self.load_messages(leased, None)).await
     }
 
     async fn check_receive(self, queue: &str, request: ReceiveRequest) -> Result<(), ServiceError> {
@@ -284,7 +284,7 @@ impl<'a> Messaging<'a> {
     }
 
     /// Wraps messages, which come from one partition, so that they are returned if dropped.
-    fn leased(self, queue: &Queue, messages: Vec<Message>) -> Leased {
+    fn leased(self, queue: &Queue, messages: Vec<LeasedEvent>) -> Leased {
         let sequence = messages
             .first()
             .map_or(0, |first| first.lease.receipt.sequence);
@@ -300,7 +300,7 @@ impl<'a> Messaging<'a> {
     /// Reserves memory for the messages and reads their events. If that fails, the messages are
     /// returned to the queue before the error is reported.
     /// `share` is the queue's part of that memory, if the caller has taken it already.
-    async fn hand_out(
+    async fn load_messages(
         self,
         mut leased: Leased,
         share: Option<Share>,
@@ -334,7 +334,7 @@ impl<'a> Messaging<'a> {
         self,
         leased: &mut Leased,
         share: Option<Share>,
-    ) -> Result<(Charge, usize), ServiceError> {
+    ) -> Result<(MemoryReservation, usize), ServiceError> {
         let messages = &mut leased.messages;
         let bytes = response_bytes(messages.iter().map(|message| message.lease.payload));
         let budget = self.context.responses();
@@ -413,7 +413,12 @@ pub(crate) fn check_visibility(seconds: u32) -> Result<(), ServiceError> {
 }
 
 /// Releases leases that no client has seen. If that fails, they expire by themselves.
-async fn return_leases(context: &Context, group: GroupId, queue: QueueId, messages: &[Message]) {
+async fn return_leases(
+    context: &Context,
+    group: GroupId,
+    queue: QueueId,
+    messages: &[LeasedEvent],
+) {
     let receipts = messages.iter().map(|message| message.lease.receipt);
     let queue = messages
         .first()

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use futures::future::join_all;
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::log::command::{Purge, RedriveSelected};
-use millrace_model::log::query::Peeked;
+use millrace_model::log::query::PeekedEntry;
 use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_model::{Feature, Name, QueueId, QueueKind, Refusal, limit};
 
@@ -142,7 +142,7 @@ impl Messaging<'_> {
         let queue = queue.to_owned();
         self.in_scan_lane(async move |messaging| {
             let mut sequences = Vec::new();
-            let mut visit = |entry: Peeked, _: &[u8]| {
+            let mut visit = |entry: PeekedEntry, _: &[u8]| {
                 sequences.push(entry.sequence);
                 stop_if(sequences.len() >= limit::REDRIVE_MESSAGES_MAX as usize)
             };
@@ -235,11 +235,11 @@ impl Messaging<'_> {
 }
 
 impl LetterCount {
-    fn add(&mut self, entry: Peeked) -> ControlFlow<()> {
+    fn add(&mut self, entry: PeekedEntry) -> ControlFlow<()> {
         if let Some(letter) = entry.dead_letter {
             let cause = LetterCause {
                 source: letter.name,
-                reason: letter.death,
+                reason: letter.cause,
                 detail: letter.reason.unwrap_or_default(),
             };
             *self.causes.entry(cause).or_default() += 1;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use millrace_model::catalog::{Catalog, TopicRoute};
 use millrace_model::config::link::Path;
 use millrace_model::log::command::{Park, Replanned, TimerChanges};
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::timer;
-use millrace_model::router::{Plan, PlanRequest, PlanSide, Rejection, Scope};
+use millrace_model::router::{Plan, PlanRequest, PlanScope, PlanSide, Rejection};
 use millrace_model::{Event, SubscriptionId, Timestamp, limit};
 use tokio::time::Instant;
 
@@ -55,7 +55,7 @@ impl Messaging<'_> {
         resolved: ResolvedSubscription<'_>,
         events: Vec<Event>,
         accepted_at: Timestamp,
-        memory: Option<Arc<dyn Memory>>,
+        memory: Option<Arc<dyn PluginStateAccess>>,
     ) -> Result<Vec<Plan>, ServiceError> {
         let until = Instant::now() + REQUEST_TIME_MAX;
         let ResolvedSubscription {
@@ -78,7 +78,7 @@ impl Messaging<'_> {
 
         // A slice has either timers or other events.
         let is_timer = |event: &Event| {
-            subscription.is_follower()
+            subscription.is_asynchronous()
                 && timer::is_event_of(event, &route.topic.name, &subscription.name)
         };
         let runs = events.chunk_by(|event, next| is_timer(event) == is_timer(next));
@@ -93,7 +93,7 @@ impl Messaging<'_> {
                 are_timers: is_timer(&events[0]),
                 side,
             };
-            let scope = Scope::Redrive(Arc::clone(subscription));
+            let scope = PlanScope::Redrive(Arc::clone(subscription));
             let plans = self.replan(resolved.catalog, route, scope, slice, memory.clone());
             let plans = match plans.await {
                 Err(_) if !planned.is_empty() => break,
@@ -118,9 +118,9 @@ impl Messaging<'_> {
         self,
         catalog: &Arc<Catalog>,
         route: &Arc<TopicRoute>,
-        scope: Scope,
+        scope: PlanScope,
         slice: Slice,
-        memory: Option<Arc<dyn Memory>>,
+        memory: Option<Arc<dyn PluginStateAccess>>,
     ) -> Result<Vec<Plan>, ServiceError> {
         let events = slice.events;
         if events.is_empty() {
@@ -130,7 +130,7 @@ impl Messaging<'_> {
         // The events of a link's subscription are needed again after planning.
         let is_link = matches!(
             &scope,
-            Scope::Follow(subscription) | Scope::Repeat(subscription) | Scope::Redrive(subscription)
+            PlanScope::Follow(subscription) | PlanScope::Repeat(subscription) | PlanScope::Redrive(subscription)
                 if subscription.owner.is_some()
         );
         let link_inputs = is_link.then(|| Arc::clone(&events));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::jobs::cursor::Start;
-use millrace_model::log::query::{EventsWanted, KeptEvent, KeptEvents};
+use millrace_model::log::query::{EventsWanted, RetainedEventRef, RetainedEvents};
 use millrace_model::{Feature, GroupId, Query, Refusal, Timestamp, Unavailable};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -13,7 +13,7 @@ use crate::auth::access::{Action, Resource};
 use crate::base::backoff::wait;
 use crate::base::lookup;
 use crate::context::locate::MOVE_MAX;
-use crate::limits::memory::{Listed, cut};
+use crate::limits::memory::{ReservedPage, truncate_to_response_limit};
 use crate::{Messaging, Principal, ServiceError};
 
 /// The maximum number of attempts to read events that the topic is dropping meanwhile.
@@ -66,7 +66,7 @@ pub(crate) fn id_crc(id: &str) -> [u8; 4] {
 
 impl Messaging<'_> {
     /// Lists retained events of a topic. A search for an id ends at the first page with a match, or
-    /// when its time is up; [`Listed::next`] is the position to continue from.
+    /// when its time is up; [`ReservedPage::next`] is the position to continue from.
     ///
     /// # Errors
     /// `topic_not_found`, `invalid_name`, `overloaded`, or an availability error.
@@ -76,7 +76,7 @@ impl Messaging<'_> {
         topic: &str,
         wanted: EventSelection<'_>,
         limit: u32,
-    ) -> Result<Listed<KeptEvent>, ServiceError> {
+    ) -> Result<ReservedPage<RetainedEventRef>, ServiceError> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
@@ -128,7 +128,7 @@ impl Messaging<'_> {
         wanted: EventsWanted,
         limit: u32,
         side: Side,
-    ) -> Result<(GroupId, KeptEvents), ServiceError> {
+    ) -> Result<(GroupId, RetainedEvents), ServiceError> {
         if !self.context.format().has(Feature::MoveQueries) {
             return self.located_page(topic, wanted, limit).await;
         }
@@ -176,7 +176,7 @@ impl Messaging<'_> {
         topic: &Topic,
         wanted: EventsWanted,
         limit: u32,
-    ) -> Result<KeptEvents, ServiceError> {
+    ) -> Result<RetainedEvents, ServiceError> {
         Ok(self.located_page(topic, wanted, limit).await?.1)
     }
 
@@ -186,7 +186,7 @@ impl Messaging<'_> {
         topic: &Topic,
         wanted: EventsWanted,
         limit: u32,
-    ) -> Result<(GroupId, KeptEvents), ServiceError> {
+    ) -> Result<(GroupId, RetainedEvents), ServiceError> {
         let query = Query::Events {
             topic: topic.id,
             wanted,
@@ -210,7 +210,7 @@ impl Messaging<'_> {
         self,
         topic: &Topic,
         count: u32,
-    ) -> Result<Listed<KeptEvent>, ServiceError> {
+    ) -> Result<ReservedPage<RetainedEventRef>, ServiceError> {
         let no_events = EventsWanted::From(u64::MAX);
         let (_, end) = self.page_from_side(topic, no_events, 1, Side::Old).await?;
         let wanted = EventsWanted::From((end.last + 1).saturating_sub(count.into()));
@@ -233,7 +233,7 @@ impl Messaging<'_> {
         principal: Principal,
         name: &str,
         sequence: u64,
-    ) -> Result<Listed<KeptEvent>, ServiceError> {
+    ) -> Result<ReservedPage<RetainedEventRef>, ServiceError> {
         let page = self.topic_events(principal, name, EventSelection::From(sequence), 1);
         let page = page.await?;
         let first = page.items.first().map(|(event, _)| event.sequence);
@@ -255,7 +255,7 @@ impl Messaging<'_> {
         id: &str,
         mut before: u64,
         limit: u32,
-    ) -> Result<Listed<KeptEvent>, ServiceError> {
+    ) -> Result<ReservedPage<RetainedEventRef>, ServiceError> {
         let until = Instant::now() + SEARCH_MAX;
         let id_crc = id_crc(id);
         loop {
@@ -276,7 +276,7 @@ impl Messaging<'_> {
         topic: &Topic,
         wanted: EventsWanted,
         limit: u32,
-    ) -> Result<Listed<KeptEvent>, ServiceError> {
+    ) -> Result<ReservedPage<RetainedEventRef>, ServiceError> {
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -295,12 +295,12 @@ impl Messaging<'_> {
         self,
         group: GroupId,
         wanted: EventsWanted,
-        page: KeptEvents,
-    ) -> Result<Listed<KeptEvent>, ServiceError> {
-        let KeptEvents {
+        page: RetainedEvents,
+    ) -> Result<ReservedPage<RetainedEventRef>, ServiceError> {
+        let RetainedEvents {
             mut events, next, ..
         } = page;
-        let is_truncated = cut(&mut events, |event| event.payload);
+        let is_truncated = truncate_to_response_limit(&mut events, |event| event.payload);
         let last = events.last().map(|event| event.sequence);
         let next = match wanted {
             _ if is_truncated => last,

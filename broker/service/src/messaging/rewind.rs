@@ -1,6 +1,6 @@
 //! Restores the acked messages of a queue.
 
-use millrace_model::base::refusal::Declined;
+use millrace_model::base::refusal::EarlyRejection;
 use millrace_model::log::command::Rewind;
 use millrace_model::log::outcome::Rewound;
 use millrace_model::{Refusal, Timestamp, messaging::partition};
@@ -128,13 +128,13 @@ fn queue_full_error(queue: &str, rewound: u64) -> ServiceError {
          limit, or consume and retry with the same Idempotency-Key. A new rewind also restores \
          what was acked meanwhile"
     );
-    let declined = Declined {
+    let declined = EarlyRejection {
         code: "queue_full".to_owned(),
         detail,
         pointer: None,
         errors: Vec::new(),
     };
-    Refusal::Declined(Box::new(declined)).into()
+    Refusal::EarlyRejection(Box::new(declined)).into()
 }
 
 fn recorded_step(record: &[u64]) -> Result<Rewound, ServiceError> {

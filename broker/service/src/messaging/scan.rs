@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::catalog::Topic;
 use millrace_model::config::queue::QueueCounters;
-use millrace_model::log::query::{EventsWanted, KeptEvent, Peeked};
+use millrace_model::log::query::{EventsWanted, PeekedEntry, RetainedEventRef};
 use millrace_model::{
     Account, Query, Refusal, Timestamp, Unavailable, limit, messaging::partition,
 };
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::Messaging;
 use super::peek::PeekRequest;
 use crate::ServiceError;
-use crate::limits::memory::cut;
+use crate::limits::memory::truncate_to_response_limit;
 
 /// How long one request scans.
 pub(crate) const SCAN_TIME: Duration = Duration::from_millis(500);
@@ -81,7 +81,7 @@ pub(crate) struct QueueScan<'a> {
     /// The scan makes some progress even after this time.
     pub(crate) deadline: Instant,
     /// Chooses the messages to visit.
-    pub(crate) selects: &'a dyn Fn(&Peeked) -> bool,
+    pub(crate) selects: &'a dyn Fn(&PeekedEntry) -> bool,
     /// Without this, visitors get empty events.
     pub(crate) reads_events: bool,
 }
@@ -130,7 +130,7 @@ impl Messaging<'_> {
     pub(crate) async fn scan_queue(
         self,
         scan: &QueueScan<'_>,
-        visit: Visitor<'_, Peeked>,
+        visit: Visitor<'_, PeekedEntry>,
     ) -> Result<ScanProgress, ServiceError> {
         let mut partitions = self.start_positions(scan).await?;
         let mut scanned = 0;
@@ -228,7 +228,7 @@ impl Messaging<'_> {
         self,
         scan: &QueueScan<'_>,
         position: ScanPosition,
-    ) -> Result<Vec<(Peeked, Option<Bytes>)>, ServiceError> {
+    ) -> Result<Vec<(PeekedEntry, Option<Bytes>)>, ServiceError> {
         let index = partition::of_sequence(position.sequence);
         let request = PeekRequest {
             limit: position.left.min(PAGE_ENTRIES.into()) as u32,
@@ -251,7 +251,7 @@ impl Messaging<'_> {
 
             let mut events = Vec::new();
             if scan.reads_events {
-                cut(&mut entries, |entry| entry.payload);
+                truncate_to_response_limit(&mut entries, |entry| entry.payload);
                 let payloads = entries
                     .iter()
                     .filter(|entry| (scan.selects)(entry))
@@ -311,7 +311,7 @@ impl Messaging<'_> {
         self,
         topic: &Topic,
         from: ScanPosition,
-        visit: Visitor<'_, KeptEvent>,
+        visit: Visitor<'_, RetainedEventRef>,
     ) -> Result<ScanProgress, ServiceError> {
         let end = from.sequence.saturating_add(from.left);
         let deadline = Instant::now() + SCAN_TIME;

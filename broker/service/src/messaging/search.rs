@@ -6,8 +6,8 @@ use std::ops::{ControlFlow, Range, RangeInclusive};
 use bytes::Bytes;
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Catalog;
-use millrace_model::filter::{Budget, FilterConfig, Places};
-use millrace_model::log::query::{KeptEvent, Peeked};
+use millrace_model::filter::{Budget, FilterConfig, PropertyPaths};
+use millrace_model::log::query::{PeekedEntry, RetainedEventRef};
 use millrace_model::messaging::dead_letter::DeadLetterReason;
 use millrace_model::{Event, Filter, PayloadRef, Timestamp, limit};
 use tokio::time::Instant;
@@ -16,7 +16,7 @@ use super::Messaging;
 use super::scan::{QueueScan, SCAN_TIME, ScanPosition, ScanProgress};
 use crate::base::lookup;
 use crate::limits::memory::response_bytes;
-use crate::{Listed, Principal, ServiceError};
+use crate::{Principal, ReservedPage, ServiceError};
 
 /// The events that a scan looks for, and where it continues.
 #[derive(Clone, Debug, Default)]
@@ -66,12 +66,12 @@ impl LetterSelection {
 
     /// Returns whether the reason `rejected` is selected, and `entry` is a push that ran out of
     /// attempts. Those had that reason before format 5, so a script may still mean them.
-    fn misses_exhausted_push(&self, catalog: &Catalog, entry: &Peeked) -> bool {
+    fn misses_exhausted_push(&self, catalog: &Catalog, entry: &PeekedEntry) -> bool {
         let Some(letter) = &entry.dead_letter else {
             return false;
         };
         if self.reason != Some(DeadLetterReason::Rejected)
-            || letter.death != DeadLetterReason::Receives
+            || letter.cause != DeadLetterReason::Receives
         {
             return false;
         }
@@ -83,7 +83,7 @@ impl LetterSelection {
     }
 
     /// Returns whether `entry` is selected, or is an exhausted push that only its reason excludes.
-    fn examines(&self, catalog: &Catalog, entry: &Peeked) -> bool {
+    fn examines(&self, catalog: &Catalog, entry: &PeekedEntry) -> bool {
         let Some(letter) = &entry.dead_letter else {
             return false;
         };
@@ -92,7 +92,7 @@ impl LetterSelection {
             .source
             .as_ref()
             .is_none_or(|source| *source == letter.name);
-        let has_reason = self.reason.is_none_or(|reason| reason == letter.death);
+        let has_reason = self.reason.is_none_or(|reason| reason == letter.cause);
         let letter_detail = letter.reason.as_deref().unwrap_or_default();
         let has_detail = self
             .detail
@@ -109,7 +109,7 @@ impl LetterSelection {
 /// A compiled [`Search`].
 struct Matcher {
     times: Range<Timestamp>,
-    filter: Option<(Places, Filter)>,
+    filter: Option<(PropertyPaths, Filter)>,
     /// The number of events that could not be parsed, or exceeded the filter's work limit.
     undecided: u64,
 }
@@ -141,7 +141,7 @@ impl Matcher {
 
         Ok(Self {
             times,
-            filter: filter.map(|filter| (Places::of([&filter]), filter)),
+            filter: filter.map(|filter| (PropertyPaths::of([&filter]), filter)),
             undecided: 0,
         })
     }
@@ -195,10 +195,10 @@ impl<T> Matches<T> {
         self,
         messaging: Messaging<'_>,
         payload_of: fn(&T) -> PayloadRef,
-    ) -> Result<Listed<T>, ServiceError> {
+    ) -> Result<ReservedPage<T>, ServiceError> {
         let bytes = response_bytes(self.items.iter().map(|(item, _)| payload_of(item)));
         let charge = messaging.context.charge(bytes).await?;
-        Ok(Listed {
+        Ok(ReservedPage {
             items: self.items,
             next: None,
             bytes,
@@ -227,7 +227,7 @@ impl Messaging<'_> {
         topic: &str,
         search: Search,
         limit: u32,
-    ) -> Result<(Listed<KeptEvent>, ScanProgress), ServiceError> {
+    ) -> Result<(ReservedPage<RetainedEventRef>, ScanProgress), ServiceError> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Topic(topic))
             .await?;
@@ -244,7 +244,7 @@ impl Messaging<'_> {
                 None => messaging.topic_span(&topic, start, end).await?,
             };
 
-            let mut visit = |retained: KeptEvent, event| {
+            let mut visit = |retained: RetainedEventRef, event| {
                 if matcher.times.contains(&retained.accepted_at) && matcher.matches(&event) {
                     matches.add(retained, &event)
                 } else {
@@ -274,7 +274,7 @@ impl Messaging<'_> {
         search: Search,
         letters: Option<LetterSelection>,
         limit: u32,
-    ) -> Result<(Listed<Peeked>, ScanProgress), ServiceError> {
+    ) -> Result<(ReservedPage<PeekedEntry>, ScanProgress), ServiceError> {
         self.auth()
             .authorize(principal, Action::Peek, Resource::Queue(queue))
             .await?;
@@ -299,7 +299,7 @@ impl Messaging<'_> {
         search: &Search,
         letters: Option<&LetterSelection>,
         needs_events: bool,
-        visit: &mut dyn FnMut(Peeked, &[u8]) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(PeekedEntry, &[u8]) -> ControlFlow<()>,
     ) -> Result<ScanProgress, ServiceError> {
         let mut matcher = Matcher::new(search)?;
         let times = matcher.times.clone();

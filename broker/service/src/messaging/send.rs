@@ -9,7 +9,9 @@ use std::sync::Arc;
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::Transferred;
 use millrace_model::log::command::{EventOptions, PullKind, Send};
-use millrace_model::{DeduplicationKey, Feature, KeyScope, Marks, Proposal, QueueKind, Stamp};
+use millrace_model::{
+    DeduplicationKey, EntryMetadata, Feature, KeyScope, Proposal, QueueKind, Stamp,
+};
 use tracing::Instrument as _;
 
 use super::ordered::{self, keep_order};
@@ -274,7 +276,7 @@ impl Sending<'_> {
         queue: &Queue,
         events: &[EventOptions],
     ) -> Result<bool, ServiceError> {
-        let Some(moving) = queue.moving.filter(|moving| moving.leaves) else {
+        let Some(moving) = queue.moving.filter(|moving| moving.handover_started) else {
             return Ok(true);
         };
         let keys = events
@@ -299,7 +301,7 @@ impl Sending<'_> {
             return self.find_earlier_in_queue(queue, key).await;
         }
 
-        let Some(moving) = queue.moving.filter(|moving| moving.leaves) else {
+        let Some(moving) = queue.moving.filter(|moving| moving.handover_started) else {
             return Ok(Ok(None));
         };
         let scope = KeyScope::Queue(queue.id);
@@ -309,12 +311,12 @@ impl Sending<'_> {
     }
 
     /// Returns the metadata that the queue needs for each event. Empty if no event has any.
-    fn entry_metadata(self, kind: QueueKind) -> Vec<Marks> {
+    fn entry_metadata(self, kind: QueueKind) -> Vec<EntryMetadata> {
         let seed = self.messaging.stamp_seed();
         let pulls = Origin::pulls(self.origin);
         let events = self.request.passed.events.iter().enumerate();
         let entries = events.map(|(index, event)| {
-            let mut metadata = Marks {
+            let mut metadata = EntryMetadata {
                 stamp: seed.map_or(Stamp::None, |seed| Stamp::Random(seed + index as u64)),
                 ..kind.marks(event, "")
             };
@@ -325,7 +327,9 @@ impl Sending<'_> {
         });
         let entries: Vec<_> = entries.collect();
 
-        let has_any = entries.iter().any(|metadata| *metadata != Marks::default());
+        let has_any = entries
+            .iter()
+            .any(|metadata| *metadata != EntryMetadata::default());
         if has_any { entries } else { Vec::new() }
     }
 }

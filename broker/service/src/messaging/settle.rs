@@ -282,7 +282,7 @@ impl Messaging<'_> {
                 }
                 Err(error) if have_all_failed => return Err(error),
                 Err(error) => {
-                    let refusal = || Refusal::Declined(Box::new(error.to_declined()));
+                    let refusal = || Refusal::EarlyRejection(Box::new(error.to_declined()));
                     total
                         .failed
                         .extend(batch.iter().map(|(index, _)| (*index, refusal())));

@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::base::digest;
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::log::command::{Paired, Publish, SplitPart, Transferred};
+use millrace_model::log::command::{Publish, SplitPart, Transferred, TypedCommand};
 use millrace_model::{
     Command, DeduplicationKey, Feature, GroupId, KeyScope, Proposal, Timestamp, Unavailable, limit,
 };
@@ -131,14 +131,14 @@ impl SplitStep {
         group: GroupId,
         events: Transferred,
         payloads: Vec<Bytes>,
-    ) -> GroupResult<<Publish as Paired>::Outcome> {
+    ) -> GroupResult<<Publish as TypedCommand>::Outcome> {
         let part = SplitPart {
             needs_capacity: self.rest.is_some(),
             events,
         };
         let command = Command::SplitPart(Box::new(part));
         context
-            .commit_any(group, Proposal { command, payloads }, Publish::told)
+            .commit_any(group, Proposal { command, payloads }, Publish::from_outcome)
             .await
     }
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
+use millrace_model::observe::metric::{QueueStats, Stats, TopicStats};
 use millrace_model::{Account, Name};
 use tokio::time::Instant;
 
@@ -63,12 +63,12 @@ impl Messaging<'_> {
     ///
     /// Only queues count for the first delivery of an event, since their consumers can drain them.
     /// If retained events counted too, they could block their own delivery.
-    pub(crate) fn storage_obstacle(self, topic: &Name, is_replay: bool) -> Option<Obstacle> {
+    pub(crate) fn storage_obstacle(self, topic: &Name, is_replay: bool) -> Option<BlockReason> {
         let account = topic.account()?;
         let max = self.stored_bytes_max(account)?;
         let usage = self.cached_usage(account);
         let held = if is_replay { usage.total } else { usage.queued };
-        (held >= max).then(|| Obstacle {
+        (held >= max).then(|| BlockReason {
             code: ACCOUNT_FULL.to_owned(),
             detail: format!("account {account} has reached its limit of {max} stored bytes"),
             plugin: None,
@@ -102,20 +102,19 @@ impl Messaging<'_> {
     fn stored_bytes(self) -> Usage {
         let catalog = self.context.log().catalog();
         let queues = catalog.queues.values();
-        let queues = queues
-            .filter_map(|queue| self.current_stats::<QueueFigures>(StatsKey::Queue(queue.id)));
+        let queues =
+            queues.filter_map(|queue| self.current_stats::<QueueStats>(StatsKey::Queue(queue.id)));
 
         let topics = catalog.topics.values();
-        let topics = topics.filter_map(|route| {
-            self.current_stats::<TopicFigures>(StatsKey::Topic(route.topic.id))
-        });
+        let topics = topics
+            .filter_map(|route| self.current_stats::<TopicStats>(StatsKey::Topic(route.topic.id)));
         let queued: u64 = queues.map(|stats| stats.state.bytes).sum();
         let retained: u64 = topics.map(|stats| stats.state.retained_bytes).sum();
         let total = queued + retained;
         Usage { queued, total }
     }
 
-    fn current_stats<F: Figures>(self, key: StatsKey) -> Option<F> {
+    fn current_stats<F: Stats>(self, key: StatsKey) -> Option<F> {
         F::read(&self.state.watch.now(key)?)
     }
 }

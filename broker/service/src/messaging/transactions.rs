@@ -12,13 +12,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue, Topic, TopicRoute};
 use millrace_model::config::subscription::Destination;
-use millrace_model::log::command::{Conclude, Concluded, Delivery, EventDeduplication, Routed};
+use millrace_model::log::command::{
+    Concluded, Delivery, EndTransaction, EventDeduplication, Routed,
+};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::ports::Relay;
 use millrace_model::router::{Plan, Rejection};
 use millrace_model::{
-    DeduplicationKey, Event, GroupId, KeyScope, Marks, Name, Proposal, QueueId, Refusal, Revision,
-    Stamp, base::digest, limit,
+    DeduplicationKey, EntryMetadata, Event, GroupId, KeyScope, Name, Proposal, QueueId, Refusal,
+    Revision, Stamp, base::digest, limit,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -372,7 +374,7 @@ fn check_same_queue(queue: &Queue, found_in: QueueId, sequence: u64) -> Result<(
 /// Returns whether the group of a queue may still lack entries and keys, which come from another
 /// group.
 fn is_arriving(queue: &Queue) -> bool {
-    queue.moving.is_some_and(|moving| moving.leaves)
+    queue.moving.is_some_and(|moving| moving.handover_started)
 }
 
 /// Turns `transaction_not_found` into `queue_moving` while the queue's keys are in transit. The
@@ -456,7 +458,7 @@ fn plan_for_queue(
         queue: queue.id,
         payload: 0,
         delay_ms: None,
-        marks: Marks {
+        marks: EntryMetadata {
             stamp,
             ..config.kind.marks(event, "")
         },
@@ -490,7 +492,7 @@ fn conclude_proposal(
     queue: &Queue,
     sequence: u64,
     planned: Vec<PlannedEvent>,
-) -> Proposal<Conclude> {
+) -> Proposal<EndTransaction> {
     let is_commit = !planned.is_empty();
     let mut events = Vec::new();
     let mut payloads = Vec::new();
@@ -504,7 +506,7 @@ fn conclude_proposal(
     let plans = events
         .iter()
         .map(|concluded| (&concluded.event.deliveries, &concluded.event.parked));
-    let command = Conclude {
+    let command = EndTransaction {
         queue: queue.id,
         sequence,
         once: EventDeduplication {

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use millrace_model::config::link::BatchHead;
 use millrace_model::log::command::{
-    EventDeduplication, EventOptions, Paired, Publish, Pull, PullKind, PullOrigin, Transfer,
-    Transferred,
+    EventDeduplication, EventOptions, Publish, Pull, PullKind, PullOrigin, Transfer, Transferred,
+    TypedCommand,
 };
-use millrace_model::{Command, Feature, GroupId, Marks, Proposal, Stamp, Timestamp};
+use millrace_model::{Command, EntryMetadata, Feature, GroupId, Proposal, Stamp, Timestamp};
 
 use crate::context::Context;
 use crate::context::commit::GroupResult;
@@ -79,7 +79,7 @@ impl Origin {
         events: Transferred,
         indexes: impl Iterator<Item = usize>,
         payloads: Vec<Bytes>,
-    ) -> GroupResult<<Publish as Paired>::Outcome> {
+    ) -> GroupResult<<Publish as TypedCommand>::Outcome> {
         let transfer = |head, events| Command::Transfer(Box::new(Transfer { head, events }));
         let command = match (self, events) {
             (Self::Stream(head), events) => transfer(Some(head.clone()), events),
@@ -98,7 +98,7 @@ impl Origin {
             (Self::Pulled(_), events) => transfer(None, events),
         };
         context
-            .commit_any(group, Proposal { command, payloads }, Publish::told)
+            .commit_any(group, Proposal { command, payloads }, Publish::from_outcome)
             .await
     }
 }
@@ -106,7 +106,7 @@ impl Origin {
 impl Pulls {
     /// Adapts the metadata of the message with this index. An expiry time in the past is dropped:
     /// the source still held the message, so it had cleared that time. Dead letters never expire.
-    pub(crate) fn adapt(&self, index: usize, metadata: &mut Marks) {
+    pub(crate) fn adapt(&self, index: usize, metadata: &mut EntryMetadata) {
         let item = &self.items[index];
         let applies = |expiry: &Timestamp| *expiry > self.now && item.origin.letter.is_none();
         metadata.expires_at = metadata.expires_at.or(item.ttl_ends).filter(applies);

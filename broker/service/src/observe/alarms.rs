@@ -16,7 +16,7 @@ use millrace_model::{Account, Feature, Refusal, limit};
 
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
-use crate::catalog::resource::{Change, NamedResource};
+use crate::catalog::resource::{AuthorizedPut, NamedResource};
 use crate::{Auth, Observe, Principal, ServiceError};
 use targets::Targets;
 use view::View;
@@ -40,7 +40,10 @@ pub struct AlarmTrial {
 }
 
 impl NamedResource for Alarm {
-    async fn validate(change: Change<'_>, config: &mut AlarmConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        change: AuthorizedPut<'_>,
+        config: &mut AlarmConfig,
+    ) -> Result<(), ServiceError> {
         validate(change.api.auth(), change.principal, config).await?;
         config.note.normalize();
         for notifier in &config.notify {
@@ -52,7 +55,10 @@ impl NamedResource for Alarm {
 }
 
 impl NamedResource for Silence {
-    async fn validate(change: Change<'_>, config: &mut SilenceConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        change: AuthorizedPut<'_>,
+        config: &mut SilenceConfig,
+    ) -> Result<(), ServiceError> {
         ServiceError::check(config.problems())?;
         let account = change.api.context.account();
         shorten(account, &mut config.alarm)?;

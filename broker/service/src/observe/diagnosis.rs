@@ -34,11 +34,11 @@ use futures::future::join_all;
 use millrace_model::catalog::{Queue, Subscription, TopicRoute};
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::DestinationRef;
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::messaging::timer::TimerPage;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Finding, Severity};
-use millrace_model::observe::metric::{Figures, QueueFigures};
+use millrace_model::observe::metric::{QueueStats, Stats};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::{Catalog, Name, TopicId};
 
@@ -219,7 +219,7 @@ impl Observe<'_> {
         self,
         principal: Principal,
         feeds: &[Feed],
-    ) -> Vec<(String, Obstacle)> {
+    ) -> Vec<(String, BlockReason)> {
         let mut reads = Vec::new();
         for feed in feeds {
             for name in feed.asynchronous.iter().take(CURSORS_MAX - reads.len()) {
@@ -238,13 +238,13 @@ impl Observe<'_> {
         self,
         principal: Principal,
         subscription: SubscriptionName<'_>,
-    ) -> Option<Obstacle> {
+    ) -> Option<BlockReason> {
         if let Some(reason) = self.block_reason(principal, subscription).await {
             return Some(reason);
         }
 
         let held = self.held_timers(principal, subscription).await?;
-        (held.overdue > 0).then(|| Obstacle {
+        (held.overdue > 0).then(|| BlockReason {
             code: "timers_held".into(),
             detail: NO_TIMERS.into(),
             plugin: None,
@@ -256,7 +256,7 @@ impl Observe<'_> {
         self,
         principal: Principal,
         subscription: SubscriptionName<'_>,
-    ) -> Option<Obstacle> {
+    ) -> Option<BlockReason> {
         let CursorStatus { cursor, last } =
             read_in_time(self.jobs().cursor(principal, subscription)).await?;
         let lag = cursor.lag(last);
@@ -288,7 +288,7 @@ impl Observe<'_> {
     /// Whether a queue has ever had messages that were not dead letters.
     fn has_had_other_messages(self, queue: &Queue) -> bool {
         let values = self.state.watch.now(StatsKey::Queue(queue.id));
-        let stats = values.and_then(|values| QueueFigures::read(&values));
+        let stats = values.and_then(|values| QueueStats::read(&values));
         stats.is_some_and(|stats| stats.totals.sent + stats.totals.delivered > 0)
     }
 
@@ -370,7 +370,7 @@ impl Feed {
             if subscription.settings.config.paused {
                 continue;
             }
-            if subscription.is_follower() {
+            if subscription.is_asynchronous() {
                 asynchronous.push(subscription.name.clone());
             } else {
                 delivers_at_publish = true;

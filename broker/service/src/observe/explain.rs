@@ -10,7 +10,7 @@ use bytes::Bytes;
 use millrace_model::base::unknown::{UnknownReason, Unknowns};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::config::pipeline::{self, NO_PLUGIN, PluginBinding};
-use millrace_model::log::query::KeptEvent;
+use millrace_model::log::query::RetainedEventRef;
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::plugin_log::{LogLine, LogPosition, LogQuery};
 use millrace_model::{
@@ -22,7 +22,7 @@ use self::change::EventSides;
 use self::version::{destination_topic, named_routing};
 use crate::auth::access::Resource;
 use crate::base::lookup;
-use crate::limits::memory::Listed;
+use crate::limits::memory::ReservedPage;
 use crate::observe::explanation::{Explanation, SubscriptionDecision};
 use crate::{Observe, Principal, ServiceError};
 
@@ -115,7 +115,7 @@ impl Observe<'_> {
         let bytes = event.bytes + decision_bytes;
         drop(event.charge);
         Ok(Explanation {
-            event: Listed {
+            event: ReservedPage {
                 items: event.items,
                 next: event.next,
                 bytes,
@@ -229,7 +229,7 @@ impl Explainer<'_> {
         let redriven: Vec<SubscriptionId> = records
             .iter()
             .skip(1)
-            .filter_map(|redrive| Some(redrive.made.first()?.subscription))
+            .filter_map(|redrive| Some(redrive.decisions.first()?.subscription))
             .collect();
 
         for (index, record) in records.into_iter().enumerate() {
@@ -245,8 +245,8 @@ impl Explainer<'_> {
 
             // A missing decision means a filter only in a complete record. The record may have
             // been cut at its limit, and the redo of a change does not run all subscriptions.
-            let is_complete =
-                record.made.len() < limit::DECISIONS_KEPT_MAX && record.corrected_at().is_none();
+            let is_complete = record.decisions.len() < limit::DECISIONS_KEPT_MAX
+                && record.corrected_at().is_none();
             let reports_filtered = |id: &SubscriptionId| is_complete && !redriven.contains(id);
             decisions.retain(|id, _| !redriven.contains(id));
             self.explain_topics(revision, decisions, &reports_filtered)
@@ -272,7 +272,7 @@ impl Explainer<'_> {
 
     /// Adds what plugins logged about the event. Nodes that do not respond are left out: their
     /// lines may be gone anyway.
-    async fn add_log_lines(&mut self, event: &[(KeptEvent, Bytes)]) {
+    async fn add_log_lines(&mut self, event: &[(RetainedEventRef, Bytes)]) {
         let (Some((retained, _)), Some(published)) = (event.first(), &self.event) else {
             return;
         };
@@ -399,7 +399,7 @@ impl Explainer<'_> {
 
         let (outcome, reason) = if is_pending {
             (Verdict::Waiting, reason)
-        } else if has_matched && subscription.is_follower() {
+        } else if has_matched && subscription.is_asynchronous() {
             (Verdict::Skipped, Some(SKIPPED.to_owned()))
         } else if is_behind_plugin && filter.is_some() && reason.is_none() {
             (Verdict::Filtered, Some(FILTERED_BEHIND_PLUGIN.to_owned()))

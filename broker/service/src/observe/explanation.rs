@@ -2,18 +2,18 @@
 
 use millrace_model::Name;
 use millrace_model::base::unknown::Unknowns;
-use millrace_model::log::query::{EntryState, KeptEvent, Peeked};
+use millrace_model::log::query::{EntryState, PeekedEntry, RetainedEventRef};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::plugin_log::LogLine;
 use millrace_model::rollout::change::Side;
 
-use crate::limits::memory::Listed;
+use crate::limits::memory::ReservedPage;
 
 /// An event with what became of it.
 #[derive(Debug)]
 pub struct Explanation {
     /// The event.
-    pub event: Listed<KeptEvent>,
+    pub event: ReservedPage<RetainedEventRef>,
     /// Each subscription that the event came to.
     pub subscriptions: Vec<SubscriptionDecision>,
     /// The number of the change that routed it, and the side that it took.
@@ -76,7 +76,7 @@ pub struct DeliveryStatus {
     /// Where the event is now; `None` for a topic.
     pub state: Option<DeliveryState>,
     /// The queue that now has a message that is gone or carried, and its entry there.
-    pub found: Option<(Name, Peeked)>,
+    pub found: Option<(Name, PeekedEntry)>,
     /// Whether a queue that could have it was not searched to its end.
     pub is_search_incomplete: bool,
     /// Whether a replay has delivered a later copy. Such a message is shown only while it may
@@ -84,7 +84,7 @@ pub struct DeliveryStatus {
     pub(crate) is_superseded: bool,
     /// What the topic recorded of the message, and of its copies from before a replay. A search
     /// identifies it by these.
-    pub(crate) records: Vec<millrace_model::log::delivered::Message>,
+    pub(crate) records: Vec<millrace_model::log::delivered::RecordedDelivery>,
 }
 
 /// Where a delivery or parked event is now.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::{Queue, Topic};
-use millrace_model::log::delivered::Message;
-use millrace_model::log::query::{KeptEvent, Peeked};
+use millrace_model::log::delivered::RecordedDelivery;
+use millrace_model::log::query::{PeekedEntry, RetainedEventRef};
 use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::{Catalog, Event, GroupId, Name, PayloadRef, Timestamp};
 use tokio::time::Instant;
@@ -40,7 +40,7 @@ struct WantedMessage {
     /// it.
     is_unedited: bool,
     /// What the topic recorded of the delivery, and of its copies from before a replay.
-    records: Vec<Message>,
+    records: Vec<RecordedDelivery>,
     /// The messages that were found for other deliveries of the event, which look the same.
     claimed: Vec<(Name, u64)>,
 }
@@ -55,7 +55,7 @@ impl Observe<'_> {
         self,
         principal: Principal,
         topic: &Topic,
-        event: &[(KeptEvent, Bytes)],
+        event: &[(RetainedEventRef, Bytes)],
         decisions: &mut [SubscriptionDecision],
     ) {
         // Only a topic that has never moved still shares payloads with the queues of its group.
@@ -82,7 +82,7 @@ impl Observe<'_> {
         self,
         principal: Principal,
         topic: &Topic,
-        event: &[(KeptEvent, Bytes)],
+        event: &[(RetainedEventRef, Bytes)],
     ) -> bool {
         let Some((sequence, event)) = parse_first(event) else {
             return false;
@@ -115,7 +115,7 @@ impl Observe<'_> {
         self,
         principal: Principal,
         payload_group: Option<GroupId>,
-        event: &[(KeptEvent, Bytes)],
+        event: &[(RetainedEventRef, Bytes)],
         decisions: &mut [SubscriptionDecision],
     ) {
         let Some((retained, stored)) = event.first() else {
@@ -188,7 +188,7 @@ impl Observe<'_> {
 }
 
 /// Parses the first event of a page, and returns it with its sequence.
-fn parse_first(page: &[(KeptEvent, Bytes)]) -> Option<(u64, Event)> {
+fn parse_first(page: &[(RetainedEventRef, Bytes)]) -> Option<(u64, Event)> {
     let (retained, stored) = page.first()?;
     let event = Event::from_stored(stored.clone()).ok()?;
     Some((retained.sequence, event))
@@ -278,7 +278,7 @@ impl Search<'_> {
 
 /// The result of searching one queue.
 struct SearchResult {
-    entry: Option<Peeked>,
+    entry: Option<PeekedEntry>,
     /// Whether the whole queue was searched.
     is_complete: bool,
 }
@@ -344,7 +344,7 @@ impl WantedMessage {
     }
 
     /// Whether an entry can be this message, judged without reading its event.
-    fn matches_metadata(&self, entry: &Peeked, payload: Option<PayloadRef>) -> bool {
+    fn matches_metadata(&self, entry: &PeekedEntry, payload: Option<PayloadRef>) -> bool {
         let source = entry
             .dead_letter
             .as_ref()
@@ -369,7 +369,7 @@ impl WantedMessage {
     }
 
     /// Whether an entry is a dead letter that had this message's sequence in its source queue.
-    fn matches_origin_sequence(&self, entry: &Peeked) -> bool {
+    fn matches_origin_sequence(&self, entry: &PeekedEntry) -> bool {
         match (&entry.dead_letter, &self.origin) {
             (Some(letter), Some((_, sequence))) => *sequence == Some(letter.sequence),
             _ => false,
@@ -403,7 +403,7 @@ impl WantedMessage {
                 return false;
             }
 
-            match record.form {
+            match record.content_hash {
                 UNTOUCHED => candidate.source == self.event.source && has_expected_data,
                 hash if record.detail.is_format_1 => hash == output::byte_hash(stored),
                 hash => hash == content_hash,

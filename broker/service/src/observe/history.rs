@@ -8,9 +8,9 @@ use std::sync::Arc;
 use millrace_model::base::name::fits;
 use millrace_model::catalog::{Link, User};
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, Metric, Object};
+use millrace_model::observe::metric::{Metric, Object, Stats};
 use millrace_model::watch::{Range, TimeSeries};
-use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit, with_figures};
+use millrace_model::{Account, Catalog, GroupId, Name, Refusal, Timestamp, limit, with_stats};
 
 use crate::auth::access::{Action, Resource};
 use crate::{Observe, Principal, ServiceError};
@@ -93,7 +93,7 @@ impl Observe<'_> {
                 .await
                 .map_err(|_| ServiceError::bug("reading the history panicked"))?;
 
-            let lines = with_figures!(kind, F => lines::<F>(request.series, &past));
+            let lines = with_stats!(kind, F => lines::<F>(request.series, &past));
             objects.push(((*name).to_owned(), lines?));
 
             // The history adjusts the range to the samples that it has.
@@ -150,7 +150,7 @@ impl Observe<'_> {
         Ok(match (subject.object(), latest) {
             // No node has reported it yet.
             (kind, None) if kind.is_told_of() => CurrentStats::new(),
-            (kind, latest) => with_figures!(kind, F => values(&read::<F>(latest), at)),
+            (kind, latest) => with_stats!(kind, F => values(&read::<F>(latest), at)),
         })
     }
 
@@ -159,7 +159,7 @@ impl Observe<'_> {
     ///
     /// # Errors
     /// `forbidden`.
-    pub async fn led_figures<F: Figures>(
+    pub async fn led_stats<F: Stats>(
         self,
         principal: Principal,
         matches: &str,
@@ -417,23 +417,23 @@ fn objects_of<'a>(
     }
 }
 
-fn read<F: Figures>(values: Option<Vec<u64>>) -> F {
+fn read<F: Stats>(values: Option<Vec<u64>>) -> F {
     values
         .and_then(|values| F::read(&values))
         .unwrap_or_default()
 }
 
-fn named<F: Figures>() -> impl Iterator<Item = &'static Metric<F>> {
+fn named<F: Stats>() -> impl Iterator<Item = &'static Metric<F>> {
     F::TABLE.iter().filter(|series| !series.name.is_empty())
 }
 
-fn values<F: Figures>(stats: &F, at: u64) -> CurrentStats {
+fn values<F: Stats>(stats: &F, at: u64) -> CurrentStats {
     let values = named::<F>().map(|series| (series.name, series.value(stats, at)));
     values.collect()
 }
 
 /// The lines of some series, or of all.
-fn lines<F: Figures>(wanted: &[&str], past: &TimeSeries) -> Result<Vec<Line>, ServiceError> {
+fn lines<F: Stats>(wanted: &[&str], past: &TimeSeries) -> Result<Vec<Line>, ServiceError> {
     let series: Vec<_> = match wanted {
         [] => named::<F>().collect(),
         _ => wanted
@@ -454,7 +454,7 @@ fn lines<F: Figures>(wanted: &[&str], past: &TimeSeries) -> Result<Vec<Line>, Se
     Ok(series.into_iter().map(line).collect())
 }
 
-fn find<F: Figures>(name: &str) -> Result<&'static Metric<F>, ServiceError> {
+fn find<F: Stats>(name: &str) -> Result<&'static Metric<F>, ServiceError> {
     F::series(name).ok_or_else(|| {
         let names: Vec<_> = named::<F>().map(|series| series.name).collect();
         let detail = format!(

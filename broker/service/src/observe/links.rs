@@ -7,12 +7,13 @@ use futures::future::join_all;
 use millrace_model::auth::access::{AccessRequest, Action, Resource};
 use millrace_model::catalog::Link;
 use millrace_model::config::link::{
-    Activity, Cause, Direction, LinkCounters, LinkState, Progress, Record, RemoteKind, Tally,
+    Activity, Cause, Direction, LinkCounters, LinkState, Progress, RemoteKind, StoredLinkState,
+    Tally,
 };
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, LinkFigures, SubscriptionFigures};
+use millrace_model::observe::metric::{LinkStats, Stats, SubscriptionStats};
 use millrace_model::{Account, Advice, CliCommand, Feature, Timestamp};
 use tokio::time::timeout;
 
@@ -81,7 +82,7 @@ impl Observe<'_> {
         let now = self.context.clock().now();
         let values = self.state.watch.now(StatsKey::Link(id));
         let stats = values
-            .and_then(|values| LinkFigures::read(&values))
+            .and_then(|values| LinkStats::read(&values))
             .unwrap_or_default();
 
         let mut counters = LinkCounters {
@@ -173,7 +174,7 @@ impl Observe<'_> {
             self.messaging().cursor_of(group, subscription.id).await??;
         counters.lag = Some(cursor.lag(last) + self.catalog().count(buffer).await??.entries());
 
-        let Record { progress, tally } = self.messaging().link_progress(buffer).await?;
+        let StoredLinkState { progress, tally } = self.messaging().link_progress(buffer).await?;
         let missed = cursor.missed;
         let lost = progress.lost;
         counters.transferred = counters.transferred.max(tally.transferred);
@@ -185,7 +186,7 @@ impl Observe<'_> {
             .state
             .watch
             .now(StatsKey::Subscription(subscription.id));
-        let stats = values.and_then(|values| SubscriptionFigures::read(&values));
+        let stats = values.and_then(|values| SubscriptionStats::read(&values));
         let parked = stats.map_or(0, |stats| stats.parked_events);
         if parked > 0 {
             let detail = format!(

@@ -26,12 +26,12 @@ use crate::context::part::OwnedPart;
 use crate::jobs::JobsState;
 use crate::messaging::MessagingState;
 use crate::messaging::metrics::Metrics;
-use crate::{Auth, CatalogApi, Jobs, Messaging, Part, Principal};
+use crate::{Auth, CatalogApi, Jobs, Messaging, Principal, ServiceHandle};
 use alarms::Shares;
 use live_streams::LiveStreams;
 
 /// Stats, diagnoses, explanations, plugin logs and alarms.
-pub type Observe<'a> = Part<'a, ObserveState>;
+pub type Observe<'a> = ServiceHandle<'a, ObserveState>;
 
 /// The state of [`Observe`], and the handles that it uses.
 pub struct ObserveState {
@@ -48,7 +48,7 @@ pub struct ObserveState {
     early_drops: reports::early_drops::EarlyDrops,
     live_streams: Arc<LiveStreams>,
     /// Limits the requests that wait for plugin log lines.
-    log_followers: Semaphore,
+    log_readers: Semaphore,
     /// Held by the request that evaluates alarms.
     alarm_checks: Semaphore,
     /// How many objects each alarm may watch, cached for one revision of the catalog.
@@ -91,7 +91,7 @@ impl ObserveState {
             plugin_runs: reports::plugin_runs::RecentRuns::default(),
             early_drops: reports::early_drops::EarlyDrops::default(),
             live_streams: Arc::default(),
-            log_followers: Semaphore::new(plugin_log::FOLLOWERS_MAX),
+            log_readers: Semaphore::new(plugin_log::READERS_MAX),
             alarm_checks: Semaphore::new(1),
             alarm_shares: Mutex::default(),
         })
@@ -100,19 +100,19 @@ impl ObserveState {
 
 impl<'a> Observe<'a> {
     fn auth(self) -> Auth<'a> {
-        Part::new(self.context, &self.state.auth)
+        ServiceHandle::new(self.context, &self.state.auth)
     }
 
     fn messaging(self) -> Messaging<'a> {
-        Part::new(self.context, &self.state.messaging)
+        ServiceHandle::new(self.context, &self.state.messaging)
     }
 
     fn catalog(self) -> CatalogApi<'a> {
-        Part::new(self.context, &self.state.catalog)
+        ServiceHandle::new(self.context, &self.state.catalog)
     }
 
     fn jobs(self) -> Jobs<'a> {
-        Part::new(self.context, &self.state.jobs)
+        ServiceHandle::new(self.context, &self.state.jobs)
     }
 
     /// This part as `principal` sees it: an operator sees all accounts at once.

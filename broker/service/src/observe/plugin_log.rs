@@ -11,7 +11,7 @@ use crate::auth::access::{Action, Resource};
 use crate::{Observe, PluginLines, Principal, ServiceError};
 
 /// Most readers that wait for new lines at one time.
-pub(crate) const FOLLOWERS_MAX: usize = 64;
+pub(crate) const READERS_MAX: usize = 64;
 
 /// How long a reader waits for a new line.
 const FOLLOW_MAX: Duration = Duration::from_secs(20);
@@ -85,7 +85,7 @@ impl Observe<'_> {
 
         let _permit = self
             .state
-            .log_followers
+            .log_readers
             .try_acquire()
             .map_err(|_| Unavailable::Overloaded)?;
         let followed = tokio::select! {

@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::admin::health::Health;
-use millrace_model::observe::board::{Board, BoardWriter, StatsKey};
+use millrace_model::observe::board::{StatsKey, StatsRegistry, StatsWriter};
 use millrace_model::observe::metric::{
-    Figures, GroupFigures, NodeFigures, PluginFigures, SubscriptionFigures,
+    GroupStats, NodeStats, PluginStats, Stats, SubscriptionStats,
 };
 use millrace_model::observe::report::Report;
 use millrace_model::{Catalog, GroupId, Revision, SubscriptionId, Watch, limit};
@@ -33,11 +33,12 @@ use topics::Topics;
 const EVERY: Duration = Duration::from_secs(5);
 
 impl Observe<'_> {
-    /// Polls all nodes for their reports, and writes the aggregated stats to `board`. Never ends.
-    pub async fn run_reports(self, board: Arc<Board>) {
+    /// Polls all nodes for their reports, and writes the aggregated stats to `registry`. Never
+    /// ends.
+    pub async fn run_reports(self, registry: Arc<StatsRegistry>) {
         let mut links = links::Links::new(self.context.clock().now());
-        let mut users = keys::UserStats::restore(self);
-        let mut aggregator = Aggregator::new(board);
+        let mut users = keys::UsersWithKeys::restore(self);
+        let mut aggregator = Aggregator::new(registry);
 
         loop {
             let reports = self.state.reports.reports().await;
@@ -84,14 +85,14 @@ impl Observe<'_> {
 
 /// Combines the reports of all nodes into stats.
 struct Aggregator {
-    writer: BoardWriter,
+    writer: StatsWriter,
     health: Health,
     /// The last report of each node.
     last_reports: BTreeMap<u64, Report>,
-    subscriptions: BTreeMap<SubscriptionId, SubscriptionFigures>,
-    plugins: BTreeMap<String, PluginFigures>,
+    subscriptions: BTreeMap<SubscriptionId, SubscriptionStats>,
+    plugins: BTreeMap<String, PluginStats>,
     /// What plugins did between the last two polls.
-    recent: BTreeMap<String, PluginFigures>,
+    recent: BTreeMap<String, PluginStats>,
     /// The subscriptions that dropped or rejected events meanwhile.
     losing: BTreeSet<SubscriptionId>,
     timers: timers::TimerCounts,
@@ -106,9 +107,9 @@ struct Aggregator {
 }
 
 impl Aggregator {
-    fn new(board: Arc<Board>) -> Self {
+    fn new(registry: Arc<StatsRegistry>) -> Self {
         Self {
-            writer: BoardWriter::new(board),
+            writer: StatsWriter::new(registry),
             health: Health::default(),
             groups: Vec::new(),
             last_reports: BTreeMap::new(),
@@ -156,7 +157,7 @@ impl Aggregator {
 
         for (id, stats) in &self.subscriptions {
             let timers = self.timers.of(*id);
-            let stats = SubscriptionFigures {
+            let stats = SubscriptionStats {
                 lag: stats.lag + timers.overdue,
                 timers: timers.pending,
                 timers_overdue: timers.overdue,
@@ -194,7 +195,7 @@ impl Aggregator {
         for node in former_members {
             if !reports.contains_key(&node) {
                 self.last_reports.remove(&node);
-                self.writer.write::<NodeFigures>(StatsKey::Node(node), None);
+                self.writer.write::<NodeStats>(StatsKey::Node(node), None);
             }
         }
 
@@ -204,7 +205,7 @@ impl Aggregator {
             let mut stats = match report {
                 Some(report) => node_stats(report, previous),
                 // A silent node keeps its last stats. It may be cut off from this node only.
-                None => NodeFigures {
+                None => NodeStats {
                     up: self.health.has_reported(*node).into(),
                     ready: 0,
                     ..previous
@@ -232,7 +233,7 @@ impl Aggregator {
             let reported = reports.find_map(|(node, report)| {
                 group_stats(*group, report, self.last_reports.get(node))
             });
-            let mut stats = reported.unwrap_or_else(|| GroupFigures {
+            let mut stats = reported.unwrap_or_else(|| GroupStats {
                 has_leader: 0,
                 ..now(watch, key)
                     .or_else(|| last(watch, key))
@@ -257,7 +258,7 @@ impl Aggregator {
             }
         }
 
-        for (id, lag, missed) in reports.iter().flat_map(|(_, report)| &report.followers) {
+        for (id, lag, missed) in reports.iter().flat_map(|(_, report)| &report.cursor_lags) {
             let stats = self.subscriptions.entry(*id).or_default();
             stats.lag = *lag;
             stats.missed = *missed;
@@ -271,7 +272,7 @@ impl Aggregator {
     /// Adds what each node has counted since its previous report.
     fn count(&mut self, reports: Vec<(u64, Report)>, catalog: &Catalog, at: u64) {
         self.receivers.begin_round();
-        let mut plugin_increments = BTreeMap::<String, PluginFigures>::new();
+        let mut plugin_increments = BTreeMap::<String, PluginStats>::new();
 
         for (node, report) in reports {
             // A node's first report is its own baseline, since its counts may be old. After a
@@ -330,7 +331,7 @@ impl Aggregator {
         self.subscriptions.retain(|id, _| {
             let is_live = live.contains(id);
             if !is_live {
-                writer.write::<SubscriptionFigures>(StatsKey::Subscription(*id), None);
+                writer.write::<SubscriptionStats>(StatsKey::Subscription(*id), None);
             }
             is_live
         });
@@ -339,7 +340,7 @@ impl Aggregator {
         self.plugins.retain(|name, _| {
             let is_live = live.contains(name);
             if !is_live {
-                writer.write::<PluginFigures>(StatsKey::plugin(name), None);
+                writer.write::<PluginStats>(StatsKey::plugin(name), None);
             }
             is_live
         });
@@ -365,12 +366,12 @@ fn plugins(catalog: &Catalog) -> impl Iterator<Item = String> {
 }
 
 /// The last stats of an object in this node's history.
-fn last<F: Figures>(watch: &dyn Watch, key: StatsKey) -> Option<F> {
+fn last<F: Stats>(watch: &dyn Watch, key: StatsKey) -> Option<F> {
     F::read(&watch.last(key)?)
 }
 
 /// The current stats of an object.
-fn now<F: Figures>(watch: &dyn Watch, key: StatsKey) -> Option<F> {
+fn now<F: Stats>(watch: &dyn Watch, key: StatsKey) -> Option<F> {
     F::read(&watch.now(key)?)
 }
 
@@ -381,7 +382,7 @@ fn share(part: u64, whole: u64) -> u64 {
 }
 
 /// The stats of a node from its report, with its usage since the `previous` one.
-fn node_stats(report: &Report, previous: Option<&Report>) -> NodeFigures {
+fn node_stats(report: &Report, previous: Option<&Report>) -> NodeStats {
     let (ms, before) = match previous {
         Some(previous) if previous.started_at == report.started_at => {
             (report.at.since(previous.at), previous.usage)
@@ -391,7 +392,7 @@ fn node_stats(report: &Report, previous: Option<&Report>) -> NodeFigures {
 
     let now = report.usage;
     let cpu_micros = now.cpu_micros.saturating_sub(before.cpu_micros);
-    NodeFigures {
+    NodeStats {
         cpu: share(cpu_micros, ms * 1_000),
         sync_micros: now.syncs.mean_since(before.syncs),
         ..report.node
@@ -400,11 +401,11 @@ fn node_stats(report: &Report, previous: Option<&Report>) -> NodeFigures {
 
 /// The stats of a group from a node's report, with the commit time since the `previous` one.
 /// Returns `None` if the node does not lead the group.
-fn group_stats(group: GroupId, report: &Report, previous: Option<&Report>) -> Option<GroupFigures> {
+fn group_stats(group: GroupId, report: &Report, previous: Option<&Report>) -> Option<GroupStats> {
     let (_, stats) = report.groups.iter().find(|(id, _)| *id == group)?;
     let baseline = previous.filter(|previous| previous.started_at == report.started_at);
     let commits = |report: &Report| report.commits.get(&group).copied().unwrap_or_default();
-    Some(GroupFigures {
+    Some(GroupStats {
         commit_micros: commits(report).mean_since(commits(baseline.unwrap_or(report))),
         ..*stats
     })
@@ -413,14 +414,14 @@ fn group_stats(group: GroupId, report: &Report, previous: Option<&Report>) -> Op
 /// Adds an increment to a plugin's totals. The ratios cover the last two increments: a sample is
 /// taken at every other poll, and must miss nothing.
 fn with_shares(
-    totals: PluginFigures,
-    increment: PluginFigures,
-    previous_increment: PluginFigures,
-) -> PluginFigures {
+    totals: PluginStats,
+    increment: PluginStats,
+    previous_increment: PluginStats,
+) -> PluginStats {
     let recent = increment.with(previous_increment);
     // Counts are read while they grow: a part may be ahead of the whole.
     let ratio = |part, whole| share(part, whole).min(1_000_000);
-    PluginFigures {
+    PluginStats {
         failure_ratio: ratio(recent.failures, recent.events),
         fuel_ratio: ratio(
             recent.fuel / recent.calls.max(1),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::{Queue, TopicRoute};
 use millrace_model::observe::board::{StatsKey, is_blank};
-use millrace_model::observe::metric::{Figures, QueueFigures, SubscriptionFigures, TopicFigures};
+use millrace_model::observe::metric::{QueueStats, Stats, SubscriptionStats, TopicStats};
 use millrace_model::watch::Range;
 use millrace_model::{Account, Catalog, Name, QueueId, TopicId, Watch};
 use tokio::sync::Mutex;
@@ -42,7 +42,7 @@ pub(super) struct Survey {
 
 pub(super) struct QueueRow {
     pub(super) queue: Arc<Queue>,
-    pub(super) now: QueueFigures,
+    pub(super) now: QueueStats,
     /// Change of the ready messages within [`RECENT`].
     pub(super) change: i128,
     /// What happened to its messages within [`RECENT`].
@@ -143,7 +143,7 @@ impl Survey {
         now: u64,
     ) {
         let mut row = TopicRow::default();
-        let interval = recent::<TopicFigures>(watch, StatsKey::Topic(route.topic.id), now);
+        let interval = recent::<TopicStats>(watch, StatsKey::Topic(route.topic.id), now);
         if let Some(Interval { before, now }) = interval {
             row.published = now.state.published;
             row.retained = now.state.retained;
@@ -155,7 +155,7 @@ impl Survey {
         for subscription in route.subscriptions.values() {
             let stats = watch
                 .now(StatsKey::Subscription(subscription.id))
-                .and_then(|values| SubscriptionFigures::read(&values))
+                .and_then(|values| SubscriptionStats::read(&values))
                 .unwrap_or_default();
             row.parked += stats.parked_events;
 
@@ -180,8 +180,7 @@ impl Survey {
 
 impl QueueRow {
     fn read(queue: &Arc<Queue>, watch: &dyn Watch, now: u64) -> Option<Self> {
-        let Interval { before, now } =
-            recent::<QueueFigures>(watch, StatsKey::Queue(queue.id), now)?;
+        let Interval { before, now } = recent::<QueueStats>(watch, StatsKey::Queue(queue.id), now)?;
         let first = before.totals;
         let last = now.totals;
         Some(Self {
@@ -206,12 +205,12 @@ pub(super) struct Interval<F> {
 }
 
 /// The stats of a resource [`RECENT`] seconds ago, and now; `None` if it was never used.
-fn recent<F: Figures>(watch: &dyn Watch, key: StatsKey, now: u64) -> Option<Interval<F>> {
+fn recent<F: Stats>(watch: &dyn Watch, key: StatsKey, now: u64) -> Option<Interval<F>> {
     within(watch, key, now, RECENT)
 }
 
 /// The same for any number of seconds, or as many as the history has.
-pub(super) fn within<F: Figures>(
+pub(super) fn within<F: Stats>(
     watch: &dyn Watch,
     key: StatsKey,
     now: u64,

@@ -32,7 +32,7 @@ use tokio::time::Instant;
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
 use crate::messaging::retained::SequenceRange;
@@ -59,7 +59,7 @@ enum Versions {
 impl Versions {
     fn new(
         catalog: &Catalog,
-        current: &Deployable,
+        current: &DeploymentTarget,
         candidate: &Proposed,
     ) -> Result<Self, ServiceError> {
         let active = current.active(catalog);
@@ -81,7 +81,7 @@ impl BacktestRun {
     fn new(
         catalog: Arc<Catalog>,
         route: Arc<TopicRoute>,
-        present: Deployable,
+        present: DeploymentTarget,
         versions: Versions,
         stages: &[PluginBinding],
         wanted: Backtest,
@@ -141,7 +141,7 @@ impl Rollout<'_> {
         self.catalog().authorize_version(principal, &named).await?;
 
         let catalog = self.context.fresh_with_shipped().await?;
-        let current = Deployable::find(&catalog, target)?;
+        let current = DeploymentTarget::find(&catalog, target)?;
         let proposed = current.propose(&catalog, &named)?;
         let stages = &proposed.pipeline;
         self.catalog().authorize_stages(principal, stages).await?;
@@ -300,7 +300,7 @@ impl Rollout<'_> {
         self.authorize_backtest(principal, target).await?;
         let catalog = self.context.fresh().await?;
         let wanted = BacktestsWanted {
-            subscription: Deployable::find(&catalog, target)?.id(),
+            subscription: DeploymentTarget::find(&catalog, target)?.id(),
             id,
             cancelled_at,
         };

@@ -13,13 +13,13 @@ use millrace_model::log::command::{CatalogCommand, ChangeAction, UpdateChange};
 use millrace_model::rollout::change::{
     Acceptance, ChangeScore, ChangeState, MemberConfig, MemberName, Side, TrialTerms,
 };
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::rollout::score::Score;
 use millrace_model::{Feature, Name, Refusal, SubscriptionId, limit};
 
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
 
 /// How often a request is repeated if the guard has taken a step meanwhile.
@@ -135,13 +135,13 @@ impl Rollout<'_> {
     pub(super) async fn forward_to_change(
         self,
         principal: Principal,
-        next: &Deployable,
-        cause: &Cause,
+        next: &DeploymentTarget,
+        cause: &DeploymentDetails,
     ) -> Result<bool, ServiceError> {
         let Some(member) = next.membership().filter(|member| member.is_on_trial()) else {
             return Ok(false);
         };
-        let current = Deployable::find(&self.context.log().catalog(), next.target())?;
+        let current = DeploymentTarget::find(&self.context.log().catalog(), next.target())?;
         if current.revision() != next.revision() {
             return Err(Refusal::PreconditionFailed(Some(current.revision())).into());
         }
@@ -150,11 +150,11 @@ impl Rollout<'_> {
         }
 
         let action = match next.canary() {
-            Some(canary) if next.tried() == current.tried() => {
+            Some(canary) if next.trial_routing() == current.trial_routing() => {
                 let change = self.find_change(member.change).await?;
                 ChangeAction::Step(Box::new(next_terms(&change, current.canary(), canary)))
             }
-            None if Some(next.routing()) == current.tried() => ChangeAction::Promote,
+            None if Some(next.routing()) == current.trial_routing() => ChangeAction::Promote,
             None if next.routing() == current.routing() => ChangeAction::RollBack,
             _ => return Ok(false),
         };
@@ -227,7 +227,7 @@ impl Rollout<'_> {
     }
 
     /// Returns the score of a running deployment, which for a member is that of its change.
-    pub(super) async fn trial_score(self, target: &Deployable) -> Option<Score> {
+    pub(super) async fn trial_score(self, target: &DeploymentTarget) -> Option<Score> {
         let Some(member) = target.membership().filter(|member| member.is_on_trial()) else {
             return self.catalog().score(target.on_trial()).await;
         };
@@ -271,13 +271,13 @@ impl Rollout<'_> {
     }
 
     /// Looks up the subscription of a self-contained change.
-    fn only_member(self, change: &RoutingChange) -> Result<Deployable, ServiceError> {
+    fn only_member(self, change: &RoutingChange) -> Result<DeploymentTarget, ServiceError> {
         let name = change.short_names().next().expect("a change has a member");
         let target = PluginTarget {
             topic: name.topic.as_str(),
             subscription: name.subscription.as_ref().map(Name::as_str),
         };
-        Deployable::find(&self.context.log().catalog(), target)
+        DeploymentTarget::find(&self.context.log().catalog(), target)
     }
 
     /// Promotes or rolls back the deployment that a self-contained change records.
@@ -289,7 +289,7 @@ impl Rollout<'_> {
         reason: Option<String>,
     ) -> Result<(), ServiceError> {
         let current = self.only_member(change)?;
-        let version = match (change.state, current.tried()) {
+        let version = match (change.state, current.trial_routing()) {
             (ChangeState::Running, Some(tried)) if *action == ChangeAction::Promote => tried,
             (ChangeState::Running, Some(_)) => current.routing(),
             (ChangeState::Running, None) => return Err(Refusal::PreconditionFailed(None).into()),
@@ -309,10 +309,10 @@ impl Rollout<'_> {
         };
 
         let is_rollback = *action == ChangeAction::RollBack;
-        let cause = Cause {
+        let cause = DeploymentDetails {
             reason: reason.or(is_rollback.then(|| "rollback".to_owned())),
             deploys_routing: current.has_other_filter_or_destinations(&version),
-            ..Cause::default()
+            ..DeploymentDetails::default()
         };
         let next = current.with(version, None);
         self.change_own_plugins(principal, &next, cause, &Precondition::default())

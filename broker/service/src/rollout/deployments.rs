@@ -8,13 +8,15 @@ mod rollback;
 use millrace_model::config::pipeline::label;
 use millrace_model::config::plugin::World;
 use millrace_model::config::routing::Routing;
-use millrace_model::rollout::deployment::{Cause, Deploy, Deployment, Mode, OldState, Permissions};
+use millrace_model::rollout::deployment::{
+    Deploy, Deployment, DeploymentDetails, Mode, OldState, Permissions,
+};
 use millrace_model::{Catalog, Feature, Pipeline, Revision, limit};
 
-use super::terms::Terms;
+use super::terms::TrialSettings;
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
-use crate::catalog::deployable::{Deployable, check_guard};
+use crate::catalog::deployable::{DeploymentTarget, check_guard};
 use crate::catalog::phase;
 use crate::catalog::pipeline::{check_admission_format, check_destinations_format};
 use crate::messaging::plugin_state::{check_not_migrating, has_timers};
@@ -34,7 +36,7 @@ pub enum DeploymentRef {
 
 /// A request for a promotion or rollback.
 #[derive(Debug)]
-pub struct Ending {
+pub struct EndDeploymentRequest {
     /// The deployment to end.
     pub deployment: DeploymentRef,
     /// The reason to record in the history.
@@ -43,12 +45,12 @@ pub struct Ending {
     pub adopts_timers: bool,
 }
 
-impl Ending {
-    fn cause(self) -> Cause {
-        Cause {
+impl EndDeploymentRequest {
+    fn cause(self) -> DeploymentDetails {
+        DeploymentDetails {
             reason: self.reason,
             adopts_timers: self.adopts_timers,
-            ..Cause::default()
+            ..DeploymentDetails::default()
         }
     }
 }
@@ -86,9 +88,9 @@ impl Rollout<'_> {
             .await?;
         let named = request.wanted();
         self.catalog().authorize_version(principal, &named).await?;
-        let terms = Terms::of(&request)?;
+        let terms = TrialSettings::of(&request)?;
 
-        let current = self.changeable(principal, target).await?;
+        let current = self.authorize_and_load(principal, target).await?;
         let catalog = self.context.log().catalog();
         let proposed = current.propose_deployment(&catalog, &named)?;
         let stages = &proposed.pipeline;
@@ -128,7 +130,7 @@ impl Rollout<'_> {
         };
         let is_repeat = current.history().last().is_some_and(has_migrated);
         let migrates = request.state == OldState::Migrate && !is_repeat;
-        let cause = Cause {
+        let cause = DeploymentDetails {
             reason: request.reason,
             old_state: request.state,
             score: None,
@@ -159,10 +161,10 @@ impl Rollout<'_> {
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-        ending: Ending,
+        ending: EndDeploymentRequest,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
-        let current = self.changeable(principal, target).await?;
+        let current = self.authorize_and_load(principal, target).await?;
         let history = current.history();
         let place = history::place(&history, ending.deployment)?;
         if let Some(subscription) = &current.subscription {
@@ -170,7 +172,7 @@ impl Rollout<'_> {
         }
 
         let is_latest = place + 1 == history.len();
-        let (Some(tried), true) = (current.tried(), is_latest) else {
+        let (Some(tried), true) = (current.trial_routing(), is_latest) else {
             let detail = format!("deployment {} is no longer active", history[place].number);
             return Err(ServiceError::problem("", "deployment_ended", detail));
         };
@@ -181,11 +183,11 @@ impl Rollout<'_> {
     }
 
     /// Looks up a target whose plugins the caller may change.
-    async fn changeable(
+    async fn authorize_and_load(
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-    ) -> Result<Deployable, ServiceError> {
+    ) -> Result<DeploymentTarget, ServiceError> {
         self.auth()
             .authorize(principal, Action::Put, target.resource())
             .await?;
@@ -200,8 +202,8 @@ impl Rollout<'_> {
     async fn change_plugins(
         self,
         principal: Principal,
-        next: &Deployable,
-        cause: Cause,
+        next: &DeploymentTarget,
+        cause: DeploymentDetails,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
         precondition.check(next.revision())?;
@@ -211,7 +213,7 @@ impl Rollout<'_> {
                 .await;
         }
 
-        let stored = Deployable::find(&self.context.log().catalog(), next.target())?;
+        let stored = DeploymentTarget::find(&self.context.log().catalog(), next.target())?;
         Ok(Deployed {
             deployment: DeploymentRef::Latest,
             version: stored.revision(),
@@ -220,13 +222,13 @@ impl Rollout<'_> {
         })
     }
 
-    /// Stores the result of [`Deployable::with`], unless the original has changed meanwhile. That
-    /// can happen, since preparing a plugin takes up to minutes.
+    /// Stores the result of [`DeploymentTarget::with`], unless the original has changed meanwhile.
+    /// That can happen, since preparing a plugin takes up to minutes.
     pub(super) async fn change_own_plugins(
         self,
         principal: Principal,
-        next: &Deployable,
-        mut cause: Cause,
+        next: &DeploymentTarget,
+        mut cause: DeploymentDetails,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
         let reason_bytes = cause.reason.as_ref().map_or(0, String::len) as u64;
@@ -272,7 +274,7 @@ impl Rollout<'_> {
 /// Refuses a version whose filter or destinations the format of the cluster cannot record.
 fn check_format(
     catalog: &Catalog,
-    current: &Deployable,
+    current: &DeploymentTarget,
     new: &Routing,
 ) -> Result<(), ServiceError> {
     let stored = current.routing();
@@ -286,7 +288,7 @@ fn check_format(
     Ok(())
 }
 
-fn check_can_adopt(catalog: &Catalog, next: &Deployable) -> Result<(), ServiceError> {
+fn check_can_adopt(catalog: &Catalog, next: &DeploymentTarget) -> Result<(), ServiceError> {
     check_feature(catalog, Feature::Versions, "`adopt_timers`")?;
     let detail = if next.canary().is_some() {
         "a version on trial cannot adopt timers: adopt them with its promotion"
@@ -354,7 +356,7 @@ fn check_state(
 /// Refuses a first deployment that changes nothing, and a second concurrent trial.
 fn check_can_replace(
     catalog: &Catalog,
-    current: &Deployable,
+    current: &DeploymentTarget,
     new: &Routing,
     request: &Deploy,
 ) -> Result<(), ServiceError> {
@@ -373,7 +375,7 @@ fn check_can_replace(
 
     // Only a request that names the plugins of the trial may change its other parts.
     let is_other = |trial: &Routing| trial.stages != new.stages || (!names_stages && trial != new);
-    let Some(other) = current.tried().filter(is_other) else {
+    let Some(other) = current.trial_routing().filter(is_other) else {
         return Ok(());
     };
 

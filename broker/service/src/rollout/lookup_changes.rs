@@ -30,7 +30,7 @@ impl Rollout<'_> {
 
         // A cursor may have handled the events at any time since they were accepted.
         let mut end = None;
-        if !subscription.is_follower() {
+        if !subscription.is_asynchronous() {
             end = self.accepted_at(topic, *sequences.end()).await?;
         }
         let period = start..=end.unwrap_or_else(|| self.context.clock().now());

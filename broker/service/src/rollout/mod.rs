@@ -25,10 +25,10 @@ use millrace_model::{NodeReports, Watch};
 use crate::auth::AuthState;
 use crate::catalog::CatalogState;
 use crate::messaging::MessagingState;
-use crate::{Auth, Backtests, CatalogApi, Messaging, Part};
+use crate::{Auth, Backtests, CatalogApi, Messaging, ServiceHandle};
 
 /// Trials, backtests, deployments and redos of plugin versions.
-pub type Rollout<'a> = Part<'a, RolloutState>;
+pub type Rollout<'a> = ServiceHandle<'a, RolloutState>;
 
 /// The state of [`Rollout`], and the handles that it uses.
 pub struct RolloutState {
@@ -69,14 +69,14 @@ impl RolloutState {
 
 impl<'a> Rollout<'a> {
     fn auth(self) -> Auth<'a> {
-        Part::new(self.context, &self.state.auth)
+        ServiceHandle::new(self.context, &self.state.auth)
     }
 
     fn messaging(self) -> Messaging<'a> {
-        Part::new(self.context, &self.state.messaging)
+        ServiceHandle::new(self.context, &self.state.messaging)
     }
 
     fn catalog(self) -> CatalogApi<'a> {
-        Part::new(self.context, &self.state.catalog)
+        ServiceHandle::new(self.context, &self.state.catalog)
     }
 }

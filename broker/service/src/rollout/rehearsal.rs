@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::messaging::timer::Timer;
-use millrace_model::router::{Admitted, Plan, PlanRequest, PlanSide, Rejection, Scope};
+use millrace_model::router::{Admitted, Plan, PlanRequest, PlanScope, PlanSide, Rejection};
 use millrace_model::{Account, Catalog, Event, Router, SubscriptionId, Timestamp, limit};
 
 use super::backtest::scratch::{KEY_OVERHEAD_BYTES, STATE_BYTES_MAX};
@@ -69,7 +69,7 @@ impl Rehearsal {
         })
     }
 
-    fn request(&self, batch: Batch<'_>, events: &[Event], scope: &Scope) -> PlanRequest {
+    fn request(&self, batch: Batch<'_>, events: &[Event], scope: &PlanScope) -> PlanRequest {
         PlanRequest {
             catalog: Arc::clone(&self.catalog),
             route: Arc::clone(batch.route),
@@ -93,7 +93,7 @@ impl Rehearsal {
         batch: Batch<'_>,
         event: &Event,
     ) -> Result<Admitted, ServiceError> {
-        let request = self.request(batch, slice::from_ref(event), &Scope::Topic);
+        let request = self.request(batch, slice::from_ref(event), &PlanScope::Topic);
         only(self.router.admit(request, None).await?)
     }
 
@@ -103,7 +103,9 @@ impl Rehearsal {
         batch: Batch<'_>,
         asynchronous: Option<&Arc<Subscription>>,
     ) -> Result<Vec<Plan>, ServiceError> {
-        let scope = asynchronous.cloned().map_or(Scope::Topic, Scope::Repeat);
+        let scope = asynchronous
+            .cloned()
+            .map_or(PlanScope::Topic, PlanScope::Repeat);
         if let Some(asynchronous) = asynchronous
             && is_stateful(&self.catalog, asynchronous.settings.config.stages())
         {
@@ -166,7 +168,9 @@ impl Rehearsal {
         timer: &Timer,
         renews: bool,
     ) -> Result<(Event, Plan), ServiceError> {
-        let subscription = route.followers().find(|subscription| subscription.id == id);
+        let subscription = route
+            .asynchronous_subscriptions()
+            .find(|subscription| subscription.id == id);
         let subscription = subscription.expect("only asynchronous subscriptions have a state");
         let event = timer.event(&route.topic.name, &subscription.name);
         let batch = Batch {
@@ -177,7 +181,7 @@ impl Rehearsal {
         let mut request = self.request(
             batch,
             batch.events,
-            &Scope::Repeat(Arc::clone(subscription)),
+            &PlanScope::Repeat(Arc::clone(subscription)),
         );
         request.are_timers = true;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures as _, SubscriptionFigures};
+use millrace_model::observe::metric::{Stats as _, SubscriptionStats};
 use millrace_model::rollout::change::MemberName;
 use millrace_model::rollout::review::{
     ChangeVerdict, MemberVerdict, Remark, RemarkCode, ReviewRequest,
@@ -130,8 +130,8 @@ impl Rollout<'_> {
         let points = self.state.watch.glance(key, range).points.into_iter();
 
         let totals = Vec::from_iter(points.chain([self.state.watch.now(key)]).map(|point| {
-            let figures = SubscriptionFigures::read(&point?)?;
-            Some(figures.delivered + figures.dropped + figures.parked + figures.rejected)
+            let stats = SubscriptionStats::read(&point?)?;
+            Some(stats.delivered + stats.dropped + stats.parked + stats.rejected)
         }));
 
         // Totals begin at 0, and again after a restart.

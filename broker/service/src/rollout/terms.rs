@@ -1,4 +1,4 @@
-//! [`Terms`]: how a deployment tries its version.
+//! [`TrialSettings`]: how a deployment tries its version.
 
 use millrace_model::config::guard::Guard;
 use millrace_model::config::routing::Routing;
@@ -13,14 +13,14 @@ use crate::catalog::phase::Phase;
 const GUARDED_SECONDS: u32 = 600;
 
 /// The terms of a trial. Without a share, the version takes over at once.
-pub(super) struct Terms {
+pub(super) struct TrialSettings {
     share: Option<u8>,
     guard: Guard,
     fallback: bool,
     steps: Vec<u8>,
 }
 
-impl Terms {
+impl TrialSettings {
     /// Returns the terms that a request names.
     pub(super) fn of(request: &Deploy) -> Result<Self, ServiceError> {
         let share = request.share();

@@ -20,7 +20,7 @@ use serde_json::{Map, Value};
 use crate::auth::access::{Action, Resource};
 use crate::catalog::jq;
 use crate::messaging::plugin_state::StepMemory;
-use crate::{Charge, EventSelection, Principal, Rollout, ServiceError};
+use crate::{EventSelection, MemoryReservation, Principal, Rollout, ServiceError};
 
 /// How long a trial may take.
 const TRIAL_MAX: Duration = Duration::from_secs(5);
@@ -44,7 +44,7 @@ struct TrialInput {
     /// Each event with its case. Retained events have none.
     events: Vec<(Event, Option<TrialCase>)>,
     /// Keeps the memory of retained events reserved until the trial ends.
-    _charge: Option<Charge>,
+    _charge: Option<MemoryReservation>,
 }
 
 impl Rollout<'_> {

@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_model::catalog::{Catalog, Queue};
-use millrace_model::log::command::Located;
-use millrace_model::log::delivered::{Difference, Message};
-use millrace_model::log::query::{EntryState, EventRecord, KeptEvent, Peeked, States};
+use millrace_model::log::command::MessageLocation;
+use millrace_model::log::delivered::{Difference, RecordedDelivery};
+use millrace_model::log::query::{EntryState, EventRecord, PeekedEntry, RetainedEventRef, States};
 use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::messaging::output::{self, Original, UNTOUCHED};
 use millrace_model::{
@@ -29,7 +29,7 @@ use millrace_model::{
 };
 
 use self::index::Indexes;
-use crate::limits::memory::{cut, response_bytes};
+use crate::limits::memory::{response_bytes, truncate_to_response_limit};
 use crate::messaging::peek::PeekRequest;
 use crate::{Rollout, ServiceError};
 
@@ -43,7 +43,7 @@ pub(super) struct WrongMessage {
     pub(super) event: u64,
     pub(super) event_id: Arc<str>,
     /// The message as its topic has recorded it.
-    pub(super) message: Message,
+    pub(super) message: RecordedDelivery,
     /// The times at which the message may have been sent. The first is its event's acceptance.
     times: Vec<Timestamp>,
     /// `None` if it must not be searched for by content, because a correct message has the same.
@@ -106,21 +106,21 @@ impl PausedSearches {
 
 /// The messages of an event, compared with those of a new plan.
 pub(super) struct Comparison<'c> {
-    pub(super) kept: &'c KeptEvent,
+    pub(super) kept: &'c RetainedEventRef,
     pub(super) event: &'c Event,
     /// What the topic has recorded about the event's deliveries.
     pub(super) made: &'c EventOutputs,
     /// The messages that were delivered.
-    pub(super) record: Vec<Message>,
+    pub(super) record: Vec<RecordedDelivery>,
     /// The messages of the new plan.
-    pub(super) wanted: Vec<Message>,
+    pub(super) wanted: Vec<RecordedDelivery>,
     /// The difference between the two lists, as indexes into them.
     pub(super) difference: Difference,
 }
 
 impl Comparison<'_> {
     /// Returns the delivered messages that the new plan does not have.
-    pub(super) fn wrong(&self) -> impl Iterator<Item = &Message> {
+    pub(super) fn wrong(&self) -> impl Iterator<Item = &RecordedDelivery> {
         self.difference
             .wrong
             .iter()
@@ -160,7 +160,7 @@ impl WrongMessages {
         &mut self,
         subscription: Option<&Name>,
         compared: &Comparison<'_>,
-        should_add: impl Fn(&Message) -> bool,
+        should_add: impl Fn(&RecordedDelivery) -> bool,
     ) {
         let mut messages = compared
             .wrong()
@@ -175,10 +175,14 @@ impl WrongMessages {
         let event_id: Arc<str> = compared.event.id.as_str().into();
         for message in messages {
             // Format 1 recorded the hash of an edited message's bytes, which is a key by itself.
-            let key = if message.detail.is_format_1 && message.form != UNTOUCHED {
-                message.form
+            let key = if message.detail.is_format_1 && message.content_hash != UNTOUCHED {
+                message.content_hash
             } else {
-                search_key(subscription, &event_id, original.resolve(message.form))
+                search_key(
+                    subscription,
+                    &event_id,
+                    original.resolve(message.content_hash),
+                )
             };
 
             // A wrong message can have correct content: it may be a surplus copy, or have another
@@ -186,7 +190,7 @@ impl WrongMessages {
             // replacement.
             let has_correct_twin = compared.wanted.iter().any(|planned| {
                 planned.queue == message.queue
-                    && original.is_same_content(planned.form, message.form)
+                    && original.is_same_content(planned.content_hash, message.content_hash)
             });
             let is_searchable = message.is_current() || !has_correct_twin;
 
@@ -209,7 +213,7 @@ impl WrongMessages {
         &mut self,
         record: &EventRecord,
         event: &Event,
-        messages: impl Iterator<Item = Message>,
+        messages: impl Iterator<Item = RecordedDelivery>,
     ) {
         let original = Original::new(event);
         let mut times = vec![record.event.accepted_at];
@@ -222,7 +226,11 @@ impl WrongMessages {
             event_id: event.id.as_str().into(),
             message,
             times: times.clone(),
-            search_key: Some(search_key(None, &event.id, original.resolve(message.form))),
+            search_key: Some(search_key(
+                None,
+                &event.id,
+                original.resolve(message.content_hash),
+            )),
             waits_at: None,
             is_leased: false,
             is_search_incomplete: false,
@@ -236,13 +244,13 @@ impl WrongMessages {
     }
 
     /// Returns the messages that were found waiting.
-    pub(super) fn located(&self) -> Vec<Located> {
+    pub(super) fn located(&self) -> Vec<MessageLocation> {
         let located = self.all.iter().filter_map(|wrong| {
             let (queue, sequence) = wrong.waits_at?;
             let message = wrong.message;
-            Some(Located {
+            Some(MessageLocation {
                 event: wrong.event,
-                recorded: (message.queue, message.sequence, message.form),
+                recorded: (message.queue, message.sequence, message.content_hash),
                 queue,
                 sequence,
             })
@@ -398,11 +406,11 @@ impl Rollout<'_> {
         states: States,
         after: u64,
         limit: u32,
-    ) -> Result<(GroupId, Vec<Peeked>), ServiceError> {
+    ) -> Result<(GroupId, Vec<PeekedEntry>), ServiceError> {
         let catalog = self.context.log().catalog();
         let latest = catalog.queue(queue.id).map_or(queue, |latest| latest);
         let moving_error = || Refusal::QueueMoving(queue.name.to_string().into()).into();
-        if latest.moving.is_some_and(|moving| moving.leaves) {
+        if latest.moving.is_some_and(|moving| moving.handover_started) {
             return Err(moving_error());
         }
 
@@ -430,14 +438,14 @@ impl Rollout<'_> {
         self,
         group: GroupId,
         subscription: Option<&Name>,
-        entries: &mut Vec<Peeked>,
+        entries: &mut Vec<PeekedEntry>,
     ) -> Result<Vec<(u64, [u64; 2])>, ServiceError> {
         let mut payloads: Vec<_> = entries
             .iter()
             .take(READ_AT_ONCE)
             .map(|entry| entry.payload)
             .collect();
-        cut(&mut payloads, |payload| *payload);
+        truncate_to_response_limit(&mut payloads, |payload| *payload);
         let batch: Vec<_> = entries.drain(..payloads.len()).collect();
 
         let bytes = response_bytes(payloads.iter().copied());

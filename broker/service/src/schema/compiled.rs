@@ -289,7 +289,7 @@ impl Schema {
         let own_looks = BYTE_LOOKS_MAX * bytes;
         let shared_looks = budget.left.min(DOCUMENT_LOOKS_MAX);
         let counter = || Counter::new(&self.text, &self.patterns, own_looks + shared_looks);
-        if !self.is_sure(bytes, budget.request_bytes) {
+        if !self.fits_budget_by_size(bytes, budget.request_bytes) {
             let looks = counter().looks(value);
             budget.left -= looks.map_or(shared_looks, |looks| looks.saturating_sub(own_looks));
             if looks.is_none() {
@@ -313,7 +313,7 @@ impl Schema {
     }
 
     /// Whether the size of a document alone shows that its check is within the budget.
-    fn is_sure(&self, bytes: usize, request_bytes: usize) -> bool {
+    fn fits_budget_by_size(&self, bytes: usize, request_bytes: usize) -> bool {
         let is_light = self.work(1) <= SURE_WEIGHT_MAX;
         let counted_bytes = if is_light { bytes } else { request_bytes };
         self.work(counted_bytes) <= SURE_WORK_MAX

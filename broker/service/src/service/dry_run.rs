@@ -10,12 +10,12 @@ use millrace_model::admin::layout::{ClusterPlan, LayoutChange};
 use millrace_model::catalog::{Movable, MoveRequest};
 use millrace_model::log::command::Receive;
 use millrace_model::ports::{
-    CatalogCopy, ChangeError, MemberChange, Message, Pieces, Relay, Status,
+    CatalogCopy, ChangeError, ClusterStatus, LeasedEvent, MemberChange, Pieces, Relay,
 };
 use millrace_model::rollout::review::{ChangeVerdict, ReviewRequest};
 use millrace_model::{
-    Answer, BoxFuture, Catalog, ClusterAdmin, Command, Feature, GroupId, Outcome, PayloadRef,
-    Proposal, Query, QueueId, Refusal, ReplicatedLog, Unavailable,
+    BoxFuture, Catalog, ClusterAdmin, Command, Feature, GroupId, Outcome, PayloadRef, Proposal,
+    Query, QueryResponse, QueueId, Refusal, ReplicatedLog, Unavailable,
 };
 use prometheus_client::registry::Registry;
 use tokio::sync::OwnedSemaphorePermit;
@@ -169,7 +169,7 @@ impl ReplicatedLog for DryRunLog {
         _: GroupId,
         _: Receive,
         _: Duration,
-    ) -> BoxFuture<'_, Result<Result<Vec<Message>, Refusal>, Unavailable>> {
+    ) -> BoxFuture<'_, Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable>> {
         refuse()
     }
 
@@ -182,7 +182,11 @@ impl ReplicatedLog for DryRunLog {
         self.real.log.ready(group, queue, wait)
     }
 
-    fn query(&self, group: GroupId, query: Query) -> BoxFuture<'_, Result<Answer, Unavailable>> {
+    fn query(
+        &self,
+        group: GroupId,
+        query: Query,
+    ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
         self.real.log.query(group, query)
     }
 
@@ -211,8 +215,8 @@ impl ReplicatedLog for DryRunLog {
     }
 
     /// Without groups: no other node has this catalog, so a change of rights waits for none.
-    fn status(&self) -> Status {
-        Status {
+    fn status(&self) -> ClusterStatus {
+        ClusterStatus {
             groups: Vec::new(),
             ..self.real.log.status()
         }
@@ -220,7 +224,7 @@ impl ReplicatedLog for DryRunLog {
 }
 
 impl ClusterAdmin for DryRunLog {
-    fn cluster_status(&self) -> BoxFuture<'_, Status> {
+    fn cluster_status(&self) -> BoxFuture<'_, ClusterStatus> {
         self.real.admin.cluster_status()
     }
 

@@ -1,12 +1,12 @@
-//! Reads the stats of all resources from the *boards*, the tables in memory on which groups and
-//! nodes publish them. A board keeps queues in versioned *blocks* of consecutive ids, and a block
-//! whose versions have not changed since the last scan is skipped.
+//! Reads the stats of all resources from the *registries*, the tables in memory in which groups and
+//! nodes publish them. A registry keeps queues in versioned *blocks* of consecutive ids, and a
+//! block whose versions have not changed since the last scan is skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use millrace_model::observe::board::{Block, BlockVersion, Board, StatsKey};
+use millrace_model::observe::board::{Block, BlockVersion, StatsKey, StatsRegistry};
 use millrace_model::{QueueId, Watch as _};
 
 use super::{Watcher, merge};
@@ -16,7 +16,7 @@ use crate::sums::Sums;
 pub(super) type BlockSums = BTreeMap<Block, CachedBlock>;
 
 pub(super) struct CachedBlock {
-    /// The block's version on each board that has it.
+    /// The block's version in each registry that has it.
     versions: Vec<BlockVersion>,
     sums: Sums,
 }
@@ -44,18 +44,18 @@ impl Watcher {
             }
         }
 
-        let boards = (self.boards)();
+        let registries = (self.registries)();
         // Scan other resources first, because the queues can use up the history's memory.
         let other_resources = (
             Bound::Excluded(StatsKey::Queue(QueueId(u32::MAX))),
             Bound::Unbounded,
         );
-        self.scan_range(&boards, other_resources, &mut visited, &mut visit);
+        self.scan_range(&registries, other_resources, &mut visited, &mut visit);
 
-        // A cached sum stays valid while its block has the same version on every board.
+        // A cached sum stays valid while its block has the same version on every registry.
         let mut blocks = BTreeMap::<Block, Vec<BlockVersion>>::new();
-        let all_boards = boards.iter().chain([&self.reports]);
-        for (block, version) in all_boards.flat_map(|board| board.blocks()) {
+        let all_boards = registries.iter().chain([&self.reports]);
+        for (block, version) in all_boards.flat_map(|registry| registry.blocks()) {
             blocks.entry(block).or_default().push(version);
         }
         cache.retain(|block, cached| {
@@ -69,7 +69,7 @@ impl Watcher {
         blocks.retain(|block, _| !cache.contains_key(block));
         for (block, versions) in blocks {
             let mut sums = Sums::default();
-            self.scan_range(&boards, block.queues(), &mut visited, |queue, stats| {
+            self.scan_range(&registries, block.queues(), &mut visited, |queue, stats| {
                 sums.add(queue, stats);
                 visit(queue, stats);
             });
@@ -84,7 +84,7 @@ impl Watcher {
     /// groups' stats.
     fn scan_range(
         &self,
-        boards: &[Arc<Board>],
+        registries: &[Arc<StatsRegistry>],
         range: impl RangeBounds<StatsKey> + Clone,
         visited: &mut ResourceSet,
         mut visit: impl FnMut(StatsKey, &[u64]),
@@ -92,7 +92,7 @@ impl Watcher {
         let mut reported = BTreeMap::new();
         self.reports
             .each_in(range.clone(), |resource, stats| match resource {
-                // A topic without events is on no group's board.
+                // A topic without events is in no group's registry.
                 StatsKey::Topic(_) if self.group_stats(resource).is_none() => {
                     visit(resource, stats);
                 }
@@ -102,8 +102,8 @@ impl Watcher {
                 _ => visit(resource, stats),
             });
 
-        for board in boards {
-            board.each_in(range.clone(), |resource, stats| {
+        for registry in registries {
+            registry.each_in(range.clone(), |resource, stats| {
                 if !visited.insert(resource) {
                     return;
                 }
@@ -146,24 +146,24 @@ impl ResourceSet {
 mod tests {
     use std::sync::Mutex;
 
-    use millrace_model::observe::board::BoardWriter;
+    use millrace_model::observe::board::StatsWriter;
 
     use super::super::Partitions;
     use super::*;
 
     #[test]
     fn skipping_unchanged_blocks_records_the_same_history() {
-        let boards: [Arc<Board>; 3] = Default::default();
-        let mut writers = boards.clone().map(BoardWriter::new);
+        let registries: [Arc<StatsRegistry>; 3] = Default::default();
+        let mut writers = registries.clone().map(StatsWriter::new);
         let partitions = Arc::new(Mutex::new(Partitions::new()));
         let folder = tempfile::tempdir().unwrap();
         let [cached, complete] = [(); 2].map(|()| {
-            let (groups, partitions) = (boards[1..].to_vec(), Arc::clone(&partitions));
+            let (groups, partitions) = (registries[1..].to_vec(), Arc::clone(&partitions));
             Watcher::open(
                 folder.path(),
                 1 << 20,
                 move || groups.clone(),
-                Arc::clone(&boards[0]),
+                Arc::clone(&registries[0]),
             )
             .with_partitions(move || partitions.lock().unwrap().clone())
         });
@@ -198,12 +198,15 @@ mod tests {
 
     #[test]
     fn only_the_block_of_a_changed_queue_is_read_again() {
-        let (board, folder) = (Arc::<Board>::default(), tempfile::tempdir().unwrap());
-        let mut writer = BoardWriter::new(Arc::clone(&board));
+        let (registry, folder) = (
+            Arc::<StatsRegistry>::default(),
+            tempfile::tempdir().unwrap(),
+        );
+        let mut writer = StatsWriter::new(Arc::clone(&registry));
         let watcher = Watcher::open(
             folder.path(),
             0,
-            move || vec![Arc::clone(&board)],
+            move || vec![Arc::clone(&registry)],
             Arc::default(),
         );
         let mut cache = BlockSums::new();

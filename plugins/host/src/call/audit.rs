@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use millrace_model::{Event, Timestamp};
 
-use crate::call::binding::{Binding, Verdict};
+use crate::call::binding::{Binding, PluginResult};
 use crate::runtime::instance::Decision;
 
 /// The number of initial runs of a binding that are all audited.
@@ -45,7 +45,7 @@ impl Binding {
         self: &Arc<Self>,
         events: &[&Event],
         accepted_at: Timestamp,
-        verdicts: &[Verdict],
+        verdicts: &[PluginResult],
     ) {
         if self.keeps_state() || !is_due(self.next_run()) {
             return;
@@ -58,7 +58,7 @@ impl Binding {
 
         let decisions = verdicts
             .iter()
-            .map(|verdict| verdict.said.as_ref().ok().cloned());
+            .map(|verdict| verdict.result.as_ref().ok().cloned());
         let audit = Audit {
             events: events
                 .iter()
@@ -97,8 +97,8 @@ impl Audit {
             // A new instance has already confirmed each failure.
             let Some(in_batch) = in_batch else { continue };
             let mut verdicts = other.run(&[event], self.accepted_at, &budget).await.ok()?;
-            let alone = verdicts.pop().and_then(|verdict| verdict.said.ok());
-            let is_kept = |decision: &Decision| !matches!(decision, Decision::NoRoom);
+            let alone = verdicts.pop().and_then(|verdict| verdict.result.ok());
+            let is_kept = |decision: &Decision| !matches!(decision, Decision::OverBudget);
             if is_kept(in_batch) && alone.is_some_and(|alone| is_kept(&alone) && alone != *in_batch)
             {
                 return Some(event.id.clone());

@@ -36,9 +36,9 @@ use crate::runtime::instance::Decision;
 
 /// The result of a plugin for one event.
 #[derive(Clone)]
-pub(crate) struct Verdict {
+pub(crate) struct PluginResult {
     /// A decision, or why the plugin failed on it.
-    pub(crate) said: Result<Decision, Failure>,
+    pub(crate) result: Result<Decision, Failure>,
     /// Its share of the instructions that the call used.
     pub(crate) fuel: u64,
     /// The event's share of the call's duration, including waits. Zero if the call failed.
@@ -52,11 +52,11 @@ pub(crate) struct Verdict {
     pub(crate) is_filtered: bool,
 }
 
-impl Verdict {
+impl PluginResult {
     /// A verdict that used no fuel and no time.
-    pub(crate) fn of(said: Result<Decision, Failure>) -> Self {
+    pub(crate) fn of(result: Result<Decision, Failure>) -> Self {
         Self {
-            said,
+            result,
             fuel: 0,
             time: Duration::ZERO,
             ran: Duration::ZERO,
@@ -173,7 +173,7 @@ impl Binding {
 
     /// Runs the plugin on all events in calls of bounded size, and returns one verdict for each. A
     /// call that fails as a whole is repeated in parts, so that a bad event fails alone. A verdict
-    /// that does not fit into `budget` becomes [`Decision::NoRoom`].
+    /// that does not fit into `budget` becomes [`Decision::OverBudget`].
     ///
     /// # Errors
     /// [`PlanError`] when no turn, instance or component is available.
@@ -182,7 +182,7 @@ impl Binding {
         events: &[&Event],
         accepted_at: Timestamp,
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         let _place = self
             .places
             .try_acquire()
@@ -219,7 +219,7 @@ impl Binding {
         events: &[&Event],
         accepted_at: Timestamp,
         budget: &PlanBudget<'_>,
-        verdicts: &mut Vec<Verdict>,
+        verdicts: &mut Vec<PluginResult>,
     ) -> Result<(), NotReady> {
         let mut instance = self.instance().await?;
         let mut batching = Batching::new(&self.shared.sandbox.limits, &self.batch_events);
@@ -289,12 +289,12 @@ impl Binding {
         events: &[&Event],
         accepted_at: Timestamp,
         budget: &PlanBudget<'_>,
-        verdicts: &mut [Verdict],
+        verdicts: &mut [PluginResult],
     ) -> Result<(), PlanError> {
         let mut isolation = Isolation::new(self.shared.sandbox.limits.isolation_time_max);
         let mut restarts = 0;
         for (event, verdict) in events.iter().zip(verdicts) {
-            let may_succeed = matches!(&verdict.said, Err(failure) if failure.may_succeed);
+            let may_succeed = matches!(&verdict.result, Err(failure) if failure.may_succeed);
             if !may_succeed || !isolation.goes_on() {
                 continue;
             }
@@ -306,7 +306,7 @@ impl Binding {
             };
             match again {
                 Ok(Ok(mut results)) => *verdict = kept(budget, results.swap_remove(0))?,
-                Ok(Err(failure)) => verdict.said = Err(failure),
+                Ok(Err(failure)) => verdict.result = Err(failure),
                 // If the plugin cannot be started, its first result stands.
                 Err(not_ready) => return self.failure(not_ready).map(drop),
             }
@@ -319,7 +319,7 @@ impl Binding {
         event: &Event,
         accepted_at: Timestamp,
         isolation: &mut Isolation,
-    ) -> Result<Result<Vec<Verdict>, Failure>, NotReady> {
+    ) -> Result<Result<Vec<PluginResult>, Failure>, NotReady> {
         let mut instance = self.fresh().await?;
         let result = self.call(&mut instance, &[event], accepted_at).await?;
         self.stats.tried_again();
@@ -355,7 +355,7 @@ impl Binding {
         instance: &mut Configured,
         events: &[&Event],
         accepted_at: Timestamp,
-    ) -> Result<Result<Vec<Verdict>, Failure>, NotReady> {
+    ) -> Result<Result<Vec<PluginResult>, Failure>, NotReady> {
         if self.account.is_heavy() {
             instance.begin_slowly(self.shared.sandbox.slow_place(self.tenant).await);
         }
@@ -374,11 +374,11 @@ impl Binding {
                 let count = u32::try_from(events.len()).unwrap_or(u32::MAX);
                 let time = time / count;
                 let ran = instance.ran() / count;
-                let verdicts = results.into_iter().map(|result| Verdict {
+                let verdicts = results.into_iter().map(|result| PluginResult {
                     fuel,
                     time,
                     ran,
-                    ..Verdict::of(result)
+                    ..PluginResult::of(result)
                 });
                 Ok(Ok(verdicts.collect()))
             }
@@ -468,10 +468,10 @@ impl Binding {
             .ok_or(PlanError::Overloaded)
     }
 
-    fn count(&self, verdicts: &[Verdict]) {
+    fn count(&self, verdicts: &[PluginResult]) {
         let keeps_state = self.keeps_state();
         for verdict in verdicts {
-            match &verdict.said {
+            match &verdict.result {
                 Err(failure) => self.stats.failed(&failure.code),
                 // The result is used, but a new instance may change it: raise `plugin-fails`.
                 Ok(_) if keeps_state => self.stats.failed("impure_plugin"),
@@ -481,15 +481,18 @@ impl Binding {
     }
 }
 
-/// Charges the verdict to `budget`, or makes it [`Decision::NoRoom`] if it does not fit.
-pub(crate) fn kept(budget: &PlanBudget<'_>, verdict: Verdict) -> Result<Verdict, PlanError> {
-    let result = verdict.said.as_ref();
+/// Charges the verdict to `budget`, or makes it [`Decision::OverBudget`] if it does not fit.
+pub(crate) fn kept(
+    budget: &PlanBudget<'_>,
+    verdict: PluginResult,
+) -> Result<PluginResult, PlanError> {
+    let result = verdict.result.as_ref();
     let bytes = result.map_or_else(Failure::bytes, Decision::bytes);
-    if budget.take(size_of::<Verdict>() + bytes)? {
+    if budget.take(size_of::<PluginResult>() + bytes)? {
         return Ok(verdict);
     }
-    Ok(Verdict {
-        said: Ok(Decision::NoRoom),
+    Ok(PluginResult {
+        result: Ok(Decision::OverBudget),
         ..verdict
     })
 }
@@ -500,11 +503,11 @@ fn fail_all(
     count: usize,
     failure: &Failure,
     fuel: u64,
-    verdicts: &mut Vec<Verdict>,
+    verdicts: &mut Vec<PluginResult>,
 ) -> Result<(), PlanError> {
     for _ in 0..count {
-        let failed = Verdict::of(Err(failure.clone()));
-        verdicts.push(kept(budget, Verdict { fuel, ..failed })?);
+        let failed = PluginResult::of(Err(failure.clone()));
+        verdicts.push(kept(budget, PluginResult { fuel, ..failed })?);
     }
     Ok(())
 }

@@ -51,7 +51,7 @@ fn work() -> io::Result<Result<(), String>> {
     // the limit.
     std::thread::Builder::new().spawn(move || end_with_the_broker(&wait))?;
     start_threads(request.threads)?;
-    restrain(&request)?;
+    set_resource_limits(&request)?;
 
     let component = component()?;
     has_component.send(()).map_err(io::Error::other)?;
@@ -126,7 +126,7 @@ fn start_threads(threads: usize) -> io::Result<()> {
 }
 
 /// Sets hard resource limits for this process.
-fn restrain(request: &CompileRequest) -> io::Result<()> {
+fn set_resource_limits(request: &CompileRequest) -> io::Result<()> {
     let no_dumps = Rlimit {
         current: Some(0),
         maximum: Some(0),

@@ -100,7 +100,7 @@ impl Compiler {
             bytes,
             _place: Arc::new(place),
         };
-        let compiled = self.get(digest, &source, self.patience()).await;
+        let compiled = self.get(digest, &source, self.timeout()).await;
         if matches!(compiled, Err(CompileError::Invalid(_))) {
             self.cache.remove(digest);
         }
@@ -131,11 +131,11 @@ impl Compiler {
         bytes: u64,
     ) -> Result<(), CompileError> {
         let source = Source::Stored(bytes);
-        self.get(digest, &source, self.patience()).await.map(drop)
+        self.get(digest, &source, self.timeout()).await.map(drop)
     }
 
     /// A component may pass through both lanes, and may have to wait for others.
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         self.sandbox.limits.compile_time_max * 2
     }
 

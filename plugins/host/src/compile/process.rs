@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::compile::cgroup::Cgroup;
 use crate::compile::request::{CompileRequest, code};
 use crate::limits::Limits;
-use crate::runtime::engine::Form;
+use crate::runtime::engine::EngineLayout;
 
 /// Longest error message that is read from the process, in bytes.
 const MESSAGE_BYTES_MAX: u64 = 4096;
@@ -75,7 +75,7 @@ impl Ended {
 pub(crate) struct CompilerProcess {
     program: PathBuf,
     arguments: Vec<String>,
-    form: Form,
+    form: EngineLayout,
     threads: usize,
     memory_bytes_max: u64,
     artifact_bytes_max: u64,
@@ -86,7 +86,7 @@ pub(crate) struct CompilerProcess {
 
 impl CompilerProcess {
     /// Sets up processes that compile for an engine of this form.
-    pub(crate) fn new(compilation: &Compilation, form: Form, limits: &Limits) -> Self {
+    pub(crate) fn new(compilation: &Compilation, form: EngineLayout, limits: &Limits) -> Self {
         Self {
             program: compilation.program.clone(),
             arguments: compilation.arguments.clone(),

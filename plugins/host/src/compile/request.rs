@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::engine::Form;
+use crate::runtime::engine::EngineLayout;
 
 /// Largest request, in bytes.
 pub(crate) const REQUEST_BYTES_MAX: usize = 64 << 10;
@@ -15,7 +15,7 @@ pub(crate) const REQUEST_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct CompileRequest {
     /// The settings of the target engine.
-    pub(crate) form: Form,
+    pub(crate) form: EngineLayout,
     /// The path of the output file, which must not exist yet.
     pub(crate) output: PathBuf,
     /// Largest compiled component, in bytes.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::observe::metric::{Figures as _, PluginFigures};
+use millrace_model::observe::metric::{PluginStats, Stats as _};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeCounterValue, NoLabelSet};
 use prometheus_client::metrics::counter::Counter;
@@ -180,9 +180,9 @@ impl AllStats {
     }
 
     /// The stats of each plugin version over all subscriptions.
-    pub(crate) fn snapshot(&self) -> BTreeMap<String, PluginFigures> {
+    pub(crate) fn snapshot(&self) -> BTreeMap<String, PluginStats> {
         let by_labels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut sums = BTreeMap::<_, PluginFigures>::new();
+        let mut sums = BTreeMap::<_, PluginStats>::new();
         for ([plugin, ..], stats) in by_labels.iter() {
             let sum = sums.entry(plugin.clone()).or_default();
             *sum = sum.with(stats.snapshot());
@@ -270,9 +270,9 @@ impl Collector for AllStats {
 }
 
 impl Stats {
-    fn snapshot(&self) -> PluginFigures {
+    fn snapshot(&self) -> PluginStats {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        PluginFigures {
+        PluginStats {
             events: read(&self.events),
             failures: self.failures().iter().map(|(_, count)| count).sum(),
             retries: read(&self.retries),
@@ -280,7 +280,7 @@ impl Stats {
             fuel: read(&self.fuel),
             calls: read(&self.units),
             log_lines: read(&self.lines),
-            ..PluginFigures::default()
+            ..PluginStats::default()
         }
     }
 

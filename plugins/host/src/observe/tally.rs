@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use millrace_model::limit::REPORT_COUNTS_MAX;
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::observe::metric::{ArrivalFigures, SubscriptionFigures};
+use millrace_model::observe::metric::{ArrivalStats, SubscriptionStats};
 use millrace_model::rollout::change::Trace;
 use millrace_model::{SubscriptionId, TopicId};
 
@@ -17,7 +17,7 @@ pub(crate) type EventCount = Arc<AtomicU64>;
 /// Counts a subscription's decisions. Filtered events are not counted one by one, since the index
 /// skips most of them: they are the topic's events minus those with another outcome.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct DecisionCounters {
     delivered: AtomicU64,
     dropped: AtomicU64,
     parked: AtomicU64,
@@ -28,7 +28,7 @@ pub(crate) struct Tally {
     topic_events_at_start: u64,
 }
 
-impl Tally {
+impl DecisionCounters {
     /// Counts the outcome of an event.
     pub(crate) fn count_decision(&self, outcome: Verdict) {
         let counter = match outcome {
@@ -41,7 +41,7 @@ impl Tally {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn snapshot(&self) -> SubscriptionFigures {
+    fn snapshot(&self) -> SubscriptionStats {
         let delivered = self.delivered.load(Ordering::Relaxed);
         let dropped = self.dropped.load(Ordering::Relaxed);
         let parked = self.parked.load(Ordering::Relaxed);
@@ -49,13 +49,13 @@ impl Tally {
 
         let matched = delivered + dropped + parked + rejected;
         let arrived = self.topic_events.load(Ordering::Relaxed) - self.topic_events_at_start;
-        SubscriptionFigures {
+        SubscriptionStats {
             delivered,
             filtered: arrived.saturating_sub(matched),
             dropped,
             parked,
             rejected,
-            ..SubscriptionFigures::default()
+            ..SubscriptionStats::default()
         }
     }
 }
@@ -80,8 +80,8 @@ impl Arrivals {
         }
     }
 
-    fn snapshot(&self) -> ArrivalFigures {
-        ArrivalFigures {
+    fn snapshot(&self) -> ArrivalStats {
+        ArrivalStats {
             dropped_early: 0,
             refused: self.refused.load(Ordering::Relaxed),
             unmatched: self.unmatched.load(Ordering::Relaxed),
@@ -129,9 +129,9 @@ pub(crate) struct Tallies {
     topic_events: Mutex<BTreeMap<TopicId, Weak<AtomicU64>>>,
     arrivals: Counters<TopicId, Arrivals>,
     /// The subscriptions that run while an event is published.
-    synchronous: Counters<SubscriptionId, Tally>,
+    synchronous: Counters<SubscriptionId, DecisionCounters>,
     /// The subscriptions that read their topic's retained events on this node.
-    asynchronous: Counters<SubscriptionId, Tally>,
+    asynchronous: Counters<SubscriptionId, DecisionCounters>,
 }
 
 impl Tallies {
@@ -157,11 +157,15 @@ impl Tallies {
     }
 
     /// The counters of a synchronous subscription. `topic_events` is the counter of its topic.
-    pub(crate) fn synchronous(&self, id: SubscriptionId, topic_events: &EventCount) -> Arc<Tally> {
-        self.synchronous.get_or_create(id, || Tally {
+    pub(crate) fn synchronous(
+        &self,
+        id: SubscriptionId,
+        topic_events: &EventCount,
+    ) -> Arc<DecisionCounters> {
+        self.synchronous.get_or_create(id, || DecisionCounters {
             topic_events_at_start: topic_events.load(Ordering::Relaxed),
             topic_events: Arc::clone(topic_events),
-            ..Tally::default()
+            ..DecisionCounters::default()
         })
     }
 
@@ -182,8 +186,10 @@ impl Tallies {
     }
 
     /// The count of the events that an asynchronous subscription has read, and its counters.
-    pub(crate) fn asynchronous(&self, id: SubscriptionId) -> (EventCount, Arc<Tally>) {
-        let counters = self.asynchronous.get_or_create(id, Tally::default);
+    pub(crate) fn asynchronous(&self, id: SubscriptionId) -> (EventCount, Arc<DecisionCounters>) {
+        let counters = self
+            .asynchronous
+            .get_or_create(id, DecisionCounters::default);
         (Arc::clone(&counters.topic_events), counters)
     }
 
@@ -194,14 +200,14 @@ impl Tallies {
     }
 
     /// The stats of all subscriptions.
-    pub(crate) fn subscription_stats(&self) -> BTreeMap<SubscriptionId, SubscriptionFigures> {
-        let mut stats = self.synchronous.snapshot(Tally::snapshot);
-        stats.extend(self.asynchronous.snapshot(Tally::snapshot));
+    pub(crate) fn subscription_stats(&self) -> BTreeMap<SubscriptionId, SubscriptionStats> {
+        let mut stats = self.synchronous.snapshot(DecisionCounters::snapshot);
+        stats.extend(self.asynchronous.snapshot(DecisionCounters::snapshot));
         stats
     }
 
     /// The stats of all topics.
-    pub(crate) fn topic_stats(&self) -> BTreeMap<TopicId, ArrivalFigures> {
+    pub(crate) fn topic_stats(&self) -> BTreeMap<TopicId, ArrivalStats> {
         self.arrivals.snapshot(Arrivals::snapshot)
     }
 }
@@ -224,11 +230,11 @@ mod tests {
         tallies
             .synchronous(SubscriptionId(7), &topic_events)
             .count_decision(Verdict::Parked);
-        let expected = SubscriptionFigures {
+        let expected = SubscriptionStats {
             delivered: 1,
             parked: 1,
             filtered: 2,
-            ..SubscriptionFigures::default()
+            ..SubscriptionStats::default()
         };
         assert_eq!(
             tallies.subscription_stats(),

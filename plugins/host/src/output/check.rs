@@ -8,7 +8,7 @@ use millrace_model::catalog::{Catalog, Queue, Subscription};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::limit::{DURATION_SECONDS_MAX, EVENT_DELIVERIES_MAX, EVENT_FORMS_BYTES_MAX};
 use millrace_model::messaging::output::{self, Destination, UNTOUCHED};
-use millrace_model::router::{PlanRequest, Scope};
+use millrace_model::router::{PlanRequest, PlanScope};
 use millrace_model::{Event, Name, Notification, SubscriptionConfig, Timestamp};
 
 use crate::output::draft::Due;
@@ -159,7 +159,7 @@ pub(crate) fn check_due(
     request: &PlanRequest,
 ) -> Result<(), Failure> {
     let until_due = match due {
-        Some(Due(Some(due))) if matches!(request.scope, Scope::Topic) => {
+        Some(Due(Some(due))) if matches!(request.scope, PlanScope::Topic) => {
             Some(due.since(request.accepted_at))
         }
         _ => None,
@@ -266,9 +266,10 @@ impl OutputCheck {
             Decision::Outputs(outputs) | Decision::Handled(outputs, _) => {
                 self.checked(to, event, outputs)
             }
-            Decision::Keep(false) | Decision::To(_) | Decision::Refuse(_) | Decision::NoRoom => {
-                Some(Vec::new())
-            }
+            Decision::Keep(false)
+            | Decision::To(_)
+            | Decision::Refuse(_)
+            | Decision::OverBudget => Some(Vec::new()),
         }
     }
 

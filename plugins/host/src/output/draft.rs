@@ -344,7 +344,7 @@ mod tests {
             queue: QueueId(1),
             payload,
             delay_ms: None,
-            marks: millrace_model::Marks::default(),
+            marks: millrace_model::EntryMetadata::default(),
             partition: None,
         }
     }

@@ -86,7 +86,7 @@ impl Targets {
             },
             DestinationRef::Queue(name) => match catalog.queues.get(name) {
                 Some(queue) if queue.takes_from(topic) => Target::of(queue),
-                None if config.is_loose() => dead_letter_queue
+                None if config.allows_missing_queues() => dead_letter_queue
                     .map_or_else(|| Target::Gone(name.clone()), |queue| Target::of(queue)),
                 None if name.account() == topic.account() => Target::Missing(name.clone()),
                 _ => Target::Closed(name.clone()),

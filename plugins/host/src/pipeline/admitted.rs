@@ -7,9 +7,9 @@ use millrace_model::rollout::score::Score;
 use millrace_model::router::{Admitted, Rejection, TopicRules};
 use millrace_model::{Event, Problem, Timestamp};
 
-use crate::call::binding::Verdict;
+use crate::call::binding::PluginResult;
 use crate::output::edit;
-use crate::pipeline::versions::Versions;
+use crate::pipeline::versions::PerVersion;
 use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
 
@@ -27,7 +27,7 @@ pub(crate) fn apply_decision(
     let changed = match decision.map_err(&redact) {
         Ok(Decision::Keep(true)) => return Ok(None),
         Ok(Decision::Refuse(why)) => return Err(Rejection::ByAdmission(why)),
-        Ok(Decision::NoRoom) => return Err(Rejection::PlansTooLarge),
+        Ok(Decision::OverBudget) => return Err(Rejection::PlansTooLarge),
         Ok(Decision::Keep(false)) => return refused("filtered", FILTERED),
         Ok(Decision::Outputs(outputs)) => match <[_; 1]>::try_from(outputs) {
             Ok([output]) if !output.to.is_empty() || output.delay_ms.is_some() => Err(
@@ -64,8 +64,8 @@ pub(crate) struct AdmissionCheck {
 
 impl AdmissionCheck {
     /// As [`apply_decision`], but an event that the topic's rules then refuse counts as refused.
-    pub(crate) async fn result(&self, event: &Event, verdict: &Verdict) -> Admitted {
-        let changed = apply_decision(event, verdict.said.clone(), |failure| failure)?;
+    pub(crate) async fn result(&self, event: &Event, verdict: &PluginResult) -> Admitted {
+        let changed = apply_decision(event, verdict.result.clone(), |failure| failure)?;
         let accepted = changed.as_ref().unwrap_or(event).clone();
         match self.rules.refusal(accepted).await {
             Some(problem) => Err(Rejection::ByAdmission(problem)),
@@ -80,18 +80,18 @@ impl AdmissionCheck {
         &self,
         score: &mut Score,
         event: &Event,
-        Versions { present, new }: Versions<&Verdict>,
+        PerVersion { current, new }: PerVersion<&PluginResult>,
     ) {
         // A result that did not fit into memory says nothing about its version.
-        if [present, new]
+        if [current, new]
             .iter()
-            .any(|verdict| matches!(verdict.said, Ok(Decision::NoRoom)))
+            .any(|verdict| matches!(verdict.result, Ok(Decision::OverBudget)))
         {
             score.skipped += 1;
             return;
         }
 
-        let from = self.result(event, present).await;
+        let from = self.result(event, current).await;
         let to = self.result(event, new).await;
         let has_failed =
             |result: &Admitted| matches!(result, Err(Rejection::AdmissionFailed { .. }));
@@ -108,7 +108,7 @@ impl AdmissionCheck {
         score.to.failed += u64::from(new_fails);
         score.newly_failed += u64::from(new_fails && !has_failed(&from));
 
-        for (counters, fuel) in [(&mut score.from, present.fuel), (&mut score.to, new.fuel)] {
+        for (counters, fuel) in [(&mut score.from, current.fuel), (&mut score.to, new.fuel)] {
             if fuel > 0 {
                 counters.fuel.count(fuel);
             }

@@ -12,14 +12,14 @@ use millrace_model::config::pipeline::{PluginBinding, label};
 use millrace_model::event::Event;
 use millrace_model::filter::Filter;
 use millrace_model::messaging::decision::Verdict as Outcome;
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::timer::Timer;
 use millrace_model::router::PlanError;
 use millrace_model::{Account, Catalog, Timestamp};
 
 use self::flow::Flow;
-pub(crate) use self::piece::Site;
-use crate::call::binding::{Binding, StateAt, Verdict};
+pub(crate) use self::piece::SubscriptionContext;
+use crate::call::binding::{Binding, PluginResult, StateAt};
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::observe::owner::Owner;
@@ -32,7 +32,7 @@ pub(crate) struct Chain {
     stages: Vec<Arc<Binding>>,
     /// The display name of the version ([`label`]).
     pub(crate) label: String,
-    site: Site,
+    site: SubscriptionContext,
     /// Whether it is a topic's admission, and has a transform.
     redacts: bool,
     /// The version's filter, if another one can have let an event in.
@@ -44,7 +44,7 @@ pub(crate) struct Chain {
 pub(crate) struct Run<'r> {
     pub(crate) accepted_at: Timestamp,
     /// The state for a stateful stage.
-    pub(crate) memory: Option<&'r Arc<dyn Memory>>,
+    pub(crate) memory: Option<&'r Arc<dyn PluginStateAccess>>,
     /// Whether stateless stages are audited now and then.
     pub(crate) audits: bool,
     /// Whether the events are those of timers, which enter at the stateful stage.
@@ -60,7 +60,7 @@ impl Chain {
         shared: &Arc<Shared>,
         catalog: &Catalog,
         stages: &[PluginBinding],
-        site: Site,
+        site: SubscriptionContext,
         owner: Option<&Owner>,
     ) -> Result<Self, PlanError> {
         let mut bindings = Vec::with_capacity(stages.len());
@@ -116,7 +116,7 @@ impl Chain {
         events: &[&Event],
         accepted_at: Timestamp,
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         let run = Run {
             accepted_at,
             memory: None,
@@ -135,7 +135,7 @@ impl Chain {
         events: &[&Event],
         state: StateAt<'_>,
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         let run = Run {
             accepted_at: state.at,
             memory: Some(state.memory),
@@ -154,7 +154,7 @@ impl Chain {
         events: &[&Event],
         run: Run<'_>,
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         match self.filter() {
             // Boxed: only a trial of a filter pays for it.
             Some(filter) if !run.are_timers => {
@@ -171,18 +171,18 @@ impl Chain {
         events: &[&Event],
         run: Run<'_>,
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         let mut matching_places = Vec::new();
         let mut matching_events = Vec::new();
         for (place, event) in events.iter().enumerate() {
-            if filter.takes(event) {
+            if filter.matches(event) {
                 matching_places.push(place);
                 matching_events.push(*event);
             }
             tokio::task::coop::consume_budget().await;
         }
 
-        let mut verdicts = vec![Verdict::filtered(); events.len()];
+        let mut verdicts = vec![PluginResult::filtered(); events.len()];
         if !matching_events.is_empty() {
             let decided = self.decide_all(&matching_events, run, budget).await?;
             for (place, verdict) in matching_places.into_iter().zip(decided) {
@@ -197,12 +197,12 @@ impl Chain {
         events: &[&Event],
         run: Run<'_>,
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         let mut verdicts = match &self.stages[..] {
             _ if run.are_timers && !self.has_timers() => {
-                vec![Verdict::of(Err(Failure::no_timers())); events.len()]
+                vec![PluginResult::of(Err(Failure::no_timers())); events.len()]
             }
-            [] => vec![Verdict::of(Ok(Decision::Keep(true))); events.len()],
+            [] => vec![PluginResult::of(Ok(Decision::Keep(true))); events.len()],
             [only] => run.stage(only, events, budget).await?,
             // Boxed: a single plugin pays nothing for it.
             _ => Box::pin(self.pipe(events, run, budget)).await?,
@@ -223,7 +223,7 @@ impl Chain {
         events: &[&Event],
         run: Run<'_>,
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         let is_stateful = run.memory.is_some() && self.is_stateful();
         let timers_at = self.stages.iter().position(|stage| stage.has_timers());
         let mut flow = Flow::new(
@@ -291,7 +291,7 @@ impl Chain {
         self.stages.is_empty()
     }
 
-    /// The stage at `index`, as in [`Verdict::stage`]; `None` for no plugin.
+    /// The stage at `index`, as in [`PluginResult::stage`]; `None` for no plugin.
     pub(crate) fn stage(&self, index: usize) -> Option<&Binding> {
         self.stages.get(index).map(|stage| &**stage)
     }
@@ -369,7 +369,7 @@ impl Run<'_> {
         stage: &Arc<Binding>,
         events: &[&Event],
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         if let Some(memory) = self.memory
             && stage.is_stateful()
         {

@@ -10,16 +10,16 @@ use millrace_lane::Tenant;
 use millrace_model::config::guard::Guard;
 use millrace_model::messaging::output::{Original, Output};
 use millrace_model::messaging::timer;
-use millrace_model::rollout::score::{DeploymentId, Score, Tally};
+use millrace_model::rollout::score::{DeploymentId, Score, VersionCounters};
 use millrace_model::{Event, Timestamp};
 
-use crate::call::binding::Verdict;
+use crate::call::binding::PluginResult;
 use crate::call::side_lane::Backlog;
 use crate::observe::score::{Pending, SharedScore};
 use crate::output::check::OutputCheck;
 use crate::pipeline::admitted::AdmissionCheck;
 use crate::pipeline::chain::Chain;
-use crate::pipeline::versions::Versions;
+use crate::pipeline::versions::PerVersion;
 use crate::runtime::instance::Decision;
 
 /// Most events that are compared in one step, so that the failures of a slow version show early. A
@@ -44,7 +44,7 @@ struct Scorer {
 /// A run of the version that decided.
 struct DecidingRun {
     events: Vec<Event>,
-    verdicts: Vec<Verdict>,
+    verdicts: Vec<PluginResult>,
     check: Arc<Check>,
 }
 
@@ -67,12 +67,12 @@ impl Comparison {
     /// Compares two versions. If `is_shadow`, the new one decides no events.
     pub(crate) fn new(
         deployment: DeploymentId,
-        Versions { present, new }: Versions<&Arc<Chain>>,
+        PerVersion { current, new }: PerVersion<&Arc<Chain>>,
         is_shadow: bool,
         guard: &Guard,
     ) -> Self {
         let shared = &new.shared;
-        let stage = new.stage(0).or_else(|| present.stage(0));
+        let stage = new.stage(0).or_else(|| current.stage(0));
         let tenant = Tenant {
             key: deployment.subscription.0.into(),
             ..stage.map(|stage| stage.tenant).unwrap_or_default()
@@ -84,7 +84,7 @@ impl Comparison {
                 Arc::clone(new)
             } else {
                 // The log and metrics of the current version cover only the events that it decides.
-                Arc::new(present.for_audit())
+                Arc::new(current.for_audit())
             },
             is_shadow,
         };
@@ -110,7 +110,7 @@ impl Comparison {
         &self,
         decider: &Arc<Chain>,
         events: &[&Event],
-        verdicts: &[Verdict],
+        verdicts: &[PluginResult],
         check: Check,
     ) {
         let check = Arc::new(check);
@@ -133,7 +133,7 @@ impl Comparison {
             let failed = decided
                 .verdicts
                 .iter()
-                .filter(|verdict| verdict.said.is_err());
+                .filter(|verdict| verdict.result.is_err());
             let trial_failures = if self.is_shadow() { 0 } else { failed.count() };
             let pending = score.pending(taken as u64, trial_failures as u64);
 
@@ -148,12 +148,12 @@ impl Comparison {
     pub(crate) fn count_unmatched_timers(
         &self,
         events: &[&Event],
-        verdicts: &[Verdict],
+        verdicts: &[PluginResult],
         check: &OutputCheck,
     ) {
         for (event, verdict) in events.iter().zip(verdicts) {
             if !is_over_budget(verdict) {
-                self.count_both(event, verdict, Some(&Verdict::not_fired()), check);
+                self.count_both(event, verdict, Some(&PluginResult::not_fired()), check);
             }
         }
     }
@@ -168,8 +168,8 @@ impl Comparison {
     pub(crate) fn count_both(
         &self,
         event: &Event,
-        decided: &Verdict,
-        other: Option<&Verdict>,
+        decided: &PluginResult,
+        other: Option<&PluginResult>,
         check: &OutputCheck,
     ) {
         let scorer = &self.scorer;
@@ -198,7 +198,12 @@ impl Scorer {
     }
 
     /// Scores a run of the deciding version against the verdicts of the other one.
-    async fn score_run(&self, decider: &Chain, decided: &DecidingRun, others: &[Verdict]) -> Score {
+    async fn score_run(
+        &self,
+        decider: &Chain,
+        decided: &DecidingRun,
+        others: &[PluginResult],
+    ) -> Score {
         let mut score = Score::default();
         for ((event, verdict), other) in decided.events.iter().zip(&decided.verdicts).zip(others) {
             let verdicts = self.by_version(verdict, other);
@@ -223,13 +228,17 @@ impl Scorer {
     }
 
     /// Assigns the verdicts of the deciding and of the other version to present and new.
-    fn by_version<'v>(&self, decided: &'v Verdict, other: &'v Verdict) -> Versions<&'v Verdict> {
-        let (present, new) = if self.is_shadow {
+    fn by_version<'v>(
+        &self,
+        decided: &'v PluginResult,
+        other: &'v PluginResult,
+    ) -> PerVersion<&'v PluginResult> {
+        let (current, new) = if self.is_shadow {
             (decided, other)
         } else {
             (other, decided)
         };
-        Versions { present, new }
+        PerVersion { current, new }
     }
 
     /// Adds one event to a score. A decision that cannot be applied counts as a failure, and a
@@ -238,16 +247,16 @@ impl Scorer {
         &self,
         score: &mut Score,
         event: &Event,
-        Versions { present, new }: Versions<&Verdict>,
+        PerVersion { current, new }: PerVersion<&PluginResult>,
         check: &OutputCheck,
     ) {
-        let from = count_verdict(&mut score.from, event, present, false, check);
+        let from = count_verdict(&mut score.from, event, current, false, check);
         let to = count_verdict(&mut score.to, event, new, true, check);
         let newly_failed = u64::from(from.is_some() && to.is_none());
         score.newly_failed += newly_failed;
 
         let drifts = match (&from, &to) {
-            (Some(from), Some(to)) if !is_over_budget(present) && !is_over_budget(new) => {
+            (Some(from), Some(to)) if !is_over_budget(current) && !is_over_budget(new) => {
                 !Original::new(event).is_same(from, to)
             }
             _ => false,
@@ -257,7 +266,7 @@ impl Scorer {
         score.drifted += u64::from(drifts);
 
         // A timer of only the current version runs nothing in the new one.
-        if event.kind == timer::EVENT_TYPE && (new.fuel > 0 || new.said.is_err()) {
+        if event.kind == timer::EVENT_TYPE && (new.fuel > 0 || new.result.is_err()) {
             score.timers.fired += 1;
             score.timers.drifted += u64::from(drifts);
             score.timers.newly_failed += newly_failed;
@@ -266,19 +275,19 @@ impl Scorer {
 }
 
 /// Whether a result did not fit into memory, so that it says nothing about its version.
-fn is_over_budget(verdict: &Verdict) -> bool {
-    matches!(verdict.said, Ok(Decision::NoRoom))
+fn is_over_budget(verdict: &PluginResult) -> bool {
+    matches!(verdict.result, Ok(Decision::OverBudget))
 }
 
 /// Counts the verdict of one version. Returns its outputs, unless the version failed.
 fn count_verdict(
-    counters: &mut Tally,
+    counters: &mut VersionCounters,
     event: &Event,
-    verdict: &Verdict,
+    verdict: &PluginResult,
     is_new: bool,
     check: &OutputCheck,
 ) -> Option<Vec<Output>> {
-    let decision = verdict.said.as_ref().ok();
+    let decision = verdict.result.as_ref().ok();
     let outputs = decision.and_then(|decision| check.outputs(event, decision, is_new));
     counters.failed += u64::from(outputs.is_none());
     // A version without a plugin uses no fuel, which the smallest bucket would overstate.

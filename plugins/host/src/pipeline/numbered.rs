@@ -1,17 +1,17 @@
-//! [`Numbered`]: the state as one version sees it. Each timer that it sets gets its number.
+//! [`VersionedState`]: the state as one version sees it. Each timer that it sets gets its number.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millrace_model::catalog::Subscription;
-use millrace_model::messaging::memory::{Memory, Moved, Scanned};
-use millrace_model::messaging::state::{Refusal, Value, Write, Writes};
+use millrace_model::messaging::memory::{PluginStateAccess, Scanned, StateConflict};
+use millrace_model::messaging::state::{StateWriteError, Value, Write, Writes};
 use millrace_model::messaging::timer::Timer;
 use millrace_model::{BoxFuture, Name, Timestamp};
 
 /// A subscription's state, for one run of a version with timers.
 #[derive(Debug)]
-pub(crate) struct Numbered {
-    memory: Arc<dyn Memory>,
+pub(crate) struct VersionedState {
+    memory: Arc<dyn PluginStateAccess>,
     topic: Name,
     subscription: Arc<Subscription>,
     number: u64,
@@ -34,9 +34,9 @@ fn merge(versions: &mut Vec<u64>, more: &[u64]) {
     versions.dedup();
 }
 
-impl Numbered {
+impl VersionedState {
     pub(crate) fn new(
-        memory: &Arc<dyn Memory>,
+        memory: &Arc<dyn PluginStateAccess>,
         (topic, subscription): (&Name, &Arc<Subscription>),
         number: u64,
         inherited: &[u64],
@@ -52,7 +52,7 @@ impl Numbered {
     }
 
     /// The state, for the plugin.
-    pub(crate) fn lend(self: &Arc<Self>) -> Arc<dyn Memory> {
+    pub(crate) fn lend(self: &Arc<Self>) -> Arc<dyn PluginStateAccess> {
         Arc::<Self>::clone(self)
     }
 
@@ -73,19 +73,22 @@ impl Numbered {
     }
 
     /// The origin versions of the timer that is pending under `key`, if any can be another version.
-    async fn pending_origins(&self, key: &str) -> Result<Vec<u64>, Moved> {
+    async fn pending_origins(&self, key: &str) -> Result<Vec<u64>, StateConflict> {
         let versions = &self.subscription.versions;
-        if versions.timed == [self.number] {
+        if versions.with_timers == [self.number] {
             return Ok(Vec::new());
         }
 
         let pending = self.memory.timer(key.to_owned()).await?;
         let event = pending.map(|timer| timer.event(&self.topic, &self.subscription.name));
-        Ok(event.map_or_else(Vec::new, |event| versions.setters(&event)))
+        Ok(event.map_or_else(Vec::new, |event| versions.origin_versions(&event)))
     }
 
     /// Sets or cancels a timer. A timer that is set keeps its origins, and gains this version.
-    async fn change(&self, Write { key, value }: Write) -> Result<Result<(), Refusal>, Moved> {
+    async fn change(
+        &self,
+        Write { key, value }: Write,
+    ) -> Result<Result<(), StateWriteError>, StateConflict> {
         let mut origins = self.pending_origins(&key).await?;
         let Some(value) = value else {
             merge(&mut self.touched().cancelled, &origins);
@@ -100,7 +103,7 @@ impl Numbered {
     }
 }
 
-impl Memory for Numbered {
+impl PluginStateAccess for VersionedState {
     fn save(&self) {
         self.memory.save();
     }
@@ -117,7 +120,7 @@ impl Memory for Numbered {
         self.memory.end(holds)
     }
 
-    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>> {
+    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, StateConflict>> {
         self.memory.get(keys)
     }
 
@@ -126,19 +129,25 @@ impl Memory for Numbered {
         prefix: String,
         after: Option<String>,
         limit: u32,
-    ) -> BoxFuture<'_, Result<Scanned, Moved>> {
+    ) -> BoxFuture<'_, Result<Scanned, StateConflict>> {
         self.memory.scan(prefix, after, limit)
     }
 
-    fn write(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+    fn write(
+        &self,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Result<(), StateWriteError>, StateConflict>> {
         self.memory.write(write)
     }
 
-    fn write_timer(&self, write: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+    fn write_timer(
+        &self,
+        write: Write,
+    ) -> BoxFuture<'_, Result<Result<(), StateWriteError>, StateConflict>> {
         Box::pin(self.change(write))
     }
 
-    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, Moved>> {
+    fn timer(&self, key: String) -> BoxFuture<'_, Result<Option<Timer>, StateConflict>> {
         self.memory.timer(key)
     }
 

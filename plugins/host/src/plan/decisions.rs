@@ -13,11 +13,11 @@ use millrace_model::messaging::decision::{self, Detail, Verdict as Outcome};
 use millrace_model::messaging::output::UNTOUCHED;
 use millrace_model::messaging::state::Writes;
 use millrace_model::rollout::change::TracedDecision;
-use millrace_model::router::{PlanError, Rejection, Scope};
+use millrace_model::router::{PlanError, PlanScope, Rejection};
 use millrace_model::{Feature, Name, config::digest};
 
 use self::note::{DecisionNote, bytes};
-use crate::call::binding::{Binding, Verdict};
+use crate::call::binding::{Binding, PluginResult};
 use crate::output::check::{Hashes, Position, Prepared, check_due};
 use crate::output::draft::RoutedEvent;
 use crate::output::edit;
@@ -67,7 +67,7 @@ impl Planner<'_> {
     pub(crate) fn apply_verdict(
         &mut self,
         here: EventAtSubscription<'_>,
-        verdict: Verdict,
+        verdict: PluginResult,
     ) -> Result<(), PlanError> {
         let here = EventAtSubscription {
             fuel: verdict.fuel,
@@ -81,14 +81,14 @@ impl Planner<'_> {
             return Ok(());
         }
 
-        match verdict.said {
+        match verdict.result {
             Ok(Decision::Keep(true)) => self.deliver_unchanged(here, Vec::new()),
             Ok(Decision::To(names)) if !names.is_empty() => self.deliver_unchanged(here, names),
             Ok(Decision::Outputs(outputs)) if !outputs.is_empty() => {
                 self.deliver_outputs(here, outputs)
             }
             Ok(Decision::Handled(outputs, writes)) => self.apply_stateful(here, outputs, writes),
-            Ok(Decision::NoRoom) => {
+            Ok(Decision::OverBudget) => {
                 self.drafts[here.routed.index].end(&self.budget, Rejection::PlansTooLarge);
                 Ok(())
             }
@@ -246,7 +246,7 @@ impl Planner<'_> {
     /// The hashes that the topic records. A redo also compares with records of format 1.
     pub(crate) fn hashes(&self) -> Hashes {
         let has_record = self.request.catalog.has(Feature::DeliveryRecord);
-        let is_redrive = matches!(self.request.scope, Scope::Redrive(_));
+        let is_redrive = matches!(self.request.scope, PlanScope::Redrive(_));
         Hashes {
             content: self.retains_events && has_record,
             bytes: self.retains_events && (is_redrive || !has_record),

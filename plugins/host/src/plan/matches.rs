@@ -10,7 +10,7 @@ use millrace_model::filter::{Budget, Exhausted, Filter, Values};
 use millrace_model::limit::{EVENT_FILTER_STEPS_MAX, REQUEST_FILTER_STEPS_MAX};
 use millrace_model::router::{PlanError, Rejection};
 
-use crate::plan::ready::{Ready, Slot};
+use crate::plan::ready::{CompiledSubscription, Slot};
 use crate::plan::ready_route::ReadyRoute;
 use crate::plan::yielding::Yielder;
 
@@ -137,7 +137,7 @@ impl Matches {
             }
         }
 
-        matches.read_error = parsed.get().and_then(Values::unread);
+        matches.read_error = parsed.get().and_then(Values::read_error);
         Ok(matches)
     }
 
@@ -182,13 +182,13 @@ impl Matches {
 
 impl FilterInput<'_> {
     /// Whether the subscription takes the event.
-    pub(crate) fn is_taken_by(&self, ready: &Ready) -> bool {
+    pub(crate) fn is_taken_by(&self, ready: &CompiledSubscription) -> bool {
         self.passes && !(ready.is_for_unmatched() && self.matches.is_matched)
     }
 
     /// Why the subscription does not take the event, unless the reason is simply that its filter
     /// does not match.
-    pub(crate) fn reason(&self, ready: &Ready) -> Option<&'static str> {
+    pub(crate) fn reason(&self, ready: &CompiledSubscription) -> Option<&'static str> {
         if self.passes {
             return Some("another subscription takes the event");
         }

@@ -8,36 +8,36 @@ use std::slice;
 use std::sync::Arc;
 
 use millrace_model::event::Event;
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::rollout::version::Versions;
 use millrace_model::router::PlanError;
 use tracing::Instrument as _;
 
-use crate::call::binding::Verdict;
+use crate::call::binding::PluginResult;
 use crate::output::edit;
 use crate::pipeline::chain::Run;
-use crate::pipeline::numbered::Numbered;
+use crate::pipeline::numbered::VersionedState;
 use crate::plan::ready::Slot;
-use crate::plan::shares::{Decided, Shares, finish_span, start_span};
+use crate::plan::shares::{Decided, SubscriptionBatch, finish_span, start_span};
 use crate::plan::side_by_side::SideBySide;
 use crate::runtime::failure::Failure;
 use crate::runtime::instance::Decision;
 
 /// The events of a request at such a subscription.
 pub(crate) struct OneByOne<'o> {
-    shares: &'o Shares<'o>,
-    memory: &'o Arc<dyn Memory>,
+    shares: &'o SubscriptionBatch<'o>,
+    memory: &'o Arc<dyn PluginStateAccess>,
     versions: &'o Versions,
 }
 
 impl<'o> OneByOne<'o> {
     /// `None` if one version can handle all events as a batch.
-    pub(crate) fn of(shares: &'o Shares<'o>) -> Option<Self> {
+    pub(crate) fn of(shares: &'o SubscriptionBatch<'o>) -> Option<Self> {
         let memory = shares.run.memory?;
         let versions = &shares.ready.subscription.versions;
         let has_choice = shares.ready.comparison.is_some()
             || versions.may_hold_timers_back()
-            || (shares.run.are_timers && versions.timed.len() > 1);
+            || (shares.run.are_timers && versions.with_timers.len() > 1);
         has_choice.then_some(Self {
             shares,
             memory,
@@ -46,7 +46,7 @@ impl<'o> OneByOne<'o> {
     }
 
     /// Decides the events at these places, up to the first that fails. Later ones get
-    /// [`Decision::NoRoom`].
+    /// [`Decision::OverBudget`].
     ///
     /// # Errors
     /// As `Chain::handle`.
@@ -59,12 +59,12 @@ impl<'o> OneByOne<'o> {
         let mut has_stopped = false;
         for place in places {
             let (slot, verdict) = if has_stopped {
-                (Slot::Present, Verdict::over_budget())
+                (Slot::Present, PluginResult::over_budget())
             } else {
                 let deciding = self.decide_one(place, side_by_side.as_ref());
                 deciding.instrument(span.clone()).await?
             };
-            has_stopped = matches!(verdict.said, Ok(Decision::NoRoom) | Err(_));
+            has_stopped = matches!(verdict.result, Ok(Decision::OverBudget) | Err(_));
             decided.push(Decided {
                 place,
                 slot,
@@ -81,7 +81,7 @@ impl<'o> OneByOne<'o> {
         &self,
         place: usize,
         side_by_side: Option<&SideBySide<'_>>,
-    ) -> Result<(Slot, Verdict), PlanError> {
+    ) -> Result<(Slot, PluginResult), PlanError> {
         let shares = self.shares;
         let event = shares.events[place];
         let (preferred, origins) = if shares.run.are_timers && !self.versions.is_empty() {
@@ -109,7 +109,7 @@ impl<'o> OneByOne<'o> {
 
     /// The version to whose share a timer belongs, and the timer's origin versions.
     fn draw_timer(&self, timer: &Event) -> (Slot, Vec<u64>) {
-        let origins = self.versions.setters(timer);
+        let origins = self.versions.origin_versions(timer);
         if self.versions.is_for_trial(timer, &origins) {
             (Slot::Trial, origins)
         } else {
@@ -129,7 +129,7 @@ impl<'o> OneByOne<'o> {
         let accepted_at = self.shares.run.accepted_at;
         let budget = keying.shared.plan_budget();
         let verdict = keying.run(&[event], accepted_at, &budget).await?.pop();
-        let first_output = match verdict.map(|verdict| verdict.said) {
+        let first_output = match verdict.map(|verdict| verdict.result) {
             Some(Ok(Decision::Outputs(outputs))) => outputs.into_iter().next(),
             _ => None,
         };
@@ -144,7 +144,7 @@ impl<'o> OneByOne<'o> {
         event: &Event,
         preferred: Slot,
         inherited: Vec<u64>,
-    ) -> Result<(Slot, Verdict), PlanError> {
+    ) -> Result<(Slot, PluginResult), PlanError> {
         let shares = self.shares;
         let ready = shares.ready;
 
@@ -160,7 +160,7 @@ impl<'o> OneByOne<'o> {
             };
 
             let versioned_state = shares.numbered(slot, &inherited);
-            let plugin_state = versioned_state.as_ref().map(Numbered::lend);
+            let plugin_state = versioned_state.as_ref().map(VersionedState::lend);
             let run = Run {
                 memory: plugin_state.as_ref().or(Some(self.memory)),
                 ..shares.run
@@ -177,7 +177,7 @@ impl<'o> OneByOne<'o> {
             // A failure counts as having outputs: it can be that of a later stage, on the items of
             // another version.
             let is_silent =
-                matches!(&verdict.said, Ok(Decision::Handled(outputs, _)) if outputs.is_empty());
+                matches!(&verdict.result, Ok(Decision::Handled(outputs, _)) if outputs.is_empty());
             origins = versioned_state.touched_origins(!is_silent);
             if self.versions.fits(number, &origins) {
                 return Ok((slot, verdict));
@@ -185,7 +185,10 @@ impl<'o> OneByOne<'o> {
             self.memory.undo();
         }
 
-        Ok((preferred, Verdict::of(Err(Failure::no_version(&origins)))))
+        Ok((
+            preferred,
+            PluginResult::of(Err(Failure::no_version(&origins))),
+        ))
     }
 
     /// The best version that is bound and can finish timers which were set by `origins`.
@@ -197,7 +200,7 @@ impl<'o> OneByOne<'o> {
         };
 
         self.versions
-            .finishers(preferred_number, origins)
+            .versions_able_to_fire(preferred_number, origins)
             .map(|number| {
                 if number == preferred_number {
                     preferred

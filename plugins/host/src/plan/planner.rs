@@ -13,18 +13,18 @@ use millrace_model::limit::TOPIC_HOPS_MAX;
 use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::messaging::timer;
 use millrace_model::rollout::change::{Trace, TracedTopic};
-use millrace_model::router::{Plan, PlanError, PlanRequest, Rejection, Scope};
+use millrace_model::router::{Plan, PlanError, PlanRequest, PlanScope, Rejection};
 
-use crate::call::binding::Verdict;
+use crate::call::binding::PluginResult;
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::output::draft::{Draft, RoutedEvent};
 use crate::pipeline::chain::Run;
 use crate::plan::matches::{Matcher, Matches};
 use crate::plan::one_by_one::OneByOne;
-use crate::plan::ready::{Ready, Slot};
+use crate::plan::ready::{CompiledSubscription, Slot};
 use crate::plan::ready_route::{ReadyRoute, Routes};
-use crate::plan::shares::{Decided, Shares};
+use crate::plan::shares::{Decided, SubscriptionBatch};
 use crate::plan::throttle::Throttle;
 use crate::plan::yielding::Yielder;
 
@@ -57,11 +57,11 @@ const TAKEN_BYTES: usize = size_of::<usize>() + size_of::<&Event>();
 #[derive(Clone, Copy)]
 pub(crate) struct EventAtSubscription<'h> {
     pub(crate) route: &'h ReadyRoute,
-    pub(crate) ready: &'h Ready,
+    pub(crate) ready: &'h CompiledSubscription,
     pub(crate) routed: &'h RoutedEvent,
     /// Instructions that the subscription's plugin used for the event.
     pub(crate) fuel: u64,
-    /// The last stage that got the event ([`Verdict::stage`]).
+    /// The last stage that got the event ([`PluginResult::stage`]).
     pub(crate) stage: usize,
     /// The version that handles the event.
     pub(crate) slot: Slot,
@@ -101,9 +101,9 @@ impl<'p> Planner<'p> {
     pub(crate) fn counts_events(&self) -> bool {
         let is_first = match self.request.scope {
             // A traced plan may be discarded for that of the other side, so it is counted later.
-            Scope::Topic => !self.request.side.is_traced,
-            Scope::Follow(_) => true,
-            Scope::Redrive(_) | Scope::Repeat(_) => false,
+            PlanScope::Topic => !self.request.side.is_traced,
+            PlanScope::Follow(_) => true,
+            PlanScope::Redrive(_) | PlanScope::Repeat(_) => false,
         };
         is_first && !self.request.is_repeat
     }
@@ -118,7 +118,7 @@ impl<'p> Planner<'p> {
 
     /// Whether the events were planned, and counted, before.
     pub(crate) fn is_repeat(&self) -> bool {
-        matches!(self.request.scope, Scope::Repeat(_)) || self.request.is_repeat
+        matches!(self.request.scope, PlanScope::Repeat(_)) || self.request.is_repeat
     }
 
     /// Whether the events at `route` are timers. At a later topic they are ordinary events.
@@ -185,7 +185,7 @@ impl<'p> Planner<'p> {
         &mut self,
         route: &ReadyRoute,
         index: usize,
-        verdict: Verdict,
+        verdict: PluginResult,
     ) -> Result<Plan, PlanError> {
         let here = EventAtSubscription {
             route,
@@ -208,12 +208,12 @@ impl<'p> Planner<'p> {
         let route = route.on_side(request.side);
 
         match &request.scope {
-            Scope::Topic => self.plan_topic(&route, &routed_events).await,
-            Scope::Redrive(subscription) | Scope::Repeat(subscription) => {
+            PlanScope::Topic => self.plan_topic(&route, &routed_events).await,
+            PlanScope::Redrive(subscription) | PlanScope::Repeat(subscription) => {
                 let route = route.with_only(shared, subscription, catalog)?;
                 self.plan_topic(&Arc::new(route), &routed_events).await
             }
-            Scope::Follow(subscription) => {
+            PlanScope::Follow(subscription) => {
                 let route = route.with_only_asynchronous(shared, subscription, catalog)?;
                 self.plan_topic(&Arc::new(route), &routed_events).await
             }
@@ -409,7 +409,7 @@ impl<'p> Planner<'p> {
         };
 
         let runs = taken.into_iter().map(async |(index, places)| {
-            let shares = Shares {
+            let shares = SubscriptionBatch {
                 request,
                 topic: route.topic(),
                 ready: &route.subscriptions[index],

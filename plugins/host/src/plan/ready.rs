@@ -1,4 +1,4 @@
-//! [`Ready`]: a subscription, prepared for routing.
+//! [`CompiledSubscription`]: a subscription, prepared for routing.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use millrace_model::{Event, Name, Notification};
 use crate::call::shared::Shared;
 use crate::observe::fuel_account::FuelAccount;
 use crate::observe::owner::Owner;
-use crate::observe::tally::Tally;
+use crate::observe::tally::DecisionCounters;
 use crate::output::targets::{BothTargets, Targets};
-use crate::pipeline::chain::{Chain, Site};
+use crate::pipeline::chain::{Chain, SubscriptionContext};
 use crate::pipeline::comparison::Comparison;
-use crate::pipeline::versions::Versions;
+use crate::pipeline::versions::PerVersion;
 
 /// The role of the version that handles an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) enum Slot {
 }
 
 /// A subscription with its filter compiled, its destinations resolved and its plugin bound.
-pub(crate) struct Ready {
+pub(crate) struct CompiledSubscription {
     pub(crate) subscription: Arc<Subscription>,
     pub(crate) filter: Option<Arc<Filter>>,
     /// Whether the canary has another filter. Each chain then applies its own.
@@ -51,7 +51,7 @@ pub(crate) struct Ready {
     /// The fuel of the versions that decide.
     pub(crate) account: Arc<FuelAccount>,
     /// Counts the decisions about published events.
-    pub(crate) tally: Arc<Tally>,
+    pub(crate) tally: Arc<DecisionCounters>,
 }
 
 /// A version in which timers may have to finish.
@@ -84,7 +84,7 @@ impl Binder<'_> {
             subscription: self.subscription.name.to_string(),
             account: Arc::clone(account),
         });
-        let site = Site {
+        let site = SubscriptionContext {
             topic: self.topic.clone(),
             subscription: self.subscription.name.clone(),
             destinations: targets.names(),
@@ -178,10 +178,10 @@ impl Binder<'_> {
         &self,
         subscription: &Arc<Subscription>,
         targets: BothTargets,
-    ) -> Result<Ready, PlanError> {
+    ) -> Result<CompiledSubscription, PlanError> {
         let config = &subscription.settings.config;
         let mut account = FuelAccount::new(config.fuel_per_second);
-        account.has_cursor = subscription.is_follower();
+        account.has_cursor = subscription.is_asynchronous();
         let account = Arc::new(account);
 
         let absence = subscription.absence(self.catalog.version);
@@ -221,7 +221,7 @@ impl Binder<'_> {
             None
         };
 
-        Ok(Ready {
+        Ok(CompiledSubscription {
             subscription: Arc::clone(subscription),
             filter,
             has_two_filters,
@@ -237,7 +237,7 @@ impl Binder<'_> {
     }
 }
 
-impl Ready {
+impl CompiledSubscription {
     /// Prepares a subscription. With `route`, the plugin's log and metrics name the subscription.
     /// `before` is the same subscription as compiled at an older revision, if its configuration did
     /// not change. Its plugins are reused, so that their instances keep running.
@@ -323,7 +323,7 @@ impl Ready {
     pub(crate) fn number(&self, slot: Slot) -> Option<u64> {
         let versions = &self.subscription.versions;
         match slot {
-            Slot::Present => (!versions.is_empty()).then_some(versions.in_force),
+            Slot::Present => (!versions.is_empty()).then_some(versions.baseline),
             Slot::Trial => versions.trial.map(|trial| trial.version),
             Slot::Earlier(number) => Some(number),
         }
@@ -392,7 +392,7 @@ impl Ready {
 /// The role that the version with this number has in a subscription.
 fn slot_of(subscription: &Subscription, number: u64) -> Slot {
     let versions = &subscription.versions;
-    if number == versions.in_force {
+    if number == versions.baseline {
         Slot::Present
     } else if versions.trial.is_some_and(|trial| trial.version == number) {
         Slot::Trial
@@ -409,8 +409,8 @@ fn comparison(
 ) -> Option<Arc<Comparison>> {
     let config = subscription.settings.config.canary.as_ref()?;
     let deployment = Deployment::on_trial(subscription.id, &subscription.deployments)?;
-    let versions = Versions {
-        present: chain?,
+    let versions = PerVersion {
+        current: chain?,
         new: canary?,
     };
     let comparison = Comparison::new(deployment, versions, config.is_shadow(), &config.guard);

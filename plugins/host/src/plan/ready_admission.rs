@@ -12,16 +12,16 @@ use millrace_model::router::PlanError;
 use crate::call::shared::Shared;
 use crate::observe::fuel_account::FuelAccount;
 use crate::observe::owner::Owner;
-use crate::pipeline::chain::{Chain, Site};
+use crate::pipeline::chain::{Chain, SubscriptionContext};
 use crate::pipeline::comparison::Comparison;
-use crate::pipeline::versions::Versions;
+use crate::pipeline::versions::PerVersion;
 
 /// The versions that admit events to a topic.
 pub(crate) struct ReadyAdmission {
     /// The topic from which it was made.
     topic: Arc<Topic>,
     /// The current version, which may have no plugin.
-    pub(crate) present: Arc<Chain>,
+    pub(crate) current: Arc<Chain>,
     /// The version on trial, and its comparison with the current one.
     pub(crate) trial: Option<(Arc<Chain>, Comparison)>,
 }
@@ -58,13 +58,13 @@ impl ReadyAdmission {
             account: Arc::new(FuelAccount::new(None)),
         };
         let bind = |stages| bind(shared, topic, catalog, stages, Some(&owner)).map(Arc::new);
-        let present = bind(config.stages())?;
+        let current = bind(config.stages())?;
 
         let mut trial = None;
         if let Some((canary, deployment)) = config.admission_canary.as_ref().zip(on_trial(topic)) {
             let new = bind(canary.stages())?;
-            let versions = Versions {
-                present: &present,
+            let versions = PerVersion {
+                current: &current,
                 new: &new,
             };
             let comparison =
@@ -74,7 +74,7 @@ impl ReadyAdmission {
 
         Ok(Some(Arc::new(Self {
             topic: Arc::clone(topic),
-            present,
+            current,
             trial,
         })))
     }
@@ -94,7 +94,7 @@ impl ReadyAdmission {
         }
         Ok(Some(Arc::new(Self {
             topic: Arc::clone(topic),
-            present: Arc::new(bind(shared, topic, catalog, stages, None)?),
+            current: Arc::new(bind(shared, topic, catalog, stages, None)?),
             trial: None,
         })))
     }
@@ -123,7 +123,7 @@ pub(crate) fn bind(
     stages: &[PluginBinding],
     owner: Option<&Owner>,
 ) -> Result<Chain, PlanError> {
-    let site = Site {
+    let site = SubscriptionContext {
         topic: topic.name.clone(),
         subscription: topic.name.clone(),
         destinations: Vec::new(),

@@ -8,13 +8,13 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use millrace_lane::Lane;
 use millrace_model::base::id::{Revision, TopicId};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::filter::Places;
+use millrace_model::filter::PropertyPaths;
 use millrace_model::router::{PlanError, PlanSide};
 use millrace_model::{FormatVersion, Name};
 
 use crate::call::shared::Shared;
 use crate::observe::tally::{Arrivals, EventCount};
-use crate::plan::ready::Ready;
+use crate::plan::ready::CompiledSubscription;
 use crate::plan::ready_admission::ReadyAdmission;
 use crate::plan::route_index::RouteIndex;
 
@@ -32,11 +32,11 @@ pub(crate) struct ReadyRoute {
     /// The format of that catalog, on which the meaning of a filter can depend.
     format: FormatVersion,
     /// The subscriptions that run while an event is published.
-    pub(crate) subscriptions: Vec<Arc<Ready>>,
+    pub(crate) subscriptions: Vec<Arc<CompiledSubscription>>,
     /// The subscriptions that read the topic's retained events.
-    pub(crate) asynchronous: Vec<Arc<Ready>>,
+    pub(crate) asynchronous: Vec<Arc<CompiledSubscription>>,
     /// The paths in the event data that any of the filters reads.
-    pub(crate) places: Places,
+    pub(crate) places: PropertyPaths,
     /// Finds the subscriptions whose filters may take an event.
     pub(crate) index: RouteIndex,
     /// The plugin that admits events to the topic.
@@ -233,8 +233,15 @@ impl ReadyRoute {
         let mut asynchronous = Vec::new();
         let mut subscriptions = Vec::new();
         for subscription in route.subscriptions.values() {
-            let ready = Ready::new(shared, &route.topic.name, None, subscription, catalog, None)?;
-            if subscription.is_follower() {
+            let ready = CompiledSubscription::new(
+                shared,
+                &route.topic.name,
+                None,
+                subscription,
+                catalog,
+                None,
+            )?;
+            if subscription.is_asynchronous() {
                 asynchronous.push(Arc::new(ready));
             } else {
                 subscriptions.push(Arc::new(ready));
@@ -269,9 +276,16 @@ impl ReadyRoute {
             let before = reusable(subscription.open_change().is_some());
             let before = before.and_then(|before| before.find(&subscription));
             let topic = &route.topic.name;
-            let mut ready = Ready::new(shared, topic, Some(route), &subscription, catalog, before)?;
+            let mut ready = CompiledSubscription::new(
+                shared,
+                topic,
+                Some(route),
+                &subscription,
+                catalog,
+                before,
+            )?;
 
-            if subscription.is_follower() {
+            if subscription.is_asynchronous() {
                 tallies.remove_synchronous(subscription.id);
                 asynchronous.push(Arc::new(ready));
             } else {
@@ -291,13 +305,17 @@ impl ReadyRoute {
         })
     }
 
-    fn of(route: &Arc<TopicRoute>, catalog: &Catalog, subscriptions: Vec<Arc<Ready>>) -> Self {
+    fn of(
+        route: &Arc<TopicRoute>,
+        catalog: &Catalog,
+        subscriptions: Vec<Arc<CompiledSubscription>>,
+    ) -> Self {
         let filters = subscriptions.iter().flat_map(|ready| ready.filters());
         Self {
             route: Arc::clone(route),
             revision: catalog.revision,
             format: catalog.version,
-            places: Places::of(filters),
+            places: PropertyPaths::of(filters),
             index: RouteIndex::new(&subscriptions),
             admission: None,
             plugin_users: subscriptions
@@ -348,7 +366,7 @@ impl ReadyRoute {
     /// The route with only `subscription`, in the caller's version even if it has changed since.
     ///
     /// # Errors
-    /// As [`Ready::new`].
+    /// As [`CompiledSubscription::new`].
     pub(crate) fn with_only(
         &self,
         shared: &Arc<Shared>,
@@ -357,14 +375,15 @@ impl ReadyRoute {
     ) -> Result<Self, PlanError> {
         let before = self.find(subscription);
         let route = Some(&*self.route);
-        let ready = Ready::new(shared, self.topic(), route, subscription, catalog, before)?;
+        let ready =
+            CompiledSubscription::new(shared, self.topic(), route, subscription, catalog, before)?;
         Ok(Self::of(&self.route, catalog, vec![Arc::new(ready)]))
     }
 
     /// As `with_only`, for a subscription that reads retained events. Its decisions are counted.
     ///
     /// # Errors
-    /// As [`Ready::new`].
+    /// As [`CompiledSubscription::new`].
     pub(crate) fn with_only_asynchronous(
         &self,
         shared: &Arc<Shared>,
@@ -383,7 +402,7 @@ impl ReadyRoute {
     /// neither delays the topic's events nor writes to the subscription's log.
     ///
     /// # Errors
-    /// As [`Ready::new`].
+    /// As [`CompiledSubscription::new`].
     pub(crate) fn in_backtest(
         shared: &Arc<Shared>,
         route: &Arc<TopicRoute>,
@@ -391,13 +410,13 @@ impl ReadyRoute {
         catalog: &Catalog,
     ) -> Result<Self, PlanError> {
         let topic = &route.topic.name;
-        let ready = Ready::new(shared, topic, None, subscription, catalog, None)?;
+        let ready = CompiledSubscription::new(shared, topic, None, subscription, catalog, None)?;
         Ok(Self::of(route, catalog, vec![Arc::new(ready)]))
     }
 
     /// The ready form of exactly this subscription, at exactly this version.
-    fn find(&self, subscription: &Subscription) -> Option<&Ready> {
-        let candidates = if subscription.is_follower() {
+    fn find(&self, subscription: &Subscription) -> Option<&CompiledSubscription> {
+        let candidates = if subscription.is_asynchronous() {
             &self.asynchronous
         } else {
             &self.subscriptions

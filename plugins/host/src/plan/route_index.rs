@@ -8,7 +8,7 @@ use std::sync::Arc;
 use millrace_model::Event;
 use millrace_model::filter::{Budget, Exhausted, Index, Values};
 
-use crate::plan::ready::Ready;
+use crate::plan::ready::CompiledSubscription;
 
 /// After this many edits, all filters are indexed again.
 pub(super) const EDITS_MAX: usize = 128;
@@ -37,7 +37,7 @@ struct Patch {
 }
 
 impl RouteIndex {
-    pub(super) fn new(subscriptions: &[Arc<Ready>]) -> Self {
+    pub(super) fn new(subscriptions: &[Arc<CompiledSubscription>]) -> Self {
         let filters = subscriptions.iter().map(|ready| ready.only_filter());
         Self {
             base: Arc::new(Index::new(filters)),
@@ -47,7 +47,11 @@ impl RouteIndex {
     }
 
     /// Applies `edits`, which resulted in `subscriptions`. Returns `None` if a rebuild is due.
-    pub(super) fn edited(&self, edits: &[Edit], subscriptions: &[Arc<Ready>]) -> Option<Self> {
+    pub(super) fn edited(
+        &self,
+        edits: &[Edit],
+        subscriptions: &[Arc<CompiledSubscription>],
+    ) -> Option<Self> {
         let edit_count = edits.len() + self.patch.as_ref().map_or(0, |patch| patch.edits);
         if edit_count > EDITS_MAX {
             return None;

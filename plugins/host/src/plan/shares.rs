@@ -1,4 +1,5 @@
-//! [`Shares`]: runs the versions of a subscription on a batch of events, each on its share.
+//! [`SubscriptionBatch`]: runs the versions of a subscription on a batch of events, each on its
+//! share.
 
 use std::sync::Arc;
 
@@ -10,26 +11,26 @@ use millrace_model::router::{PlanError, PlanRequest};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span, info_span};
 
-use crate::call::binding::Verdict;
+use crate::call::binding::PluginResult;
 use crate::call::plan_budget::PlanBudget;
 use crate::output::check::OutputCheck;
 use crate::pipeline::chain::{Chain, Run};
 use crate::pipeline::comparison::Check;
-use crate::pipeline::numbered::Numbered;
-use crate::plan::ready::{Ready, Slot};
+use crate::pipeline::numbered::VersionedState;
+use crate::plan::ready::{CompiledSubscription, Slot};
 
 /// The verdict for the event at a place of the topic's batch, and the version that gave it.
 pub(crate) struct Decided {
     pub(crate) place: usize,
     pub(crate) slot: Slot,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: PluginResult,
 }
 
 /// The events of a request at one subscription.
-pub(crate) struct Shares<'s> {
+pub(crate) struct SubscriptionBatch<'s> {
     pub(crate) request: &'s PlanRequest,
     pub(crate) topic: &'s Name,
-    pub(crate) ready: &'s Ready,
+    pub(crate) ready: &'s CompiledSubscription,
     /// All events at the topic.
     pub(crate) events: &'s [&'s Event],
     pub(crate) run: Run<'s>,
@@ -38,7 +39,7 @@ pub(crate) struct Shares<'s> {
     pub(crate) budget: &'s PlanBudget<'s>,
 }
 
-impl Shares<'_> {
+impl SubscriptionBatch<'_> {
     /// Decides the events at these places, and returns the verdicts in the same order.
     ///
     /// # Errors
@@ -64,7 +65,7 @@ impl Shares<'_> {
         if canary.is_some_and(|canary| canary.fallback) {
             // A decision that cannot be applied is a failure too.
             let check = self.check();
-            let has_failed = |Decided { place, verdict, .. }: &mut Decided| match &verdict.said {
+            let has_failed = |Decided { place, verdict, .. }: &mut Decided| match &verdict.result {
                 Ok(decision) => check.outputs(self.events[*place], decision, true).is_none(),
                 Err(_) => true,
             };
@@ -109,14 +110,14 @@ impl Shares<'_> {
 
     /// The state as a version sees it, which marks each timer with the version's number. `None` if
     /// the version has no timers.
-    pub(crate) fn numbered(&self, slot: Slot, inherited: &[u64]) -> Option<Arc<Numbered>> {
+    pub(crate) fn numbered(&self, slot: Slot, inherited: &[u64]) -> Option<Arc<VersionedState>> {
         let memory = self.run.memory?;
         let number = self.ready.number(slot)?;
         let subscription = &self.ready.subscription;
         if !subscription.versions.has_timers(number) {
             return None;
         }
-        Some(Numbered::new(
+        Some(VersionedState::new(
             memory,
             (self.topic, subscription),
             number,
@@ -141,7 +142,7 @@ impl Shares<'_> {
 
     /// Scores the events that the version in `slot` has decided against the other version, which
     /// must be stateless.
-    pub(crate) fn compare(&self, slot: Slot, events: &[&Event], verdicts: &[Verdict]) {
+    pub(crate) fn compare(&self, slot: Slot, events: &[&Event], verdicts: &[PluginResult]) {
         if let Some(comparison) = &self.ready.comparison
             && let Some(chain) = self.ready.chain_in(slot)
             && self.is_compared(slot)
@@ -167,7 +168,7 @@ pub(crate) async fn decide(
     events: &[&Event],
     run: Run<'_>,
     budget: &PlanBudget<'_>,
-) -> Result<Vec<Verdict>, PlanError> {
+) -> Result<Vec<PluginResult>, PlanError> {
     let span = start_span(chain, events.len());
     let run = chain.decide(events, run, budget);
     let verdicts = run.instrument(span.clone()).await?;
@@ -176,7 +177,11 @@ pub(crate) async fn decide(
 }
 
 /// The check that scores the decisions of a subscription's plugins.
-pub(crate) fn output_check(request: &PlanRequest, topic: &Name, ready: &Ready) -> OutputCheck {
+pub(crate) fn output_check(
+    request: &PlanRequest,
+    topic: &Name,
+    ready: &CompiledSubscription,
+) -> OutputCheck {
     OutputCheck {
         catalog: Arc::clone(&request.catalog),
         topic: topic.clone(),
@@ -199,14 +204,17 @@ pub(super) fn start_span(chain: &Chain, events: usize) -> Span {
 }
 
 /// Records the fuel and the code of the first failure in the span.
-pub(super) fn finish_span<'v>(span: &Span, verdicts: impl Iterator<Item = &'v Verdict> + Clone) {
+pub(super) fn finish_span<'v>(
+    span: &Span,
+    verdicts: impl Iterator<Item = &'v PluginResult> + Clone,
+) {
     if span.is_disabled() {
         return;
     }
 
     let fuel: u64 = verdicts.clone().map(|verdict| verdict.fuel).sum();
     span.record("millrace.plugin.fuel", fuel);
-    let mut failures = verdicts.filter_map(|verdict| verdict.said.as_ref().err());
+    let mut failures = verdicts.filter_map(|verdict| verdict.result.as_ref().err());
     if let Some(failure) = failures.next() {
         span.record("error.type", &*failure.code);
     }

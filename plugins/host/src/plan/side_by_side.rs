@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use millrace_model::event::Event;
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::timer::{Timer, TimerId};
 
-use crate::call::binding::{StateAt, Verdict};
+use crate::call::binding::{PluginResult, StateAt};
 use crate::output::check::OutputCheck;
 use crate::pipeline::comparison::Comparison;
-use crate::plan::shares::Shares;
+use crate::plan::shares::SubscriptionBatch;
 
 /// Most timers of the compared version that fire before one event. It must not hold up the
 /// subscription.
@@ -23,14 +23,14 @@ pub(crate) struct SideBySide<'r> {
     comparison: &'r Comparison,
     state: StateAt<'r>,
     /// The overlay of the compared version, if it decides no events.
-    overlay: Option<Arc<dyn Memory>>,
+    overlay: Option<Arc<dyn PluginStateAccess>>,
     /// `None` if the events do not count in the score.
     check: Option<OutputCheck>,
 }
 
 impl<'r> SideBySide<'r> {
     /// The compared version of a subscription, if it has such a trial.
-    pub(crate) fn of(shares: &Shares<'r>) -> Option<Self> {
+    pub(crate) fn of(shares: &SubscriptionBatch<'r>) -> Option<Self> {
         let run = shares.run;
         let memory = run.memory?;
         let comparison = shares.ready.comparison.as_deref()?;
@@ -47,7 +47,7 @@ impl<'r> SideBySide<'r> {
     }
 
     /// Runs it on an event, before the deciding version changes the state.
-    pub(crate) async fn run(&self, event: &Event, is_compared: bool) -> Option<Verdict> {
+    pub(crate) async fn run(&self, event: &Event, is_compared: bool) -> Option<PluginResult> {
         // The overlay needs the writes of an event that is not scored, too.
         if let Some(overlay) = &self.overlay {
             return self.run_on_overlay(overlay, event).await;
@@ -63,7 +63,12 @@ impl<'r> SideBySide<'r> {
     }
 
     /// Adds the verdicts of both versions to the score.
-    pub(crate) fn count(&self, event: &Event, decided: &Verdict, other: Option<&Verdict>) {
+    pub(crate) fn count(
+        &self,
+        event: &Event,
+        decided: &PluginResult,
+        other: Option<&PluginResult>,
+    ) {
         if let Some(check) = &self.check {
             self.comparison.count_both(event, decided, other, check);
         }
@@ -71,7 +76,11 @@ impl<'r> SideBySide<'r> {
 
     /// Runs the compared version on its overlay, where it has timers of its own. Those that are due
     /// before `event` fire first. A timer that only one version has delivers nothing in the other.
-    async fn run_on_overlay(&self, overlay: &Arc<dyn Memory>, event: &Event) -> Option<Verdict> {
+    async fn run_on_overlay(
+        &self,
+        overlay: &Arc<dyn PluginStateAccess>,
+        event: &Event,
+    ) -> Option<PluginResult> {
         let StateAt { at, are_timers, .. } = self.state;
         let fired_id = if are_timers {
             event.subject.clone().map(|key| TimerId { due: at, key })
@@ -88,7 +97,7 @@ impl<'r> SideBySide<'r> {
                 break;
             };
             let (timer_event, verdict) = self.fire_other(overlay, &timer).await;
-            self.count(&timer_event, &Verdict::not_fired(), verdict.as_ref());
+            self.count(&timer_event, &PluginResult::not_fired(), verdict.as_ref());
         }
         // If a failure undid these firings, they would be repeated and scored again.
         overlay.keep();
@@ -107,15 +116,15 @@ impl<'r> SideBySide<'r> {
                 }
                 self.fire_other(overlay, &timer).await.1
             }
-            _ => Some(Verdict::not_fired()),
+            _ => Some(PluginResult::not_fired()),
         }
     }
 
     async fn fire_other(
         &self,
-        overlay: &Arc<dyn Memory>,
+        overlay: &Arc<dyn PluginStateAccess>,
         timer: &Timer,
-    ) -> (Event, Option<Verdict>) {
+    ) -> (Event, Option<PluginResult>) {
         overlay.remove_timer(&timer.id.key);
         overlay.keep();
         let event = self.comparison.other().timer_event(timer);
@@ -126,7 +135,7 @@ impl<'r> SideBySide<'r> {
 
     /// Runs the version that does not decide. Returns `None` if it cannot run now: it must not hold
     /// up the subscription.
-    async fn run_other(&self, event: &Event, state: StateAt<'_>) -> Option<Verdict> {
+    async fn run_other(&self, event: &Event, state: StateAt<'_>) -> Option<PluginResult> {
         let other = self.comparison.other();
         let budget = other.shared.plan_budget();
         other.handle(&[event], state, &budget).await.ok()?.pop()

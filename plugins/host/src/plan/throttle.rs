@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use millrace_model::SubscriptionId;
-use millrace_model::router::{PlanError, Scope};
+use millrace_model::router::{PlanError, PlanScope};
 
-use crate::plan::ready::Ready;
+use crate::plan::ready::CompiledSubscription;
 
 /// The fuel-limited subscriptions that a plan has already checked.
 #[derive(Default)]
@@ -22,14 +22,14 @@ impl Throttle {
     /// [`PlanError::FuelSpent`].
     pub(crate) async fn pass(
         &mut self,
-        ready: &Ready,
-        scope: &Scope,
+        ready: &CompiledSubscription,
+        scope: &PlanScope,
         wait_max: Duration,
     ) -> Result<(), PlanError> {
         let subscription = &ready.subscription;
         let wait_max = match scope {
-            Scope::Follow(_) | Scope::Repeat(_) => Duration::ZERO,
-            _ if subscription.is_follower() => wait_max,
+            PlanScope::Follow(_) | PlanScope::Repeat(_) => Duration::ZERO,
+            _ if subscription.is_asynchronous() => wait_max,
             _ => return Ok(()),
         };
         let is_limited = subscription.settings.config.fuel_per_second.is_some();

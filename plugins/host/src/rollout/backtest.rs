@@ -9,15 +9,15 @@ mod timers;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::output::{Original, Output};
 use millrace_model::rollout::score::Both;
 use millrace_model::router::{
-    BacktestRequest, Compared, PlanError, PlanRequest, PlanSide, Rejection, Scope,
+    BacktestRequest, Compared, PlanError, PlanRequest, PlanScope, PlanSide, Rejection,
 };
 use millrace_model::{Event, Timestamp};
 
-use crate::call::binding::{StateAt, Verdict};
+use crate::call::binding::{PluginResult, StateAt};
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::output::check::OutputCheck;
@@ -121,7 +121,7 @@ impl Versions<'_> {
         side: usize,
         places: &[usize],
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         let request = self.planner.request;
         let taken = self.taken;
         let matching = places.iter().filter(|at| taken[**at][side]);
@@ -130,7 +130,7 @@ impl Versions<'_> {
             Some(chain) if !events.is_empty() => {
                 chain.run(&events, self.times[places[0]], budget).await?
             }
-            _ => vec![Verdict::of(Ok(Decision::Keep(true))); events.len()],
+            _ => vec![PluginResult::of(Ok(Decision::Keep(true))); events.len()],
         };
 
         // Fill in the events that this version's filter did not take.
@@ -141,14 +141,18 @@ impl Versions<'_> {
             {
                 verdict
             } else {
-                Verdict::filtered()
+                PluginResult::filtered()
             }
         };
         Ok(places.iter().map(verdict_at).collect())
     }
 
     /// Compares the verdicts of both versions for the event at index `at`.
-    fn compare(&mut self, at: usize, [current, new]: [Verdict; 2]) -> Result<Compared, PlanError> {
+    fn compare(
+        &mut self,
+        at: usize,
+        [current, new]: [PluginResult; 2],
+    ) -> Result<Compared, PlanError> {
         let mut compared = costs(&current, &new);
         compared.is_included = current.is_filtered;
         compared.is_excluded = new.is_filtered;
@@ -180,7 +184,7 @@ impl Versions<'_> {
     /// before one that cannot be compared now, and fails only if that is the first one.
     async fn run_in_order(
         &mut self,
-        scratch: &[Arc<dyn Memory>; 2],
+        scratch: &[Arc<dyn PluginStateAccess>; 2],
         until: Option<Timestamp>,
     ) -> Result<Vec<Compared>, PlanError> {
         let mut comparisons = Vec::new();
@@ -226,12 +230,12 @@ impl Versions<'_> {
     async fn compare_with_state(
         &mut self,
         at: usize,
-        scratch: &[Arc<dyn Memory>; 2],
+        scratch: &[Arc<dyn PluginStateAccess>; 2],
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
         let event = &self.planner.request.events[at];
         let budget = self.shared.plan_budget();
-        let mut verdicts = [Verdict::filtered(), Verdict::filtered()];
+        let mut verdicts = [PluginResult::filtered(), PluginResult::filtered()];
         for (side, verdict) in verdicts.iter_mut().enumerate() {
             if self.taken[at][side] {
                 let state = StateAt::new(&scratch[side], self.times[at]);
@@ -248,16 +252,16 @@ impl Versions<'_> {
         (event, state): (&Event, StateAt<'_>),
         budget: &PlanBudget<'_>,
         written: &mut usize,
-    ) -> Result<Verdict, PlanError> {
+    ) -> Result<PluginResult, PlanError> {
         let Some(chain) = &self.routes[side].subscriptions[0].chain else {
-            return Ok(Verdict::of(Ok(Decision::Keep(true))));
+            return Ok(PluginResult::of(Ok(Decision::Keep(true))));
         };
         let verdict = chain.handle(&[event], state, budget).await?.swap_remove(0);
 
         let check = &mut self.checks[side];
         check.accepted_at = state.at;
 
-        match &verdict.said {
+        match &verdict.result {
             Ok(decision @ Decision::Handled(_, writes))
                 if check.outputs(event, decision, false).is_some() =>
             {
@@ -290,7 +294,7 @@ fn rehearsal(backtest: &BacktestRequest) -> PlanRequest {
     PlanRequest {
         catalog: Arc::clone(&backtest.catalog),
         route: Arc::clone(&backtest.route),
-        scope: Scope::Redrive(Arc::clone(&backtest.versions[0])),
+        scope: PlanScope::Redrive(Arc::clone(&backtest.versions[0])),
         events: Arc::clone(&backtest.events),
         accepted_at: backtest.accepted_at.first().copied().unwrap_or_default(),
         explain: true,
@@ -333,14 +337,14 @@ async fn is_taken(route: &Arc<ReadyRoute>, event: &Event) -> Result<bool, PlanEr
 }
 
 /// Whether a version has only set or cancelled a timer.
-fn is_stored(verdict: &Verdict) -> bool {
-    matches!(&verdict.said, Ok(Decision::Handled(outputs, writes))
+fn is_stored(verdict: &PluginResult) -> bool {
+    matches!(&verdict.result, Ok(Decision::Handled(outputs, writes))
         if outputs.is_empty() && !writes.timers.is_empty())
 }
 
 /// The outputs of a version; `None` if it failed.
-fn outputs(check: &OutputCheck, event: &Event, verdict: &Verdict) -> Option<Vec<Output>> {
-    check.outputs(event, verdict.said.as_ref().ok()?, false)
+fn outputs(check: &OutputCheck, event: &Event, verdict: &PluginResult) -> Option<Vec<Output>> {
+    check.outputs(event, verdict.result.as_ref().ok()?, false)
 }
 
 /// Whether two versions do the same with an event, given the outputs of the second one. Two
@@ -348,14 +352,14 @@ fn outputs(check: &OutputCheck, event: &Event, verdict: &Verdict) -> Option<Vec<
 fn is_alike(
     [check, new_check]: &[OutputCheck; 2],
     event: &Event,
-    current: &Verdict,
-    new: &Verdict,
+    current: &PluginResult,
+    new: &PluginResult,
     new_outputs: Option<&[Output]>,
 ) -> bool {
-    match (&current.said, &new.said) {
+    match (&current.result, &new.result) {
         // A result that was too large to keep is known only after the event is planned again in a
         // smaller batch.
-        (Ok(Decision::NoRoom), _) | (_, Ok(Decision::NoRoom)) => false,
+        (Ok(Decision::OverBudget), _) | (_, Ok(Decision::OverBudget)) => false,
         (Ok(current), Ok(new)) if current == new && check.targets == new_check.targets => true,
         _ => match (outputs(check, event, current), new_outputs) {
             (Some(current), Some(new)) => Original::new(event).is_same(&current, new),
@@ -365,7 +369,7 @@ fn is_alike(
 }
 
 /// The comparison of an event that both versions ran on, with only their costs filled in.
-pub(crate) fn costs(current: &Verdict, new: &Verdict) -> Compared {
+pub(crate) fn costs(current: &PluginResult, new: &PluginResult) -> Compared {
     let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     Compared {
         is_taken: true,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::router::{MigrateRequest, Migrated, PlanError};
 
 use crate::call::binding::StateAt;
@@ -18,7 +18,7 @@ pub(crate) async fn run(
     shared: &Arc<Shared>,
     routes: &Routes,
     request: &MigrateRequest,
-) -> Result<Result<Migrated, Obstacle>, PlanError> {
+) -> Result<Result<Migrated, BlockReason>, PlanError> {
     let route = routes.get(shared, &request.route, &request.catalog).await?;
     let route = route.with_only(shared, &request.subscription, &request.catalog)?;
     let canary = route.subscriptions[0].canary.as_ref();
@@ -26,7 +26,7 @@ pub(crate) async fn run(
     let missing = || PlanError::Unavailable("there is no plugin version to migrate to".to_owned());
     let binding = binding.ok_or_else(missing)?;
     let migrated = binding.migrate(&request.old, StateAt::new(&request.memory, request.at));
-    Ok(migrated.await?.map_err(|failure| Obstacle {
+    Ok(migrated.await?.map_err(|failure| BlockReason {
         code: failure.code,
         detail: failure.detail,
         plugin: Some(binding.plugin.clone()),

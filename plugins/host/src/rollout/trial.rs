@@ -9,7 +9,7 @@ use millrace_model::rollout::trial::{
 };
 use millrace_model::router::PlanError;
 
-use crate::call::binding::{Binding, StateAt, Verdict};
+use crate::call::binding::{Binding, PluginResult, StateAt};
 use crate::call::shared::Shared;
 use crate::output::check::{self, Position};
 use crate::output::edit;
@@ -98,8 +98,8 @@ fn binding(shared: &Arc<Shared>, request: &TrialRequest) -> Binding {
     )
 }
 
-fn answer(event: &Event, verdict: Verdict, destinations: &[String]) -> PluginAnswer {
-    let answer = match verdict.said {
+fn answer(event: &Event, verdict: PluginResult, destinations: &[String]) -> PluginAnswer {
+    let answer = match verdict.result {
         Ok(Decision::Keep(keeps)) => PluginAnswer::Keep(keeps),
         Ok(Decision::To(names)) => PluginAnswer::To(names),
         Ok(Decision::Outputs(outputs) | Decision::Handled(outputs, _)) => {
@@ -113,7 +113,7 @@ fn answer(event: &Event, verdict: Verdict, destinations: &[String]) -> PluginAns
             detail: why.detail,
             pointer: Some(why.pointer).filter(|pointer| !pointer.is_empty()),
         }),
-        Ok(Decision::NoRoom) => failed(Failure::new(
+        Ok(Decision::OverBudget) => failed(Failure::new(
             "plans_too_large",
             "the plugin's results exceed the memory limit: use fewer events",
         )),

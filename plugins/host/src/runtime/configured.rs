@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::config::plugin::Wishes;
 use millrace_model::event::{Data, Event};
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::state::{Entry, Value};
 use millrace_model::time::Timestamp;
 
@@ -84,7 +84,7 @@ impl Configured {
     }
 
     /// Gives the plugin access to its state; `None` takes the access away.
-    pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
+    pub(crate) fn lend(&mut self, memory: Option<Arc<dyn PluginStateAccess>>) {
         self.instance.lend(memory);
     }
 

@@ -24,15 +24,15 @@ const FRAMES_MAX: usize = 20;
 /// The engine settings that compiled code depends on. On one machine, engines of the same form run
 /// the same code.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Form {
+pub(crate) struct EngineLayout {
     /// Bytes of address space for each memory, where there is not enough of it for a pool.
     reservation: Option<u64>,
 }
 
 /// Creates an engine with a pool, or without one if there is not enough address space.
-pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, Form)> {
+pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, EngineLayout)> {
     if limits.instances_max > 0 {
-        let form = Form { reservation: None };
+        let form = EngineLayout { reservation: None };
         let mut config = base(&form);
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool(limits)));
         // Returns the pages of a dropped instance's stack to the system.
@@ -46,14 +46,14 @@ pub(crate) fn engine(limits: &Limits) -> wasmtime::Result<(Engine, Form)> {
             }
         }
     }
-    let form = Form {
+    let form = EngineLayout {
         reservation: Some(limits.memory_bytes_max as u64),
     };
     Ok((Engine::new(&base(&form))?, form))
 }
 
 /// An engine without a pool, which compiles on rayon's threads for all engines of this form.
-pub(crate) fn compiling(form: &Form) -> wasmtime::Result<Engine> {
+pub(crate) fn compiling(form: &EngineLayout) -> wasmtime::Result<Engine> {
     Engine::new(base(form).parallel_compilation(true))
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn linker(engine: &Engine) -> wasmtime::Result<Linker<Guest>> {
     Ok(linker)
 }
 
-fn base(form: &Form) -> Config {
+fn base(form: &EngineLayout) -> Config {
     let mut config = Config::new();
     config
         .epoch_interruption(true)

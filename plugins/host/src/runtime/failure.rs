@@ -52,10 +52,10 @@ impl Failure {
     }
 
     /// The failure of an event or timer whose window no version can finish.
-    pub(crate) fn no_version(setters: &[u64]) -> Self {
-        let setters = Vec::from_iter(setters.iter().map(u64::to_string)).join(" and ");
+    pub(crate) fn no_version(origins: &[u64]) -> Self {
+        let origins = Vec::from_iter(origins.iter().map(u64::to_string)).join(" and ");
         let detail = format!(
-            "no available version fits the timers of version {setters}: assign them to the \
+            "no available version fits the timers of version {origins}: assign them to the \
              current one with `millrace plugin deploy --adopt-timers`, and redrive the event"
         );
         Self::new("no_fitting_version", detail)

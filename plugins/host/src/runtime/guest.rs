@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::config::lookup::LookupTable;
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::timer::{self, Attributes};
 use millrace_model::observe::plugin_log::Level;
 use millrace_model::{Event, Name, Timestamp};
@@ -53,7 +53,7 @@ pub(crate) struct Guest {
     now: Timestamp,
     random: Random,
     /// The plugin's state, while it handles an event.
-    memory: Option<Arc<dyn Memory>>,
+    memory: Option<Arc<dyn PluginStateAccess>>,
     /// The attributes that timers inherit from the present event.
     timer_attributes: Option<Attributes>,
     lookups: Vec<PinnedLookup>,
@@ -126,7 +126,7 @@ impl Guest {
     }
 
     /// Gives the plugin access to its state; `None` takes the access away.
-    pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
+    pub(crate) fn lend(&mut self, memory: Option<Arc<dyn PluginStateAccess>>) {
         self.memory = memory;
         self.timer_attributes = None;
     }
@@ -142,7 +142,7 @@ impl Guest {
     }
 
     /// The plugin's state.
-    pub(crate) fn memory(&self) -> Option<Arc<dyn Memory>> {
+    pub(crate) fn memory(&self) -> Option<Arc<dyn PluginStateAccess>> {
         self.memory.clone()
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millrace_model::config::plugin::World;
 use millrace_model::limit::plugin_call_units;
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::state::{Write, Writes};
 use millrace_model::{Event as CloudEvent, Timestamp};
 use wasmtime::Store;
@@ -40,14 +40,14 @@ pub(crate) enum Decision {
     /// The outputs of a stateful plugin, with its state writes for the event.
     Handled(Vec<Output>, Writes),
     /// No decision is kept: it was too large, or a stateful plugin stopped before this event.
-    NoRoom,
+    OverBudget,
 }
 
 impl Decision {
     /// Approximate heap bytes that it holds.
     pub(crate) fn bytes(&self) -> usize {
         match self {
-            Self::Keep(_) | Self::NoRoom => 0,
+            Self::Keep(_) | Self::OverBudget => 0,
             Self::To(names) => texts(names),
             Self::Outputs(outputs) => outputs.iter().map(output_bytes).sum(),
             Self::Handled(outputs, writes) => {
@@ -278,7 +278,7 @@ impl Instance {
     }
 
     /// Gives the plugin access to its state; `None` takes the access away.
-    pub(crate) fn lend(&mut self, memory: Option<Arc<dyn Memory>>) {
+    pub(crate) fn lend(&mut self, memory: Option<Arc<dyn PluginStateAccess>>) {
         self.store.data_mut().lend(memory);
     }
 

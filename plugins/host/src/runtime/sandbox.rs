@@ -10,7 +10,7 @@ use crate::limits::Limits;
 use crate::observe::log_ring::LogRing;
 use crate::observe::log_writer::LogWriter;
 use crate::runtime::clock::Clock;
-use crate::runtime::engine::{self, Form};
+use crate::runtime::engine::{self, EngineLayout};
 use crate::runtime::guest::Guest;
 use crate::runtime::memory_budget::Lease;
 use crate::runtime::slow_lane::{Permit, SlowLane};
@@ -21,7 +21,7 @@ pub(crate) struct Sandbox {
     pub(crate) clock: Clock,
     pub(crate) engine: Engine,
     /// The engine settings that components must be compiled for.
-    pub(crate) form: Form,
+    pub(crate) form: EngineLayout,
     pub(crate) linker: Linker<Guest>,
     /// The log lines of plugins.
     pub(crate) log: Arc<LogRing>,

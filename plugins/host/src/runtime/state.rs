@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::limit::STATE_GET_KEYS_MAX;
-use millrace_model::messaging::memory::{Memory, Moved, Scanned};
-use millrace_model::messaging::state::{Refusal, Value, Write};
+use millrace_model::messaging::memory::{PluginStateAccess, Scanned, StateConflict};
+use millrace_model::messaging::state::{StateWriteError, Value, Write};
 use wasmtime::component::LinkerInstance;
 use wasmtime::{Error, Result, StoreContextMut};
 
@@ -13,7 +13,7 @@ use crate::runtime::contract::{StateEntry, StateRefusal};
 use crate::runtime::guest::Guest;
 
 /// The plugin's state, while it handles an event.
-type CurrentState = Result<Arc<dyn Memory>>;
+type CurrentState = Result<Arc<dyn PluginStateAccess>>;
 
 /// The result of a write, with the reason for a refusal that the plugin receives.
 type Changed<T> = std::result::Result<T, StateRefusal>;
@@ -67,12 +67,16 @@ fn lent(store: &StoreContextMut<'_, Guest>) -> CurrentState {
     memory.ok_or_else(|| Error::new(Misuse::NotNow))
 }
 
-async fn find(memory: &dyn Memory, key: &str) -> Result<Option<Value>> {
+async fn find(memory: &dyn PluginStateAccess, key: &str) -> Result<Option<Value>> {
     let found = memory.get(vec![key.to_owned()]).await;
     Ok(found.map_err(Error::new)?.pop().flatten())
 }
 
-async fn write(memory: &dyn Memory, key: String, value: Option<Value>) -> Result<Changed<()>> {
+async fn write(
+    memory: &dyn PluginStateAccess,
+    key: String,
+    value: Option<Value>,
+) -> Result<Changed<()>> {
     let written = memory.write(Write { key, value }).await;
     Ok(written.map_err(Error::new)?.map_err(StateRefusal::from))
 }
@@ -142,17 +146,17 @@ async fn scan(
     Ok((entries.collect(),))
 }
 
-impl From<Refusal> for StateRefusal {
-    fn from(refusal: Refusal) -> Self {
+impl From<StateWriteError> for StateRefusal {
+    fn from(refusal: StateWriteError) -> Self {
         match refusal {
-            Refusal::BadKey => Self::BadKey,
-            Refusal::TooLarge => Self::TooLarge,
-            Refusal::Full => Self::Full,
+            StateWriteError::BadKey => Self::BadKey,
+            StateWriteError::TooLarge => Self::TooLarge,
+            StateWriteError::Full => Self::Full,
         }
     }
 }
 
 /// Whether a call failed because the plugin's state has changed meanwhile.
 pub(crate) fn has_moved(error: &Error) -> bool {
-    error.is::<Moved>()
+    error.is::<StateConflict>()
 }

@@ -2,7 +2,7 @@
 
 use millrace_model::Timestamp;
 use millrace_model::limit::{DURATION_SECONDS_MAX, STATE_VALUE_BYTES_MAX};
-use millrace_model::messaging::state::{Refusal, Write};
+use millrace_model::messaging::state::{StateWriteError, Write};
 use millrace_model::messaging::timer::{self, Attributes, Timer, TimerId};
 use wasmtime::component::LinkerInstance;
 use wasmtime::{Error, Result, StoreContextMut};
@@ -64,12 +64,12 @@ async fn change(
     Ok((written.map_err(TimerRefusal::from),))
 }
 
-impl From<Refusal> for TimerRefusal {
-    fn from(refusal: Refusal) -> Self {
+impl From<StateWriteError> for TimerRefusal {
+    fn from(refusal: StateWriteError) -> Self {
         match refusal {
-            Refusal::BadKey => Self::BadKey,
-            Refusal::TooLarge => Self::TooLarge,
-            Refusal::Full => Self::Full,
+            StateWriteError::BadKey => Self::BadKey,
+            StateWriteError::TooLarge => Self::TooLarge,
+            StateWriteError::Full => Self::Full,
         }
     }
 }

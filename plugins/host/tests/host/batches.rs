@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::Router;
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::router::{Rejection, Scope};
+use millrace_model::router::{PlanScope, Rejection};
 use millrace_plugin_host::Limits;
 
 use crate::hostile::{moody, moody_with};
@@ -67,7 +67,7 @@ async fn a_published_event_that_was_not_tried_alone_is_never_dropped() {
 async fn a_stored_event_that_was_not_tried_alone_is_left_for_the_next_request() {
     let world = moody("skip").await;
     let mut request = world.request("orders", events(&good_event_behind_traps()));
-    request.scope = Scope::Redrive(Arc::clone(&request.route.subscriptions[&name("moody")]));
+    request.scope = PlanScope::Redrive(Arc::clone(&request.route.subscriptions[&name("moody")]));
     let plans = world.host.plan(request).await.unwrap();
     assert_eq!(plans[511].explained[0].outcome, Verdict::Dropped);
     assert_eq!(plans[520].rejection, Some(Rejection::PlansTooLarge));

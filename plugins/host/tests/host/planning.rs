@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::Router;
 use millrace_model::event::{Attribute, Event};
 use millrace_model::messaging::decision::Verdict;
-use millrace_model::router::{Plan, PlanError, Rejection, Scope};
+use millrace_model::router::{Plan, PlanError, PlanScope, Rejection};
 use millrace_plugin_host::Limits;
 use serde_json::json;
 
@@ -301,7 +301,7 @@ async fn a_redrive_plans_for_its_subscription_alone_and_parks_instead_of_refusin
     world.subscribe("orders", "moody", config);
     world.subscribe("orders", "other", json!({"to": {"queue": "other"}}));
     let mut request = world.request("orders", events(&["ok", "fail"]));
-    request.scope = Scope::Redrive(Arc::clone(&request.route.subscriptions[&name("moody")]));
+    request.scope = PlanScope::Redrive(Arc::clone(&request.route.subscriptions[&name("moody")]));
     let plans = world.host.plan(request).await.unwrap();
     assert_eq!(world.delivered(&plans[0]), [("q".to_owned(), 0)]);
     assert_eq!(plans[1].parked[0].code, "no_luck");

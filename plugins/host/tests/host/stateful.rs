@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use millrace_model::jobs::cursor::Obstacle;
-use millrace_model::messaging::memory::{Memory, Moved, Scanned};
-use millrace_model::messaging::state::{Refusal, Value, Write, Writes};
+use millrace_model::jobs::cursor::BlockReason;
+use millrace_model::messaging::memory::{PluginStateAccess, Scanned, StateConflict};
+use millrace_model::messaging::state::{StateWriteError, Value, Write, Writes};
 use millrace_model::messaging::timer::Timer;
-use millrace_model::router::{MigrateRequest, Migrated, Plan, PlanRequest, Rejection, Scope};
+use millrace_model::router::{MigrateRequest, Migrated, Plan, PlanRequest, PlanScope, Rejection};
 use millrace_model::{BoxFuture, Event, Router, Timestamp};
 use serde_json::json;
 
@@ -28,7 +28,7 @@ struct Noted {
     expired_pages: usize,
 }
 
-impl Memory for Notes {
+impl PluginStateAccess for Notes {
     fn save(&self) {
         let mut notes = self.0.lock().unwrap();
         notes.saved = notes.now.clone();
@@ -64,11 +64,14 @@ impl Memory for Notes {
         }
     }
 
-    fn write_timer(&self, _: Write) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
-        Box::pin(async { Ok(Err(Refusal::Full)) })
+    fn write_timer(
+        &self,
+        _: Write,
+    ) -> BoxFuture<'_, Result<Result<(), StateWriteError>, StateConflict>> {
+        Box::pin(async { Ok(Err(StateWriteError::Full)) })
     }
 
-    fn timer(&self, _: String) -> BoxFuture<'_, Result<Option<Timer>, Moved>> {
+    fn timer(&self, _: String) -> BoxFuture<'_, Result<Option<Timer>, StateConflict>> {
         Box::pin(async { Ok(None) })
     }
 
@@ -78,13 +81,18 @@ impl Memory for Notes {
 
     fn remove_timer(&self, _: &str) {}
 
-    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, Moved>> {
+    fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, StateConflict>> {
         let notes = self.0.lock().unwrap();
         let found: Vec<_> = keys.iter().map(|key| notes.now.get(key).cloned()).collect();
         Box::pin(async { Ok(found) })
     }
 
-    fn scan(&self, _: String, _: Option<String>, _: u32) -> BoxFuture<'_, Result<Scanned, Moved>> {
+    fn scan(
+        &self,
+        _: String,
+        _: Option<String>,
+        _: u32,
+    ) -> BoxFuture<'_, Result<Scanned, StateConflict>> {
         let mut notes = self.0.lock().unwrap();
         let scanned = match notes.expired_pages {
             0 => Scanned::Entries(Vec::new()),
@@ -97,7 +105,7 @@ impl Memory for Notes {
     fn write(
         &self,
         Write { key, value }: Write,
-    ) -> BoxFuture<'_, Result<Result<(), Refusal>, Moved>> {
+    ) -> BoxFuture<'_, Result<Result<(), StateWriteError>, StateConflict>> {
         let value = value.expect("nothing is forgotten");
         let mut notes = self.0.lock().unwrap();
         let old = notes.now.insert(key.clone(), value);
@@ -122,7 +130,7 @@ fn request(world: &World, events: Vec<Event>) -> PlanRequest {
     let request = world.request("orders", events);
     let subscription = Arc::clone(&request.route.subscriptions[&name("s")]);
     PlanRequest {
-        scope: Scope::Follow(subscription),
+        scope: PlanScope::Follow(subscription),
         memory: Some(Arc::new(Notes::default())),
         ..request
     }
@@ -211,7 +219,7 @@ async fn migrate(
     plugin: Vec<u8>,
     config: serde_json::Value,
     old: Vec<(String, String)>,
-) -> Result<Migrated, Obstacle> {
+) -> Result<Migrated, BlockReason> {
     let mut world = world(guest("event-counter"), json!({"by": "id"})).await;
     world.push("next", plugin).await;
     let next = json!({"name": "next", "version": "1", "config": config});

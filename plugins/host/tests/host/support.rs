@@ -11,7 +11,7 @@ use millrace_model::catalog::{
 };
 use millrace_model::event::{Data, Event};
 use millrace_model::rollout::version::Versions;
-use millrace_model::router::{Plan, PlanError, PlanRequest, Scope};
+use millrace_model::router::{Plan, PlanError, PlanRequest, PlanScope};
 use millrace_model::{BoxFuture, Name, PluginVersion, Router, Timestamp};
 use millrace_plugin_host::{Compilation, Components, Host, Limits, LogRing, compile_plugin};
 use prometheus_client::encoding::text::encode_registry;
@@ -280,7 +280,7 @@ impl World {
             side: millrace_model::router::PlanSide::default(),
             catalog: Arc::new(self.catalog.clone()),
             route: Arc::clone(&self.catalog.topics[&name(topic)]),
-            scope: Scope::Topic,
+            scope: PlanScope::Topic,
             events: events.into(),
             accepted_at: Timestamp(1_700_000_000_000),
             explain: true,

@@ -6,7 +6,7 @@ use std::thread;
 use millrace_tests::{Client, eventually};
 use serde_json::json;
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use super::automatic::balanced;
 use crate::scene::{
     assert_in_key_order, audit, consume, counter, get, move_to, numbered, numbers, post_all,
@@ -59,7 +59,7 @@ fn a_key_leaves_its_partition_only_when_it_has_no_message_there() {
             .refused(409, "move_in_progress");
         client.post("/v1/queues/q/purge", &json!({})).expect(200);
         assert_eq!(sent_to(&client, 0..16), [0, 1, 2].into());
-        eventually("the end of the raise", PATIENCE, || !is_raising(&client));
+        eventually("the end of the raise", TIMEOUT, || !is_raising(&client));
         audit(&mut broker);
     }
 }
@@ -91,7 +91,7 @@ fn order_holds_over_raises_under_load() {
         consumer.join().unwrap()
     });
     assert_in_key_order(numbers(&received));
-    eventually("the end of the raise", PATIENCE, || !is_raising(&client));
+    eventually("the end of the raise", TIMEOUT, || !is_raising(&client));
     audit(&mut broker);
 }
 
@@ -155,7 +155,7 @@ fn queues_that_cannot_move_keep_nothing_else_from_transactions() {
     move_to(&client, ("topic", "t"), 3);
     queue_with(&client, "open", &json!({"transactions": {}}));
     let body = json!({"messages": [{"to": {"topic": "t"}, "event": numbered(1)}]});
-    eventually("a prepare", PATIENCE, || {
+    eventually("a prepare", TIMEOUT, || {
         client.post("/v1/queues/open/transactions", &body).status == 201
     });
 }

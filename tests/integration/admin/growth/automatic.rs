@@ -5,7 +5,7 @@ use std::thread;
 use millrace_tests::{Broker, Client, Cluster, Groups, eventually};
 use serde_json::json;
 
-use super::{BALANCING, PATIENCE};
+use super::{BALANCING, TIMEOUT};
 use crate::scene::{
     consume, get, numbered, post_all, queue, queue_with, ready, relocate, subscribe, three_groups,
     topic,
@@ -32,7 +32,7 @@ fn a_new_cluster_gets_groups_as_nodes_join() {
         if nodes == 4 {
             cluster.join(4, 2);
         }
-        eventually("the groups", PATIENCE, || {
+        eventually("the groups", TIMEOUT, || {
             cluster.client(1).get("/v1/cluster/plan").json()["balancing"]["groups"] == nodes
         });
         let plan = cluster.wait_until_placed(1);
@@ -94,7 +94,7 @@ fn a_removed_node_cannot_turn_balancing_on() {
     cluster.node(3).set("MILLRACE_BALANCE", "true");
     cluster.node(3).spawn();
     cluster.node(3).try_listen().unwrap();
-    eventually("the node to learn of it", PATIENCE, || {
+    eventually("the node to learn of it", TIMEOUT, || {
         let response = cluster.client(3).get("/readyz");
         response.text().contains("was removed")
     });
@@ -187,12 +187,12 @@ fn load_moves_a_topic_with_its_queue_and_adds_partitions() {
             .post(&format!("/v1/queues/{queue}/purge"), &json!({}))
             .expect(200);
     };
-    eventually("a move", PATIENCE, || {
+    eventually("a move", TIMEOUT, || {
         load("topics/free", "free");
         load("topics/limited", "limited");
         group(&client, "topics/free") != 1
     });
-    eventually("its end", PATIENCE, || {
+    eventually("its end", TIMEOUT, || {
         get(&client, "cluster/plan")["moves"] == json!([])
     });
     assert_eq!(
@@ -208,7 +208,7 @@ fn load_moves_a_topic_with_its_queue_and_adds_partitions() {
     // Keeps the queue in its group, since a queue that has moved rests for ten minutes.
     queue_with(&client, "tx", &json!({"transactions": {}}));
     queue_with(&client, "hot", &json!({"max_partitions": 2}));
-    eventually("a partition", PATIENCE, || {
+    eventually("a partition", TIMEOUT, || {
         load("queues/hot", "hot");
         get(&client, "queues/hot")["partitioning"].is_object()
     });
@@ -236,7 +236,7 @@ fn an_idle_shared_queue_does_not_keep_busy_topics_together() {
     }
     let mut event = numbered(1);
     event["data"] = "x".repeat(500_000).into();
-    eventually("the topics are apart", PATIENCE, || {
+    eventually("the topics are apart", TIMEOUT, || {
         let groups = names.map(|name| {
             let topic = format!("topics/{name}");
             post_all(&client, &topic, None, [event.clone()]);

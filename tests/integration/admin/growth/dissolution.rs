@@ -4,7 +4,7 @@ use millrace_tests::{Broker, Cli, Client, assert_contains, eventually};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{BALANCING, PATIENCE};
+use super::{BALANCING, TIMEOUT};
 use crate::scene::{
     assert_in_key_order, audit, consume, get, numbered, numbers, post_all, queue, queue_with,
     ready, receive_with, relocate, subscribe, three_groups, topic,
@@ -14,7 +14,7 @@ fn resize(client: &Client, expected: &[u64]) {
     client
         .post(BALANCING, &json!({"groups": expected.len()}))
         .expect(200);
-    eventually("the groups", PATIENCE, || {
+    eventually("the groups", TIMEOUT, || {
         let status = get(client, "cluster");
         status["groups"].as_array().unwrap()[1..]
             .iter()
@@ -68,7 +68,7 @@ fn a_dissolved_group_loses_nothing_and_stays_gone_after_a_restart_and_a_restore(
         post_all(&client, "topics/t", None, (50..100).map(numbered));
         assert_in_key_order(numbers(&consume(&client, "q", 100)));
         resize(&client, &[1, 4, 5]);
-        eventually("the replicas", PATIENCE, || {
+        eventually("the replicas", TIMEOUT, || {
             client
                 .get("/metrics")
                 .text()
@@ -94,7 +94,7 @@ fn partitions_reach_a_dead_letter_queue_that_has_left_a_dissolved_group() {
     // Group 1 has a partition, and still points to group 3 for the dead-letter queue.
     relocate(&client, &json!({"queue": "dead", "group": 2}));
     resize(&client, &[1, 2]);
-    eventually("the dead letters", PATIENCE, || {
+    eventually("the dead letters", TIMEOUT, || {
         receive_with(&client, "q", &json!({"max": 100, "visibility_seconds": 1}));
         ready(&client, "dead") == 32
     });
@@ -111,7 +111,7 @@ fn tied_resources_keep_their_group_until_an_operator_moves_them() {
     subscribe(&client, "t", "s", &json!({"to": {"queue": "q"}}));
     relocate(&client, &json!({"topic": "t", "group": 3}));
     client.post(BALANCING, &json!({"groups": 2})).expect(200);
-    eventually("the warning", PATIENCE, || {
+    eventually("the warning", TIMEOUT, || {
         get(&client, "cluster/plan")["warnings"]
             .to_string()
             .contains("group 3 cannot be dissolved")

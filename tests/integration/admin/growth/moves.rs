@@ -8,7 +8,7 @@ use millrace_tests::{Broker, Client, Groups, eventually};
 use serde_json::{Value, json};
 
 use super::automatic::{balanced, group};
-use super::{BALANCING, PATIENCE};
+use super::{BALANCING, TIMEOUT};
 use crate::scene::{
     await_waiting_receives, french, get, numbered, orders, post_all, queue, queue_with, ready,
     receive_with, relocate, rules, subscribe, topic,
@@ -22,11 +22,11 @@ fn while_moving(mut broker: Broker, (kind, name): (&str, &str), steps: impl FnOn
         let mover = scope.spawn(|| {
             let (client, began) = (broker.client(), Instant::now());
             for to in [2, 1].into_iter().cycle() {
-                if is_over.load(Ordering::Relaxed) || began.elapsed() > PATIENCE {
+                if is_over.load(Ordering::Relaxed) || began.elapsed() > TIMEOUT {
                     return;
                 }
                 crate::scene::move_to(&client, (kind, name), to);
-                eventually("the tied resources", PATIENCE, || {
+                eventually("the tied resources", TIMEOUT, || {
                     get(&client, "cluster/plan")["moves"] == json!([])
                 });
                 thread::sleep(Duration::from_millis(600));
@@ -52,7 +52,7 @@ fn a_single_node_has_one_group_unless_it_is_asked_for_more() {
     for (asked, expected) in [(3, 3), (0, 1)] {
         let request = json!({"groups": asked});
         client.post(BALANCING, &request).expect(200);
-        eventually("the groups", PATIENCE, || groups() == expected);
+        eventually("the groups", TIMEOUT, || groups() == expected);
     }
 }
 
@@ -99,7 +99,7 @@ fn more_than_64_tied_resources_get_a_dead_letter_queue_and_another_group() {
         subscribe(&client, "t", &name, &json!({"to": {"queue": name}}));
     }
     crate::scene::move_to(&client, ("topic", "t"), 2);
-    eventually("the queues", PATIENCE, || {
+    eventually("the queues", TIMEOUT, || {
         get(&client, "cluster/plan")["moves"] == json!([])
     });
     queue(&client, "dead");
@@ -157,7 +157,7 @@ fn backtests_and_deployments_work_while_their_topic_moves() {
     let path = format!("/v1/{subscription}/backtests");
     let id = client.post(&path, &plugin).with(202).json()["id"].take();
     relocate(&client, &json!({"topic": "orders", "group": 3}));
-    eventually("the backtest", PATIENCE, || {
+    eventually("the backtest", TIMEOUT, || {
         let task = get(&client, &format!("{subscription}/backtests/{id}"));
         assert_ne!(task["state"], "failed", "{task}");
         task["state"] == "done"
@@ -180,7 +180,7 @@ fn a_redo_counts_exactly_while_its_topic_moves() {
     relocate(&client, &json!({"queue": "eu", "group": 3}));
     let events: Vec<Value> = serde_json::from_str(&french(600)).unwrap();
     post_all(&client, "topics/orders", None, events);
-    eventually("the deliveries", PATIENCE, || ready(&client, "eu") == 603);
+    eventually("the deliveries", TIMEOUT, || ready(&client, "eu") == 603);
     let with = json!({"name": "router", "version": "1.1.0", "config": rules(&[])});
     let path = "topics/orders/subscriptions/route/redo";
     let request = json!({"from": {"sequence": 1}, "with": with});
@@ -189,7 +189,7 @@ fn a_redo_counts_exactly_while_its_topic_moves() {
         thread::sleep(Duration::from_millis(400));
         relocate(&client, &json!({"topic": "orders", "group": to}));
     }
-    eventually("the redo", PATIENCE, || {
+    eventually("the redo", TIMEOUT, || {
         get(&client, path)["state"] == "done"
     });
     let task = get(&client, path);

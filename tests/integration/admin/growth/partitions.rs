@@ -6,7 +6,7 @@ use std::thread;
 use millrace_tests::{Broker, Client, Endpoint, assert_contains, cli, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, scattered};
+use super::{TIMEOUT, scattered};
 use crate::scene::{
     assert_in_key_order, audit, consume, counter, get, numbered, numbers, post_all, queue,
     queue_with, ready, receive, receive_with, relocate, send, settle, subscribe, three_groups,
@@ -55,7 +55,7 @@ fn counters_peek_rewind_and_purge_cover_all_partitions() {
     relocate(&client, &json!({"queue": "q", "partition": 2, "group": 1}));
     let client = broker.kill_and_restart();
     assert_eq!(ready(&client, "q"), 30);
-    eventually("the metric", PATIENCE, || {
+    eventually("the metric", TIMEOUT, || {
         client.get("/metrics/objects").text().lines().any(|it| {
             it.starts_with("millrace_queue_entries{")
                 && it.contains("ready")
@@ -108,9 +108,7 @@ fn dead_letters_reach_one_queue_and_return_to_their_partitions() {
     let leased = lease_all(&client);
     relocate(&client, &json!({"queue": "dead", "group": 2}));
     settle(&client, "q", "reject", &leased, json!({"reason": "bad"})).expect(200);
-    eventually("the dead letters", PATIENCE, || {
-        ready(&client, "dead") == 48
-    });
+    eventually("the dead letters", TIMEOUT, || ready(&client, "dead") == 48);
     for letter in get(&client, "queues/dead/messages")["items"]
         .as_array()
         .unwrap()
@@ -160,7 +158,7 @@ fn long_polls_and_pushes_get_the_messages_of_all_partitions() {
     topic(&client, "t");
     subscribe(&client, "t", "s", &json!({"to": {"queue": "hook"}}));
     post_all(&client, "topics/t", None, (0..64).map(numbered));
-    eventually("the pushes", PATIENCE, || endpoint.posted().len() >= 64);
+    eventually("the pushes", TIMEOUT, || endpoint.posted().len() >= 64);
     assert_in_key_order(
         endpoint
             .posted()

@@ -6,7 +6,7 @@ use millrace_tests::{Broker, Cli, Client, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{BALANCING, PATIENCE};
+use super::{BALANCING, TIMEOUT};
 use crate::scene::{
     assert_in_key_order, audit, consume, get, numbered, numbers, post_all, queue, queue_with,
     relocate, subscribe, three_groups, topic,
@@ -138,7 +138,7 @@ fn publishes_and_parks_from_other_topics_continue_during_moves() {
     });
     assert_in_key_order(numbers(&consume(&client, "cursor", count as usize)));
     let mut parked = 0;
-    eventually("the parked events", PATIENCE, || {
+    eventually("the parked events", TIMEOUT, || {
         parked += client
             .post("/v1/topics/back/subscriptions/s/parked/purge", &json!({}))
             .json()["purged"]

@@ -23,7 +23,7 @@ fn the_source_has_its_own_token_and_certificate() {
     source.try_listen().unwrap();
     let ca = source.data().join("tls/certificate.pem");
     for line in ["queue create q", "send q hello"] {
-        eventually(line, super::PATIENCE, || {
+        eventually(line, super::TIMEOUT, || {
             let own = cli(line).server(source.url()).token(Some(TOKEN));
             own.env("MILLRACE_CA", &ca).run().is_ok()
         });

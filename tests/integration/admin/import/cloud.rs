@@ -5,7 +5,7 @@ mod faults;
 use millrace_tests::{Broker, Cli, Endpoint, assert_contains, assert_contains_all, eventually};
 use serde_json::{Value, json};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use crate::scene::{TOKEN, await_counter, file_of_tokens};
 
 const FLAGS: [&str; 2] = ["--aws-account=123456789012", "--push-allow=127.0.0.0/8"];
@@ -76,7 +76,7 @@ fn assert_link_moves_a_message(source: &Broker, target: &Broker) {
         target,
         &["link", "resume", "--all", "--credentials-from-env"],
     );
-    await_counter(&target.client(), "orders", "ready", 1, PATIENCE);
+    await_counter(&target.client(), "orders", "ready", 1, TIMEOUT);
 }
 
 fn names(resources: &Value) -> Vec<&str> {
@@ -221,9 +221,7 @@ fn subscriptions_that_cannot_move_are_listed_and_not_contacted() {
         "arn:aws:sqs:eu-west-1:123456789012:far",
         &[],
     );
-    eventually("the source's request", PATIENCE, || {
-        hook.posted().len() == 1
-    });
+    eventually("the source's request", TIMEOUT, || hook.posted().len() == 1);
     let (file, findings) = converted(import("sns", source.url()), 0);
     assert_eq!(names(&file), ["topics"]);
     assert_contains_all(

@@ -1,6 +1,6 @@
 //! [`Caller`]: sends requests as an operator or a user, in one account.
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::{Value, json};
 
 pub(super) const DEFAULT: &str = "000000000000";
@@ -65,7 +65,7 @@ impl Caller {
         path: &str,
         headers: &[(&str, &str)],
         body: Option<&[u8]>,
-    ) -> Answer {
+    ) -> TestResponse {
         let bearer = self.token.as_ref().map(|token| format!("Bearer {token}"));
         let mut headers = headers.to_vec();
         headers.extend(bearer.as_deref().map(|it| ("authorization", it)));
@@ -75,25 +75,25 @@ impl Caller {
     }
 
     /// A request of the native API. `null` stands for no body.
-    pub(super) fn call(&self, method: &str, path: &str, body: &Value) -> Answer {
+    pub(super) fn call(&self, method: &str, path: &str, body: &Value) -> TestResponse {
         let body = (!body.is_null()).then(|| body.to_string());
         let headers = [("content-type", "application/json")];
         self.send(method, path, &headers, body.as_deref().map(str::as_bytes))
     }
 
-    pub(super) fn get(&self, path: &str) -> Answer {
+    pub(super) fn get(&self, path: &str) -> TestResponse {
         self.call("GET", path, &Value::Null)
     }
 
-    pub(super) fn delete(&self, path: &str) -> Answer {
+    pub(super) fn delete(&self, path: &str) -> TestResponse {
         self.call("DELETE", path, &Value::Null)
     }
 
-    pub(super) fn put(&self, path: &str, body: &Value) -> Answer {
+    pub(super) fn put(&self, path: &str, body: &Value) -> TestResponse {
         self.call("PUT", path, body)
     }
 
-    pub(super) fn post(&self, path: &str, body: &Value) -> Answer {
+    pub(super) fn post(&self, path: &str, body: &Value) -> TestResponse {
         self.call("POST", path, body)
     }
 
@@ -116,7 +116,7 @@ impl Caller {
         queue["counters"]["ready"].as_u64().expect("a number")
     }
 
-    pub(super) fn sqs(&self, action: &str, body: &Value) -> Answer {
+    pub(super) fn sqs(&self, action: &str, body: &Value) -> TestResponse {
         let headers = [
             ("x-amz-target", &*format!("AmazonSQS.{action}")),
             ("content-type", "application/x-amz-json-1.0"),
@@ -125,7 +125,7 @@ impl Caller {
     }
 
     /// `parameters` is a form whose values need no escapes.
-    pub(super) fn sns(&self, action: &str, parameters: &str) -> Answer {
+    pub(super) fn sns(&self, action: &str, parameters: &str) -> TestResponse {
         let form = format!("Action={action}&Version=2010-03-31&{parameters}");
         let headers = [("content-type", "application/x-www-form-urlencoded")];
         self.send("POST", "/", &headers, Some(form.as_bytes()))

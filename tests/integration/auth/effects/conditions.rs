@@ -1,6 +1,6 @@
 //! The conditions in the policies that AWS recommends for queues and topics are enforced.
 
-use millrace_tests::{Answer, Broker, assert_contains};
+use millrace_tests::{Broker, TestResponse, assert_contains};
 use serde_json::{Value, json};
 
 use super::caller::{Caller, allow};
@@ -21,12 +21,12 @@ fn document(statements: &[Value]) -> String {
     json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }
 
-fn set_queue_policy(caller: &Caller, statements: &[Value]) -> Answer {
+fn set_queue_policy(caller: &Caller, statements: &[Value]) -> TestResponse {
     let request = json!({"QueueUrl": "q", "Attributes": {"Policy": document(statements)}});
     caller.sqs("SetQueueAttributes", &request)
 }
 
-fn set_topic_policy(caller: &Caller, arn: &str, statements: &[Value]) -> Answer {
+fn set_topic_policy(caller: &Caller, arn: &str, statements: &[Value]) -> TestResponse {
     let policy = document(statements);
     let parameters = format!("TopicArn={arn}&AttributeName=Policy&AttributeValue={policy}");
     caller.sns("SetTopicAttributes", &parameters)

@@ -1,6 +1,6 @@
 //! A converted policy never allows more than its document.
 
-use millrace_tests::{Answer, Broker, assert_contains};
+use millrace_tests::{Broker, TestResponse, assert_contains};
 use serde_json::{Value, json};
 
 use super::caller::{Caller, allow};
@@ -12,7 +12,7 @@ fn statement(effect: &str, action: &str, resource: &str) -> Value {
     json!({"Effect": effect, "Action": actions, "Resource": resources})
 }
 
-fn convert(caller: &Caller, statements: &[Value]) -> Answer {
+fn convert(caller: &Caller, statements: &[Value]) -> TestResponse {
     let document = json!({ "Statement": statements });
     caller.post("/v1/policies/convert", &json!({ "document": document }))
 }

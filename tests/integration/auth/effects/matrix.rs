@@ -2,7 +2,7 @@
 //! one takes the actions whose effect other calls have too, and tries those calls: as a user who is
 //! denied only that action, and then as an administrator, who must achieve the effect.
 
-use millrace_tests::{Answer, Broker, Endpoint, eventually};
+use millrace_tests::{Broker, Endpoint, TestResponse, eventually};
 use serde_json::{Value, json};
 
 use super::SOON;
@@ -87,7 +87,7 @@ fn linked(queue: &str, token: &str) -> Value {
     json!({"to": {"queue": queue}, "notification": {"topic_arn": "t", "unsubscribe_url": link}})
 }
 
-fn take(caller: &Caller, (method, path, body): &Step) -> Answer {
+fn take(caller: &Caller, (method, path, body): &Step) -> TestResponse {
     match *method {
         "SQS" => caller.sqs(path, body),
         _ => caller.call(method, path, body),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_tests::{Endpoint, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, Site};
+use super::{Site, TIMEOUT};
 use crate::scene::{
     consume, counter, get, numbered, numbers, post_all, queue, queue_with, ready, receive,
     receive_with, settle,
@@ -61,11 +61,11 @@ fn a_full_destination_leaves_the_rest_untouched_at_the_source() {
         b.post("queues/q", 0..100);
         a.link(&b, &format!("--into {into} --remote q"));
         a.until("/error/code", "queue_full");
-        eventually("the rest is free", PATIENCE, || {
+        eventually("the rest is free", TIMEOUT, || {
             receive_counts(&b, "q") == [0; 90]
         });
         let mut all = Vec::new();
-        eventually("all have come", PATIENCE, || {
+        eventually("all have come", TIMEOUT, || {
             let messages = receive(&a.client, "q", 100);
             if !messages.is_empty() {
                 settle(&a.client, "q", "ack", &messages, json!({})).expect(200);
@@ -83,7 +83,7 @@ fn a_link_leases_no_more_than_the_rate_of_its_destination_allows() {
     a.put("queues/q", &json!({"max_sent_per_second": 5}));
     b.post("queues/q", 0..300);
     a.link(&b, "--into q");
-    eventually("some have come", PATIENCE, || {
+    eventually("some have come", TIMEOUT, || {
         assert!(counter(&b.client, "q", "leased") <= 10);
         counter(&a.client, "q", "ready") >= 20
     });
@@ -110,7 +110,7 @@ fn a_rejected_message_stays_leased_until_the_destination_takes_it() {
     a.until("/error/code", "message_too_large");
     let lease_end = || get(&b.client, "queues/far/messages")["items"][0]["visible_at"].take();
     let first = lease_end();
-    eventually("an extension", PATIENCE, || lease_end() != first);
+    eventually("an extension", TIMEOUT, || lease_end() != first);
     assert_eq!(receive_counts(&b, "far").iter().sum::<u64>(), 1);
     a.put("queues/far", &json!({"kind": "fifo"}));
     a.expect("far", 0..20);
@@ -258,7 +258,7 @@ fn sqs_consumers_see_the_original_message() {
         "links/l",
         &json!({"direction": "inbound", "local": {"queue": "q"}, "remote": remote}),
     );
-    eventually("the message", PATIENCE, || ready(&a.client, "q") == 1);
+    eventually("the message", TIMEOUT, || ready(&a.client, "q") == 1);
     let request = json!({"QueueUrl": "q", "MessageSystemAttributeNames": ["All"]});
     let received = a.client.sqs("ReceiveMessage", &request).json()["Messages"][0].take();
     assert_eq!(received["MessageId"], "original");
@@ -314,7 +314,7 @@ fn receipts_that_expire_once_are_no_error() {
         "links/l",
         &json!({"direction": "inbound", "local": {"queue": "q"}, "remote": remote}),
     );
-    eventually("many deletions", PATIENCE, || {
+    eventually("many deletions", TIMEOUT, || {
         ready(&a.client, "q").as_u64() > Some(100)
     });
     let link = a.client.get("/v1/links/l").json();

@@ -3,7 +3,7 @@
 use millrace_tests::{assert_contains, awaited};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, Site};
+use super::{Site, TIMEOUT};
 use crate::scene::get;
 
 const FORMAT_MAX: &str = "MILLRACE_FORMAT_VERSION_MAX";
@@ -42,7 +42,7 @@ fn feed(site: &Site, source: &Site, total: u64) {
         let kept = kept.as_array().unwrap().iter();
         Vec::from_iter(kept.map(|it| it["sequence"].as_u64().unwrap()))
     };
-    awaited("the latest three", PATIENCE, sequences, |it| {
+    awaited("the latest three", TIMEOUT, sequences, |it| {
         *it == [total - 2, total - 1, total]
     });
 }
@@ -83,7 +83,7 @@ fn a_link_from_format_3_waits_until_it_may_drop() {
         let found = findings.find(|it| it["code"] == "link_fails");
         found.map(|it| it["fix"].as_str().unwrap().to_owned())
     };
-    let advice = awaited("the finding", PATIENCE, advice, Option::is_some).unwrap();
+    let advice = awaited("the finding", TIMEOUT, advice, Option::is_some).unwrap();
     let command = advice.split('`').nth(1).unwrap();
     site.run(command.strip_prefix("millrace ").unwrap());
     feed(&site, &source, 20);

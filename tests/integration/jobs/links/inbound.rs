@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_tests::{Endpoint, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, Site};
+use super::{Site, TIMEOUT};
 use crate::scene::{
     assert_in_key_order, audit, consume, counter, numbered, numbers, post_all, queue, receive,
     receive_with,
@@ -108,7 +108,7 @@ fn a_source_that_throttles_and_delivers_twice_causes_no_duplicate() {
         "links/l",
         &json!({"direction": "inbound", "local": {"queue": "q"}, "remote": remote}),
     );
-    eventually("three deletes", PATIENCE, || {
+    eventually("three deletes", TIMEOUT, || {
         source
             .posted()
             .iter()

@@ -80,7 +80,7 @@ fn a_filter_keeps_a_link_from_relaying_and_a_plugin_changes_what_leaves() {
     assert_eq!(b.until("/state", "failing")["lag"], 2);
     let doctor = || cli("doctor").server(b.broker.url()).run().stdout;
     let await_failing = |value: &str| {
-        eventually("the series", super::PATIENCE, || {
+        eventually("the series", super::TIMEOUT, || {
             b.client
                 .get("/metrics/objects?kind=link")
                 .text()

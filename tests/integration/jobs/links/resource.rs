@@ -4,7 +4,7 @@ use millrace_tests::{Broker, assert_contains, closed_address, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{PATIENCE, Site, run};
+use super::{Site, TIMEOUT, run};
 use crate::scene::{audit, consume, get, queue};
 
 fn outbound(url: &str) -> Value {
@@ -146,7 +146,7 @@ fn a_link_to_its_own_cluster_or_a_guarded_address_moves_nothing() {
     guarded
         .client()
         .create("/v1/links/l", &outbound(a.broker.url()));
-    eventually("the guard", PATIENCE, || {
+    eventually("the guard", TIMEOUT, || {
         guarded
             .client()
             .get("/v1/links/l")
@@ -268,7 +268,7 @@ fn links_and_their_alarms_wait_for_format_2() {
     old.kill();
     old.set("MILLRACE_FORMAT_VERSION_MAX", "2");
     old.restart();
-    eventually("the upgrade", PATIENCE, || {
+    eventually("the upgrade", TIMEOUT, || {
         old.client().get("/v1/alarms/link-lags").status == 200
     });
     assert_eq!(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_tests::{Endpoint, eventually};
 use serde_json::json;
 
-use super::{PATIENCE, Site};
+use super::{Site, TIMEOUT};
 use crate::scene::{get, numbered, post_all, receive_with, send, settle};
 
 const TENANT: &str = "111111111111";
@@ -138,7 +138,7 @@ fn an_event_fails_on_the_budget_of_its_pipeline_and_holds_up_no_other_cursor() {
     );
     site.post("topics/t", [1]);
     site.expect("near", [1]);
-    eventually("the event is parked", PATIENCE, || {
+    eventually("the event is parked", TIMEOUT, || {
         let parked = get(&site.client, "topics/t/subscriptions/slow/parked");
         parked["items"][0]["code"] == "plugin_timeout"
     });

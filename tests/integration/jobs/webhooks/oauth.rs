@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{TIMEOUT, events, put_hook, send_all};
 use crate::jobs::push::broker;
-use crate::scene::{get, said};
+use crate::scene::{cli_stdout, get};
 
 /// A token endpoint. `respond` gets the number of the request, from 1, and returns the status with
 /// further header lines, and the body.
@@ -92,7 +92,7 @@ fn refused_fresh_tokens_are_renewed_ever_more_rarely() {
     for pair in requests[1..].windows(2) {
         assert!(pair[1].at - pair[0].at >= Duration::from_secs(5));
     }
-    let advice = said(&broker, &["queue", "diagnose", "hook"]);
+    let advice = cli_stdout(&broker, &["queue", "diagnose", "hook"]);
     assert!(advice.contains("`audience`"), "{advice}");
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{TIMEOUT, event, event_ids, events, put_hook, send_all};
 use crate::jobs::push::broker;
-use crate::scene::{await_counter, counter, get, queue, receive, refused, said};
+use crate::scene::{await_counter, cli_stdout, counter, get, queue, receive, refused};
 
 fn with_dead_letters(max_receives: u32, push: &Value) -> Value {
     json!({"dead_letter": {"queue": "dead", "max_receives": max_receives}, "push": push,
@@ -79,7 +79,7 @@ fn an_endpoint_that_always_responds_with_429_makes_dead_letters() {
 
     send_all(&client, "hook", &events("a", 4));
     await_counter(&client, "dead", "ready", 4, TIMEOUT);
-    let advice = said(&broker, &["queue", "diagnose", "hook"]);
+    let advice = cli_stdout(&broker, &["queue", "diagnose", "hook"]);
     assert!(advice.contains("push.max_per_second"), "{advice}");
 }
 
@@ -114,7 +114,7 @@ fn a_reject_status_makes_only_its_message_a_dead_letter_with_the_reason() {
                 "the%20endpoint%20answered%20404%20Not%20Found"
             ]
         );
-        let diagnosis = said(&broker, &["queue", "diagnose", "hook"]);
+        let diagnosis = cli_stdout(&broker, &["queue", "diagnose", "hook"]);
         assert!(!diagnosis.contains("Pushes have failed"), "{diagnosis}");
 
         let posted = endpoint.posted();
@@ -194,7 +194,7 @@ fn a_retry_reaches_all_waiting_messages_or_a_single_one() {
         client.invoke("/v1/queues/q/nack", &json!({ "receipts": receipts }));
     }
 
-    said(&broker, &["queue", "retry", "q", "--sequence", "7"]);
+    cli_stdout(&broker, &["queue", "retry", "q", "--sequence", "7"]);
     await_counter(&client, "q", "ready", 1, TIMEOUT);
     assert_eq!(receive(&client, "q", 1)[0]["sequence"], 7);
     let error = refused(&broker, &["queue", "retry", "q", "--sequence", "7"]);

@@ -1,6 +1,6 @@
 //! Budgets of parsing: encodings, parameters, policies and cron expressions.
 
-use millrace_tests::{Answer, assert_contains};
+use millrace_tests::{TestResponse, assert_contains};
 use serde_json::{Value, json};
 
 use super::monitor::Monitored;
@@ -18,7 +18,7 @@ fn node() -> Monitored {
     node
 }
 
-fn send(node: &Monitored, coding: &str, body: &[u8]) -> Answer {
+fn send(node: &Monitored, coding: &str, body: &[u8]) -> TestResponse {
     let headers = [("content-encoding", coding), ("content-type", "text/plain")];
     node.client
         .send("POST", "/v1/queues/q/messages", &headers, body)

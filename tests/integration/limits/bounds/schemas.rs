@@ -1,17 +1,17 @@
 //! Budgets of schemas: when they are compiled, and when they check data.
 
-use millrace_tests::{Answer, assert_contains};
+use millrace_tests::{TestResponse, assert_contains};
 use serde_json::{Map, Value, json};
 
 use super::monitor::Monitored;
 use crate::scene::BATCH;
 
-fn put(node: &Monitored, schema: &Value) -> Answer {
+fn put(node: &Monitored, schema: &Value) -> TestResponse {
     node.client
         .put("/v1/topics/t", &json!({ "schema": schema }))
 }
 
-fn publish(node: &Monitored, data: &Value) -> Answer {
+fn publish(node: &Monitored, data: &Value) -> TestResponse {
     node.client.post("/v1/topics/t/messages", data)
 }
 

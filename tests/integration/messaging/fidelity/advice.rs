@@ -5,7 +5,7 @@ use std::path::Path;
 use millrace_tests::{Broker, Cli, assert_contains, millrace};
 use serde_json::json;
 
-use crate::scene::said;
+use crate::scene::cli_stdout;
 
 const ACCOUNT: &str = "111111111111";
 
@@ -55,8 +55,8 @@ fn printed_commands_reach_the_same_broker_account_and_queue() {
 #[test]
 fn a_printed_command_omits_what_the_environment_provides() {
     let broker = Broker::start();
-    said(&broker, &["queue", "create", "q"]);
-    said(&broker, &["send", "q", "1"]);
-    let received = said(&broker, &["receive", "q"]);
+    cli_stdout(&broker, &["queue", "create", "q"]);
+    cli_stdout(&broker, &["send", "q", "1"]);
+    let received = cli_stdout(&broker, &["receive", "q"]);
     assert_contains(&received, "Acknowledge: millrace ack q ");
 }

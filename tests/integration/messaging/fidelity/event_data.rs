@@ -7,7 +7,7 @@ use millrace_tests::{Broker, assert_contains};
 use serde_json::{Value, json};
 
 use super::post_text;
-use crate::scene::{counter, queue, refused, said, shipped, subscribe, topic, upload};
+use crate::scene::{cli_stdout, counter, queue, refused, shipped, subscribe, topic, upload};
 
 /// Valid JSON that does not survive a round trip through `serde_json::Value`.
 const DATA: [&str; 3] = [
@@ -18,7 +18,7 @@ const DATA: [&str; 3] = [
 
 #[track_caller]
 fn assert_prints(broker: &Broker, command: &[&str], form: &str, data: &str) {
-    let printed = said(broker, &[command, &["--output", form]].concat());
+    let printed = cli_stdout(broker, &[command, &["--output", form]].concat());
     assert!(
         printed.contains(data),
         "{command:?} lacks {data}: {printed}"
@@ -128,11 +128,11 @@ fn assert_cases_are_exact(broker: &Broker, config: &str) {
     let command = ["plugin", "try", "redactor@1.0.0", path];
     let kept = r#"{"z":123456789012345678901,"a":10.10,"#;
     assert_prints(broker, &command, "json", kept);
-    said(broker, &[&command[..], &["--update"]].concat());
+    cli_stdout(broker, &[&command[..], &["--update"]].concat());
     let updated = fs::read_to_string(&file).expect("text");
     let compact = updated.replace([' ', '\n'], "");
     assert_eq!(compact.matches(kept).count(), 2, "{updated}");
-    said(broker, &command);
+    cli_stdout(broker, &command);
     fs::write(&file, updated.replacen("678901,", "678902,", 1)).expect("written");
     assert!(refused(broker, &command).contains("differ from the expected ones"));
 }
@@ -171,7 +171,7 @@ fn a_schedule_refuses_a_number_that_it_would_round() {
     let create: Vec<_> = create.split(' ').collect();
     let refusal = refused(&broker, &[&create[..], &[DATA[0]]].concat());
     assert_contains(&refusal, "number 123456789012345678901 exactly");
-    said(
+    cli_stdout(
         &broker,
         &[&create[..], &["order 123456789012345678901"]].concat(),
     );
@@ -188,7 +188,7 @@ fn json_output_escapes_characters_that_control_a_terminal() {
     post_text(&client, "/v1/queues/q/messages", &json!(text).to_string());
     for command in ["config export", "topic show t", "queue peek q"] {
         let words: Vec<_> = command.split(' ').chain(["--output", "json"]).collect();
-        let printed = said(&broker, &words);
+        let printed = cli_stdout(&broker, &words);
         assert!(
             printed.contains(r#""a\u009b2J\u202eb""#),
             "{command}: {printed}"

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use millrace_tests::{Answer, Broker, Client, assert_contains_all};
+use millrace_tests::{Broker, Client, TestResponse, assert_contains_all};
 use serde_json::{Value, json};
 
 use crate::scene::{STRUCTURED, counter, drain, queue, receive, send};
@@ -22,7 +22,7 @@ pub(super) fn sns(
     action: &str,
     input: &[(&str, &str)],
     attributes: &[(&str, &str)],
-) -> Answer {
+) -> TestResponse {
     let mut form = format!("Action={action}&Version=2010-03-31");
     let mut add = |name: &str, value: &str| {
         write!(form, "&{name}=").expect("a string");
@@ -40,7 +40,7 @@ pub(super) fn sns(
     client.post_as("/", "application/x-www-form-urlencoded", form.as_bytes())
 }
 
-fn cmq(client: &Client, action: &str, input: &Value) -> Answer {
+fn cmq(client: &Client, action: &str, input: &Value) -> TestResponse {
     let headers = [
         ("x-tc-action", action),
         ("x-tc-version", "2020-02-17"),

@@ -1,6 +1,6 @@
 //! Attributes of SQS queues are returned as AWS returns them, and errors name them.
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::{Value, json};
 
 use super::protocols::{sns, url};
@@ -14,12 +14,12 @@ fn redrive(target: &str) -> String {
     format!(r#"{{"deadLetterTargetArn":"{target}","maxReceiveCount":1}}"#)
 }
 
-fn create(client: &Client, queue: &str, attributes: &Value) -> Answer {
+fn create(client: &Client, queue: &str, attributes: &Value) -> TestResponse {
     let input = json!({"QueueName": queue, "Attributes": attributes});
     client.sqs("CreateQueue", &input)
 }
 
-fn set(client: &Client, queue: &str, attributes: &Value) -> Answer {
+fn set(client: &Client, queue: &str, attributes: &Value) -> TestResponse {
     let input = json!({"QueueUrl": url(queue), "Attributes": attributes});
     client.sqs("SetQueueAttributes", &input)
 }
@@ -30,7 +30,7 @@ fn get(client: &Client, queue: &str, name: &str) -> Value {
 }
 
 #[track_caller]
-fn assert_refused(response: Answer, parts: &[&str]) {
+fn assert_refused(response: TestResponse, parts: &[&str]) {
     let text = response.with(400).text();
     assert!(parts.iter().all(|part| text.contains(part)), "{text}");
 }

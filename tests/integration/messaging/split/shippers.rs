@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, Cluster, cli, eventually};
+use millrace_tests::{Broker, Client, Cluster, TestResponse, cli, eventually};
 use serde_json::{Value, json};
 
 use super::{QUEUE, TOPIC, post};
@@ -32,7 +32,7 @@ fn drained_numbers(client: &Client, queue: &str) -> Vec<u64> {
     Vec::from_iter(records.map(|record| record["n"].as_u64().unwrap()))
 }
 
-fn counts(response: &Answer) -> [u64; 3] {
+fn counts(response: &TestResponse) -> [u64; 3] {
     let summary = response.json();
     ["accepted", "duplicates", "refused"].map(|name| summary[name].as_u64().unwrap())
 }

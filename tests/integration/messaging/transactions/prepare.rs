@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, eventually};
+use millrace_tests::{Broker, Client, TestResponse, eventually};
 use serde_json::{Value, json};
 
 use super::{end, event, furnish, prepare};
@@ -13,7 +13,7 @@ use crate::scene::{counter, drain, keyed, queue_with, subscribe, topic};
 
 const PREPARE: &str = "/v1/queues/tx/transactions";
 
-fn prepare_to(client: &Client, destinations: &[Value], event: &Value) -> Answer {
+fn prepare_to(client: &Client, destinations: &[Value], event: &Value) -> TestResponse {
     let message = |to| json!({"to": to, "event": event});
     let messages: Vec<_> = destinations.iter().map(message).collect();
     client.post(PREPARE, &json!({ "messages": messages }))

@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Client, Endpoint, assert_contains, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, cli, items, scan, sum};
+use super::{TIMEOUT, cli, items, scan, sum};
 use crate::scene::{
     assert_in_key_order, audit, consume, drain, get, numbered, numbers, post_all, queue_with,
     ready, receive, receive_with, relocate, settle, subscribe, three_groups, topic, words,
@@ -191,7 +191,7 @@ fn explain_follows_an_event_through_failures_and_redrives_in_any_group() {
         fail(&client, 0..3, "unrelated");
         post_all(&client, "topics/dead-t", None, [numbered(7)]);
         let found = |check: &dyn Fn(&Value) -> bool| {
-            eventually("the explanation", PATIENCE, || {
+            eventually("the explanation", TIMEOUT, || {
                 let place = &get(&client, "topics/dead-t/events/1?explain=true")["subscriptions"]
                     [0]["to"][0];
                 place["search_incomplete"].is_null() && check(&place["found"])
@@ -225,7 +225,7 @@ fn explain_shows_a_dead_letter_beside_the_copy_of_a_replay() {
     client
         .post("/v1/topics/t/subscriptions/s/replay", &replay)
         .expect(200);
-    eventually("the copy", PATIENCE, || ready(&client, "work") == 1);
+    eventually("the copy", TIMEOUT, || ready(&client, "work") == 1);
     let text = cli(broker.url(), &["explain", "t", "7"]).unwrap();
     assert_contains(&text, "a dead letter in dead 1");
     assert_contains(&text, "work 2");
@@ -246,9 +246,7 @@ fn explain_takes_no_namesake_and_doubts_after_the_dead_letter_queue_has_changed(
     let mut namesake = numbered(7);
     namesake["data"] = json!("other");
     post_all(&client, "topics/t", None, [numbered(7)]);
-    eventually("the message", PATIENCE, || {
-        drain(&client, "work").len() == 1
-    });
+    eventually("the message", TIMEOUT, || drain(&client, "work").len() == 1);
     post_all(&client, "topics/t", None, [namesake]);
     reject(&client, 1, "invalid");
     let place = |sequence: u64| {
@@ -276,7 +274,7 @@ fn a_queue_in_another_group_is_explained_and_diagnosed_as_it_behaves() {
         subscribe(&client, "t", name, &json!({"to": {"queue": "work"}}));
     }
     post_all(&client, "topics/t", None, [numbered(7)]);
-    eventually("both copies", PATIENCE, || ready(&client, "work") == 2);
+    eventually("both copies", TIMEOUT, || ready(&client, "work") == 2);
     let text = cli(broker.url(), &["queue", "diagnose", "work"]).unwrap();
     assert_contains(&text, "over its limit");
     reject(&client, 1, "invalid");
@@ -284,7 +282,7 @@ fn a_queue_in_another_group_is_explained_and_diagnosed_as_it_behaves() {
     let queues = [0, 1].map(|at| all[at]["to"][0]["found"]["queue"].clone());
     assert_eq!(queues, ["dead", "work"]);
     post_all(&client, "queues/dead", None, [numbered(8)]);
-    eventually("a count that allows for other messages", PATIENCE, || {
+    eventually("a count that allows for other messages", TIMEOUT, || {
         let text = cli(broker.url(), &["queue", "diagnose", "dead"]).unwrap();
         text.contains("up to 2 dead letters")
     });
@@ -307,7 +305,7 @@ fn a_count_prints_the_bound_that_its_repair_accepts() {
 #[test]
 fn explain_follows_the_parts_of_a_split_event_and_no_namesake() {
     let broker = three_groups();
-    let client = Client::patient(broker.url(), 5 * PATIENCE);
+    let client = Client::patient(broker.url(), 5 * TIMEOUT);
     queues(&client, "standard");
     topic(&client, "t");
     let plugin = json!({"name": "jq", "version": "1.1.0", "config": {"expression": ".[]"}});
@@ -371,7 +369,7 @@ fn explain_finds_a_rewound_message_and_doubts_between_twins() {
     assert_eq!(place(1)["found"]["state"], "ready");
     relocate(&client, &json!({"queue": "work", "group": 2}));
     post_all(&client, "topics/t", None, [numbered(2), numbered(2)]);
-    eventually("the twins", PATIENCE, || ready(&client, "work") == 3);
+    eventually("the twins", TIMEOUT, || ready(&client, "work") == 3);
     assert_eq!(place(2)["search_incomplete"], true);
 }
 
@@ -398,7 +396,7 @@ fn a_selection_of_rejected_letters_counts_the_exhausted_pushes_that_it_leaves() 
     config["push"] = json!({"url": endpoint.url()});
     queue_with(&client, "hook", &config);
     post_all(&client, "queues/hook", None, (2..4).map(numbered));
-    eventually("the dead letters", PATIENCE, || ready(&client, "dead") == 4);
+    eventually("the dead letters", TIMEOUT, || ready(&client, "dead") == 4);
 
     let exhausted_pushes = |route: &str, body: &Value| -> u64 {
         let pages = scan(&client, &format!("queues/dead/{route}"), body.clone());

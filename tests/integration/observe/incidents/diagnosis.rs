@@ -6,7 +6,7 @@ use millrace_tests::{
 };
 use serde_json::{Value, json};
 
-use super::{PATIENCE, cli};
+use super::{TIMEOUT, cli};
 use crate::scene::{
     get, numbered, post_all, publish, queue, queue_with, receive, send, settle, subscribe,
     three_groups, topic,
@@ -15,7 +15,7 @@ use crate::scene::{
 /// Waits until the first finding is this one, and returns it.
 fn first(client: &Client, name: &str, code: &str) -> Value {
     let first = || get(client, "diagnosis")["findings"][0].clone();
-    awaited(&format!("{code} for {name}"), PATIENCE, first, |it| {
+    awaited(&format!("{code} for {name}"), TIMEOUT, first, |it| {
         it["name"] == name && it["code"] == code
     })
 }
@@ -91,7 +91,7 @@ fn a_paused_webhook_and_a_link_with_rejections_are_not_healthy() {
             .cloned()
             .unwrap_or_default()
     };
-    let paused = awaited("the pause", PATIENCE, paused, |it| {
+    let paused = awaited("the pause", TIMEOUT, paused, |it| {
         it["evidence"]["messages"] == 1
     });
     assert_eq!(paused["severity"], "info");
@@ -119,7 +119,7 @@ fn each_failure_of_a_webhook_comes_first_with_its_cause() {
             &json!({"push": {"url": url}, "dead_letter": letters}),
         );
         send(&client, "hook", &json!(1));
-        eventually("the dead letter", PATIENCE, || {
+        eventually("the dead letter", TIMEOUT, || {
             get(&client, "diagnosis")["findings"][1]["code"] != Value::Null
                 && get(&client, "queues/hook")["counters"]["leased"] == 0
         });
@@ -141,7 +141,7 @@ fn each_failure_of_a_webhook_comes_first_with_its_cause() {
 #[test]
 fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
     let broker = three_groups();
-    let client = Client::patient(broker.url(), PATIENCE);
+    let client = Client::patient(broker.url(), TIMEOUT);
     assert_eq!(get(&client, "diagnosis")["findings"], json!([]));
     queue(&client, "q");
     let plugin = json!({"name": "field-redactor", "version": "1.0.0", "config": {"rules": [{"action": "remove", "paths": ["/card"]}]}});
@@ -153,7 +153,7 @@ fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
         topic(&client, on_failure);
         let config = json!({"plugin": plugin, "to": {"queue": "q"}, "run": "from_events", "on_failure": on_failure});
         subscribe(&client, on_failure, "s", &config);
-        eventually(code, PATIENCE, || {
+        eventually(code, TIMEOUT, || {
             let path = format!("/v1/topics/{on_failure}/messages");
             let event = json!({"specversion": "1.0", "id": "1", "source": "s", "type": "t", "data_base64": "ew==", "datacontenttype": "text/plain"});
             client.post_event(&path, &event).expect(200);
@@ -184,7 +184,7 @@ fn each_failure_of_a_plugin_or_link_comes_first_with_its_cause() {
     broker
         .cli(&format!("link create in --into fed --url {remote}"))
         .ok();
-    eventually("the failure of the queue's link", PATIENCE, || {
+    eventually("the failure of the queue's link", TIMEOUT, || {
         get(&client, "queues/fed/diagnosis")["findings"][0]["code"] == "link_fails"
     });
 }
@@ -233,7 +233,7 @@ fn lists_and_the_diagnosis_reach_beyond_one_page() {
         ("queues?contains=a&after=a", "tenant-1150", false),
         ("topics?sort=published&limit=3", "tenant-1150 z b", false),
     ] {
-        eventually(query, PATIENCE, || {
+        eventually(query, TIMEOUT, || {
             names(query) == (expected.to_owned(), has_next)
         });
     }
@@ -262,7 +262,7 @@ fn a_topic_that_refuses_its_publishes_is_not_healthy() {
     let broker = Broker::start();
     let client = broker.client();
     client.create("/v1/topics/t", &json!({"schema": {"type": "string"}}));
-    eventually("a sample of the history", PATIENCE, || {
+    eventually("a sample of the history", TIMEOUT, || {
         let past = get(&client, "history?object=topics&series=published&step=10");
         let points = past["objects"]["topics"]["published"].as_array().unwrap();
         points.iter().any(Value::is_number)
@@ -270,7 +270,7 @@ fn a_topic_that_refuses_its_publishes_is_not_healthy() {
     for _ in 0..5 {
         client.post("/v1/topics/t/messages", &json!(1)).expect(422);
     }
-    eventually("the finding", PATIENCE, || {
+    eventually("the finding", TIMEOUT, || {
         get(&client, "diagnosis")["findings"][0]["code"] == "publishes_refused"
     });
     assert_contains(
@@ -294,7 +294,7 @@ fn time_alone_reveals_a_missing_consumer_and_a_dead_webhook() {
     for name in ["hook", "hook", "idle"] {
         send(&client, name, &json!(1));
     }
-    eventually("both findings", PATIENCE, || {
+    eventually("both findings", TIMEOUT, || {
         let findings = get(&client, "diagnosis")["findings"].take();
         [0, 1].map(|at| findings[at]["code"].clone()) == ["push_fails", "no_receivers"]
     });
@@ -308,7 +308,7 @@ fn a_queue_that_is_stuck_on_a_batch_keeps_its_age_and_blames_the_first_message()
     let with_one_key = (0..20).map(|number| numbered(number * 16));
     post_all(&client, "queues/q", None, with_one_key);
     let age = || get(&client, "queues/q")["counters"]["oldest_ready_age_seconds"].as_u64();
-    eventually("the messages age", PATIENCE, || age() >= Some(4));
+    eventually("the messages age", TIMEOUT, || age() >= Some(4));
 
     for _ in 0..5 {
         let batch = receive(&client, "q", 10);
@@ -316,7 +316,7 @@ fn a_queue_that_is_stuck_on_a_batch_keeps_its_age_and_blames_the_first_message()
         assert!(age() >= Some(3));
     }
 
-    eventually("the diagnosis", PATIENCE, || {
+    eventually("the diagnosis", TIMEOUT, || {
         let diagnosis = broker.cli("queue diagnose q").run().text();
         diagnosis.contains("Message 1 was received 5 times")
     });

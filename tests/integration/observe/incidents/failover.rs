@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use millrace_tests::{Broker, Cli, Cluster, Endpoint, assert_contains, closed_address, eventually};
 use tempfile::TempDir;
 
-use super::{PATIENCE, cli};
+use super::{TIMEOUT, cli};
 use crate::scene::{queue, ready};
 
 #[test]
@@ -16,24 +16,24 @@ fn a_profile_survives_a_frozen_node_and_the_doctor_a_lost_majority() {
         let command = Cli::new(args).line("--profile p");
         command.env("XDG_CONFIG_HOME", home.path()).run().is_ok()
     };
-    eventually("the login", PATIENCE, || {
+    eventually("the login", TIMEOUT, || {
         with_profile(&["login", "--server", &all])
     });
     cluster.node(1).signal("STOP");
-    eventually("a change", PATIENCE, || {
+    eventually("a change", TIMEOUT, || {
         with_profile(&["queue", "create", "q"])
     });
     cluster.node(1).kill();
-    eventually("one node", PATIENCE, || {
+    eventually("one node", TIMEOUT, || {
         with_profile(&["queue", "show", "q", "--server", &cluster.url(3)])
     });
     let advice = format!("replace {}", cluster.member(1));
-    eventually("the advice", PATIENCE, || {
+    eventually("the advice", TIMEOUT, || {
         cli(&all, &["doctor", "--output", "json"]).is_err_and(|it| it.contains(&advice))
     });
 
     cluster.node(2).kill();
-    eventually("no leader", PATIENCE, || {
+    eventually("no leader", TIMEOUT, || {
         cli(&all, &["cluster", "status"]).is_ok_and(|it| it.matches("leader").count() == 1)
     });
     let findings = cli(&all, &["doctor"]).unwrap_err();

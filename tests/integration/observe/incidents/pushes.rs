@@ -5,7 +5,7 @@ use std::io::Write;
 use millrace_tests::{Cluster, Endpoint, Setting, assert_contains, closed_address, eventually};
 use serde_json::json;
 
-use super::{PATIENCE, cli};
+use super::{TIMEOUT, cli};
 use crate::scene::{get, queue_with, send, three_groups};
 
 #[test]
@@ -32,10 +32,10 @@ fn every_node_names_a_refused_connection_first_until_the_endpoint_works() {
     send(&cluster.client(1), "q", &json!(1));
     for node in 1..=3 {
         let client = cluster.client(node);
-        eventually("five attempts", PATIENCE, || {
+        eventually("five attempts", TIMEOUT, || {
             get(&client, "queues/q/attempts")["items"][4]["ok"] == false
         });
-        eventually("the diagnosis", PATIENCE, || {
+        eventually("the diagnosis", TIMEOUT, || {
             let findings = get(&client, "queues/q/diagnosis")["findings"].take();
             findings[0]["text"].to_string().contains("refused")
                 && findings
@@ -50,7 +50,7 @@ fn every_node_names_a_refused_connection_first_until_the_endpoint_works() {
     cluster
         .client(1)
         .update("/v1/queues/q", &config(endpoint.url()));
-    eventually("the recovery", PATIENCE, || {
+    eventually("the recovery", TIMEOUT, || {
         let attempts = get(&cluster.client(2), "queues/q/attempts");
         attempts["items"][0]["status"] == 204 && attempts["failing_since"].is_null()
     });
@@ -81,7 +81,7 @@ fn the_start_of_a_response_is_shown_unless_it_could_echo_a_header() {
     for (queue, length) in [("plain", Some(256)), ("secret", None)] {
         send(&client, queue, &json!(1));
         let last = || get(&client, &format!("queues/{queue}/attempts"))["items"][0].clone();
-        eventually("an attempt", PATIENCE, || last()["status"] == 503);
+        eventually("an attempt", TIMEOUT, || last()["status"] == 503);
         assert_eq!(last()["response"].as_str().map(str::len), length);
     }
     let table = cli(broker.url(), &["queue", "attempts", "plain"]).unwrap();

@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, assert_contains, eventually};
 use serde_json::json;
 
-use super::{PATIENCE, cli, items, scan, sum};
+use super::{TIMEOUT, cli, items, scan, sum};
 use crate::scene::{
     get, numbered, numbers, post_all, queue, queue_with, ready, receive, relocate, subscribe,
     three_groups, topic,
@@ -82,7 +82,7 @@ fn a_time_range_selects_in_topics_and_in_all_partitions() {
         let at = millrace_model::Timestamp::read(event["accepted_at"].as_str().unwrap()).unwrap();
         millrace_model::Timestamp(at.0 - 150).to_string()
     });
-    eventually("the deliveries", PATIENCE, || ready(&client, "q") == 96);
+    eventually("the deliveries", TIMEOUT, || ready(&client, "q") == 96);
     for (path, scanned) in [("topics/t/search", 32), ("queues/q/search", 96)] {
         let pages = scan(
             &client,

@@ -6,7 +6,7 @@ use millrace_tests::{Broker, Line, Terminal, assert_contains, eventually};
 use serde_json::{Map, Value, json};
 
 use super::dead_letters::{fail, queues};
-use super::{PATIENCE, cli};
+use super::{TIMEOUT, cli};
 use crate::scene::{counter, get, numbered, queue, ready};
 
 #[test]
@@ -30,7 +30,7 @@ fn deleting_all_dead_letters_asks_first() {
 fn interrupt(broker: &Broker, arguments: &str, has_begun: impl FnMut() -> bool) -> String {
     let line = Line::start("127.0.0.1", broker.address(), Duration::from_secs(1));
     let mut terminal = Terminal::start(&format!("{arguments} --server {}", line.url()));
-    eventually("the first effect", PATIENCE, has_begun);
+    eventually("the first effect", TIMEOUT, has_begun);
     terminal.press("\x03");
     let text = terminal.wait_for("interrupted");
     assert!(!terminal.succeeds());

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use millrace_tests::{Answer, Broker, Client, awaited, eventually};
+use millrace_tests::{Broker, Client, TestResponse, awaited, eventually};
 use serde_json::{Value, json};
 
-use crate::scene::{backtest_report, gate_text, refused, said, topic, upload_version};
+use crate::scene::{backtest_report, cli_stdout, gate_text, refused, topic, upload_version};
 
 const TOPIC: &str = "/v1/topics/t";
 
 /// How long a test waits before it takes the broker for stuck.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn at(path: &str) -> String {
     format!("{TOPIC}/admission/{path}")
@@ -38,11 +38,11 @@ fn gate(version: &str) -> Value {
     json!({"name": "gate", "version": version, "config": {}})
 }
 
-fn deploy(client: &Client, deployment: &Value) -> Answer {
+fn deploy(client: &Client, deployment: &Value) -> TestResponse {
     client.post(&at("deployments"), deployment)
 }
 
-fn end(client: &Client, verb: &str) -> Answer {
+fn end(client: &Client, verb: &str) -> TestResponse {
     client.post(&at(&format!("deployments/latest/{verb}")), &json!({}))
 }
 
@@ -62,7 +62,7 @@ fn publish(client: &Client, kind: &str, id: u32) -> u16 {
 /// Waits until the deployment with this id satisfies `holds`.
 fn deployment(client: &Client, id: u64, holds: impl Fn(&Value) -> bool) -> Value {
     let found = || get(client, &format!("deployments/{id}"));
-    awaited("the deployment", PATIENCE, found, holds)
+    awaited("the deployment", TIMEOUT, found, holds)
 }
 
 fn score(client: &Client, id: u64, events: u64) -> Value {
@@ -70,7 +70,7 @@ fn score(client: &Client, id: u64, events: u64) -> Value {
 }
 
 fn backtest(client: &Client, request: &Value) -> Value {
-    backtest_report(client, &at("backtests"), request, PATIENCE)
+    backtest_report(client, &at("backtests"), request, TIMEOUT)
 }
 
 #[test]
@@ -94,11 +94,11 @@ fn every_change_is_in_the_history_and_can_be_rolled_back() {
     broker.stop();
     broker.restart();
     let client = broker.client();
-    let back = said(&broker, &["plugin", "rollback", "t/@admission"]);
+    let back = cli_stdout(&broker, &["plugin", "rollback", "t/@admission"]);
     assert_eq!(back, "version 2 (gate@1) is deployed (deployment 3)\n");
     assert_eq!(publish(&client, "order", 3), 200);
     assert_eq!(get(&client, "deployments/2")["state"], "rolled_back");
-    let history = said(&broker, &["plugin", "history", "t/@admission"]);
+    let history = cli_stdout(&broker, &["plugin", "history", "t/@admission"]);
     assert!(history.contains("stricter"), "{history}");
 
     assert_eq!(publish(&client, "refund", 4), 422);
@@ -163,14 +163,14 @@ fn a_first_plugin_runs_as_a_shadow_and_as_a_canary() {
     deploy(&client, &json!({"plugin": gate("2")})).refused(409, "deployment_open");
 
     // Other changes of the topic keep the trial and its score.
-    said(&broker, &["topic", "update", "t", "--label", "team=shop"]);
+    cli_stdout(&broker, &["topic", "update", "t", "--label", "team=shop"]);
     let cmq = b"Action=SetTopicAttributes&topicName=t&maxMsgSize=2048";
     let changed = client.post_as("/v2/index.php", "application/x-www-form-urlencoded", cmq);
     assert_eq!(changed.json()["code"], 0, "{}", changed.text());
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("config.json");
-    std::fs::write(&file, said(&broker, &["config", "export"])).expect("a file");
-    said(&broker, &["config", "apply", file.to_str().expect("text")]);
+    std::fs::write(&file, cli_stdout(&broker, &["config", "export"])).expect("a file");
+    cli_stdout(&broker, &["config", "apply", file.to_str().expect("text")]);
     assert_eq!(publish(&client, "order", 2), 200);
     assert_eq!(score(&client, id, 5)["failed"], failed);
 
@@ -232,7 +232,7 @@ fn a_backtest_reports_refusals_failures_and_changes() {
     assert_eq!(reasons(failing), json!([["no_total", [1]]]));
     assert_eq!(reasons(passing), json!([["no_total", [2, 3]]]));
     let line = ["plugin", "backtest", "gate@2", "--on", "t/@admission"];
-    let printed = said(&broker, &line);
+    let printed = cli_stdout(&broker, &line);
     assert!(printed.contains("were never stored"), "{printed}");
 
     let nine = json!({"plugins": vec![gate("1"); 9]});
@@ -277,14 +277,14 @@ fn an_account_has_its_own_admission_deployments() {
     assert_eq!(publish(), 200);
     let task = json("POST", &at("backtests"), json!({"plugin": gate("1")}));
     let task = format!("backtests/{}", task.with(202).json()["id"]);
-    eventually("the backtest", PATIENCE, || get(&task)["state"] == "done");
+    eventually("the backtest", TIMEOUT, || get(&task)["state"] == "done");
     assert_eq!(get(&task)["report"]["newly_failing"]["count"], 1);
     let guarded = json!({"plugin": gate("1"), "guard": {"min_events": 1}});
     let deployed = json("POST", &at("deployments"), guarded).with(201).json();
     assert_eq!(deployed["to"], gate("1"));
     assert_eq!(publish(), 422);
     let path = format!("deployments/{}", deployed["id"]);
-    eventually("the rollback", PATIENCE, || {
+    eventually("the rollback", TIMEOUT, || {
         get(&path)["state"] == "rolled_back"
     });
     assert_eq!(publish(), 200);

@@ -3,19 +3,19 @@
 use std::fs;
 use std::path::Path;
 
-use millrace_tests::{Answer, Broker, Client};
+use millrace_tests::{Broker, Client, TestResponse};
 use serde_json::{Value, json};
 
-use crate::scene::{STRUCTURED, get, jq, post_all, publish, queue_with, said, topic, words};
+use crate::scene::{STRUCTURED, cli_stdout, get, jq, post_all, publish, queue_with, topic, words};
 
 const CARD: &str = "4111x1111x1111x1111";
 
-fn admit(client: &Client, stages: &[Value]) -> Answer {
+fn admit(client: &Client, stages: &[Value]) -> TestResponse {
     let admission = json!({"plugin": stages[0], "then": stages[1..]});
     client.put("/v1/topics/t", &json!({ "admission": admission }))
 }
 
-fn post(client: &Client, data: &Value) -> Answer {
+fn post(client: &Client, data: &Value) -> TestResponse {
     client.post("/v1/topics/t/messages", data)
 }
 
@@ -41,7 +41,7 @@ fn a_pipeline_of_any_stateless_stages_changes_events_before_they_are_stored() {
         "topic create t --admission-jq del(.card) --admission attribute-filler@1.0.0 \
          --admission-config {filler} --admission-jq .+{{ok:true}}"
     );
-    said(&broker, &words(&line));
+    cli_stdout(&broker, &words(&line));
     publish(&client, "t", &json!({"id": 7, "card": CARD}));
     let event = &stored(&client)[0];
     assert_eq!(event["data"], json!({"id": 7, "ok": true}));
@@ -49,7 +49,7 @@ fn a_pipeline_of_any_stateless_stages_changes_events_before_they_are_stored() {
     let problem = post(&client, &json!({})).refused(422, "refused_by_admission");
     assert_eq!(problem["pointer"], "/data/id", "{problem}");
 
-    said(&broker, &["topic", "update", "t", "--key-required"]);
+    cli_stdout(&broker, &["topic", "update", "t", "--key-required"]);
     let stages = get(&client, "topics/t")["admission"]["then"].clone();
     assert_eq!(stages.as_array().map(Vec::len), Some(2));
     let single = admit(&client, &[jq(".")]).with(200).json();
@@ -104,7 +104,7 @@ fn the_original_is_in_no_log_file_or_error() {
     let prepared = client.post("/v1/queues/tx/transactions", &messages);
     prepared.refused(422, "conflicting_settings");
 
-    let lines = said(&broker, &["plugin", "logs", "jq@1.1.0"]);
+    let lines = cli_stdout(&broker, &["plugin", "logs", "jq@1.1.0"]);
     assert!(lines.contains("withheld"), "{lines}");
     broker.stop();
     for text in [results.to_string(), lines, broker.log()] {
@@ -152,7 +152,7 @@ fn a_pipeline_is_backtested_deployed_and_rolled_back() {
     admit(&client, &[jq("del(.a)"), jq("del(.b)")]).expect(201);
     let data = json!({"a": 1, "b": 2, "c": 3});
     publish(&client, "t", &data);
-    let run = |line: &str| said(&broker, &words(line));
+    let run = |line: &str| cli_stdout(&broker, &words(line));
     let version = "--jq del(.c) --jq . --on t/@admission";
     let report = run(&format!("plugin backtest {version}"));
     assert!(report.contains("1 changed"), "{report}");

@@ -8,7 +8,7 @@ use std::thread;
 use millrace_tests::{Client, Cluster, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, put_customers, stage};
+use super::{TIMEOUT, put_customers, stage};
 use crate::scene::{drain, queue, topic};
 
 /// Each adds the plan that its table has. `second` is behind `first`, and `beside` next to it.
@@ -66,9 +66,7 @@ impl Traffic {
     fn await_more(&self) {
         let count = || self.acknowledged.lock().unwrap().len();
         let wanted = count() + 40;
-        eventually("further events are accepted", PATIENCE, || {
-            count() >= wanted
-        });
+        eventually("further events are accepted", TIMEOUT, || count() >= wanted);
     }
 }
 
@@ -127,7 +125,7 @@ fn no_event_meets_two_tables_or_a_missing_one() {
     // The plans that the three subscriptions saw, by event.
     let acknowledged = traffic.acknowledged.into_inner().unwrap();
     let mut plans = BTreeMap::<u64, Vec<Value>>::new();
-    eventually("every accepted event is in both queues", PATIENCE, || {
+    eventually("every accepted event is in both queues", TIMEOUT, || {
         for output in ["second", "beside"]
             .into_iter()
             .flat_map(|name| drain(&client, name))

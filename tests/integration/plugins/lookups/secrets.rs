@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use millrace_tests::{Answer, Broker, Cli, Client, Cluster, Setting, eventually};
+use millrace_tests::{Broker, Cli, Client, Cluster, Setting, TestResponse, eventually};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{PATIENCE, ROUTE, create_ends, finding, put_rows, route, stage};
+use super::{ROUTE, TIMEOUT, create_ends, finding, put_rows, route, stage};
 use crate::scene::{audit, drain, publish};
 
 const PSEUDONYM: &str = r#".text | hmac("keys"; "email")"#;
@@ -16,7 +16,7 @@ const SECRET: &str = "canaryOfALookupKey";
 /// HMAC-SHA-256 of `hello` under [`SECRET`], from `openssl dgst -sha256 -hmac`.
 const EXPECTED: &str = "dacb9669cfa549f3525fa7d63547a377d303ce8edbff24b32935a8cee3796a8d";
 
-fn put_secret(client: &Client, version: &str, secret: &str) -> Answer {
+fn put_secret(client: &Client, version: &str, secret: &str) -> TestResponse {
     let path = format!("keys/versions/{version}?secret=true");
     put_rows(client, &path, &json!({"email": secret}))
 }
@@ -206,7 +206,7 @@ fn a_node_with_another_shared_secret_is_not_ready_and_stops_new_secrets() {
     create_pseudonyms(&client);
 
     fs::write(file(3), "an unrelated shared secret\n").unwrap();
-    eventually("node 3 names its trouble", PATIENCE, || {
+    eventually("node 3 names its trouble", TIMEOUT, || {
         let readiness = cluster.client(3).get("/readyz");
         readiness.status == 503 && readiness.text().contains("shared secret")
     });
@@ -215,7 +215,7 @@ fn a_node_with_another_shared_secret_is_not_ready_and_stops_new_secrets() {
     put_secret(&client, "2", "the next key").refused(409, "secret_unreadable");
 
     fs::write(file(3), "the first shared secret\n").unwrap();
-    eventually("node 3 is ready again", PATIENCE, || {
+    eventually("node 3 is ready again", TIMEOUT, || {
         cluster.client(3).get("/readyz").status == 200
     });
 }

@@ -3,7 +3,7 @@
 use millrace_tests::{Client, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, Scene, each, rename, router, splits, stage, upload_splits, with_data};
+use super::{Scene, TIMEOUT, each, rename, router, splits, stage, upload_splits, with_data};
 use crate::scene::counter;
 
 pub(super) fn stages_see_the_outputs_before_them(client: &Client) {
@@ -140,7 +140,7 @@ pub(super) fn state_is_kept_only_if_all_stages_succeed(client: &Client) {
         ("fails", json!({"key": "k", "x": 1, "y": 2})),
         ("2", json!({"key": "k"})),
     ]);
-    eventually("the cursor", PATIENCE, || scene.get("/cursor")["lag"] == 0);
+    eventually("the cursor", TIMEOUT, || scene.get("/cursor")["lag"] == 0);
     assert_eq!(each(&scene.take("a"), "count"), json!(["1", "2", "3", "4"]));
     assert_reason(&scene.get("/parked")["items"][0], "stage 4 ");
     assert_eq!(scene.get("/state")["keys"], 1);

@@ -4,7 +4,7 @@
 use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, Scene, rename, splits, stage, upload_splits, with_data};
+use super::{Scene, TIMEOUT, rename, splits, stage, upload_splits, with_data};
 
 const ROLLBACK: &str = "/deployments/latest/rollback";
 
@@ -52,7 +52,7 @@ fn the_first_plugin_and_its_removal_have_a_guard_and_a_rollback() {
 
     let shadow = deploy(&scene, &json!({"plugin": splits(), "mode": "shadow"}));
     assert_eq!(outputs(&scene), 20);
-    eventually("the score", PATIENCE, || {
+    eventually("the score", TIMEOUT, || {
         scene.get(&shadow)["score"]["drifted"] == 20
     });
     let canary = json!({"plugin": splits(), "mode": "canary", "share_percent": 50});
@@ -84,7 +84,7 @@ pub(super) fn a_first_stateful_pipeline_is_guarded(client: &Client) {
     let plugins = json!([rename("x", "y"), once]);
     let delivered_of_two = || {
         scene.publish(&[("1", json!({"x": 1})), ("2", json!({"x": 1}))]);
-        eventually("the cursor", PATIENCE, || scene.get("/cursor")["lag"] == 0);
+        eventually("the cursor", TIMEOUT, || scene.get("/cursor")["lag"] == 0);
         scene.take("a").len()
     };
     let shadow = deploy(&scene, &json!({"plugins": plugins, "mode": "shadow"}));

@@ -5,7 +5,7 @@ use std::fs;
 use millrace_tests::{Broker, Client, eventually, repository};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, at, deploy, get, publish_batch, publish_events, score_of};
+use super::{TIMEOUT, at, deploy, get, publish_batch, publish_events, score_of};
 use crate::scene::{queue, queue_with, shipped, subscribe, topic, upload_version};
 
 /// Most extensions of an event.
@@ -72,7 +72,7 @@ fn a_canary_that_names_an_unknown_destination_is_rolled_back() {
     });
     deploy(&client, canary);
     publish_batch(&client, "order", 1..=200);
-    eventually("the end of the canary", PATIENCE, || {
+    eventually("the end of the canary", TIMEOUT, || {
         get(&client, "deployments/2")["state"] != "running"
     });
     let deployment = get(&client, "deployments/2");

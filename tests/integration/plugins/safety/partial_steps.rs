@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, deploy, get, publish_batch, score_of};
+use super::{TIMEOUT, deploy, get, publish_batch, score_of};
 use crate::plugins::hostile::moody;
 use crate::scene::{
     move_to, queue_with, receive, settle, shipped, subscribe, topic, upload_version,
@@ -29,7 +29,7 @@ fn deployed((present, next): (&Value, &Value), mut deployment: Value) -> Broker 
 
 /// Waits until the queue is full, and then consumes all events: an attribute of each.
 fn consume(client: &Client, attribute: &str) -> Vec<u64> {
-    eventually("a full queue", PATIENCE, || {
+    eventually("a full queue", TIMEOUT, || {
         get(client, "cursor")["obstacle"]["code"] == "queue_full"
     });
     consume_all(client, attribute)
@@ -37,7 +37,7 @@ fn consume(client: &Client, attribute: &str) -> Vec<u64> {
 
 fn consume_all(client: &Client, attribute: &str) -> Vec<u64> {
     let mut numbers = Vec::new();
-    eventually("the last event", PATIENCE, || {
+    eventually("the last event", TIMEOUT, || {
         let is_done = get(client, "cursor")["lag"] == 0;
         let messages = receive(client, "q", 100);
         if !messages.is_empty() {
@@ -87,7 +87,7 @@ fn a_trial_scores_each_event_once_although_its_topic_moves() {
     let broker = deployed(configs, json!({"guard": {}}));
     let client = broker.client();
     publish_batch(&client, "order", 1..=15);
-    eventually("a full queue", PATIENCE, || {
+    eventually("a full queue", TIMEOUT, || {
         get(&client, "cursor")["obstacle"]["code"] == "queue_full"
     });
     for group in [2, 1, 2, 1] {

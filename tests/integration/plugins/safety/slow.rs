@@ -4,10 +4,10 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use super::{
-    PATIENCE, SUBSCRIPTION, at, deploy, get, publish_batch, publish_events, wait_for_cursor,
+    SUBSCRIPTION, TIMEOUT, at, deploy, get, publish_batch, publish_events, wait_for_cursor,
 };
 use crate::scene::{
-    SHOP, counter, moody_text, queue, said, shipped, subscribe, topic, upload_version,
+    SHOP, cli_stdout, counter, moody_text, queue, shipped, subscribe, topic, upload_version,
 };
 
 /// The letters on which the fixture `moody` loops and fails, and the one of the type `order`.
@@ -52,16 +52,16 @@ fn a_throttled_cursor_advances_reports_why_and_counts_each_event_once() {
     });
     subscribe(&client, "t", "s", &config);
     let mut throttled_at = None;
-    eventually("progress after the first pause", PATIENCE, || {
+    eventually("progress after the first pause", TIMEOUT, || {
         let cursor = get(&client, "cursor");
         let next = cursor["next"].as_u64().expect("a sequence");
         cursor["obstacle"]["code"] == "plugin_overloaded"
             && next > *throttled_at.get_or_insert(next)
     });
-    eventually("the reason in the CLI", PATIENCE, || {
-        said(&broker, &["subscription", "cursor", "t", "s"]).contains("fuel_per_second")
+    eventually("the reason in the CLI", TIMEOUT, || {
+        cli_stdout(&broker, &["subscription", "cursor", "t", "s"]).contains("fuel_per_second")
     });
-    eventually("the finding", PATIENCE, || {
+    eventually("the finding", TIMEOUT, || {
         let diagnosis = client.read("/v1/queues/q/diagnosis");
         let mut findings = diagnosis["findings"].as_array().expect("a list").iter();
         findings.any(|it| it["code"] == "feed_stalled" && it["evidence"]["names"] == json!(["t/s"]))
@@ -117,12 +117,12 @@ fn looping_cursors_stop_no_other_cursor() {
         let paths = paths.map(|name| format!("/v1/topics/t/subscriptions/{name}/cursor"));
         paths.map(|path| client.read(&path))
     };
-    eventually("a slow plugin is reported", PATIENCE, || {
+    eventually("a slow plugin is reported", TIMEOUT, || {
         cursors().any(|cursor| cursor["obstacle"]["code"] == "plugin_slow")
     });
     in_shop("POST", "/v1/topics/t/messages", json!(1));
     publish_order(&client);
-    eventually("the other cursors advance", PATIENCE, || {
+    eventually("the other cursors advance", TIMEOUT, || {
         counter(&client, &format!("{SHOP}:q"), "ready") == 1
             && counter(&client, "calm", "ready") == 1
     });
@@ -164,7 +164,7 @@ fn a_looping_shadow_blinds_no_guard_and_breaks_its_own() {
         |number: u64| get(&client, &format!("deployments/{number}"))["state"] == "rolled_back";
     deploy(&client, json!({"plugin": failing, "guard": {}}));
     publish_batch(&client, "order", 1..=20);
-    eventually("the other guard", PATIENCE, || is_rolled_back(2));
+    eventually("the other guard", TIMEOUT, || is_rolled_back(2));
     let shadow = client.read(&format!("{shadowed}/latest"));
     assert!(shadow["score"]["events"].as_u64() < Some(300), "{shadow}");
 
@@ -172,9 +172,7 @@ fn a_looping_shadow_blinds_no_guard_and_breaks_its_own() {
     let started = client.post(&at("deployments"), &shadow).with(201).json();
     publish_batch(&client, "order", 1..=2);
     let number = started["id"].as_u64().expect("a number");
-    eventually("the shadow's own guard", PATIENCE, || {
-        is_rolled_back(number)
-    });
+    eventually("the shadow's own guard", TIMEOUT, || is_rolled_back(number));
 }
 
 #[test]
@@ -196,7 +194,7 @@ fn plugins_that_need_more_than_the_memory_budget_take_turns() {
     }
     // These events take long enough for the calls to overlap.
     let event = json!([{"specversion": "1.0", "id": "1", "source": "/s", "type": "z"}]);
-    eventually("a publish", PATIENCE, || {
+    eventually("a publish", TIMEOUT, || {
         let response = client.post_batch("/v1/topics/t/messages", &event);
         assert!([200, 429].contains(&response.status), "{}", response.text());
         response.status == 200

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::counting::{consume, counter, deliver, once, prepare, start_over};
 use super::guards::upload_splits;
-use super::{PATIENCE, at, get, publish_batch, publish_events};
+use super::{TIMEOUT, at, get, publish_batch, publish_events};
 use crate::scene::backtest_report;
 
 /// The report of a completed backtest.
 fn backtest(client: &Client, request: &Value) -> Value {
-    backtest_report(client, &at("backtests"), request, PATIENCE)
+    backtest_report(client, &at("backtests"), request, TIMEOUT)
 }
 
 #[test]

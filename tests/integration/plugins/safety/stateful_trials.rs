@@ -4,7 +4,7 @@ use millrace_tests::{Broker, Client, Cluster, eventually};
 use serde_json::{Value, json};
 
 use super::counting::{counter, deliver, once, prepare, start_over};
-use super::{PATIENCE, at, deploy, get, score_of};
+use super::{TIMEOUT, at, deploy, get, score_of};
 use crate::scene::wait_for_job;
 
 /// Promotes or rolls back the latest deployment.
@@ -118,7 +118,7 @@ fn the_deployed_version_migrates_its_state(client: &Client) {
         let request = json!({"plugin": folding, "state": "migrate"});
         let deployment = client.post(&at("deployments"), &request).with(201).json();
         let path = at(&format!("deployments/{}", deployment["id"]));
-        wait_for_job(client, &path, PATIENCE)
+        wait_for_job(client, &path, TIMEOUT)
     };
     set(json!([{"key": "Ann", "value": "1"}, {"key": "ann", "value": "no number"}]));
     assert_eq!(migrate()["state"], "rolled_back");
@@ -142,7 +142,7 @@ fn a_guarded_version_keeps_its_state_over_a_leader_change() {
     let other = |group| move |cluster: &Cluster| cluster.leader(group).filter(|it| *it != leader);
     cluster.wait("a leader of the catalog", other(0));
     let client = cluster.client(cluster.wait("a leader of the topic", other(1)));
-    eventually("the cursor", PATIENCE, || {
+    eventually("the cursor", TIMEOUT, || {
         client.get(&at("cursor")).status == 200
     });
     assert_eq!(deliver(&client, 1..=11).len(), 1);

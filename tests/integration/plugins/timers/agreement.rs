@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_tests::{Client, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, backtest, event, window};
+use super::{TIMEOUT, backtest, event, window};
 use crate::scene::{
     audit, drain, get, jq, post_all, queue, relocate, subscribe, three_groups, topic,
 };
@@ -37,7 +37,7 @@ fn pause(client: &Client, (name, plugin): &(&str, Value), paused: bool) {
 
 /// Checks that the backtest has each live output once, and no other. All outputs differ.
 fn compare(client: &Client, (name, plugin): (&str, Value), seed: u64) {
-    eventually("the last timer", PATIENCE, || {
+    eventually("the last timer", TIMEOUT, || {
         let cursor = get(client, &format!("topics/t/subscriptions/{name}/cursor"));
         cursor["lag"] == 0 && cursor["timers"].is_null()
     });
@@ -50,7 +50,7 @@ fn compare(client: &Client, (name, plugin): (&str, Value), seed: u64) {
     // The queue may be in another group, which gets its messages a little later.
     eventually(
         &format!("all outputs of {name}, seed {seed}"),
-        PATIENCE,
+        TIMEOUT,
         || {
             live.extend(drain(client, name));
             changed(&live, "") == 0

@@ -4,7 +4,7 @@ use millrace_tests::{Broker, eventually};
 use serde_json::{Value, json};
 
 use super::{
-    LONG_SECONDS, PATIENCE, SUBSCRIPTION, backtest, data, debounce, publish, read, running, start,
+    LONG_SECONDS, SUBSCRIPTION, TIMEOUT, backtest, data, debounce, publish, read, running, start,
     start_with, wait_for_timers,
 };
 use crate::scene::{consume, get, jq, queue, receive, subscribe, topic};
@@ -33,7 +33,7 @@ fn a_shadow_has_timers_of_its_own() {
         publish(&client, &[("a", 1)]);
         assert_eq!(data(&consume(&client, "q", 1)), json!([1]));
         let score = || read(&client, "deployments")["items"][0]["score"].take();
-        eventually("the score", PATIENCE, || {
+        eventually("the score", TIMEOUT, || {
             score()["events"] == 2 + drifted / 2
         });
         assert_eq!(score()["drifted"], drifted);
@@ -50,7 +50,7 @@ fn a_timer_that_fails_is_scored_once() {
     publish(&client, &[("a", 1), ("b", 2), ("c", 3)]);
     assert_eq!(data(&consume(&client, "q", 1)), json!([3]));
     let score = || read(&client, "deployments")["items"][0]["score"].take();
-    eventually("the score", PATIENCE, || {
+    eventually("the score", TIMEOUT, || {
         score()["events"].as_u64() >= Some(6)
     });
     let score = score();
@@ -109,7 +109,7 @@ fn a_parked_timer_keeps_its_version_and_that_version_its_queue() {
     let (_broker, client) = start(&running(&failing));
     publish(&client, &[("a", 1)]);
     let parked = || read(&client, "parked")["items"].as_array().unwrap().len();
-    eventually("the parked timer", PATIENCE, || parked() == 1);
+    eventually("the parked timer", TIMEOUT, || parked() == 1);
     queue(&client, "other");
     let mut both_sides = running(&[jq("."), debounce(0.05)]);
     both_sides["to"] = json!({"queue": "other"});
@@ -151,7 +151,7 @@ fn a_version_is_released_when_its_last_timer_is_gone() {
     client
         .post(&format!("{SUBSCRIPTION}/state"), &cancel)
         .expect(200);
-    eventually("the release", PATIENCE, || {
+    eventually("the release", TIMEOUT, || {
         client.delete("/v1/queues/q").status == 204
     });
 }
@@ -216,7 +216,7 @@ fn a_timer_from_before_the_trial_promotes_nothing() {
     wait_for_timers(&client, 0);
     publish(&client, &[("a", 1)]);
     let reason = || read(&client, "deployments")["items"][0]["reason"].take();
-    eventually("the end of the trial", PATIENCE, || reason().is_string());
+    eventually("the end of the trial", TIMEOUT, || reason().is_string());
     assert_eq!(reason(), "the guard held for 1 seconds and 3 events");
 }
 
@@ -230,7 +230,7 @@ fn a_guard_rolls_back_a_version_that_fails_on_its_few_timers() {
     client.update(SUBSCRIPTION, &config);
     publish(&client, &[("a", 1), ("a", 2), ("a", 3)]);
     let reason = || read(&client, "deployments")["items"][0]["reason"].take();
-    eventually("the end of the trial", PATIENCE, || reason().is_string());
+    eventually("the end of the trial", TIMEOUT, || reason().is_string());
     assert_eq!(reason(), "only the new version failed on 1 of 1 timers");
 }
 
@@ -262,7 +262,7 @@ fn a_version_without_timers_holds_them() {
     let response = client.put(SUBSCRIPTION, &shared);
     response.refused(422, "conflicting_settings");
     client.update(SUBSCRIPTION, &running(&[jq(".")]));
-    eventually("a finding for the held timers", PATIENCE, || {
+    eventually("a finding for the held timers", TIMEOUT, || {
         let diagnosis = get(&client, "diagnosis");
         let mut findings = diagnosis["findings"].as_array().unwrap().iter();
         findings.any(|it| it["evidence"]["cause"] == "the version in force has no timers")

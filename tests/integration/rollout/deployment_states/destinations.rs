@@ -45,11 +45,11 @@ fn a_new_queue_is_tried_and_rolled_back() {
         publish(&client, name, &json!(500));
         assert!(refused(&broker, &backtest).contains("queue_not_found"));
         queue(&client, &format!("{name}-large"));
-        assert!(said(&broker, &backtest).contains(&format!("from {name} to {name}-large")));
+        assert!(cli_stdout(&broker, &backtest).contains(&format!("from {name} to {name}-large")));
         assert_eq!(route(&client, name), [2, 0]);
 
         let guard = ["--mode", name, "--guard", "events=1000000"];
-        said(
+        cli_stdout(
             &broker,
             &[&["plugin", "deploy"], &version[..], &guard].concat(),
         );
@@ -182,9 +182,9 @@ fn a_deployment_ends_a_redo_that_it_overtakes(client: &Client) {
         assert_eq!(again.with(200).json()["unchanged"], true);
         // The redo goes on when it gets space.
         let has_message = || counter(client, name, "ready") == 1;
-        eventually("a message", PATIENCE, has_message);
+        eventually("a message", TIMEOUT, has_message);
         settle(client, name, "ack", &receive(client, name, 1), json!({})).expect(200);
-        eventually("another message", PATIENCE, has_message);
+        eventually("another message", TIMEOUT, has_message);
         if name == "passed" {
             client
                 .post(&format!("{path}/deployments/2/rollback"), &json!({}))

@@ -15,7 +15,7 @@ fn commands_work_while_nothing_is_delivered() {
             deploy(&client, &path, &json!({"plugin": jq("error")}));
             publish(&client, &name, &json!({}));
             if state == "stopped" {
-                eventually("the stop", PATIENCE, || {
+                eventually("the stop", TIMEOUT, || {
                     client.read(&format!("{path}/cursor"))["obstacle"].is_object()
                 });
             }
@@ -26,7 +26,7 @@ fn commands_work_while_nothing_is_delivered() {
             if command == "promote" {
                 deploy(&client, &path, &trial(&version(2), "shadow"));
             }
-            said(
+            cli_stdout(
                 &broker,
                 &match command {
                     "deploy" => vec!["plugin", "deploy", "--jq", "{v: 2}", "--on", &on],
@@ -39,7 +39,7 @@ fn commands_work_while_nothing_is_delivered() {
                 assert_eq!(client.read(&path)["paused"], true);
                 assert!(drain(&client, &name).is_empty(), "{name}");
                 // A redo is an explicit order, so it delivers what the pause has parked.
-                said(&broker, &["plugin", "redo", "--on", &on, "--from", "1"]);
+                cli_stdout(&broker, &["plugin", "redo", "--on", &on, "--from", "1"]);
             }
             assert_eq!(delivered(&client, &name, 1), [json!({"v": 2})], "{name}");
         }

@@ -8,7 +8,7 @@ use fastrand::Rng;
 use millrace_tests::eventually;
 use serde_json::{Value, json};
 
-use super::scripted::{PATIENCE, Scene, broker};
+use super::scripted::{Scene, TIMEOUT, broker};
 use crate::scene::settle;
 
 const QUEUES: [&str; 4] = ["a", "b", "c", "dead"];
@@ -166,7 +166,7 @@ impl History {
     fn wait_for_messages(&self) -> Messages {
         let mut all = Messages::new();
         let what = format!("{} messages after {:#?}", self.total, self.log);
-        eventually(&what, PATIENCE, || {
+        eventually(&what, TIMEOUT, || {
             all = self.messages("ready,delayed,leased");
             for (key, count) in &self.acked {
                 *all.entry(*key).or_default() += count;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use millrace_tests::{awaited, eventually};
 use serde_json::{Value, json};
 
-use super::scripted::{FORMAT, PATIENCE, Scene, broker, plugin};
+use super::scripted::{FORMAT, Scene, TIMEOUT, broker, plugin};
 use crate::scene::{drain, receive, settle};
 
 const THREE: [(usize, usize); 3] = [(1, 0), (2, 0), (3, 0)];
@@ -35,7 +35,7 @@ fn backtests_drift_and_redos_agree_on_the_same_output() {
             .expect(201);
         scene.publish(&events);
         let latest = || client.get(&scene.path("/deployments/latest")).json();
-        let latest = awaited("the score", PATIENCE, latest, |it| {
+        let latest = awaited("the score", TIMEOUT, latest, |it| {
             it["score"]["events"] == 4
         });
         assert_eq!(latest["score"]["drifted"], changed, "{latest}");
@@ -84,7 +84,7 @@ fn replays_and_redrives_continue_the_record() {
     let client = &scene.client;
     let subscribe = |script| scene.subscribe(script, json!({"run": "from_events"}));
     let wait = || {
-        eventually("the cursor", PATIENCE, || {
+        eventually("the cursor", TIMEOUT, || {
             client.get(&scene.path("/cursor")).json()["lag"] == 0
         });
     };

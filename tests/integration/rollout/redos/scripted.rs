@@ -10,7 +10,7 @@ use crate::scene::{
 };
 
 /// How long a test waits before it takes the broker for stuck.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The variable with the newest format that a broker may use.
 pub(super) const FORMAT: &str = "MILLRACE_FORMAT_VERSION_MAX";
@@ -64,7 +64,7 @@ impl Scene {
 
     pub(super) fn move_queue(&self, name: &str, group: u64) {
         let request = json!({"queue": self.queue(name), "group": group});
-        await_move(&self.client, &request, PATIENCE);
+        await_move(&self.client, &request, TIMEOUT);
     }
 
     pub(super) fn queue(&self, name: &str) -> String {
@@ -114,7 +114,7 @@ impl Scene {
 
     /// Waits until so many messages have arrived in a queue and are ready.
     pub(super) fn wait_for(&self, queue: &str, count: u64) {
-        await_counter(&self.client, &self.queue(queue), "ready", count, PATIENCE);
+        await_counter(&self.client, &self.queue(queue), "ready", count, TIMEOUT);
     }
 
     pub(super) fn explain(&self, sequence: u64) -> Value {
@@ -154,7 +154,7 @@ impl Scene {
     }
 
     fn done(&self, rest: &str) -> Value {
-        let task = wait_for_job(&self.client, &self.path(rest), PATIENCE);
+        let task = wait_for_job(&self.client, &self.path(rest), TIMEOUT);
         assert_eq!(task["state"], "done", "{task}");
         task
     }

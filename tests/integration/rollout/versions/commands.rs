@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Finished, assert_contains, assert_contains_all, eventually};
 use serde_json::json;
 
-use super::{PATIENCE, publish, read, start, states};
+use super::{TIMEOUT, publish, read, start, states};
 use crate::scene::{consume, jq, numbers, queue, ready, receive, run};
 
 /// Runs `millrace plugin` with the words of `line`, and then `more`.
@@ -42,7 +42,7 @@ fn a_backtest_fires_open_windows_and_a_new_key_gets_a_warning() {
     let window = json!({"name": "window", "version": "1.0.0", "config": batch});
     let (broker, client) = start(json!({"run": "from_events", "plugins": [window, jq("add")]}));
     publish(&client, 0..160);
-    eventually("the windows", PATIENCE, || {
+    eventually("the windows", TIMEOUT, || {
         read(&client, "/cursor")["lag"] == 0
     });
     let window = format!("--plugin window@1.0.0 --config {batch}");

@@ -19,7 +19,7 @@ use millrace_tests::{Broker, Client, eventually};
 use serde_json::{Value, json};
 
 use self::windows::Windows;
-use super::PATIENCE;
+use super::TIMEOUT;
 use crate::scene::{
     audit, drain, get, jq, numbered, numbers, post_all, queue, receive, settle, subscribe, topic,
     wait_for_job,
@@ -106,7 +106,7 @@ impl Run {
         self.broker.set("MILLRACE_FORMAT_VERSION_MAX", "5");
         self.crash();
         let is_raised = || get(&self.client, "cluster")["format_version"] == 5;
-        eventually("the switch", PATIENCE, is_raised);
+        eventually("the switch", TIMEOUT, is_raised);
         self.is_numbered = true;
     }
 
@@ -115,7 +115,7 @@ impl Run {
         self.last
     }
 
-    fn post(&self, topic: &str, path: &str, body: &Value) -> millrace_tests::Answer {
+    fn post(&self, topic: &str, path: &str, body: &Value) -> millrace_tests::TestResponse {
         self.client
             .post(&format!("/v1/topics/{topic}/subscriptions/s/{path}"), body)
     }
@@ -129,7 +129,7 @@ impl Run {
     }
 
     fn drain(&self, queue: &str) -> Vec<u64> {
-        eventually("the deliveries", PATIENCE, || self.is_settled());
+        eventually("the deliveries", TIMEOUT, || self.is_settled());
         let all = drain(&self.client, queue);
         all.iter().map(|it| it.as_u64().unwrap()).collect()
     }
@@ -174,7 +174,7 @@ impl Run {
         };
         deploy(self, "redo");
         let (all, first) = self.publish("redo", 12);
-        eventually("the deliveries", PATIENCE, || self.is_settled());
+        eventually("the deliveries", TIMEOUT, || self.is_settled());
         let consumed = receive(&self.client, "redo", self.rng.u32(1..8));
         settle(&self.client, "redo", "ack", &consumed, json!({})).expect(200);
         let consumed = BTreeSet::from_iter(numbers(&consumed));
@@ -186,7 +186,7 @@ impl Run {
         let done = wait_for_job(
             &self.client,
             "/v1/topics/redo/subscriptions/s/redo",
-            PATIENCE,
+            TIMEOUT,
         );
         let expected = if is_waiting_only {
             &all - &consumed

@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Cli, Client, Cluster, awaited, closed_address, eventually};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, Proxy, hide};
+use super::{Proxy, TIMEOUT, hide};
 use crate::scene::{get, publish, queue, queue_with, send, subscribe, topic};
 
 /// A node as an older version, which has no diagnosis of all resources.
@@ -24,7 +24,7 @@ fn older(url: &str) -> Proxy {
 fn await_verdict(doctor: impl Fn() -> Cli, status: i32, texts: &[&str]) {
     awaited(
         &format!("{texts:?}"),
-        PATIENCE / 5,
+        TIMEOUT / 5,
         || doctor().run(),
         |it| it.code == Some(status) && texts.iter().all(|text| it.stdout.contains(text)),
     );
@@ -70,7 +70,7 @@ fn the_doctor_checks_the_queues_links_and_alarms_of_an_older_node() {
 #[test]
 fn a_pause_is_a_note_but_does_not_hide_earlier_failures() {
     let broker = Broker::start();
-    let client = Client::patient(broker.url(), PATIENCE);
+    let client = Client::patient(broker.url(), TIMEOUT);
     broker
         .cli("alarm update events-parked --period-seconds 10")
         .ok();
@@ -86,7 +86,7 @@ fn a_pause_is_a_note_but_does_not_hide_earlier_failures() {
     );
     broker.cli(&link).arg("--paused").ok();
     publish(&client, "t", &json!(1));
-    eventually("the alarm", PATIENCE, || {
+    eventually("the alarm", TIMEOUT, || {
         let firing = get(&client, "alarm-states?alarm=events-parked&state=firing");
         firing["items"][0] != Value::Null
     });

@@ -3,7 +3,7 @@
 use millrace_tests::{Broker, Client, closed_address};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, Proxy, hide};
+use super::{Proxy, TIMEOUT, hide};
 use crate::scene::{get, publish, queue, topic};
 
 /// A broker as an older version, which ships only `jq@1.0.0`.
@@ -25,7 +25,7 @@ fn older(broker: &Broker) -> Proxy {
 #[test]
 fn a_setup_script_survives_an_upgrade_and_only_a_change_takes_the_newest_jq() {
     let broker = Broker::start();
-    let (client, older) = (Client::patient(broker.url(), PATIENCE), older(&broker));
+    let (client, older) = (Client::patient(broker.url(), TIMEOUT), older(&broker));
     topic(&client, "t");
     queue(&client, "q");
     let url = format!("http://{}", closed_address());

@@ -7,7 +7,7 @@ use millrace_tests::{Broker, Client, closed_address};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use super::{PATIENCE, Proxy};
+use super::{Proxy, TIMEOUT};
 
 const SETTING: &str = "future_setting";
 
@@ -79,7 +79,7 @@ fn resources() -> Vec<(&'static str, Value)> {
 
 fn scene() -> Broker {
     let broker = Broker::start();
-    let client = Client::patient(broker.url(), PATIENCE);
+    let client = Client::patient(broker.url(), TIMEOUT);
     for (path, config) in resources() {
         client.create(&format!("/v1/{path}"), &config);
         if path.starts_with("accounts/") {
@@ -199,7 +199,7 @@ fn every_change_keeps_the_settings_that_the_command_does_not_know() {
 #[test]
 fn a_put_of_every_kind_accepts_the_response_of_its_get() {
     let broker = scene();
-    let client = Client::patient(broker.url(), PATIENCE);
+    let client = Client::patient(broker.url(), TIMEOUT);
     let mut kinds = BTreeSet::new();
     for (path, _) in resources() {
         kinds.insert(path.rsplit('/').nth(1).unwrap());

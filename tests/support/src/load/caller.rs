@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Shared;
-use crate::client::{Answer, Client};
+use crate::client::{Client, TestResponse};
 
 /// Longest wait for an answer, a long poll of a second included. A node may be stopped with a
 /// request in its hands.
@@ -33,7 +33,7 @@ impl Caller {
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Option<Answer> {
+    ) -> Option<TestResponse> {
         self.call("POST", path, headers, Some(body))
     }
 
@@ -44,7 +44,7 @@ impl Caller {
         path: &str,
         headers: &[(&str, &str)],
         body: Option<&[u8]>,
-    ) -> Option<Answer> {
+    ) -> Option<TestResponse> {
         let url = {
             let doors = self.shared.doors.read().expect("no client panicked");
             doors[self.door % doors.len()].clone()
@@ -69,7 +69,7 @@ pub(super) fn ask(
     path: &str,
     headers: &[(&str, &str)],
     body: Option<&[u8]>,
-) -> Option<Answer> {
+) -> Option<TestResponse> {
     let client = Client::patient(url, most);
     let answer = client.call(method, path, headers, body).ok()?;
     match answer.status {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::caller::Caller;
 use super::{PACE, Shared};
-use crate::client::Answer;
+use crate::client::TestResponse;
 use crate::history::{Fact, History};
 
 /// Receives from `queue` until the load ends; begins at the door of this number.
@@ -107,7 +107,7 @@ fn settle(
     queue: &str,
     verb: &str,
     received: &HashMap<String, u64>,
-) -> Option<Answer> {
+) -> Option<TestResponse> {
     let receipts: Vec<&String> = received.keys().collect();
     let body = json!({ "receipts": receipts }).to_string();
     let path = format!("/v1/queues/{queue}/{verb}");

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::caller::{Caller, ask};
 use super::{PACE, PROBES_FROM, QUEUES, Shared, TOPIC};
-use crate::client::Answer;
+use crate::client::TestResponse;
 use crate::history::{Fact, History, Outcome};
 
 const DATA_BYTES_MAX: usize = 1024;
@@ -87,7 +87,7 @@ impl Publisher {
         self.record(&event, &[queue], false, outcome(answer.is_some()));
     }
 
-    fn post_binary(&mut self, path: &str, event: &Event) -> Option<Answer> {
+    fn post_binary(&mut self, path: &str, event: &Event) -> Option<TestResponse> {
         let headers = [
             ("content-type", "application/octet-stream"),
             ("ce-specversion", "1.0"),

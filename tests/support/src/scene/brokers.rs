@@ -50,7 +50,7 @@ pub fn run(broker: &Broker, args: &[&str]) -> Finished {
 
 /// The standard output of a command that must succeed.
 #[track_caller]
-pub fn said(broker: &Broker, args: &[&str]) -> String {
+pub fn cli_stdout(broker: &Broker, args: &[&str]) -> String {
     run(broker, args).ok()
 }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{publish, queue, subscribe, topic};
-use crate::{Answer, Client, repository};
+use crate::{Client, TestResponse, repository};
 
 /// A plugin that ships with the broker, as `plugins/build` made it.
 pub fn shipped(name: &str) -> Vec<u8> {
@@ -13,13 +13,18 @@ pub fn shipped(name: &str) -> Vec<u8> {
 
 /// Uploads a component as NAME 1.0.0.
 #[track_caller]
-pub fn upload(client: &Client, name: &str, component: &[u8]) -> Answer {
+pub fn upload(client: &Client, name: &str, component: &[u8]) -> TestResponse {
     upload_version(client, name, "1.0.0", component)
 }
 
 /// Uploads a component.
 #[track_caller]
-pub fn upload_version(client: &Client, name: &str, version: &str, component: &[u8]) -> Answer {
+pub fn upload_version(
+    client: &Client,
+    name: &str,
+    version: &str,
+    component: &[u8],
+) -> TestResponse {
     let path = format!("/v1/plugins/{name}/versions/{version}");
     client.send(
         "PUT",

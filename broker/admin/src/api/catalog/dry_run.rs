@@ -15,7 +15,7 @@ use millrace_gateway::http::router::Router;
 use millrace_gateway::http::state::GatewayState;
 use millrace_gateway::problem::{Failure, ProblemDocument};
 use millrace_gateway::response::Response;
-use millrace_model::depth::Census;
+use millrace_model::depth::ValueCounts;
 use millrace_model::limit;
 use millrace_model::rollout::review::{ChangeVerdict, ReviewRequest};
 use millrace_service::{DryRunRights, Principal, Service, ServiceError};
@@ -180,7 +180,10 @@ impl DryRun {
 /// Reads a body with many requests. Returns it with the bytes that the call is charged for it.
 pub(crate) async fn read_body(call: &mut Call) -> Result<(Bytes, usize), Failure> {
     let text = json::read_up_to(call, limit::DRY_RUN_BYTES_MAX).await?;
-    let held = text.len() + Census::of(&text).tree_bytes().min(TREE_CHARGE_BYTES_MAX);
+    let held = text.len()
+        + ValueCounts::of(&text)
+            .tree_bytes()
+            .min(TREE_CHARGE_BYTES_MAX);
     call.permit.grow_to(held)?;
     Ok((text, held))
 }

@@ -72,15 +72,15 @@ pub(crate) struct View<'a, T: Clone> {
 }
 
 impl<'a, T: Kind> View<'a, T> {
-    pub(crate) fn new(name: &'a Name, thing: &'a Versioned<T>) -> Self {
+    pub(crate) fn new(name: &'a Name, resource: &'a Versioned<T>) -> Self {
         let time = |at: Timestamp| (at != Timestamp::default()).then(|| rfc3339::text(at));
         Self {
             name,
-            config: thing.config.shown(),
-            version: thing.version.0,
-            created_at: time(thing.created_at),
-            updated_at: time(thing.updated_at),
-            project: thing.project.as_deref(),
+            config: resource.config.shown(),
+            version: resource.version.0,
+            created_at: time(resource.created_at),
+            updated_at: time(resource.updated_at),
+            project: resource.project.as_deref(),
             counters: None,
             topic: None,
             group: None,

@@ -3,7 +3,7 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::response::Response;
-use millrace_model::jobs::cursor::{Obstacle, Start};
+use millrace_model::jobs::cursor::{BlockReason, Start};
 use millrace_model::messaging::timer::TimerPage;
 use millrace_service::{CursorStatus, ReplayRequest};
 use serde::{Deserialize, Serialize};
@@ -82,12 +82,12 @@ pub(crate) struct ObstacleView<'a> {
     plugin: Option<&'a str>,
 }
 
-impl<'a> From<&'a Obstacle> for ObstacleView<'a> {
-    fn from(obstacle: &'a Obstacle) -> Self {
+impl<'a> From<&'a BlockReason> for ObstacleView<'a> {
+    fn from(block_reason: &'a BlockReason) -> Self {
         Self {
-            code: &obstacle.code,
-            detail: &obstacle.detail,
-            plugin: obstacle.plugin.as_deref(),
+            code: &block_reason.code,
+            detail: &block_reason.detail,
+            plugin: block_reason.plugin.as_deref(),
         }
     }
 }

@@ -7,7 +7,7 @@ use millrace_gateway::http::query::{LIMIT, Param, Query, invalid};
 use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::base::unknown::Unknowns;
-use millrace_model::log::query::KeptEvent;
+use millrace_model::log::query::RetainedEventRef;
 use millrace_model::rollout::change::Side;
 use millrace_service::{EventSelection, Explanation};
 use serde::Serialize;
@@ -167,7 +167,9 @@ fn wanted(query: &Query) -> Result<EventSelection<'_>, Failure> {
     })
 }
 
-pub(super) fn show_one((kept, event): &(KeptEvent, Bytes)) -> Result<EventView<'_>, Failure> {
+pub(super) fn show_one(
+    (kept, event): &(RetainedEventRef, Bytes),
+) -> Result<EventView<'_>, Failure> {
     Ok(EventView {
         sequence: kept.sequence,
         accepted_at: rfc3339::text(kept.accepted_at),

@@ -9,8 +9,8 @@ use millrace_gateway::http::{json, rfc3339};
 use millrace_gateway::problem::Failure;
 use millrace_model::Timestamp;
 use millrace_model::observe::finding::Finding;
-use millrace_model::observe::metric::{Figures, Kind as SeriesKind, Object, Unit};
-use millrace_model::with_figures;
+use millrace_model::observe::metric::{Kind as SeriesKind, Object, Stats, Unit};
+use millrace_model::with_stats;
 use millrace_service::HistoryRequest;
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
@@ -108,12 +108,12 @@ pub(crate) struct Diagnosis {
 }
 
 pub(crate) async fn series(_: Call) -> Reply {
-    let of = |object| with_figures!(object, F => of::<F>().collect::<Vec<_>>());
+    let of = |object| with_stats!(object, F => of::<F>().collect::<Vec<_>>());
     let items = Object::ALL.into_iter().flat_map(of).collect();
     Ok(ok(&SeriesList { items }))
 }
 
-fn of<F: Figures>() -> impl Iterator<Item = SeriesView> {
+fn of<F: Stats>() -> impl Iterator<Item = SeriesView> {
     let named = F::TABLE.iter().filter(|series| !series.name.is_empty());
     named.map(|series| SeriesView {
         object: F::KIND,

@@ -7,8 +7,8 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::metrics::{FORMATS, OPENMETRICS, classic};
 use millrace_gateway::http::query::{Kind, Param, Query};
 use millrace_gateway::problem::Failure;
-use millrace_model::observe::metric::{Export, Figures, Kind as SeriesKind, Object};
-use millrace_model::{limit, with_figures};
+use millrace_model::observe::metric::{Export, Kind as SeriesKind, Object, Stats};
+use millrace_model::{limit, with_stats};
 use millrace_service::LedStats;
 
 use prometheus_client::collector::Collector;
@@ -58,7 +58,7 @@ pub(crate) async fn show(call: Call) -> Reply {
     let format = accept::choose(&call.head.headers, FORMATS);
     let object = query.get("kind").and_then(Object::of);
     let object = object.unwrap_or(Object::Queue);
-    let open = with_figures!(object, F => text::<F>(&call, &query).await?);
+    let open = with_stats!(object, F => text::<F>(&call, &query).await?);
     let text = match format {
         OPENMETRICS => open,
         _ => classic::text(&open),
@@ -68,13 +68,13 @@ pub(crate) async fn show(call: Call) -> Reply {
 
 async fn text<F>(call: &Call, query: &Query) -> Result<String, Failure>
 where
-    F: Figures + fmt::Debug + Send + Sync,
+    F: Stats + fmt::Debug + Send + Sync,
 {
     let matches = query.get("match").unwrap_or("*");
     let most = query.number("limit").unwrap_or(OBJECTS);
     let observe = call.service().observe();
-    let figures = observe.led_figures::<F>(call.principal, matches, most);
-    let LedStats { objects, omitted } = figures.await?;
+    let stats = observe.led_stats::<F>(call.principal, matches, most);
+    let LedStats { objects, omitted } = stats.await?;
     let at = call.service().context().clock().now().0 / 1_000;
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Objects {
@@ -95,7 +95,7 @@ struct Objects<F> {
     at: u64,
 }
 
-impl<F: Figures + fmt::Debug + Send + Sync> Collector for Objects<F> {
+impl<F: Stats + fmt::Debug + Send + Sync> Collector for Objects<F> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         for (family, help) in F::FAMILIES {
             self.family(&mut encoder, family, help)?;
@@ -107,7 +107,7 @@ impl<F: Figures + fmt::Debug + Send + Sync> Collector for Objects<F> {
     }
 }
 
-impl<F: Figures> Objects<F> {
+impl<F: Stats> Objects<F> {
     fn family(&self, encoder: &mut DescriptorEncoder<'_>, family: &str, help: &str) -> fmt::Result {
         let series = F::TABLE
             .iter()

@@ -17,8 +17,8 @@ use millrace_model::rollout::deployment::{
 };
 use millrace_model::rollout::score::Figures;
 use millrace_service::{
-    Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, Ending, PluginTarget, Principal,
-    Service, ServiceError,
+    Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, EndDeploymentRequest, PluginTarget,
+    Principal, Service, ServiceError,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -321,8 +321,12 @@ pub(crate) async fn roll_back(mut call: Call) -> Reply {
     newest(&call, StatusCode::OK, &back.await?).await
 }
 
-fn ending(call: &Call, reason: Option<String>, adopts_timers: bool) -> Result<Ending, Failure> {
-    Ok(Ending {
+fn ending(
+    call: &Call,
+    reason: Option<String>,
+    adopts_timers: bool,
+) -> Result<EndDeploymentRequest, Failure> {
+    Ok(EndDeploymentRequest {
         deployment: which(call)?,
         reason,
         adopts_timers,

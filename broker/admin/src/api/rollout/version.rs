@@ -123,9 +123,9 @@ fn state_and_share(
     let versions = &list.versions;
     let trial_share = versions.trial.map_or(0, |trial| trial.share_percent);
     let is_on_trial = versions.trial.is_some_and(|trial| trial.version == number);
-    let was_rolled_back = |index| Deployment::fate(&list.history, index).0 == State::RolledBack;
+    let was_rolled_back = |index| Deployment::state_at(&list.history, index).0 == State::RolledBack;
 
-    match (versions.in_force == number, is_on_trial) {
+    match (versions.baseline == number, is_on_trial) {
         (true, true) => (VersionState::InForce, 100),
         (true, false) => (VersionState::InForce, 100 - trial_share),
         (false, true) => (VersionState::OnTrial, trial_share),

@@ -11,7 +11,7 @@ use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::observe::refusals::{RecentRefusals, RefusalCounts, RefusalsByTopic};
 use millrace_model::observe::report::Report;
-use millrace_model::ports::{ByNode, ChangeError, MemberChange, Pieces, Status};
+use millrace_model::ports::{ByNode, ChangeError, ClusterStatus, MemberChange, Pieces};
 use millrace_model::rollout::backtest::{BacktestTask, BacktestsWanted, LocalBacktests as _};
 use millrace_model::rollout::change::{ChangeScore, ChangeScores};
 use millrace_model::rollout::score::{DeploymentId, Score};
@@ -22,7 +22,7 @@ use millrace_model::{
 use std::collections::BTreeMap;
 
 impl ClusterAdmin for MemoryLedger {
-    fn cluster_status(&self) -> BoxFuture<'_, Status> {
+    fn cluster_status(&self) -> BoxFuture<'_, ClusterStatus> {
         Box::pin(async { self.status() })
     }
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::Document;
 use crate::catalog::subscription::{BECOMES_STRICT, becomes_strict};
 use crate::client::Client;
-use crate::config::change::{Change, ChangeDetails, SECRETS_CHANGE, Verb};
+use crate::config::change::{ChangeDetails, PlannedRequest, SECRETS_CHANGE, Verb};
 use crate::config::difference;
 use crate::config::dry_run::{self, Checked, DryRun, Rights};
 use crate::config::fields::{Fields, VERSION};
@@ -59,7 +59,7 @@ async fn find_candidates(
     document: &Document,
     read_only: &ReadOnly,
     prunes: bool,
-) -> Result<(Vec<Change>, CurrentSettings)> {
+) -> Result<(Vec<PlannedRequest>, CurrentSettings)> {
     let mut sections = vec![(
         None,
         listing::read_own_account(client).await?,
@@ -95,7 +95,7 @@ async fn find_candidates(
 
 /// Returns the sort key of a change: writes in the order of [`kinds`], and after all of them the
 /// deletions in reverse order.
-fn rank(change: &Change) -> usize {
+fn rank(change: &PlannedRequest) -> usize {
     let kind_rank = change.key().rank();
     match change.verb {
         Verb::Delete => 2 * kinds().len() - kind_rank,
@@ -105,7 +105,7 @@ fn rank(change: &Change) -> usize {
 
 /// Returns the changes from `current` to `wanted` in the order of [`kinds`], followed by the
 /// deletions in reverse order.
-pub(crate) fn changes(current: &Resources, wanted: &Resources, prune: bool) -> Vec<Change> {
+pub(crate) fn changes(current: &Resources, wanted: &Resources, prune: bool) -> Vec<PlannedRequest> {
     let mut changes = Vec::new();
     let mut deletions = Vec::new();
     let empty = BTreeMap::new();
@@ -116,13 +116,16 @@ pub(crate) fn changes(current: &Resources, wanted: &Resources, prune: bool) -> V
         for (name, config) in declared {
             let key = Key::new(None, kind, name);
             if let Some(verb) = needed_write(&key, config, existing.get(name)) {
-                changes.push(Change::new(&key, verb));
+                changes.push(PlannedRequest::new(&key, verb));
             }
         }
 
         if prune {
             for name in existing.keys().filter(|name| !declared.contains_key(*name)) {
-                deletions.push(Change::new(&Key::new(None, kind, name), Verb::Delete));
+                deletions.push(PlannedRequest::new(
+                    &Key::new(None, kind, name),
+                    Verb::Delete,
+                ));
             }
         }
     }
@@ -199,11 +202,11 @@ fn names_all(wanted: &Value, current: &Value) -> bool {
 /// Drops the candidates that had no effect in the dry run, and describes what the others change.
 /// Returns these, and the refusals among them.
 fn keep_effective(
-    candidates: Vec<Change>,
+    candidates: Vec<PlannedRequest>,
     Checked { accepted, refused }: Checked,
     current: &CurrentSettings,
     read_only: &ReadOnly,
-) -> (Vec<Change>, Refusals) {
+) -> (Vec<PlannedRequest>, Refusals) {
     let mut results =
         BTreeMap::from_iter(accepted.into_iter().map(|result| (result.index, result)));
     let mut changes = Vec::new();

@@ -20,7 +20,7 @@ use super::loss;
 use super::report::abridged;
 use super::unit::Role;
 use crate::client::Client;
-use crate::config::change::{Change, Condition, Verb};
+use crate::config::change::{Condition, PlannedRequest, Verb};
 use crate::config::fields::VERSION;
 use crate::config::key::{Key, in_account};
 use crate::failure;
@@ -169,7 +169,7 @@ impl<'r> Run<'r> {
         }
 
         self.start_changes(client, options).await?;
-        self.write_followers(client, options).await?;
+        self.write_dependents(client, options).await?;
         self.follow(client, 0..self.rollouts.len(), options).await?;
         self.check_rollouts(client).await;
 
@@ -199,7 +199,7 @@ impl<'r> Run<'r> {
         for (index, phase) in sequence(&self.plan.items) {
             let item = &self.plan.items[index];
             if item.is_in_new_change()
-                || matches!(item.role, Some(Role::Follower(_) | Role::Policy(_)))
+                || matches!(item.role, Some(Role::Dependent(_) | Role::Policy(_)))
             {
                 continue;
             }
@@ -223,7 +223,11 @@ impl<'r> Run<'r> {
     }
 
     /// Writes what has waited for the opening or the promotion of a change.
-    async fn write_followers(&mut self, client: &mut Client, options: &ApplyOptions) -> Result<()> {
+    async fn write_dependents(
+        &mut self,
+        client: &mut Client,
+        options: &ApplyOptions,
+    ) -> Result<()> {
         for item in &self.plan.items {
             if matches!(item.role, Some(Role::Policy(unit)) if !self.unopened.contains(&unit)) {
                 self.put(client, item).await?;
@@ -231,7 +235,7 @@ impl<'r> Run<'r> {
         }
 
         for item in &self.plan.items {
-            let Some(Role::Follower(unit)) = item.role else {
+            let Some(Role::Dependent(unit)) = item.role else {
                 continue;
             };
             let mut started = self.rollouts.iter();
@@ -344,7 +348,7 @@ impl<'r> Run<'r> {
             body["reason"] = json!(options.reason());
             let tag = self.tags.get(&item.key).unwrap_or(&current.tag).clone();
             let change =
-                Change::new(&item.key, Verb::Deploy(body)).recording(write.record.header());
+                PlannedRequest::new(&item.key, Verb::Deploy(body)).recording(write.record.header());
             let response = change.send(client, &Condition::Version(tag)).await;
             response.map_err(|error| change.failed(error))?;
             self.note_done(item, "deployed")?;
@@ -456,7 +460,7 @@ impl<'r> Run<'r> {
         } else {
             Verb::DeleteIfEmpty
         };
-        let change = Change::new(key, verb);
+        let change = PlannedRequest::new(key, verb);
         let condition = Condition::Version(tag);
         match change.send(client, &condition).await {
             Err(error) if failure::has_code(&error, "in_use") => {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::pins::{self, LOOKUPS};
 use super::yaml;
 use crate::client::Client;
-use crate::config::change::{Change, Verb};
+use crate::config::change::{PlannedRequest, Verb};
 use crate::config::difference::to_short_fields;
 use crate::config::document::{Document, SECTIONS};
 use crate::config::dry_run::{self, DryRun, Rights};
@@ -86,8 +86,9 @@ async fn defaults(client: &mut Client) -> Result<Defaults> {
         ),
     ];
 
-    let changes = samples
-        .map(|(kind, name, body)| Change::new(&Key::new(None, kind, &name), Verb::Create(body)));
+    let changes = samples.map(|(kind, name, body)| {
+        PlannedRequest::new(&Key::new(None, kind, &name), Verb::Create(body))
+    });
     let accepted = match dry_run::run(client, &changes, Rights::Read).await {
         Ok(DryRun::Checked(checked)) => checked.accepted,
         Err(error) if !error.is::<crate::failure::Problem>() => return Err(error),

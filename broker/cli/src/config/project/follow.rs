@@ -11,7 +11,7 @@ use super::changes;
 use super::changes::status::ChangeStatus;
 use super::item::Item;
 use super::pins;
-use super::record::{Record, digest};
+use super::record::{LastApplied, digest};
 use super::unit::{self, ChangeState};
 use crate::client::Client;
 use crate::client::response::decode;
@@ -191,7 +191,7 @@ impl<'i> TrackedRollout<'i> {
             return Ok((State::Promoted, self.promoted_status(client, number)));
         }
 
-        let record = Record::from_response(&response);
+        let record = LastApplied::from_response(&response);
         if record.is_some_and(|record| record.fields.get(VERSION) != file_digest) {
             return Ok((State::Replaced, "replaced by another apply".to_owned()));
         }

@@ -11,13 +11,13 @@ use super::impact::Impact;
 use super::loss::{Backlog, Loss};
 use super::merge::Merge;
 use super::outcomes::Outcomes;
-use super::record::Record;
+use super::record::LastApplied;
 use super::strategy::Strategy;
 use super::table_change::TableChange;
 use super::unit::{ChangeState, Membership, ROUTING_FIELDS, Role, Unit};
 use super::upload::Upload;
 use super::verdict::Warning;
-use crate::config::change::{Change, Verb};
+use crate::config::change::{PlannedRequest, Verb};
 use crate::config::difference::Difference;
 use crate::config::fields::Fields;
 use crate::config::key::Key;
@@ -95,7 +95,7 @@ impl fmt::Display for Blocker {
 pub(super) struct StoredResource {
     pub(super) fields: Fields,
     /// What a project has last applied to the resource, if any has.
-    pub(super) record: Option<Record>,
+    pub(super) record: Option<LastApplied>,
     /// The entity tag of its version.
     pub(super) tag: String,
     pub(super) updated_at: Option<String>,
@@ -106,7 +106,7 @@ pub(super) struct StoredResource {
 
 impl StoredResource {
     /// Returns the record, if the resource belongs to `project`.
-    pub(super) fn record_of(&self, project: &str) -> Option<&Record> {
+    pub(super) fn record_of(&self, project: &str) -> Option<&LastApplied> {
         self.record
             .as_ref()
             .filter(|record| record.project == project)
@@ -117,7 +117,7 @@ impl StoredResource {
 #[derive(Clone, Debug)]
 pub(super) struct Write {
     pub(super) body: Value,
-    pub(super) record: Record,
+    pub(super) record: LastApplied,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -178,7 +178,7 @@ pub(super) struct Item {
     /// The fields once everything is written and promoted.
     pub(super) result: Fields,
     /// The record that is stored with `result`.
-    pub(super) record: Record,
+    pub(super) record: LastApplied,
     pub(super) differences: Vec<Difference>,
     pub(super) put: Option<Write>,
     pub(super) deployment: Option<Write>,
@@ -225,7 +225,7 @@ impl Item {
             wanted: Fields::default(),
             merge: Merge::default(),
             result: Fields::default(),
-            record: Record::default(),
+            record: LastApplied::default(),
             differences: Vec::new(),
             put: None,
             deployment: None,
@@ -359,20 +359,20 @@ impl Item {
     }
 
     /// Builds the item's `PUT`, without the record.
-    pub(super) fn put_change(&self) -> Option<Change> {
+    pub(super) fn put_change(&self) -> Option<PlannedRequest> {
         let body = self.put.as_ref()?.body.clone();
         let verb = if self.current.is_some() {
             Verb::Change(body)
         } else {
             Verb::Create(body)
         };
-        Some(Change::new(&self.key, verb))
+        Some(PlannedRequest::new(&self.key, verb))
     }
 
     /// Builds the item's deployment, without the record.
-    pub(super) fn deployment_change(&self) -> Option<Change> {
+    pub(super) fn deployment_change(&self) -> Option<PlannedRequest> {
         let body = self.deployment.as_ref()?.body.clone();
-        Some(Change::new(&self.key, Verb::Deploy(body)))
+        Some(PlannedRequest::new(&self.key, Verb::Deploy(body)))
     }
 }
 

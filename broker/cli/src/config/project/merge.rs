@@ -11,14 +11,14 @@
 
 use std::collections::BTreeSet;
 
-use super::record::{Digests, Record, digest, digests};
+use super::record::{Digests, LastApplied, digest, digests};
 use crate::config::fields::{Fields, PAUSES, VERSION};
 
 /// The common ancestor of the file and the broker.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Baseline<'r> {
     /// The record of the last apply.
-    Applied(&'r Record),
+    Applied(&'r LastApplied),
     /// The resource has no record. The file wins, except over a pause or a trial.
     Adopted,
     /// The file wins.
@@ -192,9 +192,9 @@ mod tests {
     #[test]
     fn a_field_follows_the_side_that_changed() {
         let queue = |ttl: u64| Fields::from_config("queues", &json!({ "ttl_seconds": ttl }));
-        let record = Record {
+        let record = LastApplied {
             fields: digests(&queue(1)),
-            ..Record::default()
+            ..LastApplied::default()
         };
         for (file, broker, expected) in [
             (1, 1, ""),
@@ -223,10 +223,10 @@ mod tests {
     #[test]
     fn only_the_projects_own_trial_and_rollback_are_replaced() {
         // The last apply deployed version 2 over version 1.
-        let record = Record {
+        let record = LastApplied {
             fields: digests(&subscription("2")),
             previous: subscription("1").version().map(digest),
-            ..Record::default()
+            ..LastApplied::default()
         };
         let applied = Baseline::Applied(&record);
         for (file, broker, baseline, expected) in [

@@ -8,7 +8,7 @@ use super::plan::{self, Options};
 use super::upload;
 use crate::client::Client;
 use crate::config::Mode;
-use crate::config::change::{Change, ChangeDetails, Verb};
+use crate::config::change::{ChangeDetails, PlannedRequest, Verb};
 use crate::config::fields::VERSION;
 use crate::config::pause::{self, KeptPause};
 use crate::config::prepared::Prepared;
@@ -50,7 +50,10 @@ pub(in crate::config) async fn overwrite(
             let mut problem = Problem::local(&blocker.code, blocker.located_detail());
             problem.status = blocker.status;
             refused.push((changes.len(), problem.into()));
-            changes.push(Change::new(&item.key, Verb::Refused(item.action.word())));
+            changes.push(PlannedRequest::new(
+                &item.key,
+                Verb::Refused(item.action.word()),
+            ));
         } else {
             changes.extend(to_change(item));
         }
@@ -72,9 +75,9 @@ fn keeps_pause(project: &Project, item: &Item) -> bool {
 }
 
 /// Returns the request of an item, or `None` if it needs no write.
-fn to_change(item: &Item) -> Option<Change> {
+fn to_change(item: &Item) -> Option<PlannedRequest> {
     if item.action == Action::Delete {
-        return Some(Change::new(&item.key, Verb::Delete));
+        return Some(PlannedRequest::new(&item.key, Verb::Delete));
     }
     let record = item.put.as_ref()?.record.header();
     let mut change = item.put_change()?.recording(record);

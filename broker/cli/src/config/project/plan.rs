@@ -34,7 +34,7 @@ use super::item::{Action, Blocker, Exit, Item, Phase, Plan, sequence};
 use super::pins;
 use super::upload::Content;
 use crate::client::Client;
-use crate::config::change::{Change, Verb};
+use crate::config::change::{PlannedRequest, Verb};
 use crate::config::dry_run::{self, Checked, DryRun, Rights};
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
@@ -135,7 +135,11 @@ fn waits_for_timers(error: &anyhow::Error) -> bool {
 }
 
 /// Does a dry run, and fails if the broker cannot check the changes.
-async fn run_dry(client: &mut Client, changes: &[Change], rights: Rights) -> Result<Checked> {
+async fn run_dry(
+    client: &mut Client,
+    changes: &[PlannedRequest],
+    rights: Rights,
+) -> Result<Checked> {
     match dry_run::run(client, changes, rights).await? {
         DryRun::Checked(checked) => Ok(checked),
         DryRun::Unchecked(why)
@@ -254,7 +258,7 @@ impl Planner<'_> {
 
     /// Lists a `PUT` for each resource that is not in sync, as the file declares it, and then a
     /// deletion for each one that has left the file.
-    fn declared_changes(&self) -> Vec<Change> {
+    fn declared_changes(&self) -> Vec<PlannedRequest> {
         let mut out_of_sync = Vec::from_iter(&self.project.resources);
         out_of_sync.retain(|(key, resource)| !self.is_in_sync(key, resource));
         // A new subscription may rely on the change of an existing one.
@@ -267,10 +271,12 @@ impl Planner<'_> {
         }
         removed.sort_by_cached_key(|key| std::cmp::Reverse(key.rank()));
 
-        let puts = out_of_sync
+        let puts = out_of_sync.iter().map(|(key, resource)| {
+            PlannedRequest::new(key, Verb::Change(self.as_declared(key, resource)))
+        });
+        let deletions = removed
             .iter()
-            .map(|(key, resource)| Change::new(key, Verb::Change(self.as_declared(key, resource))));
-        let deletions = removed.iter().map(|key| Change::new(key, Verb::Delete));
+            .map(|key| PlannedRequest::new(key, Verb::Delete));
         puts.chain(deletions).collect()
     }
 
@@ -471,20 +477,20 @@ impl Planner<'_> {
     }
 
     /// Builds the request of an item in one phase, if the broker can check it.
-    fn request(&self, item: &Item, phase: Phase) -> Option<Change> {
+    fn request(&self, item: &Item, phase: Phase) -> Option<PlannedRequest> {
         let resource = self.project.resources.get(&item.key);
         match (phase, resource) {
             _ if !item.blockers.is_empty() => None,
             (Phase::Put, Some(resource)) => {
                 let body = self.checkable(&item.key, resource, item.put.as_ref()?.body.clone());
-                Some(Change::new(&item.key, Verb::Change(body)))
+                Some(PlannedRequest::new(&item.key, Verb::Change(body)))
             }
             (Phase::Deployment, Some(resource)) if !self.lacks_component(&item.key, resource) => {
                 item.deployment_change()
             }
             // The first dry run has checked everything but the caller's permission.
             (Phase::Deletion, None) if self.options.is_for_apply => {
-                Some(Change::new(&item.key, Verb::Delete))
+                Some(PlannedRequest::new(&item.key, Verb::Delete))
             }
             _ => None,
         }

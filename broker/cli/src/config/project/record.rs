@@ -19,7 +19,7 @@ const INCLUDED: &str = "_included";
 pub(super) type Digests = BTreeMap<String, String>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Record {
+pub(super) struct LastApplied {
     pub(super) project: String,
     pub(super) fields: Digests,
     /// The digest of the resource as the file spells it. While it is unchanged, so are the digests
@@ -27,7 +27,7 @@ pub(super) struct Record {
     pub(super) source: Option<String>,
     /// The digest of the version that the last deployment replaced, and that a rollback restores.
     pub(super) previous: Option<String>,
-    /// The environment of the last write, encoded by [`Record::encode_name`].
+    /// The environment of the last write, encoded by [`LastApplied::encode_name`].
     pub(super) environment: Option<String>,
     /// Where any apply has put the content of a file into a plugin's configuration.
     pub(super) included: Places,
@@ -70,7 +70,7 @@ pub(super) fn digests(fields: &Fields) -> Digests {
         .collect()
 }
 
-impl Record {
+impl LastApplied {
     /// Reads the record in a response that shows a resource.
     pub(super) fn from_response(response: &Value) -> Option<Self> {
         #[derive(Deserialize)]

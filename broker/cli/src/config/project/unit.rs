@@ -67,7 +67,7 @@ pub(super) enum Role {
     /// The change writes it.
     Member(usize),
     /// It is written once the change is promoted.
-    Follower(usize),
+    Dependent(usize),
     /// The policy of a new topic, which is written once the change has created that.
     Policy(usize),
 }

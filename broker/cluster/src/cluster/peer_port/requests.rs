@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{GroupId, Proposal, Query, Revision, Unavailable, base::row};
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::node::exchange;
 use crate::peer::message::{self, cut, length};
 use crate::raft::leadership::Leader;
 use crate::routing::forward::placement::{PlacementReply, PlacementRequest};
-use crate::routing::forward::{AnswerForm, Reply, Request};
+use crate::routing::forward::{Reply, Request, WireQueryResponse};
 use crate::{
     admin::version, backup, hosting, node::leaders, observe::mirror, observe::node_reports,
     placement::controller, transfer::delivery_wait, transfer::reservation,
@@ -115,7 +115,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
 }
 
 async fn run_query(node: &Node, group: GroupId, query: Query) -> Result<Reply, Unavailable> {
-    let answer = AnswerForm::of(leads(node, group)?.query(group, query).await?);
+    let answer = WireQueryResponse::of(leads(node, group)?.query(group, query).await?);
     let not_forwardable =
         || Unavailable::NotReady("each node handles this query itself".to_owned());
     Ok(Reply::Answer(answer.ok_or_else(not_forwardable)?))
@@ -165,7 +165,7 @@ async fn placement(port: &PeerPort, request: PlacementRequest) -> Served {
 /// The node, if it leads `group`.
 fn leads(node: &Node, group: GroupId) -> Result<&Node, Unavailable> {
     match node.group(group)?.leader() {
-        Leader::Here | Leader::Alone => Ok(node),
+        Leader::Local | Leader::SoleVoter => Ok(node),
         Leader::At(_) | Leader::Unknown => Err(Unavailable::NoQuorum),
     }
 }
@@ -221,7 +221,7 @@ async fn lease(node: &Node, group: GroupId, receive: Receive, wait: Duration) ->
 }
 
 fn with_events(
-    messages: Vec<Message>,
+    messages: Vec<LeasedEvent>,
     reply: impl FnOnce(Vec<Lease>, Vec<u32>) -> Reply,
 ) -> (Reply, Vec<Bytes>) {
     let (leases, events): (Vec<_>, Vec<_>) = messages

@@ -12,7 +12,7 @@ use millrace_model::log::command::CatalogCommand;
 use millrace_model::log::query::Footprint;
 use millrace_model::ports::ChangeError;
 use millrace_model::{
-    Answer, Catalog, Feature, GroupId, Outcome, Query, Tables, Timestamp, Unavailable,
+    Catalog, Feature, GroupId, Outcome, Query, QueryResponse, Tables, Timestamp, Unavailable,
 };
 
 use super::disks::{Disks, mib};
@@ -79,7 +79,7 @@ async fn footprint(
     };
 
     Ok(match request::query(node, group, query).await? {
-        Answer::Footprint(footprint) => footprint,
+        QueryResponse::Footprint(footprint) => footprint,
         _ => Footprint::default(),
     })
 }

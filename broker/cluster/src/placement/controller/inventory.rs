@@ -10,8 +10,8 @@ use std::time::Duration;
 use millrace_model::catalog::{Movable, Queue, TopicRoute};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::log::query::Footprint;
-use millrace_model::observe::board::{Board, StatsKey};
-use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
+use millrace_model::observe::board::{StatsKey, StatsRegistry};
+use millrace_model::observe::metric::{QueueStats, Stats, TopicStats};
 use millrace_model::{Catalog, Feature, GroupId, QueueKind, Revision, limit};
 use tokio::time::Instant;
 
@@ -74,7 +74,7 @@ struct Sample {
 /// The inputs of a scan: the catalog, and the stats of each group by its number.
 struct Scan {
     catalog: Arc<Catalog>,
-    boards: Vec<Arc<Board>>,
+    registries: Vec<Arc<StatsRegistry>>,
 }
 
 impl Inventory {
@@ -256,11 +256,11 @@ impl Inventory {
         let mut seen = BTreeSet::new();
         let mut strays = Vec::new();
         for queue in catalog.queues.keys().cloned().map(Movable::Queue) {
-            if seen.contains(&queue) || catalog.ties(&queue).is_empty() {
+            if seen.contains(&queue) || catalog.colocation_constraints(&queue).is_empty() {
                 continue;
             }
 
-            let tied = catalog.tied(queue);
+            let tied = catalog.colocation_set(queue);
             strays.extend(self.strays_among(scan, &tied));
             seen.extend(tied);
         }
@@ -406,12 +406,15 @@ pub(super) fn estimate(node: &Node, catalog: &Arc<Catalog>, resource: &Movable) 
 
 impl Scan {
     fn new(node: &Node, catalog: Arc<Catalog>) -> Self {
-        let boards = node
+        let registries = node
             .possible_routes()
             .iter()
-            .map(|route| route.board())
+            .map(|route| route.stats())
             .collect();
-        Self { catalog, boards }
+        Self {
+            catalog,
+            registries,
+        }
     }
 
     /// All queue partitions and topics.
@@ -426,8 +429,8 @@ impl Scan {
             .chain(self.catalog.topics.keys().cloned().map(Movable::Topic))
     }
 
-    fn stats<F: Figures>(&self, group: GroupId, resource: StatsKey) -> Option<F> {
-        F::read(&self.boards.get(group.0 as usize)?.get(resource)?)
+    fn stats<F: Stats>(&self, group: GroupId, resource: StatsKey) -> Option<F> {
+        F::read(&self.registries.get(group.0 as usize)?.get(resource)?)
     }
 
     fn sample(&self, resource: &Movable) -> Option<Sample> {
@@ -441,11 +444,11 @@ impl Scan {
     }
 
     fn topic(&self, route: &TopicRoute) -> Option<Sample> {
-        let TopicFigures { state, totals, .. } =
+        let TopicStats { state, totals, .. } =
             self.stats(route.topic.group, StatsKey::Topic(route.topic.id))?;
 
         // Asynchronous subscriptions wait while the retained events are copied.
-        let would_stall = route.followers().next().is_some();
+        let would_stall = route.asynchronous_subscriptions().next().is_some();
         Some(Sample {
             size: Footprint {
                 bytes: state.retained_bytes,
@@ -457,7 +460,7 @@ impl Scan {
     }
 
     fn queue(&self, queue: &Queue) -> Option<Sample> {
-        let QueueFigures { state, totals, .. } =
+        let QueueStats { state, totals, .. } =
             self.stats(queue.group, StatsKey::Queue(queue.id))?;
 
         let would_stall = queue.settings.config.kind.has_lanes()

@@ -106,7 +106,7 @@ impl Controller {
             // For strays, admission chooses the target anew, from the sizes of the whole tied set.
             let request = MoveRequest {
                 resources: match is_stray {
-                    true => Vec::from_iter(catalog.tied(resources[0].clone())),
+                    true => Vec::from_iter(catalog.colocation_set(resources[0].clone())),
                     false => resources.clone(),
                 },
                 to: (!is_stray).then_some(*to),

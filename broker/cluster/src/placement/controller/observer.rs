@@ -11,7 +11,7 @@ use millrace_model::admin::layout::{
     Balancing, Layout, NodeEntry, NodeHealth, PlannedNode, StepAction,
 };
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures as _, QueueFigures};
+use millrace_model::observe::metric::{QueueStats, Stats as _};
 use millrace_model::{Fault, GroupId, Timestamp, limit};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::Instant;
@@ -457,8 +457,8 @@ async fn stored_bytes(node: &Node, route: &Arc<Route>) -> u64 {
 
         let mut bytes = route.view.kept_bytes.load(Ordering::Relaxed);
         let mut queues = 0;
-        route.view.board.each(|resource, values| {
-            if let (StatsKey::Queue(_), Some(queue)) = (resource, QueueFigures::read(values)) {
+        route.view.stats.each(|resource, values| {
+            if let (StatsKey::Queue(_), Some(queue)) = (resource, QueueStats::read(values)) {
                 bytes += queue.state.bytes;
                 queues += 1;
             }

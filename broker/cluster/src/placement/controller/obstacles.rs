@@ -35,7 +35,7 @@ pub(super) fn full_target(state: &State, catalog: &Catalog) -> Option<String> {
     let disks = Disks::of_state(state);
     let mut moves = catalog.moving();
     let (resource, moving) =
-        moves.find(|(_, moving)| !moving.leaves && disks.is_full(moving.to))?;
+        moves.find(|(_, moving)| !moving.handover_started && disks.is_full(moving.to))?;
     Some(format!(
         "the move of {resource} to group {} is short of disk space: free some, or cancel it with \
          `{}`",

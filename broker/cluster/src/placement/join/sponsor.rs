@@ -25,14 +25,14 @@ const APPLICATION_BYTES_MAX: usize = 64 << 10;
 
 /// Serves the connection of one joining node, which can send nothing but applications.
 #[derive(Clone)]
-pub(crate) struct Sponsor {
+pub(crate) struct JoinHandler {
     node: Arc<Node>,
     controller: Arc<Controller>,
     caller: Caller,
     challenge: Uuid,
 }
 
-impl Sponsor {
+impl JoinHandler {
     pub(crate) fn new(node: &Arc<Node>, controller: &Arc<Controller>, caller: &Caller) -> Self {
         Self {
             node: Arc::clone(node),
@@ -53,15 +53,15 @@ impl Sponsor {
         let (application, rest) = message::open(&request.body)?;
         let details = message::open(&rest).ok().map(|(details, _)| details);
 
-        let sponsor = self.clone();
+        let handler = self.clone();
         requests.spawn(request.id, async move {
-            let result = sponsor.serve(application, details).await;
+            let result = handler.serve(application, details).await;
             if let Err(error) = &result {
                 let reason = format!(
                     "a node at {} cannot join: {error}",
-                    sponsor.caller.from.ip()
+                    handler.caller.from.ip()
                 );
-                if sponsor.node.membership().is_news(&reason) {
+                if handler.node.membership().should_log(&reason) {
                     tracing::warn!(reason, "rejected a join");
                 }
             }
@@ -133,7 +133,7 @@ impl Sponsor {
                 ..Actor::default()
             },
             action: access.action_text(),
-            resource: access.thing_text(),
+            resource: access.resource_text(),
         };
         let noted =
             request::commit(&self.node, GroupId::CATALOG, Proposal::bare(note.into())).await;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use millrace_machine::{Departure, Outbox};
-use millrace_model::observe::board::Board;
+use millrace_model::observe::board::StatsRegistry;
 use millrace_model::{Catalog, GroupId, Revision, Timestamp};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ pub(crate) struct View {
     /// The node's receivers.
     pub(crate) waiters: Arc<WaitersByQueue>,
     /// The stats of the group's queues and topics.
-    pub(crate) board: Arc<Board>,
+    pub(crate) stats: Arc<StatsRegistry>,
     /// The catalog; only group 0 sets it.
     pub(crate) catalog: Arc<ArcSwap<Catalog>>,
     /// The catalog revision that the group has applied.
@@ -94,7 +94,7 @@ impl View {
     pub(crate) fn new(waiters: Arc<WaitersByQueue>, catalog: Arc<ArcSwap<Catalog>>) -> Self {
         Self {
             waiters,
-            board: Arc::default(),
+            stats: Arc::default(),
             catalog,
             revision: watch::Sender::new(Revision(0)),
             at: AtomicU64::new(0),

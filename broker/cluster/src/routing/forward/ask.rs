@@ -100,28 +100,28 @@ impl<F: FnOnce(Vec<Lease>) + Send + 'static> Drop for CancelOnDrop<F> {
 /// Sends node `leader` a request that changes state.
 ///
 /// # Errors
-/// As [`of_change`].
-pub(crate) async fn ask_change(
+/// As [`write_result`].
+pub(crate) async fn send_write(
     peers: &Peers,
     leader: u64,
     request: &Request,
     payloads: Vec<Bytes>,
     deadline: Instant,
 ) -> Response<Unavailable> {
-    of_change(ask(peers, leader, request, payloads, deadline).await)
+    write_result(ask(peers, leader, request, payloads, deadline).await)
 }
 
 /// Sends node `leader` a request that changes nothing.
 ///
 /// # Errors
-/// As [`of_read`].
-pub(crate) async fn ask_safely(
+/// As [`read_result`].
+pub(crate) async fn send_read(
     peers: &Peers,
     leader: u64,
     request: &Request,
     deadline: Instant,
 ) -> Response<Unavailable> {
-    of_read(ask(peers, leader, request, Vec::new(), deadline).await)
+    read_result(ask(peers, leader, request, Vec::new(), deadline).await)
 }
 
 /// Converts the errors of a request that changes state. If it may have reached the leader, its
@@ -129,10 +129,10 @@ pub(crate) async fn ask_safely(
 ///
 /// # Errors
 /// [`Unavailable`]; [`Unavailable::NoQuorum`] means that nothing was done.
-pub(crate) fn of_change(response: Response<RequestError>) -> Response<Unavailable> {
+pub(crate) fn write_result(response: Response<RequestError>) -> Response<Unavailable> {
     match response {
         Err(RequestError::Lost | RequestError::Failed(_)) => Err(Unavailable::OutcomeUnknown),
-        response => of_read(response),
+        response => read_result(response),
     }
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn of_change(response: Response<RequestError>) -> Response<Unavailabl
 ///
 /// # Errors
 /// [`Unavailable`].
-pub(crate) fn of_read(response: Response<RequestError>) -> Response<Unavailable> {
+pub(crate) fn read_result(response: Response<RequestError>) -> Response<Unavailable> {
     match response {
         Ok((Reply::Unavailable(unavailable), _)) => Err(unavailable.into()),
         Ok(reply) => Ok(reply),

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use millrace_model::observe::metric::ReceiverFigures;
+use millrace_model::observe::metric::ReceiverStats;
 use tokio::time::Instant;
 
 /// A receiver is woken within milliseconds when messages are ready. One that waits this long is
@@ -42,19 +42,19 @@ impl Calls {
     }
 
     /// The receiver stats, given `waiting` receivers and `free` receivable messages.
-    pub(super) fn figures(&self, waiting: u64, free: u64) -> ReceiverFigures {
+    pub(super) fn stats(&self, waiting: u64, free: u64) -> ReceiverStats {
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let receives = read(&self.receives);
         let empty_receives = read(&self.empty_receives);
         let served = receives.saturating_sub(empty_receives);
-        ReceiverFigures {
+        ReceiverStats {
             receives,
             batch_receives: read(&self.batch_receives),
             empty_receives,
             batch_empty_receives: read(&self.batch_empty_receives),
             waiting,
             stuck: self.is_stuck(waiting > 0 && free > 0, served).into(),
-            ..ReceiverFigures::default()
+            ..ReceiverStats::default()
         }
     }
 
@@ -84,7 +84,7 @@ mod tests {
             if second >= 50 && second % 20 == 0 {
                 calls.count(1, false);
             }
-            if calls.figures(1, free).stuck == 1 {
+            if calls.stats(1, free).stuck == 1 {
                 seen.push(second);
             }
             tokio::time::advance(Duration::from_secs(1)).await;
@@ -98,13 +98,13 @@ mod tests {
         for (max, is_empty) in [(1, false), (1, true), (10, false), (10, true), (10, true)] {
             calls.count(max, is_empty);
         }
-        let expected = ReceiverFigures {
+        let expected = ReceiverStats {
             receives: 5,
             batch_receives: 3,
             empty_receives: 3,
             batch_empty_receives: 2,
-            ..ReceiverFigures::default()
+            ..ReceiverStats::default()
         };
-        assert_eq!(calls.figures(0, 7), expected);
+        assert_eq!(calls.stats(0, 7), expected);
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::waiting::backlog::CommandResult;
-use crate::waiting::returns::{PendingResult, Returns};
+use crate::waiting::returns::{BatcherSender, PendingResult};
 
 /// After a receive proposed for a sleeper has leased nothing, no more are proposed for this long.
 /// Arrivals are only predicted: a queue's delay or a duplicate event shows up when applying.
@@ -51,7 +51,7 @@ pub(super) struct Place<'a> {
 }
 
 impl Sleepers {
-    pub(super) fn enlist(&self, receive: Receive, returns: &Returns) -> Place<'_> {
+    pub(super) fn enlist(&self, receive: Receive, returns: &BatcherSender) -> Place<'_> {
         let (reply, answer) = oneshot::channel();
         let mut list = self.lock();
         let number = list.next;
@@ -163,7 +163,7 @@ mod tests {
 
     #[tokio::test]
     async fn who_came_first_is_taken_first_and_no_more_than_there_is_something_for() {
-        let (sleepers, returns) = (Sleepers::default(), Returns::nowhere());
+        let (sleepers, returns) = (Sleepers::default(), BatcherSender::nowhere());
         let mut places: Vec<_> = (1..=5)
             .map(|max| sleepers.enlist(receive(max), &returns))
             .collect();
@@ -181,7 +181,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_sleeper_is_woken_for_a_while_after_an_empty_receive() {
         let sleepers = Sleepers::default();
-        let _place = sleepers.enlist(receive(1), &Returns::nowhere());
+        let _place = sleepers.enlist(receive(1), &BatcherSender::nowhere());
         sleepers.rest();
         assert!(taken(&sleepers, 1, 1).is_empty());
         tokio::time::advance(REST).await;

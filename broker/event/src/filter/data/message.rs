@@ -88,7 +88,7 @@ mod tests {
         let event = Event::from_json(event.to_string().into()).unwrap();
         let config = json!({"match": policy, "scope": "message"});
         let config: FilterConfig = serde_json::from_value(config).unwrap();
-        Filter::compile(&config).unwrap().takes(&event)
+        Filter::compile(&config).unwrap().matches(&event)
     }
 
     #[test]

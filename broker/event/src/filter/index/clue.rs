@@ -1,4 +1,4 @@
-//! [`Clue`]: what a value must have for a condition to take it.
+//! [`IndexKey`]: what a value must have for a condition to take it.
 
 use std::cell::OnceCell;
 
@@ -15,7 +15,7 @@ const FOLDED_BYTES_MAX: usize = 4 * PIECE_BYTES_MAX;
 
 /// What a value must have for a condition to take it.
 #[derive(Debug, PartialEq, Hash)]
-pub(super) enum Clue<'a> {
+pub(super) enum IndexKey<'a> {
     /// Any value.
     Value,
     Null,
@@ -36,7 +36,7 @@ pub(super) enum Shape {
     FoldedPrefix(usize),
 }
 
-impl<'a> Clue<'a> {
+impl<'a> IndexKey<'a> {
     /// What the condition asks for; none when it takes the absence of a value.
     pub(super) fn of(condition: &'a Condition) -> Option<Self> {
         match condition {

@@ -1,4 +1,4 @@
-//! [`Listed`]: an inverted index from properties of events to the filters that need them.
+//! [`FiltersByKey`]: an inverted index from properties of events to the filters that need them.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -6,14 +6,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// take it, such as a tag, or a text at a place of its data. Two things with one hash cost a
 /// needless try of a filter, and nothing else.
 #[derive(Debug, Default)]
-pub(super) struct Listed {
+pub(super) struct FiltersByKey {
     /// Filters without a mark: each of them is tried on every event. Ascending.
     always: Vec<usize>,
     /// Pairs of a mark and a filter that is listed under the mark, ascending.
     marked: Vec<(u64, usize)>,
 }
 
-impl Listed {
+impl FiltersByKey {
     /// Lists a filter for all events.
     pub(super) fn add_always(&mut self, filter: usize) {
         self.always.push(filter);
@@ -63,8 +63,8 @@ impl Listed {
 }
 
 /// The mark of a thing, which is the same in every process.
-pub(super) fn mark(thing: &impl Hash) -> u64 {
+pub(super) fn mark(resource: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
-    thing.hash(&mut hasher);
+    resource.hash(&mut hasher);
     hasher.finish()
 }

@@ -10,7 +10,7 @@ use std::borrow::{Borrow, Cow};
 use crate::event::{Attribute, Event};
 use crate::filter::data::Values;
 use crate::filter::index::key_tree::KeyTree;
-use crate::filter::index::listed::{Listed, mark};
+use crate::filter::index::listed::{FiltersByKey, mark};
 use crate::filter::index::policies::Policies;
 use crate::filter::{Budget, Exhausted, Filter, Rule, Scope};
 
@@ -22,7 +22,7 @@ const INDEXED_MIN: usize = 16;
 /// Invariant: the candidates for an event include every filter that takes the event.
 #[derive(Debug, Default)]
 pub struct Index {
-    listed: Listed,
+    listed: FiltersByKey,
     keys: KeyTree,
     attributes: Policies,
     data: Policies,
@@ -33,7 +33,7 @@ impl Index {
     /// An index of `filters`, which are numbered in order, from 0 on. `None` takes every event.
     pub fn new<'f>(filters: impl IntoIterator<Item = Option<&'f Filter>>) -> Self {
         let filters: Vec<Option<&Filter>> = filters.into_iter().collect();
-        let mut listed = Listed::default();
+        let mut listed = FiltersByKey::default();
         if filters.iter().flatten().count() < INDEXED_MIN {
             for number in 0..filters.len() {
                 listed.add_always(number);

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::event::Event;
 use crate::filter::condition::Leaf;
-use crate::filter::index::clue::{Clue, Shape, TextForms};
-use crate::filter::index::listed::{Listed, mark};
+use crate::filter::index::clue::{IndexKey, Shape, TextForms};
+use crate::filter::index::listed::{FiltersByKey, mark};
 use crate::filter::policy::{Policy, Test};
 use crate::filter::{Budget, Exhausted, Filter, Scope};
 
@@ -28,7 +28,11 @@ pub(super) struct Policies(BTreeMap<Box<str>, BTreeSet<Shape>>);
 impl Policies {
     /// Lists the policies of `scope` among `filters`. Of properties that must all hold, a policy is
     /// listed under the one that the fewest policies ask for in the same way.
-    pub(super) fn list(scope: Scope, filters: &[Option<&Filter>], listed: &mut Listed) -> Self {
+    pub(super) fn list(
+        scope: Scope,
+        filters: &[Option<&Filter>],
+        listed: &mut FiltersByKey,
+    ) -> Self {
         let numbered = filters.iter().enumerate();
         let policies: Vec<(usize, &Policy)> = numbered
             .filter_map(|(number, filter)| Some((number, filter.as_ref()?.policy(scope)?)))
@@ -53,14 +57,12 @@ impl Policies {
 
     fn add(&mut self, test: &Test) {
         let shapes = self.0.entry(test.place.clone()).or_default();
-        shapes.extend(
-            test.conditions
-                .iter()
-                .filter_map(|condition| match Clue::of(condition)? {
-                    Clue::Text(shape, _) => Some(shape),
-                    _ => None,
-                }),
-        );
+        shapes.extend(test.conditions.iter().filter_map(|condition| {
+            match IndexKey::of(condition)? {
+                IndexKey::Text(shape, _) => Some(shape),
+                _ => None,
+            }
+        }));
     }
 
     /// Whether there is no policy.
@@ -108,15 +110,13 @@ impl Policies {
 /// The marks of a test: an event that passes the test has at least one of them. `None` if an event
 /// without a value can pass.
 fn marks(test: &Test) -> Option<Vec<u64>> {
-    let clues = test.conditions.iter().map(Clue::of);
-    clues
-        .map(|clue| Some(mark(&(&*test.place, clue?))))
-        .collect()
+    let clues = test.conditions.iter().map(IndexKey::of);
+    clues.map(|key| Some(mark(&(&*test.place, key?)))).collect()
 }
 
 /// Counts how often each mark is asked for.
 fn count(test: &Test, asked: &mut BTreeMap<u64, usize>) {
-    let any_value = mark(&(&*test.place, Clue::Value));
+    let any_value = mark(&(&*test.place, IndexKey::Value));
     for mark in marks(test).into_iter().flatten() {
         *asked.entry(mark).or_default() += 1;
         // An event that has the value asked for has a value.
@@ -136,23 +136,23 @@ fn mark_leaf(
     // Each mark hashes the place.
     budget.spend((2 + shapes.len()) * (4 + place.len() / 16))?;
 
-    let mut add = |clue: Clue<'_>| marks.push(mark(&(place, clue)));
-    add(Clue::Value);
+    let mut add = |key: IndexKey<'_>| marks.push(mark(&(place, key)));
+    add(IndexKey::Value);
     if *leaf == Leaf::Null {
-        add(Clue::Null);
+        add(IndexKey::Null);
     }
     if let Some(value) = leaf.boolean() {
-        add(Clue::Boolean(value));
+        add(IndexKey::Boolean(value));
     }
     if let Some(number) = leaf.number() {
-        add(Clue::Number(&number));
+        add(IndexKey::Number(&number));
     }
 
     if let Some(text) = leaf.text() {
         let forms = TextForms::new(text);
         for shape in shapes {
             if let Some(piece) = forms.piece(*shape) {
-                add(Clue::Text(*shape, piece));
+                add(IndexKey::Text(*shape, piece));
             }
         }
     }

@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use super::naive::{data, policy};
 use super::{cases, compile, event, event_with};
 use crate::event::Event;
-use crate::filter::{Budget, Filter, Index, Places};
+use crate::filter::{Budget, Filter, Index, PropertyPaths};
 
 /// Checks that the candidates are in order and miss no filter that takes the event; gives how many
 /// there are.
 fn check(filters: &[Filter], event: &Event) -> usize {
-    let places = Places::of(filters);
+    let places = PropertyPaths::of(filters);
     let values = places.read(event);
     let index = Index::new(filters.iter().map(Some));
     let budget = &mut Budget::unlimited();
@@ -83,7 +83,7 @@ fn long_texts_are_found_by_their_ends() {
         .iter()
         .map(|condition| json!({"match": {"v": [condition]}, "scope": "data"}));
     let filters = all(filters.cycle().take(60));
-    assert!(filters.iter().all(|filter| filter.takes(&event)));
+    assert!(filters.iter().all(|filter| filter.matches(&event)));
     assert_eq!(check(&filters, &event), filters.len());
 }
 
@@ -93,7 +93,7 @@ fn a_filter_that_takes_everything_is_always_tried() {
     let filters = tagged.iter().flat_map(|filter| [Some(filter), None]);
     let index = Index::new(filters);
     let event = event(json!({"tags": "3"}));
-    let places = Places::default();
+    let places = PropertyPaths::default();
     let budget = &mut Budget::unlimited();
     let candidates = index
         .candidates(&event, || places.read(&event), budget)

@@ -207,6 +207,6 @@ proptest! {
         flatten(&data, "", &mut found);
         let expected = holds(policy.as_object().unwrap(), "", &found);
         let event = event(json!({"data": data}));
-        prop_assert_eq!(compile(&filter).unwrap().takes(&event), expected);
+        prop_assert_eq!(compile(&filter).unwrap().matches(&event), expected);
     }
 }

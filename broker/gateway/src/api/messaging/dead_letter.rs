@@ -35,7 +35,7 @@ impl<'a> From<&'a DeadLetterOrigin> for DeadLetterView<'a> {
         Self {
             queue: &letter.name,
             sequence: letter.sequence,
-            reason: letter.death,
+            reason: letter.cause,
             detail: letter.reason.as_deref(),
             receives: letter.receive_count,
             first_received_at: letter.first_received_at.map(rfc3339::text),

@@ -232,7 +232,7 @@ fn dead_letter_origin(letter: ImportedLetter, index: usize) -> Result<DeadLetter
         receive_count: letter.receives,
         first_received_at,
         dead_at: parse_time(&letter.dead_at, index, "dead_letter/dead_at")?,
-        death: letter.reason,
+        cause: letter.reason,
         reason: letter.detail,
     })
 }

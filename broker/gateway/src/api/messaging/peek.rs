@@ -1,6 +1,6 @@
 //! `GET /v1/queues/{queue}/messages`: lists entries without leasing them.
 
-use millrace_model::log::query::{EntryState, Peeked, States};
+use millrace_model::log::query::{EntryState, PeekedEntry, States};
 use millrace_service::PeekRequest;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -90,7 +90,7 @@ pub(crate) async fn peek(call: Call) -> Result<Response, Failure> {
 /// # Errors
 /// `internal` if the stored event is not JSON.
 pub fn peeked_message<'a>(
-    entry: &'a Peeked,
+    entry: &'a PeekedEntry,
     event: &'a [u8],
 ) -> Result<PeekedMessage<'a>, Failure> {
     Ok(PeekedMessage {

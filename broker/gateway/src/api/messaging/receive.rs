@@ -6,7 +6,7 @@ use std::ops::{ControlFlow, Range};
 use bytes::Bytes;
 use futures::future::Either;
 use http::{HeaderName, HeaderValue, StatusCode};
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{QueueKind, Timestamp};
 use millrace_service::{Attempt, Permit, ReceiveRequest, Received};
 use serde::Deserialize;
@@ -288,7 +288,7 @@ impl TimestampCache {
 }
 
 /// Writes a leased message as JSON.
-pub(super) fn write_message(text: &mut Vec<u8>, message: &Message, times: &mut TimestampCache) {
+pub(super) fn write_message(text: &mut Vec<u8>, message: &LeasedEvent, times: &mut TimestampCache) {
     let lease = &message.lease;
     let receipt = lease.receipt;
     text.extend_from_slice(b"{\"receipt\":\"");

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use millrace_model::catalog::Topic;
 use millrace_model::{Account, limit};
-use millrace_service::{Incoming, Service, Who};
+use millrace_service::{Incoming, PrincipalId, Service};
 
 use crate::api::messaging::decode::Form;
 use crate::api::messaging::publish::{Target, respond};
@@ -99,7 +99,7 @@ async fn read(call: &mut Call) -> Result<VerifiedDelivery, Failure> {
         return Err(Failure::new(INVALID_SIGNATURE, detail));
     };
     signature.check_age(call.service().context().clock().now())?;
-    verify::mark_authenticated(call.exchange.client(), Who::Nobody);
+    verify::mark_authenticated(call.exchange.client(), PrincipalId::Nobody);
 
     let service = call
         .service()

@@ -9,7 +9,7 @@ use millrace_model::catalog::StoredMember;
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::Expect;
 use millrace_model::rollout::change::{ChangeState, MemberConfig, MemberName, Membership};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{GroupId, Name, Refusal};
 
 use super::check_expected;
@@ -21,7 +21,7 @@ impl CatalogEdit<'_> {
         &mut self,
         name: &MemberName,
         mut config: MemberConfig,
-        cause: &Cause,
+        cause: &DeploymentDetails,
         among: &[GroupId],
         expect: Expect,
     ) -> ChangeResult {
@@ -109,9 +109,9 @@ impl CatalogEdit<'_> {
             delete(self, expect)?
         };
 
-        let cause = Cause {
+        let cause = DeploymentDetails {
             reason: Some("the subscription was deleted".to_owned()),
-            ..Cause::default()
+            ..DeploymentDetails::default()
         };
         for (name, stored) in names.iter().zip(&stored) {
             self.track_deployment(name, stored, &cause);

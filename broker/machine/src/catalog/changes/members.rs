@@ -9,7 +9,7 @@ use millrace_model::log::command::{Expect, OpenChange};
 use millrace_model::rollout::change::{
     ChangeState, MemberConfig, MemberName, Membership, OtherSide, Side,
 };
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{GroupId, Refusal};
 
 use crate::catalog::{CatalogEdit, ChangeResult, qualified_name};
@@ -101,7 +101,7 @@ impl CatalogEdit<'_> {
         &mut self,
         name: &MemberName,
         config: MemberConfig,
-        cause: Cause,
+        cause: DeploymentDetails,
         among: &[GroupId],
     ) -> ChangeResult {
         // The put moves the actor into its deployment.
@@ -250,13 +250,13 @@ fn if_needed(member: Membership) -> Option<Arc<Membership>> {
 }
 
 /// Returns the cause of the deployments that a change's latest transition makes.
-fn cause(change: &RoutingChange) -> Cause {
+fn cause(change: &RoutingChange) -> DeploymentDetails {
     // A guard's reason can name a subscription that the reader of one member may not see.
     let reason = change.latest.by.as_ref().and(change.latest.reason.clone());
-    Cause {
+    DeploymentDetails {
         reason: reason.or_else(|| Some(format!("change {}", change.number))),
         score: change.score,
         deploys_routing: true,
-        ..Cause::default()
+        ..DeploymentDetails::default()
     }
 }

@@ -255,7 +255,7 @@ impl CatalogEdit<'_> {
         for write in writes {
             let access = AccessRequest::new(Action::Put, write.name.resource());
             self.audit_notes
-                .push((access.action_text(), access.thing_text()));
+                .push((access.action_text(), access.resource_text()));
         }
     }
 

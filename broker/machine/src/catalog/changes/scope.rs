@@ -53,11 +53,11 @@ impl CatalogEdit<'_> {
 
         let mut cursors = BTreeMap::new();
         for route in &routes {
-            for follower in route.followers() {
-                let name = MemberName::new(&route.topic.name, Some(&follower.name));
-                if members.contains(&name) || follower.destinations_in_use().any(is_entry) {
+            for subscription in route.asynchronous_subscriptions() {
+                let name = MemberName::new(&route.topic.name, Some(&subscription.name));
+                if members.contains(&name) || subscription.destinations_in_use().any(is_entry) {
                     let hands_over = hand_over.contains(&name);
-                    cursors.insert(follower.id, ChangeCursor { name, hands_over });
+                    cursors.insert(subscription.id, ChangeCursor { name, hands_over });
                 }
             }
         }

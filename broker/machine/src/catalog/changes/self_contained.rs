@@ -5,7 +5,7 @@ use millrace_model::catalog::{ChangeMember, RoutingChange, StoredMember};
 use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::Canary;
 use millrace_model::rollout::change::{ChangeState, MemberConfig, MemberName, Rules, TrialTerms};
-use millrace_model::rollout::deployment::Cause;
+use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{Feature, Name};
 
 use crate::catalog::CatalogEdit;
@@ -18,7 +18,7 @@ impl CatalogEdit<'_> {
         name: &MemberName,
         before: &StoredMember,
         project: &Name,
-        cause: &Cause,
+        cause: &DeploymentDetails,
     ) {
         let is_deployment = name.subscription.is_some() && cause.reason.is_some();
         if !is_deployment || !self.catalog.has(Feature::Changes) {
@@ -61,7 +61,7 @@ impl CatalogEdit<'_> {
         &mut self,
         name: &MemberName,
         before: &StoredMember,
-        cause: &Cause,
+        cause: &DeploymentDetails,
     ) {
         let account = name.topic.account().unwrap_or_default();
         let latest = self.catalog.changes.of(account).find(|change| {

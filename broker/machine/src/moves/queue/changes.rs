@@ -3,7 +3,7 @@
 //! The source group *freezes* the queue, and the target group *awaits* it. Rows that are no longer
 //! needed are *swept*: deleted a few at a time by later ticks.
 
-use millrace_model::log::command::CarriedTo;
+use millrace_model::log::command::OutboxTarget;
 use millrace_model::{
     Fault, Feature, GroupId, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables, Timestamp,
 };
@@ -121,7 +121,7 @@ impl Machine<dyn Tables> {
         group: GroupId,
         payload: PayloadRef,
         accepted_at: Timestamp,
-        to: CarriedTo,
+        to: OutboxTarget,
     ) {
         let outgoing = OutboxRow {
             payload,

@@ -3,8 +3,9 @@
 //! 1. A revision begins the move. The source still serves the queue. In the target it is *awaited*:
 //!    configured, but not served.
 //! 2. A second revision *freezes* the queue in the source, which stops serving it.
-//! 3. [`Part::Begin`] opens the queue in the target, which serves it while it is *incoming*.
-//! 4. [`Part::Entries`], [`Part::Acked`] and [`Part::Keys`] copy the frozen rows in order.
+//! 3. [`MoveChunk::Begin`] opens the queue in the target, which serves it while it is *incoming*.
+//! 4. [`MoveChunk::Entries`], [`MoveChunk::Acked`] and [`MoveChunk::Keys`] copy the frozen rows in
+//!    order.
 //! 5. A third revision ends the move, and the source sweeps its rows.
 //!
 //! Frozen rows never change, so a part can be read and sent again, and one cursor in the target

@@ -1,13 +1,14 @@
 //! The source's side of a queue move: reads the frozen rows in parts.
 //!
-//! A move is a series of [`TakeOver`] commands in the target group, each with one [`Part`]. The
-//! target responds to each with its progress, a [`Taken`], which names the part that it needs next.
+//! A move is a series of [`TakeOver`] commands in the target group, each with one [`MoveChunk`].
+//! The target responds to each with its progress, a [`MoveProgress`], which names the part that it
+//! needs next.
 //!
 //! Entries are copied in one pass, or in two. The first of two passes has the *urgent* entries,
 //! which the target needs before it can serve receives.
 
-use millrace_model::log::command::{Moved, Part, QueueDeparture, TakeOver};
-use millrace_model::log::outcome::Taken;
+use millrace_model::log::command::{MoveChunk, Moved, QueueDeparture, TakeOver};
+use millrace_model::log::outcome::MoveProgress;
 use millrace_model::{
     Fault, Feature, GroupId, KeyScope, PayloadRef, QueueId, Revision, Tables, limit,
 };
@@ -59,7 +60,7 @@ impl Machine<dyn Tables> {
     /// Builds the part that asks the target whether it is ready for these queues.
     #[must_use]
     pub fn ask_part(&self, revision: Revision, queues: Vec<QueueId>) -> MovePart {
-        self.build_part(revision, Part::Ask(queues), vec![])
+        self.build_part(revision, MoveChunk::Ask(queues), vec![])
     }
 
     /// Builds the first part of a move, which opens all of its queues in the target.
@@ -70,7 +71,7 @@ impl Machine<dyn Tables> {
             .filter(|outgoing| outgoing.record.revision == revision)
             .filter_map(|outgoing| outgoing.frozen.as_ref())
             .map(|frozen| self.describe_with_history(frozen));
-        self.build_part(revision, Part::Begin(descriptions.collect()), vec![])
+        self.build_part(revision, MoveChunk::Begin(descriptions.collect()), vec![])
     }
 
     /// Describes a frozen queue to the target, with its redrive tasks if the format moves them.
@@ -92,7 +93,11 @@ impl Machine<dyn Tables> {
     ///
     /// # Errors
     /// A [`Fault`] when a row cannot be read or is damaged.
-    pub fn next_part(&self, queue: QueueId, progress: Taken) -> Result<Option<MovePart>, Fault> {
+    pub fn next_part(
+        &self,
+        queue: QueueId,
+        progress: MoveProgress,
+    ) -> Result<Option<MovePart>, Fault> {
         let Some(outgoing) = self.moves.outgoing().get(&queue) else {
             return Ok(None);
         };
@@ -101,14 +106,18 @@ impl Machine<dyn Tables> {
             return Ok(None);
         };
         let (part, payloads) = match progress {
-            Taken::Begin => return Ok(Some(self.begin_part(revision))),
-            Taken::Entries { next } => self.entries_part(queue, frozen, next, ALL_ENTRIES)?,
-            Taken::Urgent { next } => self.entries_part(queue, frozen, next, URGENT_ENTRIES)?,
-            Taken::Rest { next } => self.entries_part(queue, frozen, next, OTHER_ENTRIES)?,
-            Taken::Acked { next } => frozen.acked_part(&self.tables, next)?,
-            Taken::Keys { after } => {
+            MoveProgress::Begin => return Ok(Some(self.begin_part(revision))),
+            MoveProgress::Entries { next } => {
+                self.entries_part(queue, frozen, next, ALL_ENTRIES)?
+            }
+            MoveProgress::Urgent { next } => {
+                self.entries_part(queue, frozen, next, URGENT_ENTRIES)?
+            }
+            MoveProgress::Rest { next } => self.entries_part(queue, frozen, next, OTHER_ENTRIES)?,
+            MoveProgress::Acked { next } => frozen.acked_part(&self.tables, next)?,
+            MoveProgress::Keys { after } => {
                 let page = Deduplications::page(&self.tables, KeyScope::Queue(queue), after)?;
-                let part = Part::Keys {
+                let part = MoveChunk::Keys {
                     queue,
                     after,
                     keys: page.records,
@@ -117,12 +126,17 @@ impl Machine<dyn Tables> {
                 (part, vec![])
             }
             // `Waits`: the target must first delete stale rows of this queue.
-            Taken::Waits | Taken::Done => return Ok(None),
+            MoveProgress::Waits | MoveProgress::Done => return Ok(None),
         };
         Ok(Some(self.build_part(revision, part, payloads)))
     }
 
-    fn build_part(&self, revision: Revision, part: Part, payloads: Vec<PayloadRef>) -> MovePart {
+    fn build_part(
+        &self,
+        revision: Revision,
+        part: MoveChunk,
+        payloads: Vec<PayloadRef>,
+    ) -> MovePart {
         let take_over = TakeOver {
             source: self.group,
             revision,
@@ -142,7 +156,7 @@ impl Machine<dyn Tables> {
         frozen: &Queue,
         from: u64,
         urgent_pass: Option<bool>,
-    ) -> Result<(Part, Vec<PayloadRef>), Fault> {
+    ) -> Result<(MoveChunk, Vec<PayloadRef>), Fault> {
         let queue_end = frozen.tail();
         let first_sequence = match urgent_pass {
             Some(is_urgent) => frozen.next_of_pass(&self.tables, from, is_urgent)?,
@@ -177,7 +191,7 @@ impl Machine<dyn Tables> {
         }
 
         let part = match urgent_pass {
-            URGENT_ENTRIES => Part::Urgent {
+            URGENT_ENTRIES => MoveChunk::Urgent {
                 queue,
                 from,
                 // `u64::MAX` ends the urgent pass.
@@ -188,7 +202,7 @@ impl Machine<dyn Tables> {
                 },
                 entries,
             },
-            _ => Part::Entries {
+            _ => MoveChunk::Entries {
                 queue,
                 from,
                 until: if is_last_part {

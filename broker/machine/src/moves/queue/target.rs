@@ -1,9 +1,10 @@
 //! The target's side of a queue move: applies each part once.
 //!
-//! The outcome of a part is each queue's progress ([`Taken`]), which names the part to send next.
+//! The outcome of a part is each queue's progress ([`MoveProgress`]), which names the part to send
+//! next.
 
-use millrace_model::log::command::{MovedAcked, Part, QueueDeparture, StoredResult, TakeOver};
-use millrace_model::log::outcome::Taken;
+use millrace_model::log::command::{MoveChunk, MovedAcked, QueueDeparture, StoredResult, TakeOver};
+use millrace_model::log::outcome::MoveProgress;
 use millrace_model::{Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Tables};
 
 use super::read_settings;
@@ -24,24 +25,24 @@ impl Machine<dyn Tables> {
             return Ok(Outcome::Refused(Refusal::StalePlan(self.state.revision)));
         }
 
-        let is_urgent = matches!(take_over.part, Part::Urgent { .. });
+        let is_urgent = matches!(take_over.part, MoveChunk::Urgent { .. });
         let progress = match take_over.part {
-            Part::Ask(queues) => {
+            MoveChunk::Ask(queues) => {
                 let progress = queues.iter().map(|id| self.move_progress(revision, *id));
                 progress.collect()
             }
-            Part::Begin(queues) => {
+            MoveChunk::Begin(queues) => {
                 // An inbox also records that entries may have times from another group's clock.
                 self.inboxes.touch(take_over.source);
                 self.begin_queues(revision, &queues)?
             }
-            Part::Entries {
+            MoveChunk::Entries {
                 queue,
                 from,
                 until,
                 entries,
             }
-            | Part::Urgent {
+            | MoveChunk::Urgent {
                 queue,
                 from,
                 until,
@@ -55,13 +56,13 @@ impl Machine<dyn Tables> {
                 };
                 vec![self.apply_entries(revision, queue, is_urgent, &chunk)?]
             }
-            Part::Acked {
+            MoveChunk::Acked {
                 queue,
                 from,
                 next,
                 entries,
             } => vec![self.apply_acked(revision, queue, from, next, &entries, payloads)?],
-            Part::Keys {
+            MoveChunk::Keys {
                 queue,
                 after,
                 keys,
@@ -76,7 +77,7 @@ impl Machine<dyn Tables> {
         &mut self,
         revision: Revision,
         queues: &[QueueDeparture],
-    ) -> Result<Vec<Taken>, Fault> {
+    ) -> Result<Vec<MoveProgress>, Fault> {
         let is_awaited = |departure: &&QueueDeparture| {
             let awaited = self.moves.awaited().get(&departure.queue);
             awaited.is_some_and(|awaited| awaited.revision == revision)
@@ -86,7 +87,7 @@ impl Machine<dyn Tables> {
             .iter()
             .all(|departure| self.is_swept(departure.queue))
         {
-            return Ok(vec![Taken::Waits; queues.len()]);
+            return Ok(vec![MoveProgress::Waits; queues.len()]);
         }
 
         for departure in awaited_queues {
@@ -118,14 +119,18 @@ impl Machine<dyn Tables> {
     }
 
     /// Returns the progress of a queue in this move.
-    fn move_progress(&self, revision: Revision, id: QueueId) -> Taken {
+    fn move_progress(&self, revision: Revision, id: QueueId) -> MoveProgress {
         let awaited = self.moves.awaited().get(&id);
         if awaited.is_some_and(|awaited| awaited.revision == revision) {
             let is_ready = self.is_swept(id);
-            return if is_ready { Taken::Begin } else { Taken::Waits };
+            return if is_ready {
+                MoveProgress::Begin
+            } else {
+                MoveProgress::Waits
+            };
         }
         let queue = self.queues.get(id);
-        queue.map_or(Taken::Done, |queue| queue.move_progress(revision))
+        queue.map_or(MoveProgress::Done, |queue| queue.move_progress(revision))
     }
 
     /// Applies entries, unless they belong to the wrong pass. Urgent entries, which the queue needs
@@ -136,11 +141,11 @@ impl Machine<dyn Tables> {
         id: QueueId,
         is_urgent: bool,
         chunk: &Chunk<'_>,
-    ) -> Result<Taken, Fault> {
+    ) -> Result<MoveProgress, Fault> {
         check_payloads(chunk.entries.len(), chunk.payloads)?;
         let store = match (is_urgent, self.move_progress(revision, id)) {
-            (true, Taken::Urgent { .. }) => Queue::store_urgent_chunk,
-            (false, Taken::Entries { .. } | Taken::Rest { .. }) => Queue::store_chunk,
+            (true, MoveProgress::Urgent { .. }) => Queue::store_urgent_chunk,
+            (false, MoveProgress::Entries { .. } | MoveProgress::Rest { .. }) => Queue::store_chunk,
             (_, progress) => return Ok(progress),
         };
         if let Some(queue) = self.queues.touch(id) {
@@ -157,9 +162,9 @@ impl Machine<dyn Tables> {
         next: Option<u64>,
         entries: &[MovedAcked],
         payloads: &[PayloadRef],
-    ) -> Result<Taken, Fault> {
+    ) -> Result<MoveProgress, Fault> {
         check_payloads(entries.len(), payloads)?;
-        if self.move_progress(revision, id) == (Taken::Acked { next: from })
+        if self.move_progress(revision, id) == (MoveProgress::Acked { next: from })
             && let Some(queue) = self.queues.touch(id)
         {
             queue.store_moved_acked(&mut self.tables, entries, payloads, next);
@@ -174,8 +179,8 @@ impl Machine<dyn Tables> {
         after: Option<[u8; 16]>,
         keys: &[StoredResult],
         is_last: bool,
-    ) -> Result<Taken, Fault> {
-        if self.move_progress(revision, id) == (Taken::Keys { after })
+    ) -> Result<MoveProgress, Fault> {
+        if self.move_progress(revision, id) == (MoveProgress::Keys { after })
             && let Some(queue) = self.queues.touch(id)
         {
             let scope = KeyScope::Queue(id);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::jobs::cursor::Start;
-use millrace_model::log::command::{Change, TopicStage};
+use millrace_model::log::command::{CatalogUpdate, TopicStage};
 use millrace_model::{Fault, GroupId, Revision, SubscriptionId, Tables, TopicId};
 
 use super::{IncomingTopic, Phase, TopicMove};
@@ -84,7 +84,7 @@ impl Machine<dyn Tables> {
     pub(crate) fn change_moving_topic(
         &mut self,
         id: TopicId,
-        mut change: Change,
+        mut change: CatalogUpdate,
     ) -> Result<(), Fault> {
         let Some(mut arrival) = self.topic_moves.arrival(id).cloned() else {
             return self.change(change);
@@ -94,10 +94,10 @@ impl Machine<dyn Tables> {
             // The topic's own row has not arrived, so every change must wait.
             _ if arrival.stage == TopicStage::Begin => {}
             // A change of the retention needs only that row.
-            Change::TopicKeeps { .. } => return self.change(change),
+            CatalogUpdate::SetTopicRetention { .. } => return self.change(change),
             // A cursor must see all events published from now on, however late it is created. So
             // unless it starts at a time, its start is fixed here, at the next event at the latest.
-            Change::SubscriptionFollows { start, .. }
+            CatalogUpdate::CreateCursor { start, .. }
                 if start.is_none_or(|start| start.sequence.is_some()) =>
             {
                 let next_sequence = self.topics.last(id) + 1;

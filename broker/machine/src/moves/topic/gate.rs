@@ -1,7 +1,7 @@
 //! Finds the commands and queries that a topic's move rules out in this group.
 
 use millrace_model::log::command::{
-    Elsewhere, ImportTarget, Park, Publish, Replanned, Transferred,
+    ImportTarget, Park, Publish, RemoteTargets, Replanned, Transferred,
 };
 use millrace_model::{Command, KeyScope, Query, SubscriptionId, Tables};
 
@@ -28,7 +28,7 @@ impl Machine<dyn Tables> {
             Command::Transfer(transfer) => self.move_blocks_transfer(&transfer.events),
             Command::SplitPart(part) => self.move_blocks_transfer(&part.events),
             Command::Pull(pull) => self.move_blocks_transfer(&pull.events),
-            Command::Conclude(conclude) => conclude.events.iter().any(|concluded| {
+            Command::EndTransaction(conclude) => conclude.events.iter().any(|concluded| {
                 concluded.topic.is_some_and(is_topic_moving)
                     || self.move_blocks_parks(&concluded.event.parked, &conclude.elsewhere)
             }),
@@ -56,7 +56,7 @@ impl Machine<dyn Tables> {
             Command::Import(import) => {
                 matches!(import.target, ImportTarget::Parked(id, ..) if is_topic_moving(id))
             }
-            Command::Keyed(keyed) => {
+            Command::Idempotent(keyed) => {
                 matches!(keyed.scope, KeyScope::Topic(id) if is_topic_moving(id))
             }
             _ => false,
@@ -85,7 +85,7 @@ impl Machine<dyn Tables> {
         &self,
         subscription: SubscriptionId,
         events: &[Replanned],
-        elsewhere: &Elsewhere,
+        elsewhere: &RemoteTargets,
     ) -> bool {
         self.is_subscription_moving(subscription)
             || events
@@ -94,7 +94,7 @@ impl Machine<dyn Tables> {
     }
 
     /// A plan can park an event for a subscription of another topic, which may be closed here.
-    fn move_blocks_parks(&self, parks: &[Park], elsewhere: &Elsewhere) -> bool {
+    fn move_blocks_parks(&self, parks: &[Park], elsewhere: &RemoteTargets) -> bool {
         parks.iter().any(|park| {
             let id = park.subscription;
             is_closed(self.topic_moves.phase_of(id)) && elsewhere.subscription(id).is_none()
@@ -119,7 +119,7 @@ impl Machine<dyn Tables> {
             | Query::Cursor(subscription)
             | Query::Redos(Some(subscription)) => moves.phase_of(*subscription).is_some(),
             // This lookup of an idempotency key is final only once the topic is frozen here.
-            Query::Remembered {
+            Query::IdempotentResult {
                 scope: KeyScope::Topic(id),
                 has_left: true,
                 ..

@@ -9,7 +9,7 @@ mod target;
 use std::collections::BTreeMap;
 
 use millrace_model::base::row;
-use millrace_model::log::command::{Change, TopicStage};
+use millrace_model::log::command::{CatalogUpdate, TopicStage};
 use millrace_model::{Fault, GroupId, Revision, SubscriptionId, Tables, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +47,7 @@ pub(crate) struct IncomingTopic {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) timer_spaces: BTreeMap<u32, SubscriptionId>,
     /// Catalog changes to apply once the topic's rows have arrived.
-    pub(crate) deferred: Vec<Change>,
+    pub(crate) deferred: Vec<CatalogUpdate>,
 }
 
 impl Phase {

@@ -180,7 +180,7 @@ impl Machine<dyn Tables> {
                 ];
                 for size in sizes.into_iter().flatten() {
                     if size.keys > 0 {
-                        ranges.push(key_range(keys::VALUE, size.space));
+                        ranges.push(key_range(keys::VALUE, size.state_id));
                     }
                 }
             }

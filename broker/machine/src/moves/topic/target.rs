@@ -112,7 +112,7 @@ impl Machine<dyn Tables> {
             TopicRow::Cursor => self.apply_cursor(arrival, id()?, row::decode(ROW_NAME, value)?),
             TopicRow::Timers => {
                 let set: TimerSet = row::decode(ROW_NAME, value)?;
-                arrival.timer_spaces.insert(set.size.space, id()?);
+                arrival.timer_spaces.insert(set.size.state_id, id()?);
                 self.apply_moved_timers(id()?, set);
             }
             TopicRow::Value => self.apply_value(arrival, key, value)?,
@@ -163,10 +163,10 @@ impl Machine<dyn Tables> {
             .iter_mut()
             .map(|migration| (&mut migration.size, true));
         for (size, is_migration) in migration.chain([(&mut cursor.state, false)]) {
-            let source_space = std::mem::take(size).space;
+            let source_space = std::mem::take(size).state_id;
             if source_space > 0 {
                 self.state.last_space += 1;
-                size.space = self.state.last_space;
+                size.state_id = self.state.last_space;
                 arrival.spaces.insert(source_space, (id, is_migration));
             }
         }

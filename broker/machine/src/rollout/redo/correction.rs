@@ -5,8 +5,8 @@
 //! message that still is_waiting in its queue is *retracted*, that is, deleted.
 
 use millrace_model::log::command::{Delivery, Redo, Replanned};
-use millrace_model::log::delivered::{Difference, Message};
-use millrace_model::messaging::decision::{Edited, EventOutputs, Status};
+use millrace_model::log::delivered::{Difference, RecordedDelivery};
+use millrace_model::messaging::decision::{Edited, EventOutputs, RecordedStatus};
 use millrace_model::rollout::redo::{RedoCounts, RedoMode};
 use millrace_model::{Decision, Decisions, PayloadRef, QueueId, limit};
 
@@ -36,9 +36,9 @@ pub(super) struct Correction<'r> {
     /// The subscription's last recorded output for the event.
     pub(super) outputs: EventOutputs,
     /// The messages of `outputs`.
-    pub(super) record: Vec<Message>,
+    pub(super) record: Vec<RecordedDelivery>,
     /// The messages of the new plan.
-    pub(super) planned: Vec<Message>,
+    pub(super) planned: Vec<RecordedDelivery>,
     /// The event's sequence and payload in the parked list, if it is still there.
     pub(super) parked: Option<(u64, PayloadRef)>,
     pub(super) difference: Difference,
@@ -96,7 +96,7 @@ impl Correction<'_> {
         self.redo.settled.contains(&self.event.sequence)
     }
 
-    fn wrong(&self) -> impl Iterator<Item = (Message, MessageState)> {
+    fn wrong(&self) -> impl Iterator<Item = (RecordedDelivery, MessageState)> {
         let wrong = self
             .difference
             .wrong
@@ -106,7 +106,7 @@ impl Correction<'_> {
     }
 
     /// Returns the wrong messages that can no longer be retracted.
-    fn consumed(&self) -> impl Iterator<Item = Message> {
+    fn consumed(&self) -> impl Iterator<Item = RecordedDelivery> {
         let wrong = self.wrong();
         wrong.filter_map(|(message, state)| {
             matches!(state, MessageState::Leased | MessageState::Gone).then_some(message)
@@ -118,7 +118,7 @@ impl Correction<'_> {
     pub(super) fn is_consumed(&self) -> bool {
         let has_begun = self
             .wrong()
-            .any(|(message, _)| message.detail.status == Status::Retracting);
+            .any(|(message, _)| message.detail.status == RecordedStatus::Retracting);
         self.difference.is_change && !has_begun && self.consumed().next().is_some()
     }
 
@@ -180,13 +180,13 @@ impl Correction<'_> {
     /// Builds the event's new delivery record. `sent` has the deliveries that were missing.
     pub(super) fn decisions(&self, plugin: String, sent: &Decisions) -> Decisions {
         let missing = self.difference.missing.iter().zip(&sent.entries);
-        let missing = missing.map(|(index, (_, sequence))| Message {
+        let missing = missing.map(|(index, (_, sequence))| RecordedDelivery {
             sequence: *sequence,
             ..self.planned[*index]
         });
 
         let mut decision = self.event.decisions[0].clone();
-        let mut messages: Vec<Message>;
+        let mut messages: Vec<RecordedDelivery>;
         if self.keeps_record {
             messages = self.merged_messages(missing);
             decision.set_messages(&messages);
@@ -197,7 +197,7 @@ impl Correction<'_> {
         }
 
         Decisions {
-            made: vec![decision],
+            decisions: vec![decision],
             entries: messages
                 .iter()
                 .map(|message| (message.queue, message.sequence))
@@ -210,21 +210,24 @@ impl Correction<'_> {
     }
 
     /// Returns the recorded messages with those that were sent, and without the retracted ones.
-    fn merged_messages(&self, sent: impl Iterator<Item = Message>) -> Vec<Message> {
+    fn merged_messages(
+        &self,
+        sent: impl Iterator<Item = RecordedDelivery>,
+    ) -> Vec<RecordedDelivery> {
         let Difference { right, wrong, .. } = &self.difference;
         let right_messages = right
             .iter()
-            .map(|index| self.record[*index].with_status(Status::Current));
+            .map(|index| self.record[*index].with_status(RecordedStatus::Current));
         let wrong_messages = self.wrong().filter_map(|(message, state)| match state {
             MessageState::Waiting(..) => None,
             MessageState::Remote => (!self.are_remote_retracted()).then_some(message),
-            MessageState::WaitingRemotely(queue, sequence) => Some(Message {
+            MessageState::WaitingRemotely(queue, sequence) => Some(RecordedDelivery {
                 queue,
                 sequence,
-                ..message.with_status(Status::Retracting)
+                ..message.with_status(RecordedStatus::Retracting)
             }),
             MessageState::Leased | MessageState::Gone => {
-                Some(message.with_status(Status::Superseded))
+                Some(message.with_status(RecordedStatus::Superseded))
             }
         });
 
@@ -250,7 +253,7 @@ impl Correction<'_> {
 
     /// Returns the messages that stay listed at format 1: right and leased ones, and while the redo
     /// must return, all that were not retracted.
-    fn kept_at_format_1(&self) -> impl Iterator<Item = Message> {
+    fn kept_at_format_1(&self) -> impl Iterator<Item = RecordedDelivery> {
         let needs_revisit = self.needs_revisit();
         let is_kept = move |index: &usize| {
             let position = self
@@ -288,14 +291,17 @@ pub(super) fn needing_capacity(
 }
 
 /// Writes the number and forms of `messages` into a decision. Form 0 is the unedited event.
-fn describe_at_format_1(decision: &mut Decision, messages: &[Message]) {
-    let forms: Vec<u64> = messages.iter().map(|message| message.form).collect();
+fn describe_at_format_1(decision: &mut Decision, messages: &[RecordedDelivery]) {
+    let content_hashes: Vec<u64> = messages
+        .iter()
+        .map(|message| message.content_hash)
+        .collect();
     let bytes = decision.edited.as_ref().map_or(0, |edited| edited.bytes);
-    let is_edited = bytes > 0 || forms.iter().any(|form| *form > 0);
+    let is_edited = bytes > 0 || content_hashes.iter().any(|form| *form > 0);
     decision.deliveries = count(messages.len());
     decision.edited = is_edited.then_some(Edited {
         bytes,
-        forms,
+        content_hashes,
         details: None,
     });
 }

@@ -1,6 +1,6 @@
 //! Declares all kinds of rows, except those of named resources, which `model` declares.
 
-use millrace_model::log::command::Part;
+use millrace_model::log::command::MoveChunk;
 use millrace_model::{NamedConfig, for_each_named};
 
 /// Invokes the macro `$with` on the table of row kinds.
@@ -10,7 +10,7 @@ use millrace_model::{NamedConfig, for_each_named};
 /// The section says what happens when the row's owner moves to another group:
 ///
 /// - `local` rows stay in their group.
-/// - `queue` rows name the [`Part`] that carries them, or from which the target rebuilds them.
+/// - `queue` rows name the [`MoveChunk`] that carries them, or from which the target rebuilds them.
 /// - `topic` rows name their [`TopicRow`], which both sides of a move must handle.
 macro_rules! row_kinds {
     ($with:ident) => {
@@ -139,8 +139,8 @@ macro_rules! declare {
         $($(#[$q_doc])* pub(crate) const $queue: u8 = $q_tag;)*
         $($(#[$t_doc])* pub(crate) const $topic: u8 = $t_tag;)*
 
-        // Fails to compile if a `queue` row names a variant that `Part` does not have.
-        $(const _: fn(&Part) -> bool = |part| matches!(part, Part::$part { .. });)*
+        // Fails to compile if a `queue` row names a variant that `MoveChunk` does not have.
+        $(const _: fn(&MoveChunk) -> bool = |part| matches!(part, MoveChunk::$part { .. });)*
 
         const _: () = check_tags(&[
             &[$($local,)* $($queue,)* $($topic,)*],

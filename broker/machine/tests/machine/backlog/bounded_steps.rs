@@ -1,10 +1,10 @@
 //! Rules of format 2 that only large numbers of entries reach.
 
 use millrace_model::jobs::job::JobState;
-use millrace_model::log::command::{Adopt, Change, Settle, SettleVerb, StartRedrive};
+use millrace_model::log::command::{Adopt, CatalogUpdate, Settle, SettleVerb, StartRedrive};
 use millrace_model::{
-    Answer, Command, FormatVersion, Lane, Marks, Outcome, Proposal, Query, QueueConfig, QueueKind,
-    Revision, Timestamp, limit,
+    Command, EntryMetadata, FormatVersion, Lane, Outcome, Proposal, Query, QueryResponse,
+    QueueConfig, QueueKind, Revision, Timestamp, limit,
 };
 
 use super::{QUEUE, receive, send, send_marked};
@@ -21,7 +21,7 @@ fn group(kind: QueueKind) -> Group {
     let adopt = Adopt {
         revision: Revision(2),
         after: Revision(1),
-        changes: vec![Change::Format { version }],
+        changes: vec![CatalogUpdate::Format { version }],
     };
     group.run(AT, Command::Adopt(adopt));
     group
@@ -32,15 +32,15 @@ fn a_receive_drops_a_bounded_number_of_expired_entries() {
     for kind in [QueueKind::Standard, QueueKind::Fifo] {
         let mut group = group(kind);
         let count = limit::RECEIVE_EXPIRED_MAX + 1;
-        let expired = Marks {
+        let expired = EntryMetadata {
             expires_at: Some(AT),
-            ..Marks::default()
+            ..EntryMetadata::default()
         };
         send_marked(&mut group, AT.0, count, 1, None, vec![expired; count]);
         send(&mut group, AT.0, 1, None, 1);
         assert_eq!(receive(&mut group, AT.0, 7), []);
-        let figures = group.machine.queue_stats(QUEUE).unwrap();
-        assert_eq!(figures.totals.expired, count as u64 - 1);
+        let stats = group.machine.queue_stats(QUEUE).unwrap();
+        assert_eq!(stats.totals.expired, count as u64 - 1);
         let leases = receive(&mut group, AT.0, 7);
         let sequences: Vec<_> = leases.iter().map(|it| it.receipt.sequence).collect();
         assert_eq!(sequences, [count as u64 + 1]);
@@ -64,7 +64,8 @@ fn a_redrive_task_examines_each_entry_once_and_counts_it_as_work() {
         assert_eq!(group.run(AT, Command::Tick), Outcome::Ticked { work });
         group.reopen();
     }
-    let Answer::Redrives(tasks) = group.machine.query(&Query::Redrives(QUEUE)).unwrap() else {
+    let QueryResponse::Redrives(tasks) = group.machine.query(&Query::Redrives(QUEUE)).unwrap()
+    else {
         panic!("a queue has redrives");
     };
     assert_eq!(tasks[0].state, JobState::Failed);
@@ -74,9 +75,9 @@ fn a_redrive_task_examines_each_entry_once_and_counts_it_as_work() {
 fn resting_entries_do_not_count_as_leases() {
     let mut group = group(QueueKind::Fifo);
     for key in 0..=limit::QUEUE_LEASED_MAX / 1_000 {
-        let marks = Marks {
+        let marks = EntryMetadata {
             lane: Some(Lane(key)),
-            ..Marks::default()
+            ..EntryMetadata::default()
         };
         send_marked(&mut group, AT.0, 1_000, 1, None, vec![marks; 1_000]);
         let leases = receive(&mut group, AT.0, 1_000);

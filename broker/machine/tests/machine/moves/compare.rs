@@ -1,8 +1,8 @@
 //! Compares the groups with the reference model, during the moves and after them.
 
 use millrace_machine::MemoryTables;
-use millrace_model::log::query::{Peeked, States};
-use millrace_model::{Answer, Feature, Query, QueueId};
+use millrace_model::log::query::{PeekedEntry, States};
+use millrace_model::{Feature, Query, QueryResponse, QueueId};
 
 use super::{REWIND_MS, Run, name, payload_of};
 use crate::move_steps::{GROUPS, QUEUES};
@@ -17,7 +17,7 @@ impl Run {
             assert!(serving.len() <= 1, "queue {queue} is in two groups");
             for group in serving {
                 let answer = group.machine.query(&Query::Counters(queue)).unwrap();
-                let Answer::Counters(counters) = answer else {
+                let QueryResponse::Counters(counters) = answer else {
                     panic!("{answer:?}");
                 };
                 let expected = self.naive.counters(queue);
@@ -44,25 +44,25 @@ impl Run {
             let group = &self.all.groups[&placed.group];
             let counters = group.machine.query(&Query::Counters(placed.id)).unwrap();
             let mut expected = self.naive.counters(placed.id);
-            if let Answer::Counters(counters) = &counters
+            if let QueryResponse::Counters(counters) = &counters
                 && self.format.has(Feature::CompleteMoves)
             {
                 // The count may include expired entries. The rewinds below check the others.
                 expected.rewindable = counters.rewindable;
             }
-            assert_eq!(counters, Answer::Counters(expected));
-            let figures = group.machine.queue_stats(placed.id).unwrap();
-            assert_eq!(figures.totals, self.naive.stats(placed.id).totals);
+            assert_eq!(counters, QueryResponse::Counters(expected));
+            let stats = group.machine.queue_stats(placed.id).unwrap();
+            assert_eq!(stats.totals, self.naive.stats(placed.id).totals);
             let query = Query::Peek {
                 queue: placed.id,
                 states: States::ALL,
                 after: None,
                 limit: 1_000,
             };
-            let Answer::Peeked(entries) = group.machine.query(&query).unwrap() else {
+            let QueryResponse::Peeked(entries) = group.machine.query(&query).unwrap() else {
                 panic!("entries");
             };
-            let known = |entry: Peeked| Peeked {
+            let known = |entry: PeekedEntry| PeekedEntry {
                 payload: payload_of(&group.text(entry.payload)),
                 ..entry
             };

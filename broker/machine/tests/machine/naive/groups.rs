@@ -2,7 +2,7 @@
 
 use millrace_machine::OutboxBatch;
 use millrace_model::log::command::{
-    CarriedTo, Deliver, Delivered, Delivery, Elsewhere, Park, Redrive,
+    Deliver, Delivered, Delivery, OutboxTarget, Park, Redrive, RemoteTargets,
 };
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{Feature, GroupId, Outcome, PayloadRef, Refusal, Timestamp};
@@ -21,7 +21,7 @@ pub(super) struct Outbox {
 pub(crate) struct Waiting {
     pub(crate) payload: PayloadRef,
     pub(crate) accepted_at: Timestamp,
-    pub(crate) to: CarriedTo,
+    pub(crate) to: OutboxTarget,
 }
 
 impl Naive {
@@ -31,19 +31,20 @@ impl Naive {
         deliveries: &[Delivery],
         parks: &[Park],
         is_repair: bool,
-        elsewhere: &Elsewhere,
+        elsewhere: &RemoteTargets,
         places: &[PayloadRef],
     ) -> (Vec<Delivery>, Vec<Park>) {
         let (mut here, mut parked) = (vec![], vec![]);
         for delivery in deliveries {
-            let to = CarriedTo::entry(delivery.queue, delivery.delay_ms, delivery.marks, is_repair);
+            let to =
+                OutboxTarget::entry(delivery.queue, delivery.delay_ms, delivery.marks, is_repair);
             match elsewhere.queue(delivery.queue) {
                 Some(group) => self.wait(group, places[delivery.payload as usize], to),
                 None => here.push(*delivery),
             }
         }
         for park in parks {
-            let to = CarriedTo::Parked {
+            let to = OutboxTarget::Parked {
                 subscription: park.subscription,
                 code: park.code.clone(),
                 detail: park.detail.clone(),
@@ -58,7 +59,7 @@ impl Naive {
         (here, parked)
     }
 
-    pub(super) fn wait(&mut self, group: GroupId, payload: PayloadRef, to: CarriedTo) {
+    pub(super) fn wait(&mut self, group: GroupId, payload: PayloadRef, to: OutboxTarget) {
         let accepted_at = self.at;
         let outbox = self.outboxes.entry(group).or_default();
         outbox.waiting.push(Waiting {
@@ -79,7 +80,7 @@ impl Naive {
             let Some(queue) = redrive.to else {
                 return false;
             };
-            let to = CarriedTo::entry(
+            let to = OutboxTarget::entry(
                 queue,
                 Some(0),
                 entry.marks(),
@@ -103,9 +104,9 @@ impl Naive {
             let payload = places[carried.payload as usize];
             let at = carried.accepted_at.min(self.at);
             match &carried.to {
-                CarriedTo::DeadLetter { .. } => unreachable!("the model has no partitions"),
-                CarriedTo::Repaired { .. } => unreachable!("no step brings a repair"),
-                CarriedTo::Queue {
+                OutboxTarget::DeadLetter { .. } => unreachable!("the model has no partitions"),
+                OutboxTarget::Repaired { .. } => unreachable!("no step brings a repair"),
+                OutboxTarget::Queue {
                     queue,
                     delay_ms,
                     marks,
@@ -122,7 +123,7 @@ impl Naive {
                         );
                     }
                 }
-                CarriedTo::Parked {
+                OutboxTarget::Parked {
                     subscription,
                     code,
                     detail,
@@ -141,7 +142,7 @@ impl Naive {
                     self.park(&park, payload);
                     self.at = now;
                 }
-                CarriedTo::Parked { .. } => {}
+                OutboxTarget::Parked { .. } => {}
             }
         }
         self.inboxes.insert(deliver.source, last);
@@ -152,7 +153,7 @@ impl Naive {
         let Some(outbox) = self.outboxes.get_mut(&delivered.to) else {
             return Outcome::Carried(0);
         };
-        while outbox.done < delivered.upto && !outbox.waiting.is_empty() {
+        while outbox.done < delivered.last_sequence && !outbox.waiting.is_empty() {
             outbox.done += 1;
             outbox.waiting.remove(0);
         }

@@ -15,16 +15,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat;
 
 use millrace_model::log::command::{
-    Adopt, Change, Deduplication, Delivery, Discard, Elsewhere, Park, Publish, Purge, Redrive,
-    RedriveParked, Send,
+    Adopt, CatalogUpdate, Deduplication, Delivery, Discard, Park, Publish, Purge, Redrive,
+    RedriveParked, RemoteTargets, Send,
 };
 use millrace_model::log::outcome::{Accepted, ParkedRedriven};
 use millrace_model::log::query::ParkedEvent;
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
-    Command, Feature, FormatVersion, GroupId, KeyScope, Marks, Outcome, PayloadRef, QueueId,
-    Refusal, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
+    Command, EntryMetadata, Feature, FormatVersion, GroupId, KeyScope, Outcome, PayloadRef,
+    QueueId, Refusal, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 
 use deduplication::{KeyOwner, Record};
@@ -62,7 +62,7 @@ impl Naive {
             Command::Adopt(adopt) => self.adopt(adopt),
             Command::Publish(publish) => self.publish(publish, places),
             Command::Send(send) => self.send(send, places),
-            Command::Conclude(conclude) => self.conclude(conclude, places),
+            Command::EndTransaction(conclude) => self.conclude(conclude, places),
             Command::Receive(receive) => self.receive(receive, None),
             Command::ReceiveAfter(it) => self.receive(&it.receive, Some(it.after)),
             Command::Rewind(rewind) => self.rewind(rewind),
@@ -90,8 +90,8 @@ impl Naive {
             | Command::Confirm(_)
             | Command::Pull(_)
             | Command::ConfirmWithTally(_)
-            | Command::Keyed(_)
-            | Command::Within(_)
+            | Command::Idempotent(_)
+            | Command::WithRemoteQueues(_)
             | Command::Close(_)
             | Command::Advance(_)
             | Command::Replay(_)
@@ -118,9 +118,9 @@ impl Naive {
         Outcome::Adopted(self.revision)
     }
 
-    fn change(&mut self, change: &Change) {
+    fn change(&mut self, change: &CatalogUpdate) {
         match change {
-            Change::Queue {
+            CatalogUpdate::Queue {
                 id,
                 name,
                 config,
@@ -146,40 +146,40 @@ impl Naive {
                 queue.configure(config);
                 queue.dead_letter = *dead_letter;
             }
-            Change::QueueDeleted { id } => {
+            CatalogUpdate::QueueDeleted { id } => {
                 self.queues.remove(id);
                 self.redrives.remove(id);
             }
-            Change::TopicKeeps { id, retention } => {
+            CatalogUpdate::SetTopicRetention { id, retention } => {
                 let topic = self.topics.entry(*id).or_default();
                 topic.keep(self.at, *retention);
             }
-            Change::TopicDeleted { id } => drop(self.topics.remove(id)),
-            Change::SubscriptionDeleted { id } => {
+            CatalogUpdate::TopicDeleted { id } => drop(self.topics.remove(id)),
+            CatalogUpdate::SubscriptionDeleted { id } => {
                 self.parked.remove(id);
                 self.gone.insert(*id);
             }
-            Change::SubscriptionFollows { .. }
-            | Change::SubscriptionForgets { .. }
-            | Change::SubscriptionMigrates { .. }
-            | Change::SubscriptionMigrated { .. } => {
+            CatalogUpdate::CreateCursor { .. }
+            | CatalogUpdate::SubscriptionForgets { .. }
+            | CatalogUpdate::SubscriptionMigrates { .. }
+            | CatalogUpdate::SubscriptionMigrated { .. } => {
                 panic!("the model knows nothing of cursors")
             }
-            Change::Format { version } => {
+            CatalogUpdate::Format { version } => {
                 assert!(
                     self.queues.is_empty(),
                     "the model has one format for a whole run"
                 );
                 self.format = *version;
             }
-            Change::QueueLeaves { .. }
-            | Change::Recovery(_)
-            | Change::TopicLeaves { .. }
-            | Change::TopicLeft { .. }
-            | Change::OfMovingTopic { .. }
-            | Change::QueueAwaited { .. }
-            | Change::QueueStays { .. }
-            | Change::QueueLeft { .. } => panic!("the model knows nothing of moves"),
+            CatalogUpdate::QueueLeaves { .. }
+            | CatalogUpdate::Recovery(_)
+            | CatalogUpdate::TopicLeaves { .. }
+            | CatalogUpdate::TopicLeft { .. }
+            | CatalogUpdate::OfMovingTopic { .. }
+            | CatalogUpdate::QueueAwaited { .. }
+            | CatalogUpdate::QueueStays { .. }
+            | CatalogUpdate::QueueLeft { .. } => panic!("the model knows nothing of moves"),
         }
     }
 
@@ -187,7 +187,7 @@ impl Naive {
         &self,
         revision: Revision,
         mut deliveries: impl Iterator<Item = &'a Delivery>,
-        elsewhere: &Elsewhere,
+        elsewhere: &RemoteTargets,
     ) -> bool {
         let known = |id| self.queues.contains_key(&id) || elsewhere.queue(id).is_some();
         revision < self.revision || deliveries.any(|delivery| !known(delivery.queue))
@@ -245,7 +245,7 @@ impl Naive {
         is_repair: bool,
         deliveries: &[Delivery],
         parks: &[Park],
-        elsewhere: &Elsewhere,
+        elsewhere: &RemoteTargets,
         places: &[PayloadRef],
     ) -> Result<(), Refusal> {
         let mut after = self.clone();
@@ -307,7 +307,11 @@ impl Naive {
             return outcome.map_or_else(Outcome::Refused, Outcome::Accepted);
         }
         let mut results = vec![];
-        let marks = send.marks.iter().copied().chain(repeat(Marks::default()));
+        let marks = send
+            .marks
+            .iter()
+            .copied()
+            .chain(repeat(EntryMetadata::default()));
         let is_batch = places.len() > 1;
         let how = Entrance::Sent { is_batch };
         for ((options, place), marks) in send.events.iter().zip(places).zip(marks) {
@@ -498,7 +502,7 @@ fn insert_declined(
         .iter()
         .flat_map(|deduplication| &deduplication.declined)
     {
-        let refusal = Refusal::Declined(Box::new(why.clone()));
+        let refusal = Refusal::EarlyRejection(Box::new(why.clone()));
         results.insert(*place as usize, Err(refusal));
     }
 }

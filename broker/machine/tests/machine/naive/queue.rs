@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use millrace_model::config::queue::Overflow;
-use millrace_model::log::query::{EntryState, Peeked};
+use millrace_model::log::query::{EntryState, PeekedEntry};
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
-    Feature, FormatVersion, Lane, Marks, PayloadRef, QueueConfig, QueueId, QueueKind, Refusal,
-    Stamp, Timestamp, limit,
+    EntryMetadata, Feature, FormatVersion, Lane, PayloadRef, QueueConfig, QueueId, QueueKind,
+    Refusal, Stamp, Timestamp, limit,
 };
 
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ impl Queue {
         at: Timestamp,
         payload: PayloadRef,
         delay_ms: Option<u64>,
-        marks: Marks,
+        marks: EntryMetadata,
         how: Entrance,
     ) -> Result<u64, Refusal> {
         if self.is_at_entry_limit() {
@@ -165,7 +165,7 @@ impl Queue {
         at: Timestamp,
         payload: PayloadRef,
         delay_ms: u64,
-        marks: Marks,
+        marks: EntryMetadata,
         letter: Option<DeadLetterOrigin>,
         how: Entrance,
     ) -> u64 {
@@ -178,7 +178,7 @@ impl Queue {
         at: Timestamp,
         payload: PayloadRef,
         delay_ms: u64,
-        marks: Marks,
+        marks: EntryMetadata,
         letter: Option<DeadLetterOrigin>,
         how: Entrance,
     ) -> u64 {
@@ -406,7 +406,7 @@ impl Queue {
         now: Timestamp,
         payload: PayloadRef,
         delay_ms: Option<u64>,
-        marks: Marks,
+        marks: EntryMetadata,
         how: Entrance,
     ) {
         self.drop_to_fit(now, payload.len);
@@ -451,21 +451,21 @@ impl Queue {
 
 impl Entry {
     /// Returns the marks that the entry keeps in another queue.
-    pub(super) fn marks(&self) -> Marks {
-        Marks {
+    pub(super) fn marks(&self) -> EntryMetadata {
+        EntryMetadata {
             lane: self.lane,
             expires_at: None,
             stamp: self.stamp,
         }
     }
 
-    pub(super) fn peek(&self, queue: &Queue) -> Peeked {
+    pub(super) fn peek(&self, queue: &Queue) -> PeekedEntry {
         let (state, visible_at) = match self.state {
             State::Ready | State::Taken => (EntryState::Ready, queue.ready_again_at(self)),
             State::Delayed(due) => (EntryState::Delayed, Some(due)),
             State::Leased { until, .. } => (EntryState::Leased, Some(until)),
         };
-        Peeked {
+        PeekedEntry {
             sequence: self.sequence,
             state,
             enqueued_at: self.enqueued_at,

@@ -3,10 +3,10 @@
 use millrace_machine::{Machine, MemoryTables};
 use millrace_model::jobs::job::JobState;
 use millrace_model::jobs::redrive::{RedriveCursor, RedriveProgress, RedriveTask};
-use millrace_model::log::command::{CarriedTo, Redrive, RedriveStep, StartRedrive, StopRedrive};
+use millrace_model::log::command::{OutboxTarget, Redrive, RedriveStep, StartRedrive, StopRedrive};
 use millrace_model::messaging::totals::{Entrance, Exit};
 use millrace_model::{
-    Answer, Feature, Outcome, Query, QueueId, QueueKind, Refusal, Revision, Timestamp, limit,
+    Feature, Outcome, Query, QueryResponse, QueueId, QueueKind, Refusal, Revision, Timestamp, limit,
 };
 
 use super::queue::{Entry, State};
@@ -125,7 +125,7 @@ impl Naive {
         let queue = self.queues.get_mut(&redrive.queue).unwrap();
         queue.remove(entry.sequence, Exit::Redriven);
         if let Some(group) = redrive.group {
-            let to = CarriedTo::entry(to, Some(0), marks, self.format.has(Feature::SafeRepairs));
+            let to = OutboxTarget::entry(to, Some(0), marks, self.format.has(Feature::SafeRepairs));
             self.wait(group, entry.payload, to);
         } else {
             let target = self.queues.get_mut(&to).unwrap();
@@ -256,7 +256,7 @@ impl Naive {
     pub(super) fn check_redrives(&self, machine: &Machine<MemoryTables>, id: QueueId) {
         let known = self.redrives.get(&id).map_or(&[][..], Tasks::known);
         let answer = machine.query(&Query::Redrives(id)).unwrap();
-        assert_eq!(answer, Answer::Redrives(known.to_vec()));
+        assert_eq!(answer, QueryResponse::Redrives(known.to_vec()));
     }
 }
 

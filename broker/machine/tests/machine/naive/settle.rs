@@ -373,7 +373,7 @@ impl Naive {
         &mut self,
         id: QueueId,
         sequence: u64,
-        death: DeadLetterReason,
+        cause: DeadLetterReason,
         reason: Option<String>,
     ) {
         let queue = self.queues.get_mut(&id).unwrap();
@@ -387,7 +387,7 @@ impl Naive {
             receive_count: entry.receive_count,
             first_received_at: entry.first_received_at,
             dead_at: self.at,
-            death,
+            cause,
             reason,
         };
         self.dead.push((letter, entry));
@@ -406,7 +406,7 @@ impl Naive {
             let target = self.queues.get_mut(&to).unwrap();
             let is_rejected = letter
                 .as_ref()
-                .is_some_and(|it| it.death == DeadLetterReason::Rejected);
+                .is_some_and(|it| it.cause == DeadLetterReason::Rejected);
             let (marks, how) = (entry.marks(), Entrance::DeadLetter);
             let sequence = target.append_anyway(self.at, entry.payload, 0, marks, letter, how);
             if let State::Leased { nonce, .. } = entry.state

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_machine::{Machine, MemoryTables};
 use millrace_model::config::queue::QueueCounters;
-use millrace_model::log::query::{ParkedEvent, Peeked};
+use millrace_model::log::query::{ParkedEvent, PeekedEntry};
 use millrace_model::messaging::totals::Exit;
-use millrace_model::observe::metric::{QueueFigures, QueueState};
-use millrace_model::{Answer, Outcome, Query, QueueId, SubscriptionId, Timestamp};
+use millrace_model::observe::metric::{QueueState, QueueStats};
+use millrace_model::{Outcome, Query, QueryResponse, QueueId, SubscriptionId, Timestamp};
 
 use super::Naive;
 use super::queue::{Queue, State};
@@ -92,7 +92,7 @@ impl Naive {
     }
 
     /// Returns the expected result of a peek at each queue.
-    pub(crate) fn peek(&self) -> BTreeMap<QueueId, Vec<Peeked>> {
+    pub(crate) fn peek(&self) -> BTreeMap<QueueId, Vec<PeekedEntry>> {
         let shown = |queue: &Queue| queue.entries.iter().map(|it| it.peek(queue)).collect();
         let queues = self.queues.iter();
         queues.map(|(id, queue)| (*id, shown(queue))).collect()
@@ -130,13 +130,13 @@ impl Naive {
     /// Asserts that the machine has the same counters, statistics and redrives for a queue.
     pub(crate) fn check_stats(&self, machine: &Machine<MemoryTables>, id: QueueId) {
         let answer = machine.query(&Query::Counters(id)).unwrap();
-        assert_eq!(answer, Answer::Counters(self.counters(id)));
+        assert_eq!(answer, QueryResponse::Counters(self.counters(id)));
         assert_eq!(machine.queue_stats(id), Some(self.stats(id)));
         self.check_redrives(machine, id);
     }
 
     /// Returns the expected statistics of a queue.
-    pub(crate) fn stats(&self, id: QueueId) -> QueueFigures {
+    pub(crate) fn stats(&self, id: QueueId) -> QueueStats {
         let (queue, counters) = (&self.queues[&id], self.counters(id));
         let fill = |has: u64, max: Option<u64>| max.map_or(0, |max| has * 1_000_000 / max);
         let entries = fill(counters.entries(), queue.config.max_entries);
@@ -149,10 +149,10 @@ impl Naive {
             fill: entries.max(fill(counters.bytes, queue.config.max_bytes)),
             oldest: queue.waiting_since().map_or(0, |it| it.0 / 1_000),
         };
-        QueueFigures {
+        QueueStats {
             state,
             totals: queue.totals,
-            ..QueueFigures::default()
+            ..QueueStats::default()
         }
     }
 

@@ -4,11 +4,11 @@
 use millrace_machine::{Machine, MemoryTables};
 use millrace_model::config::topic::Retention;
 use millrace_model::log::outcome::Accepted;
-use millrace_model::log::query::{KeptEvent, KeptEvents};
+use millrace_model::log::query::{RetainedEventRef, RetainedEvents};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::messaging::totals::TopicTotals;
 use millrace_model::observe::metric::TopicState;
-use millrace_model::{Answer, PayloadRef, Query, Refusal, Timestamp, TopicId};
+use millrace_model::{PayloadRef, Query, QueryResponse, Refusal, Timestamp, TopicId};
 
 use super::{Naive, is_new};
 
@@ -21,7 +21,7 @@ fn grace_ms(ms: u64) -> u64 {
 pub(super) struct Topic {
     last: u64,
     retention: Retention,
-    events: Vec<KeptEvent>,
+    events: Vec<RetainedEventRef>,
     totals: TopicTotals,
     /// Whether disk space was freed since the last comparison.
     freed_space: bool,
@@ -36,7 +36,7 @@ impl Topic {
     pub(super) fn accept(&mut self, at: Timestamp, payload: PayloadRef) -> u64 {
         self.last += 1;
         if self.retention.bytes > 0 {
-            self.events.push(KeptEvent {
+            self.events.push(RetainedEventRef {
                 sequence: self.last,
                 accepted_at: at,
                 payload,
@@ -80,7 +80,7 @@ impl Topic {
             assert!(may_go, "{oldest:?} went early");
             // Events of one log entry may be dropped together.
             let together = oldest.payload.index;
-            let goes = |it: &KeptEvent| it.payload.index == together && it.sequence < first;
+            let goes = |it: &RetainedEventRef| it.payload.index == together && it.sequence < first;
             self.events.retain(|it| !goes(it));
         }
         (self.freed_space, self.was_over) = (false, false);
@@ -120,7 +120,7 @@ impl Naive {
     }
 
     /// Compares a topic's retained events. `is_idle` means that no tick is due.
-    pub(crate) fn follow_topic(&mut self, id: TopicId, kept: &KeptEvents, is_idle: bool) {
+    pub(crate) fn follow_topic(&mut self, id: TopicId, kept: &RetainedEvents, is_idle: bool) {
         let topic = self.topics.entry(id).or_default();
         topic.follow_machine(self.at, kept.first);
         assert_eq!(topic.events, kept.events, "the events of topic {id}");
@@ -133,13 +133,13 @@ impl Naive {
     /// Asserts that the machine has the same statistics for a topic.
     pub(crate) fn check_totals(&self, machine: &Machine<MemoryTables>, id: TopicId) {
         let own = self.topics.get(&id).cloned().unwrap_or_default();
-        let figures = machine.topic_stats(id).unwrap_or_default();
+        let stats = machine.topic_stats(id).unwrap_or_default();
         let state = TopicState {
             published: own.last,
             retained: own.events.len() as u64,
             retained_bytes: own.bytes(),
         };
-        assert_eq!((figures.state, figures.totals), (state, own.totals));
+        assert_eq!((stats.state, stats.totals), (state, own.totals));
     }
 
     /// Asserts that each sequence in an event's decisions holds that event, or nothing.
@@ -147,11 +147,11 @@ impl Naive {
         &self,
         machine: &Machine<MemoryTables>,
         topic: TopicId,
-        event: &KeptEvent,
+        event: &RetainedEventRef,
     ) {
         let sequence = event.sequence;
         let query = Query::Decisions { topic, sequence };
-        let Answer::Decisions(Some(all)) = machine.query(&query).unwrap() else {
+        let QueryResponse::Decisions(Some(all)) = machine.query(&query).unwrap() else {
             panic!("a kept event has decisions");
         };
         for (at, decisions) in all.iter().enumerate() {
@@ -161,7 +161,7 @@ impl Naive {
                 let entry = entries.iter().find(|entry| entry.sequence == *sequence);
                 entry.map(|entry| entry.payload.index)
             });
-            let parks = decisions.made.iter();
+            let parks = decisions.decisions.iter();
             let parks = parks.filter(|made| made.outcome == Verdict::Parked);
             let parked = parks.zip(&decisions.parked).filter_map(|(made, sequence)| {
                 let (_, events) = self.parked.get(&made.subscription)?;

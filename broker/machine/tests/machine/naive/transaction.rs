@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::log::command::{Conclude, Concluded, Delivery};
+use millrace_model::log::command::{Concluded, Delivery, EndTransaction};
 use millrace_model::log::outcome::Accepted;
 use millrace_model::messaging::totals::Exit;
 use millrace_model::{Feature, KeyScope, Outcome, PayloadRef, Refusal, Stamp};
@@ -11,7 +11,7 @@ use super::deduplication::KeyOwner;
 use super::{Naive, missing};
 
 impl Naive {
-    pub(super) fn conclude(&mut self, conclude: &Conclude, places: &[PayloadRef]) -> Outcome {
+    pub(super) fn conclude(&mut self, conclude: &EndTransaction, places: &[PayloadRef]) -> Outcome {
         let (id, sequence) = (conclude.queue, conclude.sequence);
         if !self.queues.contains_key(&id) {
             return missing(id);
@@ -70,7 +70,7 @@ impl Naive {
 
     fn accept_concluded(
         &mut self,
-        conclude: &Conclude,
+        conclude: &EndTransaction,
         Concluded { topic, event }: &Concluded,
         places: &[PayloadRef],
     ) -> Result<Accepted, Refusal> {

@@ -1,6 +1,6 @@
 //! A purge or rewind with `key=` runs once.
 
-use millrace_model::log::command::{EventDeduplication, Keyed};
+use millrace_model::log::command::{EventDeduplication, IdempotentCommand};
 use millrace_model::{Command, KeyScope, QueueId};
 
 use super::Line;
@@ -10,7 +10,7 @@ pub(super) fn wrap(line: &Line<'_>, command: Command) -> Command {
         return command;
     };
     let (key, window_ms) = (asked.key, asked.window_ms);
-    Command::Keyed(Keyed {
+    Command::Idempotent(IdempotentCommand {
         scope: KeyScope::Queue(QueueId(line.id(0))),
         once: EventDeduplication { key, window_ms },
         context: Vec::new(),

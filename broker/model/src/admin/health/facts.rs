@@ -65,7 +65,7 @@ pub struct Shortfall {
 #[serde(default)]
 pub struct ReplicaVitals {
     /// Why it does not keep up with its leader.
-    pub lapse: Option<Lapse>,
+    pub lapse: Option<ReplicaProblem>,
     /// The damage in files that it still needs.
     pub damage: Option<String>,
     /// Why the last attempt to repair that damage failed.
@@ -76,7 +76,7 @@ pub struct ReplicaVitals {
 
 /// Why a replica could not stand in for another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Lapse {
+pub enum ReplicaProblem {
     /// Its leader does not reach it.
     NoAppends,
     /// It lacks so many entries, if that is known.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Condition, GroupFacts, Lapse, NodeFacts, Phase, Role, Symptom, Vitals};
+use super::{Condition, GroupFacts, NodeFacts, Phase, ReplicaProblem, Role, Symptom, Vitals};
 use crate::GroupId;
 
 /// The most entries that a replica may lack when it is promoted to voter, or chosen to lead.
@@ -324,13 +324,13 @@ impl<'a> Facts<'a> {
         let is_counted =
             member.role == Role::Voter && leader.is_some_and(|leader| leader.lag.is_some());
         let lacks_many = is_counted && member.lag.is_none_or(|lag| lag > LAG_MAX);
-        let lapse = match reported {
+        let problem = match reported {
             Some(replica) => replica.lapse,
-            None => lacks_many.then_some(Lapse::Behind(member.lag)),
+            None => lacks_many.then_some(ReplicaProblem::Behind(member.lag)),
         };
 
-        match lapse {
-            Some(Lapse::NoAppends) => {
+        match problem {
+            Some(ReplicaProblem::NoAppends) => {
                 let text = format!(
                     "group {id} gets no entries from its leader on node {node}: check that the \
                      other nodes can connect to it at {}",
@@ -338,7 +338,7 @@ impl<'a> Facts<'a> {
                 );
                 Some(symptom(Condition::NoAppends, text))
             }
-            Some(Lapse::Behind(amount)) => {
+            Some(ReplicaProblem::Behind(amount)) => {
                 let lag = amount
                     .map(|lag| format!(": {lag} entries behind"))
                     .unwrap_or_default();

@@ -96,7 +96,7 @@ fn each_sickness_of_node_3_has_its_verdict() {
         (|all| all.vitals(3).phase = Phase::RolledBack, C::RolledBack, 2, &[3], &[]),
         (|all| all.vitals(3).phase = Phase::Stopping, C::Stopping, 3, &[3], &[]),
         (|all| all.replica(3).damage = Some(String::new()), C::Damaged, 2, &[1, 2, 3], &[]),
-        (|all| all.replica(3).lapse = Some(Lapse::Behind(None)), C::Behind, 2, &[3], &[3]),
+        (|all| all.replica(3).lapse = Some(ReplicaProblem::Behind(None)), C::Behind, 2, &[3], &[3]),
         (|all| all.member(3).role = Role::Learner, C::Joining, 2, &[3], &[3]),
         (|all| all.cut(1, 3), C::CutOff, 3, &[1, 3], &[1, 3]),
         (|all| all.stop(3), C::Silent, 2, &[3], &[]),
@@ -125,7 +125,7 @@ fn the_nodes_that_are_best_off_stay_ready() {
     cluster.vitals(3).is_full = true;
     assert!(cluster.unready().is_empty());
 
-    cluster.replica(3).lapse = Some(Lapse::Behind(Some(9)));
+    cluster.replica(3).lapse = Some(ReplicaProblem::Behind(Some(9)));
     assert_eq!(cluster.unready(), [3]);
 
     cluster.stop(3);
@@ -193,7 +193,7 @@ fn a_learner_beside_enough_voters_is_ready() {
 fn a_slow_disk_is_named_instead_of_the_lag_that_it_causes() {
     let mut cluster = Cluster::of(3);
     cluster.vitals(3).sync_time = Duration::from_millis(1_500);
-    cluster.replica(3).lapse = Some(Lapse::Behind(Some(70)));
+    cluster.replica(3).lapse = Some(ReplicaProblem::Behind(Some(70)));
     let obstacles = cluster.health().stop_obstacles(1);
     assert_eq!(
         obstacles[0].reason,

@@ -100,7 +100,7 @@ impl FromStr for ActionPattern {
 
 /// Splits a resource such as `queue/orders` into its kind and its name. The name is empty for
 /// `cluster` and `audit`, which have none.
-pub(super) fn thing(text: &str) -> Result<(Kind, &str), String> {
+pub(super) fn parse_resource(text: &str) -> Result<(Kind, &str), String> {
     if let Some(kind) = parse_kind(text)
         && !kind.has_names()
     {
@@ -253,7 +253,7 @@ impl FromStr for ResourcePattern {
     fn from_str(text: &str) -> Result<Self, String> {
         let (kind, full_name) = match text {
             "*" => (None, "*"),
-            _ => thing(text).map(|(kind, name)| (Some(kind), name))?,
+            _ => parse_resource(text).map(|(kind, name)| (Some(kind), name))?,
         };
         let (account, short_name) = Account::split(full_name);
 

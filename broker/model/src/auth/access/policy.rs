@@ -183,8 +183,8 @@ mod tests {
         serde_json::from_value(json!({ "statements": statements })).unwrap()
     }
 
-    fn may(policies: &[PolicyConfig], action: &str, thing: &str) -> bool {
-        allows(policies, &AccessRequest::parse(action, thing).unwrap())
+    fn may(policies: &[PolicyConfig], action: &str, resource: &str) -> bool {
+        allows(policies, &AccessRequest::parse(action, resource).unwrap())
     }
 
     #[test]
@@ -302,7 +302,7 @@ mod tests {
                 policy.statements.iter().any(|it| {
                     it.effect == effect
                         && it.actions.iter().any(|action| action.matches(access))
-                        && it.resources.iter().any(|thing| thing.matches(access))
+                        && it.resources.iter().any(|resource| resource.matches(access))
                 })
             })
         };

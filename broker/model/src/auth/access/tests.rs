@@ -64,9 +64,9 @@ const PRINCIPALS: &[&str] = &[
 ];
 
 fn policy(said: &[Said]) -> PolicyConfig {
-    let statements = said.iter().map(|(denies, action, thing)| {
+    let statements = said.iter().map(|(denies, action, resource)| {
         let effect = if *denies { "deny" } else { "allow" };
-        json!({"effect": effect, "actions": [action], "resources": [thing]})
+        json!({"effect": effect, "actions": [action], "resources": [resource]})
     });
     let statements: Vec<_> = statements.collect();
     serde_json::from_value(json!({ "statements": statements })).expect("a policy")
@@ -150,8 +150,8 @@ fn compare(policies: &Policies, (account, user): (&str, &str), teams: &[Name]) {
         teams,
     };
     for (kind, action, name) in questions() {
-        let (action, thing) = (format!("{kind}:{action}"), format!("{kind}/{name}"));
-        let access = AccessRequest::parse(&action, &thing).expect("words of ours");
+        let (action, resource) = (format!("{kind}:{action}"), format!("{kind}/{name}"));
+        let access = AccessRequest::parse(&action, &resource).expect("words of ours");
         let access = access.within(read(OWNER));
         let these = [format!("{kind}/{OWNER}:{name}")];
         let by_thing = || found(&of_own, &action, &whom);
@@ -166,7 +166,7 @@ fn compare(policies: &Policies, (account, user): (&str, &str), teams: &[Name]) {
                     && is_allowed(found(&of_here, &action, &these).chain(by_thing())),
             ),
         };
-        assert_eq!(decided, expected, "{account}:{user} {action} {thing}");
+        assert_eq!(decided, expected, "{account}:{user} {action} {resource}");
     }
 }
 

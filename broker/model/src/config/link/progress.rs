@@ -128,20 +128,20 @@ impl Tally {
 
 /// The whole state that an outbound link stores with its buffer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Record {
+pub struct StoredLinkState {
     /// Its position.
     pub progress: Progress,
     /// Empty before [`crate::Feature::AccountableLinks`].
     pub tally: Tally,
 }
 
-impl Record {
+impl StoredLinkState {
     /// The number of its numeric fields.
     pub const COUNT: usize = Progress::COUNT + Tally::COUNT;
 }
 
-impl From<[u64; Record::COUNT]> for Record {
-    fn from(numbers: [u64; Record::COUNT]) -> Self {
+impl From<[u64; StoredLinkState::COUNT]> for StoredLinkState {
+    fn from(numbers: [u64; StoredLinkState::COUNT]) -> Self {
         Self {
             progress: std::array::from_fn(|at| numbers[at]).into(),
             tally: std::array::from_fn(|at| numbers[Progress::COUNT + at]).into(),

@@ -6,20 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::encoding;
 use crate::base::id::{GroupId, QueueId, Revision, SubscriptionId};
-use crate::messaging::kind::Marks;
+use crate::messaging::kind::EntryMetadata;
 use crate::time::Timestamp;
 
 /// The queues and subscriptions that plans name in other groups. All others are in the group that
 /// applies the plans.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Elsewhere {
+pub struct RemoteTargets {
     /// Queues with their groups, in order of their ids.
     pub queues: Vec<(QueueId, GroupId)>,
     /// Subscriptions with the groups of their topics, in order of their ids.
     pub subscriptions: Vec<(SubscriptionId, GroupId)>,
 }
 
-impl Elsewhere {
+impl RemoteTargets {
     /// The group of a queue; `None` if it is local.
     #[must_use]
     pub fn queue(&self, id: QueueId) -> Option<GroupId> {
@@ -61,23 +61,23 @@ pub struct Deliver {
     pub revision: Revision,
     /// The items to store.
     #[serde(with = "encoding::list")]
-    pub items: Vec<Carried>,
+    pub items: Vec<OutboxItem>,
 }
 
 /// One delivery or park on its way between groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Carried {
+pub struct OutboxItem {
     /// Which of the proposal's payloads.
     pub payload: u32,
     /// When it was accepted.
     pub accepted_at: Timestamp,
     /// Where it goes.
-    pub to: CarriedTo,
+    pub to: OutboxTarget,
 }
 
 /// A destination in another group. Variants are only ever added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CarriedTo {
+pub enum OutboxTarget {
     /// Into a queue.
     Queue {
         /// The queue.
@@ -85,7 +85,7 @@ pub enum CarriedTo {
         /// Delay asked for, in milliseconds from the acceptance; `None` takes the queue's.
         delay_ms: Option<u64>,
         /// The metadata that the queue needs.
-        marks: Marks,
+        marks: EntryMetadata,
     },
     /// Into a parked list.
     Parked {
@@ -105,7 +105,7 @@ pub enum CarriedTo {
         /// The dead-letter queue.
         queue: QueueId,
         /// The metadata that the queue needs.
-        marks: Marks,
+        marks: EntryMetadata,
         /// Its source queue, and why it became a dead letter.
         letter: Box<crate::messaging::dead_letter::DeadLetterOrigin>,
     },
@@ -113,17 +113,22 @@ pub enum CarriedTo {
     Repaired {
         /// The queue.
         queue: QueueId,
-        /// See [`CarriedTo::Queue`].
+        /// See [`OutboxTarget::Queue`].
         delay_ms: Option<u64>,
         /// The metadata that the queue needs.
-        marks: Marks,
+        marks: EntryMetadata,
     },
 }
 
-impl CarriedTo {
+impl OutboxTarget {
     /// The destination in a queue, for a repair or a new event.
     #[must_use]
-    pub fn entry(queue: QueueId, delay_ms: Option<u64>, marks: Marks, is_repair: bool) -> Self {
+    pub fn entry(
+        queue: QueueId,
+        delay_ms: Option<u64>,
+        marks: EntryMetadata,
+        is_repair: bool,
+    ) -> Self {
         if is_repair {
             return Self::Repaired {
                 queue,
@@ -156,5 +161,6 @@ pub struct Delivered {
     /// The other group.
     pub to: GroupId,
     /// The last sequence that it has stored.
-    pub upto: u64,
+    #[serde(rename = "upto")]
+    pub last_sequence: u64,
 }

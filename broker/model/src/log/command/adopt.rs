@@ -20,12 +20,12 @@ pub struct Adopt {
     /// repeat those, and a queue must not be awaited twice.
     pub after: Revision,
     /// All changes of the catalog that concern this group since its last revision.
-    pub changes: Vec<Change>,
+    pub changes: Vec<CatalogUpdate>,
 }
 
 /// One change that a data group must know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+pub enum CatalogUpdate {
     /// A queue was created or reconfigured.
     Queue {
         /// The queue.
@@ -46,7 +46,8 @@ pub enum Change {
         id: QueueId,
     },
     /// Sets a topic's retention. Not sent for a new topic with the default retention.
-    TopicKeeps {
+    #[serde(rename = "TopicKeeps")]
+    SetTopicRetention {
         /// The topic.
         id: TopicId,
         /// The new retention.
@@ -63,7 +64,8 @@ pub enum Change {
         id: SubscriptionId,
     },
     /// A subscription processes the retained events of its topic from now on.
-    SubscriptionFollows {
+    #[serde(rename = "SubscriptionFollows")]
+    CreateCursor {
         /// The subscription.
         id: SubscriptionId,
         /// The topic.
@@ -156,7 +158,7 @@ pub enum Change {
         /// The topic.
         id: TopicId,
         /// The change of the topic, or of one of its subscriptions.
-        change: Box<Change>,
+        change: Box<CatalogUpdate>,
     },
     /// The cluster's recovery state. Like the format, it accompanies every list of changes.
     Recovery(crate::admin::recovery::Recovery),

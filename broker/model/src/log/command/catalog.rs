@@ -19,7 +19,7 @@ use crate::config::schedule::ScheduleConfig;
 use crate::config::subscription::SubscriptionConfig;
 use crate::config::topic::TopicConfig;
 use crate::observe::alarm::{AlarmConfig, AlarmEvaluation, NotifierConfig, SilenceConfig};
-use crate::rollout::deployment::Cause;
+use crate::rollout::deployment::DeploymentDetails;
 
 impl CatalogCommand {
     /// Checks that replicas can read the command from the log. An entry that cannot be read stops
@@ -43,8 +43,8 @@ pub enum CatalogCommand {
         /// Its new configuration.
         config: TopicConfig,
         /// Why its admission plugin changes, if it does.
-        #[serde(default, skip_serializing_if = "Cause::is_default")]
-        cause: Cause,
+        #[serde(default, skip_serializing_if = "DeploymentDetails::is_default")]
+        cause: DeploymentDetails,
         /// The data groups that a new one may be placed in; empty when there is only one.
         among: Vec<GroupId>,
         /// The precondition.
@@ -69,7 +69,7 @@ pub enum CatalogCommand {
         /// Its new configuration.
         config: SubscriptionConfig,
         /// Why its plugin changes, if it does.
-        cause: Cause,
+        cause: DeploymentDetails,
         /// The precondition.
         expect: Expect,
     },

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Elsewhere, EventDeduplication, Routed};
+use super::{EventDeduplication, RemoteTargets, Routed};
 use crate::base::encoding;
 use crate::base::id::{QueueId, Revision, TopicId};
 
 /// Ends a transaction that waits in a queue: accepts all of its events at once, or none of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Conclude {
+pub struct EndTransaction {
     /// The queue.
     pub queue: QueueId,
     /// The sequence of the transaction in it.
@@ -20,7 +20,7 @@ pub struct Conclude {
     /// The last revision that affects the plans.
     pub since: Revision,
     /// The plans' destinations in other groups.
-    pub elsewhere: Elsewhere,
+    pub elsewhere: RemoteTargets,
     /// The events, in order; none when the transaction is rolled back.
     #[serde(with = "encoding::list")]
     pub events: Vec<Concluded>,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Delivery, Elsewhere};
+use super::{Delivery, RemoteTargets};
 use crate::base::encoding;
 use crate::base::id::{QueueId, Revision, SubscriptionId, TopicId};
 use crate::messaging::decision::Decisions;
@@ -18,7 +18,7 @@ pub struct CorrectEvents {
     /// The last revision that affects the plans.
     pub since: Revision,
     /// The destinations in other groups.
-    pub elsewhere: Elsewhere,
+    pub elsewhere: RemoteTargets,
     /// The events, oldest first.
     #[serde(with = "encoding::list")]
     pub events: Vec<EventCorrection>,

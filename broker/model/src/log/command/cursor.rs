@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Elsewhere, Replanned};
+use super::{RemoteTargets, Replanned};
 use crate::base::encoding;
 use crate::base::id::{Revision, SubscriptionId};
-use crate::jobs::cursor::Obstacle;
+use crate::jobs::cursor::BlockReason;
 use crate::messaging::state::{ImportPart, Write};
 
 /// Advances a subscription: delivers the next events and moves the cursor atomically. The
@@ -23,13 +23,13 @@ pub struct Advance {
     /// The last revision that affects the plans.
     pub since: Revision,
     /// The plans' destinations in other groups.
-    pub elsewhere: Elsewhere,
+    pub elsewhere: RemoteTargets,
     /// The events that have a destination, by their sequence in the topic, and the timers that fire
     /// between them.
     #[serde(with = "encoding::list")]
     pub events: Vec<Replanned>,
     /// Why the next event is blocked, if it was tried.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<BlockReason>,
 }
 
 /// Makes a subscription reprocess a range of past events, or skip events.

@@ -6,7 +6,7 @@ use super::Park;
 use crate::base::encoding;
 use crate::base::id::{QueueId, SubscriptionId, TopicId};
 use crate::messaging::dead_letter::DeadLetterOrigin;
-use crate::messaging::kind::Marks;
+use crate::messaging::kind::EntryMetadata;
 use crate::time::Timestamp;
 
 /// Copies items of an *origin*, which is a queue or parked list elsewhere. The group keeps the last
@@ -56,7 +56,7 @@ pub struct CopiedMessage {
     /// When its lease in the origin ends. It may become a dead letter there at that time.
     pub leased_until: Option<Timestamp>,
     /// Its lane and expiry time.
-    pub marks: Marks,
+    pub marks: EntryMetadata,
     /// Its origin, if it is a dead letter.
     pub letter: Option<Box<DeadLetterOrigin>>,
 }

@@ -9,11 +9,11 @@ use crate::log::outcome::Outcome;
 /// Runs a command, unless a result is stored for its key.
 ///
 /// The first run has the outcome of the command. The group then stores a *record*: `context`,
-/// followed by the [`Keyed::summary`] of that outcome. A repeat changes nothing, and has the
-/// outcome [`Outcome::Accepted`] with one number of the record in each `sequence`. That is the form
-/// in which the results of sends are stored, expire, and move with their queue.
+/// followed by the [`IdempotentCommand::summary`] of that outcome. A repeat changes nothing, and
+/// has the outcome [`Outcome::Accepted`] with one number of the record in each `sequence`. That is
+/// the form in which the results of sends are stored, expire, and move with their queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Keyed {
+pub struct IdempotentCommand {
     /// The topic or queue that stores the key.
     pub scope: KeyScope,
     /// The key and its window.
@@ -24,7 +24,7 @@ pub struct Keyed {
     pub command: Option<Box<Command>>,
 }
 
-impl Keyed {
+impl IdempotentCommand {
     /// The numbers of an outcome that a repeat needs; `None` for an outcome that is not stored.
     #[must_use]
     pub fn summary(outcome: &Outcome) -> Option<Vec<u64>> {

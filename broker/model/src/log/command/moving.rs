@@ -11,7 +11,7 @@ use crate::base::refusal::Refusal;
 use crate::jobs::redrive::{RedriveCursor, RedriveTask};
 use crate::log::outcome::Accepted;
 use crate::messaging::dead_letter::DeadLetterOrigin;
-use crate::messaging::kind::Marks;
+use crate::messaging::kind::EntryMetadata;
 use crate::messaging::totals::QueueTotals;
 use crate::time::Timestamp;
 
@@ -23,12 +23,12 @@ pub struct TakeOver {
     /// The revision that began the move.
     pub revision: Revision,
     /// The content of this part.
-    pub part: Part,
+    pub part: MoveChunk,
 }
 
 /// The data of one step of a move. Variants are only ever added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Part {
+pub enum MoveChunk {
     /// Starts all queues of the move here, atomically, since dead letters pass between them.
     Begin(#[serde(with = "encoding::list")] Vec<QueueDeparture>),
     /// Entries of one queue, in order.
@@ -116,7 +116,7 @@ pub struct QueueDeparture {
 /// The acked entries and the redrives of a queue that moves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueHistory {
-    /// The sequence from which [`Part::Acked`] follows; `None` without acked entries.
+    /// The sequence from which [`MoveChunk::Acked`] follows; `None` without acked entries.
     pub acked_from: Option<u64>,
     /// The last redrives, the oldest first.
     pub redrives: Vec<RedriveTask>,
@@ -134,7 +134,7 @@ pub struct MovedAcked {
     /// When it was enqueued.
     pub enqueued_at: Timestamp,
     /// Its lane and stamp.
-    pub marks: Marks,
+    pub marks: EntryMetadata,
 }
 
 /// The state of one entry.
@@ -157,7 +157,7 @@ pub struct Moved {
     /// Whether it was accepted long before entries that are in front of it.
     pub is_late: bool,
     /// Its marks.
-    pub marks: Marks,
+    pub marks: EntryMetadata,
     /// When it became ready, if that was after a delay or a lease. Not encoded when unset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready_at: Option<Timestamp>,

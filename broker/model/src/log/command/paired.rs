@@ -2,8 +2,8 @@
 
 use super::Confirm;
 use super::{
-    Advance, Close, Command, Conclude, CorrectEvents, Deliver, Delivered, Discard, Import, Migrate,
-    Publish, Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected,
+    Advance, Close, Command, CorrectEvents, Deliver, Delivered, Discard, EndTransaction, Import,
+    Migrate, Publish, Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected,
     RedriveStep, Replay, RetryNow, Rewind, Send, SetState, Settle, StageState, StartRedo,
     StartRedrive, StopRedo, StopRedrive, TakeOver, Withhold,
 };
@@ -12,33 +12,34 @@ use crate::base::refusal::Refusal;
 use crate::jobs::cursor::Cursor;
 use crate::jobs::redrive::{RedriveProgress, RedriveTask};
 use crate::log::outcome::{
-    Accepted, CorrectionResult, Imported, Lease, Outcome, ParkedRedriven, Rewound, Settled, Taken,
+    Accepted, CorrectionResult, Imported, Lease, MoveProgress, Outcome, ParkedRedriven, Rewound,
+    Settled,
 };
 use crate::rollout::redo::RedoTask;
 
 /// A command that has outcomes of one type, unless it is refused.
-pub trait Paired: Into<Command> {
+pub trait TypedCommand: Into<Command> {
     /// The type of its result.
     type Outcome;
 
     /// Extracts the result from an outcome; `None` for the outcome of another command.
-    fn told(outcome: Outcome) -> Option<Self::Outcome>;
+    fn from_outcome(outcome: Outcome) -> Option<Self::Outcome>;
 }
 
 macro_rules! paired {
-    ($($command:ident => $outcome:ident($told:ty),)*) => {$(
+    ($($command:ident => $outcome:ident($result:ty),)*) => {$(
         impl From<$command> for Command {
             fn from(command: $command) -> Self {
                 Self::$command(command)
             }
         }
 
-        impl Paired for $command {
-            type Outcome = $told;
+        impl TypedCommand for $command {
+            type Outcome = $result;
 
-            fn told(outcome: Outcome) -> Option<$told> {
+            fn from_outcome(outcome: Outcome) -> Option<$result> {
                 match outcome {
-                    Outcome::$outcome(told) => Some(told),
+                    Outcome::$outcome(result) => Some(result),
                     _ => None,
                 }
             }
@@ -48,7 +49,7 @@ macro_rules! paired {
 
 paired! {
     Publish => Accepted(Vec<Result<Accepted, Refusal>>),
-    Conclude => Accepted(Vec<Result<Accepted, Refusal>>),
+    EndTransaction => Accepted(Vec<Result<Accepted, Refusal>>),
     Send => Accepted(Vec<Result<Accepted, Refusal>>),
     Receive => Received(Vec<Lease>),
     ReceiveAfter => Received(Vec<Lease>),
@@ -69,7 +70,7 @@ paired! {
     Confirm => Purged(u64),
     Deliver => Carried(u64),
     Delivered => Carried(u64),
-    TakeOver => TakenOver(Vec<Taken>),
+    TakeOver => TakenOver(Vec<MoveProgress>),
     Advance => Cursor(Cursor),
     Replay => Cursor(Cursor),
     SetState => Cursor(Cursor),

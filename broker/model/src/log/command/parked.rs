@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Delivery, Elsewhere, Park};
+use super::{Delivery, Park, RemoteTargets};
 use crate::base::encoding;
 use crate::base::id::{Revision, SubscriptionId};
 use crate::messaging::decision::Decision;
@@ -20,7 +20,7 @@ pub struct RedriveParked {
     /// The last revision that affects the plans.
     pub since: Revision,
     /// The plans' destinations in other groups.
-    pub elsewhere: Elsewhere,
+    pub elsewhere: RemoteTargets,
     /// The events, by their sequence in the parked list.
     #[serde(with = "encoding::list")]
     pub events: Vec<Replanned>,

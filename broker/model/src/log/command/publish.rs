@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Elsewhere;
+use super::RemoteTargets;
 use crate::base::encoding;
 use crate::base::id::{DeduplicationKey, QueueId, Revision, SubscriptionId, TopicId};
-use crate::base::refusal::Declined;
+use crate::base::refusal::EarlyRejection;
 use crate::limit;
 use crate::messaging::decision::Decision;
-use crate::messaging::kind::Marks;
+use crate::messaging::kind::EntryMetadata;
 use crate::time::Timestamp;
 
 /// Events of one topic, each with the plan that was made for it.
@@ -21,7 +21,7 @@ pub struct Publish {
     /// The last revision that affects the plans. They are valid from it up to `revision`.
     pub since: Revision,
     /// The plans' destinations in other groups.
-    pub elsewhere: Elsewhere,
+    pub elsewhere: RemoteTargets,
     /// `Idempotency-Key`, if one was sent.
     pub deduplication: Option<Deduplication>,
     /// The events, in order.
@@ -92,7 +92,7 @@ pub struct Delivery {
     /// Delay that a plugin asks for, in milliseconds; `None` takes that of the event.
     pub delay_ms: Option<u64>,
     /// The metadata that the queue needs.
-    pub marks: Marks,
+    pub marks: EntryMetadata,
     /// The partition that gets it, if the queue has several.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partition: Option<QueueId>,
@@ -157,7 +157,7 @@ pub struct Deduplication {
     /// The events that are already refused, in order: each one's index in the request, and the
     /// reason. A retry must get the same refusals, even if the checks would pass by then.
     #[serde(with = "encoding::list")]
-    pub declined: Vec<(u32, Declined)>,
+    pub declined: Vec<(u32, EarlyRejection)>,
 }
 
 /// Events for one queue.
@@ -172,7 +172,7 @@ pub struct Send {
     pub events: Vec<EventOptions>,
     /// The marks of each event; empty if none has any.
     #[serde(with = "encoding::list")]
-    pub marks: Vec<Marks>,
+    pub marks: Vec<EntryMetadata>,
     /// The partition count that the events were routed for; `None` for an unpartitioned queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub partitions: Option<u32>,

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Elsewhere, Replanned};
+use super::{RemoteTargets, Replanned};
 use crate::base::encoding::{self, json_text};
 use crate::base::id::{QueueId, Revision, SubscriptionId, TopicId};
 use crate::config::pipeline::Pipeline;
-use crate::jobs::cursor::Obstacle;
+use crate::jobs::cursor::BlockReason;
 use crate::rollout::redo::Corrected;
 use crate::rollout::redo::RedoMode;
 
@@ -36,7 +36,7 @@ pub struct StopRedo {
     /// Only the redo with this number.
     pub id: Option<u64>,
     /// Why it cannot continue; `None` if it is cancelled.
-    pub failure: Option<Obstacle>,
+    pub failure: Option<BlockReason>,
 }
 
 /// Advances a redo: atomically replaces the deliveries of the next events and moves its position.
@@ -56,7 +56,7 @@ pub struct Redo {
     /// The last revision that affects the plans.
     pub since: Revision,
     /// The plans' destinations in other groups.
-    pub elsewhere: Elsewhere,
+    pub elsewhere: RemoteTargets,
     /// The events that may be wrong, by their sequence in the topic. An event that the subscription
     /// would park counts as a plugin failure.
     #[serde(with = "encoding::list")]
@@ -67,7 +67,7 @@ pub struct Redo {
     /// The results of these messages.
     pub away: Vec<(QueueId, Corrected)>,
     /// Why the next event is blocked, if it was tried.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<BlockReason>,
     /// Set from [`Feature::DeliveryRecord`](crate::Feature) on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<RedoDetails>,
@@ -79,13 +79,13 @@ pub struct RedoDetails {
     /// The digest of the plugin's configuration.
     pub config_digest: Option<String>,
     /// The wrong messages that were found waiting, ordered by event.
-    pub located: Vec<Located>,
+    pub located: Vec<MessageLocation>,
 }
 
 /// Where a wrong message waits. A dead letter, or one that was redriven or rewound, is not at the
 /// place that its topic recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Located {
+pub struct MessageLocation {
     /// The sequence of its event.
     pub event: u64,
     /// The queue, sequence and form that the topic recorded.

@@ -23,7 +23,8 @@ pub struct Fired {
     /// The last logged value.
     pub value: Number,
     /// When notifiers were last notified. They are not notified while the alarm is silenced.
-    pub told_at: Option<Timestamp>,
+    #[serde(rename = "told_at")]
+    pub notified_at: Option<Timestamp>,
 }
 
 /// The status of an alarm.
@@ -50,7 +51,8 @@ pub struct AlarmEvaluation {
     /// The objects for which it fires now.
     pub firing: Firing,
     /// The changes; each becomes one record.
-    pub news: Vec<AlarmChanges>,
+    #[serde(rename = "news")]
+    pub transitions: Vec<AlarmChanges>,
 }
 
 /// One change of an alarm's state, for a set of objects.
@@ -138,7 +140,7 @@ impl ObjectValue {
 
 /// A record of the alarm log. It is committed before any notification is sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub struct AlarmLogEntry {
     /// Its number: larger than those before.
     pub number: u64,
     /// The end of the period that it is about.
@@ -148,9 +150,11 @@ pub struct Record {
     /// The alarm's configuration at that time.
     pub rule: AlarmConfig,
     /// The change.
-    pub news: AlarmChanges,
+    #[serde(rename = "news")]
+    pub transition: AlarmChanges,
     /// The notifications with their status.
-    pub telling: Vec<AlarmDelivery>,
+    #[serde(rename = "telling")]
+    pub notifications: Vec<AlarmDelivery>,
 }
 
 /// The delivery of a record to one notifier.
@@ -172,30 +176,30 @@ impl AlarmDelivery {
     }
 }
 
-impl Record {
-    /// A record that a node sends by itself and that is not in the log. Its `telling` is empty.
+impl AlarmLogEntry {
+    /// A record that a node sends by itself and that is not in the log. It has no `notifications`.
     #[must_use]
-    pub fn unlogged(alarm: Name, number: u64, at: Timestamp, news: AlarmChanges) -> Self {
+    pub fn unlogged(alarm: Name, number: u64, at: Timestamp, transition: AlarmChanges) -> Self {
         Self {
             number,
             at,
             alarm,
-            rule: match news.kind {
+            rule: match transition.kind {
                 Kind::Heartbeat => AlarmConfig::example(),
                 _ => AlarmConfig::no_majority(),
             },
-            news,
-            telling: Vec::new(),
+            transition,
+            notifications: Vec::new(),
         }
     }
 
     /// The id of the notification: the same for every notifier and every attempt.
     #[must_use]
     pub fn id(&self) -> String {
-        if self.telling.is_empty() {
+        if self.notifications.is_empty() {
             // Several nodes may send the same notification, each at its own time.
             let number = self.number;
-            let kind = self.news.kind.word();
+            let kind = self.transition.kind.word();
             // The id becomes a part of addresses, so the colon of an account prefix is replaced.
             let alarm = self.alarm.as_str().replace(':', ".");
             return format!("alarm_{alarm}_{number}_{kind}");
@@ -208,6 +212,6 @@ impl Record {
     /// Whether any notification is pending.
     #[must_use]
     pub fn waits(&self) -> bool {
-        self.telling.iter().any(AlarmDelivery::waits)
+        self.notifications.iter().any(AlarmDelivery::waits)
     }
 }

@@ -30,8 +30,8 @@ impl Block {
     }
 }
 
-/// The state of a block on one board. Take it before reading the block: if a later one is equal, no
-/// change has been completed since.
+/// The state of a block in one registry. Take it before reading the block: if a later one is equal,
+/// no change has been completed since.
 #[derive(Debug)]
 pub struct BlockVersion(Arc<AtomicU64>, u64);
 
@@ -43,7 +43,7 @@ impl BlockVersion {
 
 impl PartialEq for BlockVersion {
     fn eq(&self, other: &Self) -> bool {
-        // A replaced board or block counts from zero again.
+        // A replaced registry or block counts from zero again.
         Arc::ptr_eq(&self.0, &other.0) && self.1 == other.1
     }
 }

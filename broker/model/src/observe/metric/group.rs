@@ -8,7 +8,7 @@ use crate::messaging::totals::{numbers, sums};
 
 numbers! {
     /// The stats of a group, as its leader reports them.
-    GroupFigures {
+    GroupStats {
         /// 1 while some node leads the group.
         has_leader,
         /// The log entries that the slowest member lacks.
@@ -24,10 +24,10 @@ numbers! {
     }
 }
 
-type Row = Metric<GroupFigures>;
+type Row = Metric<GroupStats>;
 
 // `/metrics` has the others.
-counted! { GroupFigures, "group", [
+counted! { GroupStats, "group", [
     ("has_leader", "1 if the group has a leader, otherwise 0."),
 ], [
     Row::new("has_leader", State, Flag, Whole, |stats| stats.has_leader, "1 if the group has a leader, otherwise 0. Without one, its topics and queues accept nothing").export("has_leader", "", ""),

@@ -8,7 +8,7 @@ use crate::messaging::totals::{numbers, sums};
 
 numbers! {
     /// The statistics of a link.
-    LinkFigures {
+    LinkStats {
         /// Events that the destination has stored.
         transferred,
         /// Events moved to the dead-letter queue.
@@ -30,9 +30,9 @@ numbers! {
     }
 }
 
-type Row = Metric<LinkFigures>;
+type Row = Metric<LinkStats>;
 
-counted! { LinkFigures, "link", [
+counted! { LinkStats, "link", [
     ("events", "Events of the link, by outcome."),
     ("lost_recently", "1 for an hour after the link has lost events."),
     ("lag_events", "Events that wait at the source of the link."),

@@ -8,7 +8,7 @@ use crate::messaging::totals::{numbers, sums};
 
 numbers! {
     /// The stats of a node.
-    NodeFigures {
+    NodeStats {
         /// 1 while it responds.
         up,
         /// 1 while it is ready to serve.
@@ -33,14 +33,14 @@ numbers! {
     }
 }
 
-impl NodeFigures {
+impl NodeStats {
     /// The value of `disk_used` while a node refuses events for lack of space.
     pub const DISK_FULL: u64 = 1_000_000;
 }
 
-type Row = Metric<NodeFigures>;
+type Row = Metric<NodeStats>;
 
-counted! { NodeFigures, "node", [
+counted! { NodeStats, "node", [
     ("up", "1 if the node responds to other nodes, otherwise 0."),
     ("ready", "1 if the node is ready to serve requests, otherwise 0."),
     ("disk_free_ratio", "Free share of the disk that holds the log."),

@@ -8,7 +8,7 @@ use crate::messaging::totals::{numbers, sums};
 
 numbers! {
     /// The stats of a plugin version, over all nodes.
-    PluginFigures {
+    PluginStats {
         /// Events that it was called with.
         events,
         /// Events that it failed on.
@@ -31,10 +31,10 @@ numbers! {
     }
 }
 
-type Row = Metric<PluginFigures>;
+type Row = Metric<PluginStats>;
 
 // `/metrics` has the others, by subscription.
-counted! { PluginFigures, "plugin", [
+counted! { PluginStats, "plugin", [
     ("failure_ratio", "Share of recent events on which the plugin failed."),
     ("fuel_ratio", "Instructions used by recent calls, as a share of the limit per call."),
 ], [

@@ -3,7 +3,7 @@
 use super::Form::{Millionths, Since, Whole};
 use super::Kind::{State, Total};
 use super::Unit::{Bytes, Flag, Messages, Ratio, Requests, Seconds};
-use super::{Figures, Metric, ReceiverFigures};
+use super::{Metric, ReceiverStats, Stats};
 use crate::messaging::totals::{QueueTotals, numbers, sums};
 
 numbers! {
@@ -28,16 +28,16 @@ numbers! {
 
 /// All stats of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct QueueFigures {
+pub struct QueueStats {
     /// The gauges. Part of the replicated state.
     pub state: QueueState,
     /// Totals since the queue was created. Part of the replicated state.
     pub totals: QueueTotals,
     /// The stats of its consumers. Not replicated: the nodes exchange them in reports.
-    pub receivers: ReceiverFigures,
+    pub receivers: ReceiverStats,
 }
 
-impl QueueFigures {
+impl QueueStats {
     /// Since when messages have been ready without a receive, in seconds since 1970; 0 if any is
     /// leased or none is ready.
     fn unattended(&self) -> u64 {
@@ -48,11 +48,11 @@ impl QueueFigures {
     }
 }
 
-type Row = Metric<QueueFigures>;
+type Row = Metric<QueueStats>;
 
 #[rustfmt::skip]
-impl Figures for QueueFigures {
-    const COUNT: usize = QueueState::COUNT + QueueTotals::COUNT + ReceiverFigures::COUNT;
+impl Stats for QueueStats {
+    const COUNT: usize = QueueState::COUNT + QueueTotals::COUNT + ReceiverStats::COUNT;
     const KIND: &'static str = "queue";
     const FAMILIES: &'static [(&'static str, &'static str)] = &[
         ("entries", "Messages in the queue, by state."),
@@ -136,7 +136,7 @@ impl Figures for QueueFigures {
         Some(Self {
             state: <[u64; QueueState::COUNT]>::try_from(state).ok()?.into(),
             totals: <[u64; QueueTotals::COUNT]>::try_from(totals).ok()?.into(),
-            receivers: <[u64; ReceiverFigures::COUNT]>::try_from(receivers).ok()?.into(),
+            receivers: <[u64; ReceiverStats::COUNT]>::try_from(receivers).ok()?.into(),
         })
     }
 

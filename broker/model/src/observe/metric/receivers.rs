@@ -5,7 +5,7 @@ use crate::messaging::totals::{numbers, sums};
 numbers! {
     /// The stats of a queue's consumers. Each node counts the receives that it serves in memory,
     /// and adds the counts that all nodes report. So an empty receive needs no log entry.
-    ReceiverFigures {
+    ReceiverStats {
         /// Receive requests.
         receives,
         /// Receive requests for several messages.
@@ -27,7 +27,7 @@ numbers! {
     }
 }
 
-impl ReceiverFigures {
+impl ReceiverStats {
     /// Combines the stats of two queues, or of one queue at two nodes.
     #[must_use]
     pub fn with(self, other: Self) -> Self {

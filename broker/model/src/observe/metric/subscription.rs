@@ -8,7 +8,7 @@ use crate::messaging::totals::{numbers, sums};
 
 numbers! {
     /// The stats of a subscription, from its group's leader and from all nodes that plan.
-    SubscriptionFigures {
+    SubscriptionStats {
         /// Events on its parked list.
         parked_events,
         /// Events delivered to at least one destination.
@@ -34,9 +34,9 @@ numbers! {
     }
 }
 
-type Row = Metric<SubscriptionFigures>;
+type Row = Metric<SubscriptionStats>;
 
-counted! { SubscriptionFigures, "subscription", [
+counted! { SubscriptionStats, "subscription", [
     ("parked_events", "Events on the parked list of the subscription."),
     ("events", "Published events, by the subscription's decision."),
     ("lag_events", "Retained events that an asynchronous subscription has not processed yet, and overdue timers."),

@@ -3,7 +3,7 @@
 use super::Form::Whole;
 use super::Kind::{State, Total};
 use super::Unit::{Bytes, Messages, Requests};
-use super::{Figures, Metric};
+use super::{Metric, Stats};
 use crate::messaging::totals::{TopicTotals, numbers, sums};
 
 numbers! {
@@ -21,7 +21,7 @@ numbers! {
 numbers! {
     /// Counts of the refused and unmatched events of a topic. Each node counts in memory, and adds
     /// the counts that the other nodes report. So a refused event needs no log entry.
-    ArrivalFigures {
+    ArrivalStats {
         /// Events for which publishers got an error.
         refused,
         /// Events that matched no subscription.
@@ -33,7 +33,7 @@ numbers! {
     }
 }
 
-impl ArrivalFigures {
+impl ArrivalStats {
     /// Adds the stats of two topics, or of one topic at two nodes.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
@@ -43,20 +43,20 @@ impl ArrivalFigures {
 
 /// All stats of a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TopicFigures {
+pub struct TopicStats {
     /// Accepted and retained events. Part of the replicated state.
     pub state: TopicState,
     /// Further totals since the topic was created. Part of the replicated state.
     pub totals: TopicTotals,
     /// Refused and unmatched events. Not replicated: the nodes exchange these counts in reports.
-    pub arrivals: ArrivalFigures,
+    pub arrivals: ArrivalStats,
 }
 
-type Row = Metric<TopicFigures>;
+type Row = Metric<TopicStats>;
 
 #[rustfmt::skip]
-impl Figures for TopicFigures {
-    const COUNT: usize = TopicState::COUNT + TopicTotals::COUNT + ArrivalFigures::COUNT;
+impl Stats for TopicStats {
+    const COUNT: usize = TopicState::COUNT + TopicTotals::COUNT + ArrivalStats::COUNT;
     const KIND: &'static str = "topic";
     const FAMILIES: &'static [(&'static str, &'static str)] = &[
         ("events", "Published events; batch shows whether they were published in a batch."),
@@ -99,13 +99,13 @@ impl Figures for TopicFigures {
         Some(Self {
             state: <[u64; TopicState::COUNT]>::try_from(state).ok()?.into(),
             totals: <[u64; TopicTotals::COUNT]>::try_from(totals).ok()?.into(),
-            arrivals: <[u64; ArrivalFigures::COUNT]>::try_from(arrivals).ok()?.into(),
+            arrivals: <[u64; ArrivalStats::COUNT]>::try_from(arrivals).ok()?.into(),
         })
     }
 
     fn ended(self) -> Self {
         let published = self.state.published;
-        let arrivals = ArrivalFigures { dropped_early: 0, ..self.arrivals };
+        let arrivals = ArrivalStats { dropped_early: 0, ..self.arrivals };
         Self { state: TopicState { published, ..TopicState::default() }, arrivals, ..self }
     }
 

@@ -8,18 +8,18 @@ use crate::messaging::totals::{numbers, sums};
 
 numbers! {
     /// The stats of a user.
-    UserFigures {
+    UserStats {
         /// The first expiry of its expiring keys in use, in seconds since 1970; 0 without one.
         key_ends,
     }
 }
 
-type Row = Metric<UserFigures>;
+type Row = Metric<UserStats>;
 
 const KEY_SECONDS: &str =
     "Time until the first of the user's keys in use expires; null if none does within 14 days";
 
-counted! { UserFigures, "user", [
+counted! { UserStats, "user", [
     ("key_expires_timestamp_seconds", "First expiry of a key in use; 0 if none is within 14 days."),
 ], [
     Row::new("key_seconds", State, Seconds, Until, |user| user.key_ends, KEY_SECONDS),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::BacktestReport;
 use crate::base::id::SubscriptionId;
-use crate::jobs::cursor::Obstacle;
+use crate::jobs::cursor::BlockReason;
 use crate::jobs::job::{JobState, long_job};
 use crate::time::Timestamp;
 
@@ -31,7 +31,7 @@ pub struct BacktestTask {
     /// When it ended, if it has.
     pub ended_at: Option<Timestamp>,
     /// Why it has failed.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<BlockReason>,
     /// The findings so far.
     pub report: BacktestReport,
 }

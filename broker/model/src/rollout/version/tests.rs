@@ -32,24 +32,26 @@ fn deployed(all: &[[u8; 3]]) -> Versions {
     versions
 }
 
-fn timer(key: usize, setters: Option<&str>) -> Event {
+fn timer(key: usize, origins: Option<&str>) -> Event {
     let mut event = json!({"specversion": "1.0", "id": "1", "source": "/", "type": "t",
         "partitionkey": key.to_string()});
-    if let Some(setters) = setters {
-        event["millraceversions"] = json!(setters);
+    if let Some(origins) = origins {
+        event["millraceversions"] = json!(origins);
     }
     Event::from_json(event.to_string().into()).unwrap()
 }
 
-fn finisher(versions: &Versions, setters: &[u64]) -> Option<u64> {
-    versions.finishers(versions.in_force, setters).next()
+fn finisher(versions: &Versions, origins: &[u64]) -> Option<u64> {
+    versions
+        .versions_able_to_fire(versions.baseline, origins)
+        .next()
 }
 
 #[test]
 fn equal_content_has_one_number() {
     let versions = deployed(&[[0, 0, 0], [1, 0, 0], [0, 0, 0]]);
-    assert_eq!((versions.in_force, versions.last), (1, 2));
-    assert_eq!(versions.timed, [2, 1]);
+    assert_eq!((versions.baseline, versions.last), (1, 2));
+    assert_eq!(versions.with_timers, [2, 1]);
 }
 
 #[test]
@@ -67,8 +69,8 @@ fn a_timer_finishes_in_the_newest_version_that_fits_all_its_setters() {
     assert_eq!(finisher(&one_part, &[1]), Some(2));
     assert_eq!(one_part.held().count(), 0);
     let in_a_row = deployed(&[[0, 0, 0], [1, 0, 0], [1, 0, 1]]);
-    for (setters, expected) in [(&[1][..], 2), (&[2], 3), (&[1, 2], 2)] {
-        assert_eq!(finisher(&in_a_row, setters), Some(expected), "{setters:?}");
+    for (origins, expected) in [(&[1][..], 2), (&[2], 3), (&[1, 2], 2)] {
+        assert_eq!(finisher(&in_a_row, origins), Some(expected), "{origins:?}");
     }
     assert_eq!(in_a_row.held().count(), 3);
     assert!(in_a_row.has_other_input(3, &[1]) && !in_a_row.has_other_input(3, &[2]));
@@ -82,10 +84,14 @@ fn adopted_timers_belong_to_the_version_that_adopted_them() {
     versions.adopt_timers();
     versions.select(windowed([2, 2, 0]), None, &has_timers);
     for named in [None, Some("1"), Some("1,2")] {
-        assert_eq!(versions.setters(&timer(0, named)), [2], "{named:?}");
+        assert_eq!(versions.origin_versions(&timer(0, named)), [2], "{named:?}");
     }
     versions.release(&[2, 3]);
-    assert_eq!(versions.timed, [3], "a deciding version is never released");
+    assert_eq!(
+        versions.with_timers,
+        [3],
+        "a deciding version is never released"
+    );
 }
 
 fn history(all: &[(Routing, Option<&Canary>)]) -> Vec<Deployment> {
@@ -114,7 +120,7 @@ fn the_timers_of_a_canary_of_format_3_keep_their_side() {
     versions.select(old, None, &has_timers);
     for timer in (0..20).map(|key| timer(key, None)) {
         let expected = if canary.takes(&timer) { 3 } else { 2 };
-        assert_eq!(versions.setters(&timer), [expected]);
+        assert_eq!(versions.origin_versions(&timer), [expected]);
     }
 }
 

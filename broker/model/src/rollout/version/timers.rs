@@ -11,11 +11,12 @@
 //! *origins*. Its firing, and any event that sets it again, runs in the newest version that fits
 //! all its origins.
 //!
-//! A timer from before format 5 names no origin. It belongs to the *legacy owner*: see [`Heir`].
+//! A timer from before format 5 names no origin. It belongs to the *legacy owner*: see
+//! [`LegacyTimerOwner`].
 
 use serde::{Deserialize, Serialize};
 
-use super::{Trial, Version, Versions};
+use super::{Version, VersionOnTrial, Versions};
 use crate::base::digest::Digester;
 use crate::config::canary::Canary;
 use crate::config::guard::Guard;
@@ -25,12 +26,12 @@ use crate::messaging::timer;
 
 /// The version that owns the timers from before format 5, and those that it has adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Heir {
+pub struct LegacyTimerOwner {
     /// Its number.
     pub version: u64,
     /// The canary that was open at the switch to format 5. It owns the timers of its share.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub canary: Option<Trial>,
+    pub canary: Option<VersionOnTrial>,
     /// Whether its timers may hold events that passed the input stages of another version. They
     /// then need all its output stages, which may redact them. Since [`crate::Feature::Health`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -156,7 +157,7 @@ impl Versions {
     }
 
     /// Whether a version lacks an output stage that the timers of `origin` need, because they have
-    /// [mixed input](Heir::has_mixed_input).
+    /// [mixed input](LegacyTimerOwner::has_mixed_input).
     fn drops_needed_stage(&self, number: u64, origin: u64) -> bool {
         if !self.owns_mixed_input(origin) {
             return false;
@@ -179,8 +180,9 @@ impl Versions {
         owner.has_mixed_input && (owner.version == number || is_canary)
     }
 
-    /// Sets [`Heir::has_mixed_input`] for a history from before format 5. Any of its versions may
-    /// have set the timers, so their input is mixed unless all have the same input stages.
+    /// Sets [`LegacyTimerOwner::has_mixed_input`] for a history from before format 5. Any of its
+    /// versions may have set the timers, so their input is mixed unless all have the same input
+    /// stages.
     pub fn note_mixed_input(&mut self) {
         let mut inputs = self.kept.iter().filter_map(Version::input_stages);
         if let Some(owner) = &mut self.heir
@@ -203,10 +205,10 @@ impl Versions {
     /// The origins of a timer, given its event: the versions that it names, as far as they may
     /// still have timers. The legacy owner stands in for the others, and if it names none.
     #[must_use]
-    pub fn setters(&self, timer: &Event) -> Vec<u64> {
+    pub fn origin_versions(&self, timer: &Event) -> Vec<u64> {
         let mut origins = timer::versions(timer);
         let named_count = origins.len();
-        origins.retain(|origin| self.timed.contains(origin));
+        origins.retain(|origin| self.with_timers.contains(origin));
 
         let needs_legacy_owner = origins.is_empty() || origins.len() < named_count;
         if needs_legacy_owner
@@ -228,7 +230,7 @@ impl Versions {
     }
 
     /// Whether an event is in the share of a trial.
-    fn is_in_share(&self, trial: Trial, event: &Event) -> bool {
+    fn is_in_share(&self, trial: VersionOnTrial, event: &Event) -> bool {
         let Some(version) = self.get(trial.version) else {
             return false;
         };
@@ -245,7 +247,7 @@ impl Versions {
     pub fn imported_setters(&self, digests: &[String]) -> Option<Vec<u64>> {
         let digest_of = |number: u64| self.get(number)?.digest();
         let active_with_timers = self
-            .deciding()
+            .active_versions()
             .find_map(|number| Some((number, digest_of(number)?)));
         let Some((active, active_digest)) = active_with_timers else {
             return Some(Vec::new());
@@ -256,7 +258,7 @@ impl Versions {
 
         let mut origins = Vec::new();
         for digest in digests {
-            let newest_first = self.timed.iter().rev().copied();
+            let newest_first = self.with_timers.iter().rev().copied();
             let identical = std::iter::once(active)
                 .chain(newest_first)
                 .find(|number| digest_of(*number).as_ref() == Some(digest));
@@ -293,13 +295,13 @@ impl Versions {
 
     /// The versions that can fire a timer which `origins` have set, the best first: `preferred`,
     /// which handles new events of the timer's key, and then the others from newest to oldest.
-    pub fn finishers<'v>(
+    pub fn versions_able_to_fire<'v>(
         &'v self,
         preferred: u64,
         origins: &'v [u64],
     ) -> impl Iterator<Item = u64> {
         // A trial handles no more than its share, so it is a fallback only for its own timers.
-        let newest_first = self.timed.iter().rev().copied();
+        let newest_first = self.with_timers.iter().rev().copied();
         let fallbacks = newest_first.filter(move |number| {
             let is_trial = self.trial.is_some_and(|trial| trial.version == *number);
             !is_trial || origins.contains(number)
@@ -314,17 +316,17 @@ impl Versions {
     /// all versions that may have timers.
     #[must_use]
     pub fn may_hold_timers_back(&self) -> bool {
-        self.timed.len() > 1
+        self.with_timers.len() > 1
             && self
-                .deciding()
-                .any(|active| self.has_timers(active) && !self.fits(active, &self.timed))
+                .active_versions()
+                .any(|active| self.has_timers(active) && !self.fits(active, &self.with_timers))
     }
 
     /// The versions in which timers may have to fire, or none if the active versions can fire them
     /// all. Their plugins and queues stay in use.
     pub fn held(&self) -> impl Iterator<Item = &Version> {
         let numbers: &[u64] = if self.may_hold_timers_back() {
-            &self.timed
+            &self.with_timers
         } else {
             &[]
         };
@@ -333,17 +335,17 @@ impl Versions {
 
     /// The versions that may have timers, but are not active, and so set no new ones.
     pub fn former_timed(&self) -> impl Iterator<Item = u64> {
-        let with_timers = self.timed.iter().copied();
-        with_timers.filter(|number| self.deciding().all(|active| active != *number))
+        let with_timers = self.with_timers.iter().copied();
+        with_timers.filter(|number| self.active_versions().all(|active| active != *number))
     }
 
     /// Moves the active versions with timers to the end of those that may have timers, and makes
     /// sure that the legacy owner is in that list.
     pub(super) fn note_timed(&mut self) {
-        for active in self.deciding() {
+        for active in self.active_versions() {
             if self.has_timers(active) {
-                self.timed.retain(|number| *number != active);
-                self.timed.push(active);
+                self.with_timers.retain(|number| *number != active);
+                self.with_timers.push(active);
             }
         }
 
@@ -351,24 +353,24 @@ impl Versions {
     }
 
     /// Chooses the legacy owner among the versions that may have timers.
-    fn next_legacy_owner(&self) -> Option<Heir> {
+    fn next_legacy_owner(&self) -> Option<LegacyTimerOwner> {
         // The present owner stays for as long as it may have timers, and so does its canary.
         if let Some(mut owner) = self.heir
-            && self.timed.contains(&owner.version)
+            && self.with_timers.contains(&owner.version)
         {
             owner
                 .canary
-                .take_if(|trial| !self.timed.contains(&trial.version));
+                .take_if(|trial| !self.with_timers.contains(&trial.version));
             return Some(owner);
         }
 
         // If only the canary's share of those timers is left, that version owns them all.
         // Otherwise the oldest version does.
         let version = match self.heir.and_then(|owner| owner.canary) {
-            Some(trial) if self.timed.contains(&trial.version) => trial.version,
-            _ => *self.timed.first()?,
+            Some(trial) if self.with_timers.contains(&trial.version) => trial.version,
+            _ => *self.with_timers.first()?,
         };
-        Some(Heir {
+        Some(LegacyTimerOwner {
             version,
             canary: None,
             has_mixed_input: self.owns_mixed_input(version),
@@ -377,14 +379,14 @@ impl Versions {
 
     /// Assigns all timers to the active version, whichever versions have set them.
     pub fn adopt_timers(&mut self) {
-        self.timed = Vec::new();
+        self.with_timers = Vec::new();
         self.heir = None;
         self.note_timed();
     }
 
     /// Notes that no timer needs these versions any more.
     pub fn release(&mut self, numbers: &[u64]) {
-        self.timed.retain(|number| !numbers.contains(number));
+        self.with_timers.retain(|number| !numbers.contains(number));
         self.note_timed();
     }
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::answer::{BODY_BYTES_MAX, retry_after};
-use crate::post::Poster;
+use crate::post::PushClient;
 
 /// A token is renewed after four fifths of its lifetime, but at most this long before its end.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ const FORM: &AsciiSet = &NON_ALPHANUMERIC
 pub(super) struct Issuer {
     oauth: PushOAuth,
     url: Uri,
-    poster: Poster,
+    client: PushClient,
     timeout: Duration,
 }
 
@@ -66,10 +66,10 @@ impl From<String> for Denial {
 
 impl Issuer {
     /// `shared` is the node's poster, which has its address guard and proxy.
-    pub(super) fn new(oauth: &PushOAuth, shared: &Poster, timeout: Duration) -> Option<Self> {
+    pub(super) fn new(oauth: &PushOAuth, shared: &PushClient, timeout: Duration) -> Option<Self> {
         Some(Self {
             url: oauth.token_url.parse().ok()?,
-            poster: match &oauth.ca {
+            client: match &oauth.ca {
                 Some(ca) => shared.trusting(ca).ok()?,
                 None => shared.clone(),
             },
@@ -91,7 +91,7 @@ impl Issuer {
         let began = Instant::now();
         let (headers, form) = self.form(secret);
         // The caller's timeout ends first, and covers the body too.
-        let sent = self.poster.send(
+        let sent = self.client.send(
             Method::POST,
             &self.url,
             headers,

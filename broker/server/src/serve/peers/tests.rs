@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::guard;
 
 /// Longest that anything here may take: machines that build beside are slow.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// What was logged.
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -98,7 +98,7 @@ async fn start(host: u64, node: u64, others: &[u64], encryption: Encryption) -> 
 async fn wait(what: &str, holds: impl Fn() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < PATIENCE, "waited for {what}");
+        assert!(began.elapsed() < TIMEOUT, "waited for {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -167,7 +167,7 @@ async fn nodes_with_certificates_admit_no_other_peer_and_survive_their_leader() 
     for (_, node) in nodes.values() {
         let began = Instant::now();
         while let Err(unavailable) = node.fresh().await {
-            assert!(began.elapsed() < PATIENCE, "{unavailable}");
+            assert!(began.elapsed() < TIMEOUT, "{unavailable}");
         }
     }
     for (_, node) in nodes.values() {

@@ -4,7 +4,7 @@ use millrace_model::auth::access::{AccessRequest, Action, Kind, Requester, Resou
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{Name, Refusal, SubscriptionConfig};
 
-use super::{ForeignDecision, Principal};
+use super::{OwnerConsent, Principal};
 use crate::{Auth, ServiceError};
 
 impl Auth<'_> {
@@ -103,7 +103,7 @@ impl Auth<'_> {
         let catalog = self.context.full_catalog();
         let own_view = access.read_by(self.context.account());
         if access.kind != Kind::Queue {
-            let resource = own_view.thing_text();
+            let resource = own_view.resource_text();
             let detail = format!(
                 "{resource} belongs to another account: name a queue of that account, or a topic \
                      of this one"
@@ -111,7 +111,7 @@ impl Auth<'_> {
             return Err(Refusal::OtherAccount(detail).into());
         }
 
-        if !self.may_with(principal.acting(), &access, ForeignDecision::Agrees) {
+        if !self.may_with(principal.acting(), &access, OwnerConsent::AssumeGranted) {
             let detail = format!("the request requires {own_view}");
             return Err(ServiceError::problem("", "forbidden", detail));
         }
@@ -125,7 +125,7 @@ impl Auth<'_> {
         }
 
         let account = self.context.account();
-        let resource = own_view.thing_text();
+        let resource = own_view.resource_text();
         let detail = format!(
             "{resource} does not accept events from the topic: its policy must allow queue:send to \
              topic/{account}:TOPIC, and must not deny it to the account"

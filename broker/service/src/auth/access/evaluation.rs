@@ -33,31 +33,31 @@ pub(crate) fn enabled<'t>(catalog: &'t Catalog, name: &Name) -> Option<&'t Arc<U
 
 /// How to obtain the consent of the account that owns a resource, if the requester is in another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ForeignDecision {
+pub(crate) enum OwnerConsent {
     /// Evaluate the owner's policies. This is the ordinary check of a request.
-    IsAsked,
+    Evaluate,
     /// Assume that the owner consents, and evaluate only the requester's own policies.
-    Agrees,
+    AssumeGranted,
     /// Assume that everything is allowed, also within one account, and look only for an explicit
     /// deny.
-    Invites,
+    AssumeAllGranted,
 }
 
-impl ForeignDecision {
+impl OwnerConsent {
     /// Returns the policy that is added to each set of real ones: if only a deny counts, the one
     /// that allows everything.
     fn assumed_policy<'p>(self) -> Option<&'p PolicyConfig> {
-        (self == Self::Invites).then(|| &shipped()[ADMINISTRATOR.as_str()])
+        (self == Self::AssumeAllGranted).then(|| &shipped()[ADMINISTRATOR.as_str()])
     }
 }
 
 /// Returns whether a request with this key is allowed. Both the key's restriction, if it has one,
 /// and the policies of its user must allow it, so a restriction never adds a right.
-pub(crate) fn may(
+pub(crate) fn key_is_allowed(
     catalog: &Catalog,
     key: &Key,
     access: &AccessRequest<'_>,
-    consent: ForeignDecision,
+    consent: OwnerConsent,
 ) -> bool {
     if let Some(restriction) = &key.config.restriction {
         let user_account = key.user.account().unwrap_or_default();
@@ -77,7 +77,7 @@ pub(crate) fn may_user(
     catalog: &Catalog,
     user: &User,
     access: &AccessRequest<'_>,
-    consent: ForeignDecision,
+    consent: OwnerConsent,
 ) -> bool {
     let (account, name) = Account::split(user.name.as_str());
     let requester = Requester::User {
@@ -89,7 +89,7 @@ pub(crate) fn may_user(
     let is_root = account.is_some() && name == ROOT;
     if !is_root {
         let policy_names = catalog.policies_of(&user.settings.config);
-        return may_by(catalog, requester, policy_names, access, consent);
+        return policies_allow(catalog, requester, policy_names, access, consent);
     }
 
     // The policy of a queue or topic can deny requests even to root. So that it cannot lock out
@@ -103,19 +103,19 @@ pub(crate) fn may_user(
         return true;
     }
 
-    may_by(catalog, requester, once(&*ADMINISTRATOR), access, consent)
+    policies_allow(catalog, requester, once(&*ADMINISTRATOR), access, consent)
 }
 
 /// Returns whether a requester who has the policies `policy_names` may make a request.
 ///
 /// Within one account, an allow in these policies or in the policy of the queue or topic is enough.
 /// Across accounts, these policies must allow the request, and the resource's owner must too.
-pub(crate) fn may_by<'a>(
+pub(crate) fn policies_allow<'a>(
     catalog: &Catalog,
     requester: Requester<'_>,
     policy_names: impl Iterator<Item = &'a Name>,
     access: &AccessRequest<'_>,
-    consent: ForeignDecision,
+    consent: OwnerConsent,
 ) -> bool {
     let requester_policies = policy_names
         .filter_map(|name| find_policy(catalog, name))
@@ -127,7 +127,7 @@ pub(crate) fn may_by<'a>(
     }
 
     // From here on, the resource belongs to another account.
-    if consent == ForeignDecision::Agrees {
+    if consent == OwnerConsent::AssumeGranted {
         return allows(requester_policies, &access.read_by(requester.account()));
     }
     if is_account_disabled(catalog, access.owner) {

@@ -8,9 +8,9 @@ use millrace_model::Account;
 use millrace_model::auth::access::{AccessRequest, Action, Resource};
 use millrace_model::catalog::Link;
 use millrace_model::config::link::Parts;
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 
-use super::{Principal, Who};
+use super::{Principal, PrincipalId};
 use crate::base::lookup;
 use crate::{Auth, ServiceError, SubscriptionName};
 
@@ -99,7 +99,7 @@ impl Auth<'_> {
     /// Returns the additional check, if a link owns `resource` and `action` needs one.
     pub(super) fn link_rule(
         self,
-        who: Who,
+        who: PrincipalId,
         action: Action,
         resource: Resource<'_>,
     ) -> Option<LinkRule> {
@@ -110,7 +110,7 @@ impl Auth<'_> {
         };
 
         // The name rules out most resources, which saves each send and receive a catalog lookup.
-        if who == Who::Broker || Parts::link_name(Account::split(name).1).is_none() {
+        if who == PrincipalId::Broker || Parts::link_name(Account::split(name).1).is_none() {
             return None;
         }
 
@@ -195,23 +195,23 @@ impl Auth<'_> {
 
     /// Removes the text of a plugin's failure, which can quote an event, unless `principal` may see
     /// the events or the parked events.
-    pub(crate) fn conceal(
+    pub(crate) fn redact_failure(
         self,
         principal: Principal,
         subscription: SubscriptionName<'_>,
-        obstacle: &mut Option<Obstacle>,
+        block_reason: &mut Option<BlockReason>,
     ) {
         let SubscriptionName { topic, name } = subscription;
         let may_peek =
             |resource| self.may_do(principal, AccessRequest::new(Action::Peek, resource));
-        if let Some(obstacle) = obstacle
+        if let Some(block_reason) = block_reason
             .as_mut()
-            .filter(|obstacle| obstacle.plugin.is_some())
+            .filter(|block_reason| block_reason.plugin.is_some())
             && !may_peek(Resource::Topic(topic))
             && (self.is_of_link(topic, name) || !may_peek(Resource::Subscription(topic, name)))
         {
             "the plugin fails on an event; the details need `topic:peek`"
-                .clone_into(&mut obstacle.detail);
+                .clone_into(&mut block_reason.detail);
         }
     }
 }

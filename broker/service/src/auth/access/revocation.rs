@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_model::auth::access::{Action, Resource};
 
-use super::{Principal, Who};
+use super::{Principal, PrincipalId};
 use crate::Auth;
 
 impl Auth<'_> {
@@ -15,15 +15,15 @@ impl Auth<'_> {
         revoked.send_modify(|revoked| revoked.extend(numbers));
     }
 
-    pub(super) fn is_revoked_operator(self, who: Who) -> bool {
+    pub(super) fn is_revoked_operator(self, who: PrincipalId) -> bool {
         let revoked = self.state.lease.revoked_operators();
-        matches!(who, Who::Operator(number) if revoked.borrow().contains(&number))
+        matches!(who, PrincipalId::Operator(number) if revoked.borrow().contains(&number))
     }
 
     /// Resolves when `principal` may no longer receive from `queue`, or this node cannot check
     /// that. Credentials that have ended before are left to `authorize`, which reports the reason.
     pub(crate) async fn withdrawn(self, principal: Principal, queue: &str) {
-        if let Who::Operator(number) = principal.who {
+        if let PrincipalId::Operator(number) = principal.who {
             let mut revoked = self.state.lease.revoked_operators().subscribe();
             if self.is_revoked_operator(principal.who) {
                 return pending().await;
@@ -47,7 +47,7 @@ impl Auth<'_> {
     /// Resolves when the key or the login of `principal` expires.
     async fn expired(self, principal: Principal) {
         let end = match principal.who {
-            Who::Login(login) => self.login(login).map(|login| login.ends_at),
+            PrincipalId::Login(login) => self.login(login).map(|login| login.ends_at),
             _ => self.me(principal).key.and_then(|key| key.config.expires_at),
         };
         match end {
@@ -60,8 +60,8 @@ impl Auth<'_> {
     }
 
     /// Resolves when the login is gone, as after its identity provider was removed.
-    async fn logged_out(self, who: Who) {
-        let Who::Login(login) = who else {
+    async fn logged_out(self, who: PrincipalId) {
+        let PrincipalId::Login(login) = who else {
             return pending().await;
         };
         let Some(mut alive) = self.state.logins.watch(login) else {

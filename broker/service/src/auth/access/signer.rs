@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use millrace_model::auth::user::{AccessKeyId, AccessSalt};
 use millrace_model::base::digest;
 
-use super::Who;
+use super::PrincipalId;
 use crate::{Auth, ServiceError};
 
 /// Length of the secret of an access key, in characters: that of AWS. 160 random bits.
@@ -44,7 +44,7 @@ impl SealingKeys {
 #[derive(Clone)]
 pub struct Signer {
     /// The user's key.
-    pub who: Who,
+    pub who: PrincipalId,
     /// The secret with which the user signs.
     pub secret: String,
 }
@@ -166,7 +166,7 @@ impl Auth<'_> {
 
         let is_same = key.config.access == Some(id.salt);
         (is_same && self.admit_key(&catalog, key)).then_some(Signer {
-            who: Who::Key(id.key),
+            who: PrincipalId::Key(id.key),
             secret,
         })
     }

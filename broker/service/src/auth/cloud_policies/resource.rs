@@ -14,7 +14,7 @@ use super::actions::{actions, is_inert, is_like, touched, whole_actions};
 use super::{Document, List, effect, parsed, refused};
 use audience::Audience;
 use condition::Condition;
-use scope::Scope;
+use scope::StatementScope;
 
 /// A statement of the policy of a queue or topic.
 #[derive(Deserialize)]
@@ -102,7 +102,8 @@ impl Reader<'_> {
             return Ok(None);
         }
 
-        let mut scope = Scope::new(Audience::new(&statement.principal, effect, self.account)?);
+        let mut scope =
+            StatementScope::new(Audience::new(&statement.principal, effect, self.account)?);
         for (operator, keys) in &statement.condition {
             for (key, values) in keys {
                 scope.narrow(&Condition::new(operator, key, &values.0)?)?;

@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 
-use crate::auth::access::{ForeignDecision, may};
+use crate::auth::access::{OwnerConsent, key_is_allowed};
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -82,10 +82,10 @@ fn key(restriction: Option<PolicyConfig>) -> Key {
 
 fn any_policy() -> impl Strategy<Value = PolicyConfig> {
     let actions = select(vec!["*", "queue:*", "*:get", "queue:get", "topic:*"]);
-    let things = select(vec!["*", "queue/*", "queue/a", "queue/a*", "topic/a"]);
-    let statement = (select(vec!["allow", "allow", "deny"]), actions, things);
-    let statement = statement.prop_map(|(effect, action, thing)| {
-        json!({"effect": effect, "actions": [action], "resources": [thing]})
+    let resources = select(vec!["*", "queue/*", "queue/a", "queue/a*", "topic/a"]);
+    let statement = (select(vec!["allow", "allow", "deny"]), actions, resources);
+    let statement = statement.prop_map(|(effect, action, resource)| {
+        json!({"effect": effect, "actions": [action], "resources": [resource]})
     });
     prop::collection::vec(statement, 0..4).prop_map(|statements| {
         serde_json::from_value(json!({ "statements": statements })).expect("a policy")
@@ -119,6 +119,6 @@ proptest! {
         let access = AccessRequest::new(action, thing);
         let (whole, part) = (key(None), key(Some(restriction.clone())));
         let alone = millrace_model::auth::access::allows([&restriction], &access);
-        prop_assert_eq!(may(&catalog, &part, &access, ForeignDecision::IsAsked), may(&catalog, &whole, &access, ForeignDecision::IsAsked) && alone);
+        prop_assert_eq!(key_is_allowed(&catalog, &part, &access, OwnerConsent::Evaluate), key_is_allowed(&catalog, &whole, &access, OwnerConsent::Evaluate) && alone);
     }
 }

@@ -65,7 +65,7 @@ impl CatalogApi<'_> {
         let timers = self
             .messaging()
             .timers_of(route.topic.group, current.id, any);
-        if timers.await?.size.space == 0 {
+        if timers.await?.size.state_id == 0 {
             return Ok(());
         }
         let detail =

@@ -22,7 +22,7 @@ impl UnnumberedTimers {
         // A guard can promote the trial without another command, so it is judged now.
         let newest = versions
             .trial
-            .map_or(versions.in_force, |trial| trial.version);
+            .map_or(versions.baseline, |trial| trial.version);
 
         let mut timers = Self::default();
         for (owners, count) in &tally.unnumbered {
@@ -32,7 +32,7 @@ impl UnnumberedTimers {
             }
             timers.unknown_version += count;
 
-            let firing = versions.finishers(newest, owners).next();
+            let firing = versions.versions_able_to_fire(newest, owners).next();
             if firing.is_some_and(|number| !versions.fits(number, &origins)) {
                 timers.may_skip_stages += count;
             }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::config::subscription::OnFailure;
 use millrace_model::event::Attribute;
-use millrace_model::jobs::cursor::{Cursor, Obstacle};
+use millrace_model::jobs::cursor::{BlockReason, Cursor};
 use millrace_model::log::command::{Advance, Replanned};
 use millrace_model::messaging::timer::{Timer, TimerId};
 use millrace_model::router::{PlanSide, Rejection};
@@ -37,7 +37,7 @@ pub(super) struct StepInputs<'h> {
     /// The state of a stateful plugin. Set only while the step is planned and committed.
     pub(super) memory: Option<&'h Arc<StepMemory>>,
     /// An obstacle that is known before the step is planned.
-    pub(super) blocked: Option<&'h Obstacle>,
+    pub(super) blocked: Option<&'h BlockReason>,
     /// For a step without events: the time up to which timers fire.
     pub(super) now: Option<Timestamp>,
     /// The sides of the step's events. Set only while the step is planned and committed.
@@ -83,7 +83,7 @@ pub(super) struct Step {
     pub(super) upto: u64,
     /// The last revision that changed the configuration on which the plans depend.
     pub(super) since: Revision,
-    pub(super) obstacle: Option<Obstacle>,
+    pub(super) obstacle: Option<BlockReason>,
     /// The number of timers that are done.
     pub(super) fired: u32,
     /// The deadline for planning.
@@ -267,7 +267,7 @@ impl Step {
                     timer.key, park.detail
                 )
             });
-            self.obstacle = Some(Obstacle {
+            self.obstacle = Some(BlockReason {
                 code: park.code.clone(),
                 detail,
                 plugin: park.plugin.clone(),

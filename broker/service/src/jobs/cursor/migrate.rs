@@ -11,13 +11,13 @@ use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::command::Migrate;
 use millrace_model::messaging::state::{Entry, Migration, StateSelection};
 use millrace_model::router::MigrateRequest;
-use millrace_model::{Answer, Proposal, Query, Refusal, Timestamp, limit};
+use millrace_model::{Proposal, Query, QueryResponse, Refusal, Timestamp, limit};
 use tokio::time::Instant;
 
 use super::pace::Pace;
 use super::run::PAUSE_MAX;
 use crate::base::lookup::ResolvedSubscription;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::messaging::plugin_state::StepMemory;
 use crate::rollout::deployments::GuardDecision;
 use crate::{Jobs, ServiceError};
@@ -81,7 +81,7 @@ impl Jobs<'_> {
             }
         };
 
-        let target = Deployable::new(&resolved.route.topic, Some(resolved.subscription));
+        let target = DeploymentTarget::new(&resolved.route.topic, Some(resolved.subscription));
         self.rollout()
             .end_deployment(&target, decision, None)
             .await?;
@@ -109,7 +109,7 @@ impl Jobs<'_> {
                 limit: limit::PAGE_ITEMS_MAX,
             },
         };
-        let Answer::State(old) = self.context.log().look(group, query).await? else {
+        let QueryResponse::State(old) = self.context.log().query_stale(group, query).await? else {
             return Ok(PartOutcome::Moved);
         };
 
@@ -142,7 +142,7 @@ impl Jobs<'_> {
         new_state: Arc<StepMemory>,
         mut part: Migrate,
     ) -> Result<PartOutcome, ServiceError> {
-        old.retain(|(_, value)| value.is_there(at));
+        old.retain(|(_, value)| value.is_live_at(at));
         let mut keys: Vec<_> = old.iter().map(|(key, _)| key.clone()).collect();
         let request = MigrateRequest {
             catalog: Arc::clone(resolved.catalog),

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::jobs::cursor::{Cursor, Start};
-use millrace_model::log::command::{Paired, Replay};
+use millrace_model::log::command::{Replay, TypedCommand};
 use millrace_model::{GroupId, Proposal, Refusal, SubscriptionId, limit};
 
 use crate::auth::access::{Action, Resource};
@@ -61,7 +61,8 @@ impl Jobs<'_> {
             .messaging()
             .cursor_of(route.topic.group, subscription.id)
             .await??;
-        self.auth().conceal(principal, names, &mut cursor.obstacle);
+        self.auth()
+            .redact_failure(principal, names, &mut cursor.obstacle);
         Ok(CursorStatus { cursor, last })
     }
 
@@ -137,7 +138,8 @@ impl Jobs<'_> {
             // A retry with the same idempotency key gets the cursor's current position.
             Execution::Repeat(_) => self.messaging().cursor_of(group, subscription.id).await??,
         };
-        self.auth().conceal(principal, names, &mut cursor.obstacle);
+        self.auth()
+            .redact_failure(principal, names, &mut cursor.obstacle);
         Ok(CursorStatus { cursor, last })
     }
 
@@ -201,7 +203,7 @@ impl Jobs<'_> {
         change: C,
     ) -> Result<Execution<Cursor>, ServiceError>
     where
-        C: Paired<Outcome = Cursor> + Clone,
+        C: TypedCommand<Outcome = Cursor> + Clone,
     {
         let mut attempt = 0;
         loop {
@@ -224,7 +226,7 @@ impl Jobs<'_> {
         sequence: u64,
     ) -> Result<BTreeSet<SubscriptionId>, ServiceError> {
         let mut waiting = BTreeSet::new();
-        for subscription in route.followers() {
+        for subscription in route.asynchronous_subscriptions() {
             let status = self
                 .messaging()
                 .cursor_of(route.topic.group, subscription.id)
@@ -248,7 +250,7 @@ fn first_unprocessed(cursor: &Cursor) -> u64 {
 
 /// Refuses a subscription that runs at publish time, and so has no cursor.
 fn check_asynchronous(subscription: &Subscription) -> Result<(), ServiceError> {
-    if subscription.is_follower() {
+    if subscription.is_asynchronous() {
         return Ok(());
     }
     let detail = "the subscription runs at publish time: only one with `run: from_events` \

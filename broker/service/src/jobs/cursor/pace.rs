@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_lane::{StepSize, Tenant, Turn, Turns};
-use millrace_model::jobs::cursor::{Cursor, Obstacle};
+use millrace_model::jobs::cursor::{BlockReason, Cursor};
 use millrace_model::limit;
 use millrace_model::router::PlanError;
 
@@ -83,9 +83,14 @@ impl Pace {
         self.has_overrun
     }
 
-    /// Records that a step finished `done` items in `time`, and ended at `obstacle`.
-    pub(super) fn record(&mut self, done: usize, time: Duration, obstacle: Option<&Obstacle>) {
-        let is_throttled = obstacle.is_some_and(|reason| reason.code == THROTTLED);
+    /// Records that a step finished `done` items in `time`, and ended at `block_reason`.
+    pub(super) fn record(
+        &mut self,
+        done: usize,
+        time: Duration,
+        block_reason: Option<&BlockReason>,
+    ) {
+        let is_throttled = block_reason.is_some_and(|reason| reason.code == THROTTLED);
         if is_throttled && done == 0 && time < SLOW_EVENT {
             // No plugin has run.
             return;
@@ -103,38 +108,38 @@ impl Pace {
     }
 
     /// Returns the obstacle to report for a backlog, if the plugin is slow.
-    pub(super) fn slowness(&self) -> Option<Obstacle> {
+    pub(super) fn slowness(&self) -> Option<BlockReason> {
         (self.slow_steps >= SLOW_STEPS).then(|| {
             let ms = SLOW_EVENT.as_millis();
-            obstacle(SLOW, format!("plugins take more than {ms} ms per event"))
+            block_reason(SLOW, format!("plugins take more than {ms} ms per event"))
         })
     }
 }
 
 /// Returns whether the cursor continues without a pause in spite of this obstacle.
-pub(crate) fn is_advisory(obstacle: &Obstacle) -> bool {
-    obstacle.code == SLOW && obstacle.plugin.is_none()
+pub(crate) fn is_advisory(block_reason: &BlockReason) -> bool {
+    block_reason.code == SLOW && block_reason.plugin.is_none()
 }
 
 /// Builds the obstacle of a cursor that has waited too long for a turn.
-pub(super) fn no_turn() -> Obstacle {
+pub(super) fn no_turn() -> BlockReason {
     let detail = "the subscription is waiting for its turn behind other busy subscriptions";
-    obstacle(BUSY, detail.to_owned())
+    block_reason(BUSY, detail.to_owned())
 }
 
 /// Builds the obstacle of a cursor whose step failed.
-pub(super) fn failure(error: &ServiceError) -> Obstacle {
+pub(super) fn failure(error: &ServiceError) -> BlockReason {
     let detail = match error {
         ServiceError::Planning(PlanError::FuelSpent(plugin)) => {
             format!("{plugin} is throttled by `fuel_per_second`")
         }
         other => other.to_string(),
     };
-    obstacle(error.code(), detail)
+    block_reason(error.code(), detail)
 }
 
-fn obstacle(code: &str, detail: String) -> Obstacle {
-    Obstacle {
+fn block_reason(code: &str, detail: String) -> BlockReason {
+    BlockReason {
         code: code.to_owned(),
         detail,
         plugin: None,

@@ -10,9 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_lane::Tenant;
 use millrace_model::Proposal;
-use millrace_model::jobs::cursor::{Cursor, Obstacle};
+use millrace_model::jobs::cursor::{BlockReason, Cursor};
 use millrace_model::log::command::Advance;
-use millrace_model::log::query::{EventsWanted, KeptEvent};
+use millrace_model::log::query::{EventsWanted, RetainedEventRef};
 use millrace_model::{Outcome, Refusal, Revision, SubscriptionId, limit};
 use tokio::time::timeout;
 
@@ -69,7 +69,7 @@ struct TaskState {
     fired: u64,
     pace: Pace,
     /// An obstacle to store in the cursor before the next step.
-    unreported: Option<Obstacle>,
+    unreported: Option<BlockReason>,
     /// The last cursor step whose FIFO deliveries are confirmed.
     relayed: Option<u64>,
 }
@@ -127,8 +127,8 @@ impl Jobs<'_> {
             // The task ends soon. Until then nothing may be planned, which would park the events.
             return Ok(Some(PAUSE_MAX));
         }
-        if let Some(obstacle) = state.unreported.take() {
-            return self.report(resolved, &obstacle, state).await;
+        if let Some(block_reason) = state.unreported.take() {
+            return self.report(resolved, &block_reason, state).await;
         }
 
         let cursor = self.cursor_or_read(resolved, state.cursor.take()).await?;
@@ -199,7 +199,7 @@ impl Jobs<'_> {
     async fn report(
         self,
         resolved: ResolvedSubscription<'_>,
-        obstacle: &Obstacle,
+        block_reason: &BlockReason,
         state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
         let CursorStatus { cursor, last } = self
@@ -207,7 +207,7 @@ impl Jobs<'_> {
             .cursor_of(resolved.group(), resolved.subscription.id)
             .await??;
         let inputs = StepInputs {
-            blocked: Some(obstacle),
+            blocked: Some(block_reason),
             ..StepInputs::new(resolved, &cursor)
         };
 
@@ -223,7 +223,7 @@ impl Jobs<'_> {
     async fn take_step(
         self,
         inputs: StepInputs<'_>,
-        events: &[(KeptEvent, Bytes)],
+        events: &[(RetainedEventRef, Bytes)],
         state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
         let Some(sides) = self.sides(inputs.resolved(), inputs.cursor, events).await? else {
@@ -270,7 +270,7 @@ impl Jobs<'_> {
     async fn commit_step(
         self,
         inputs: StepInputs<'_>,
-        events: &[(KeptEvent, Bytes)],
+        events: &[(RetainedEventRef, Bytes)],
         state: &mut TaskState,
     ) -> Result<Option<Duration>, ServiceError> {
         let cursor = inputs.cursor;
@@ -343,8 +343,8 @@ fn read_step_outcome(outcome: Outcome) -> Option<StepOutcome> {
 }
 
 /// Returns the longest pause before a subscription retries after this obstacle.
-fn max_pause(obstacle: Option<&Obstacle>) -> Option<Duration> {
-    let reason = obstacle?;
+fn max_pause(block_reason: Option<&BlockReason>) -> Option<Duration> {
+    let reason = block_reason?;
     if pace::is_advisory(reason) {
         None
     } else if reason.plugin.is_some() {
@@ -367,7 +367,7 @@ fn wanted(leadership: &Leadership) -> BTreeMap<(SubscriptionId, Revision), Versi
     let mut wanted = BTreeMap::new();
     let routes = leadership.catalog.topics.values();
     for route in routes.filter(|route| leadership.groups.contains(&route.topic.group)) {
-        for subscription in route.followers() {
+        for subscription in route.asynchronous_subscriptions() {
             let config = &subscription.settings.config;
             let version = subscription.settings.version;
             if !config.paused || config.migration().is_some() {

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::catalog::{RoutingChange, Subscription};
 use millrace_model::jobs::cursor::Cursor;
-use millrace_model::log::query::KeptEvent;
-use millrace_model::messaging::memory::Memory;
+use millrace_model::log::query::RetainedEventRef;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::rollout::change::{Acceptance, ChangeScore};
-use millrace_model::router::{Plan, PlanSide, Scope};
+use millrace_model::router::{Plan, PlanScope, PlanSide};
 use millrace_model::{Catalog, Query};
 
 use crate::base::lookup::ResolvedSubscription;
@@ -72,7 +72,7 @@ impl Jobs<'_> {
         self,
         resolved: ResolvedSubscription<'_>,
         cursor: &Cursor,
-        events: &[(KeptEvent, Bytes)],
+        events: &[(RetainedEventRef, Bytes)],
     ) -> Result<Option<Sides>, ServiceError> {
         let ResolvedSubscription {
             catalog,
@@ -137,11 +137,11 @@ impl Jobs<'_> {
     pub(super) async fn plan_and_score(
         self,
         resolved: ResolvedSubscription<'_>,
-        scope: Scope,
+        scope: PlanScope,
         slice: Slice,
-        memory: Option<Arc<dyn Memory>>,
+        memory: Option<Arc<dyn PluginStateAccess>>,
     ) -> Result<Vec<Plan>, ServiceError> {
-        let is_scored = slice.side.is_traced && matches!(scope, Scope::Follow(_));
+        let is_scored = slice.side.is_traced && matches!(scope, PlanScope::Follow(_));
         let plans = self.messaging().replan(
             resolved.catalog,
             resolved.route,
@@ -182,7 +182,8 @@ impl Jobs<'_> {
                 let has_failed = !new_failures.is_empty();
                 score.cursors.entry(*id).or_default().count(has_failed);
                 // Timers also count apart, so that many events cannot hide their failures.
-                if has_member_timers && versions.setters(event).contains(&versions.in_force) {
+                if has_member_timers && versions.origin_versions(event).contains(&versions.baseline)
+                {
                     score.timers.entry(*id).or_default().count(has_failed);
                 }
             }
@@ -217,7 +218,7 @@ impl Jobs<'_> {
         let slice = Slice { side, ..slice };
         let plans = self
             .messaging()
-            .replan(catalog, route, Scope::Repeat(old), slice, None);
+            .replan(catalog, route, PlanScope::Repeat(old), slice, None);
         Some(
             plans
                 .await

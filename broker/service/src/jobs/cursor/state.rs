@@ -15,7 +15,7 @@ use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::messaging::plugin_state::timers::NEXT_TIMER;
 use crate::messaging::plugin_state::{check_not_migrating, has_timers};
-use crate::{Charge, CursorStatus, Jobs, Principal, ServiceError, SubscriptionName};
+use crate::{CursorStatus, Jobs, MemoryReservation, Principal, ServiceError, SubscriptionName};
 
 /// The size of values at which a page ends.
 const PAGE_BYTES: usize = 3 * 1024 * 1024;
@@ -36,7 +36,7 @@ pub struct StatePage {
     /// The size of `entries`, in bytes.
     pub bytes: usize,
     /// The memory reserved for the response.
-    pub charge: Charge,
+    pub charge: MemoryReservation,
 }
 
 /// A change of a plugin's state by a request.
@@ -132,7 +132,7 @@ fn timer_writes(
 /// Returns the digests of the versions that have set a stored timer.
 fn origin_digests(route: &TopicRoute, subscription: &Subscription, timer: &Entry) -> Vec<String> {
     let event = Timer::from_entry(timer.clone()).event(&route.topic.name, &subscription.name);
-    let origins = subscription.versions.setters(&event).into_iter();
+    let origins = subscription.versions.origin_versions(&event).into_iter();
     origins
         .filter_map(|version| subscription.versions.get(version)?.digest())
         .collect()
@@ -381,6 +381,6 @@ impl Jobs<'_> {
             .messaging()
             .timers_of(route.topic.group, subscription.id, NEXT_TIMER)
             .await?;
-        Ok(page.size.space > 0)
+        Ok(page.size.state_id > 0)
     }
 }

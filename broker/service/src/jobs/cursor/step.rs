@@ -8,9 +8,9 @@ use bytes::Bytes;
 use millrace_lane::StepSize;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::{Advance, Replanned};
-use millrace_model::log::query::KeptEvent;
+use millrace_model::log::query::RetainedEventRef;
 use millrace_model::messaging::timer;
-use millrace_model::router::Scope;
+use millrace_model::router::PlanScope;
 use millrace_model::{Event, Feature, Proposal, Revision, Stamp, SubscriptionConfig};
 use tokio::time::{Instant, timeout};
 
@@ -28,7 +28,7 @@ impl Jobs<'_> {
     pub(super) async fn plan_step(
         self,
         inputs: StepInputs<'_>,
-        events: &[(KeptEvent, Bytes)],
+        events: &[(RetainedEventRef, Bytes)],
         attempts: &mut Attempts,
         pace: &mut Pace,
     ) -> Proposal<Advance> {
@@ -85,7 +85,7 @@ impl Jobs<'_> {
     async fn fill_step(
         self,
         inputs: StepInputs<'_>,
-        events: &[(KeptEvent, Bytes)],
+        events: &[(RetainedEventRef, Bytes)],
         timers_max: u32,
         attempts: &mut Attempts,
         step: &mut Step,
@@ -123,9 +123,9 @@ impl Jobs<'_> {
             }
             let subscription = Arc::clone(inputs.subscription);
             let scope = if repeats.contains(&first.sequence) {
-                Scope::Repeat(subscription)
+                PlanScope::Repeat(subscription)
             } else {
-                Scope::Follow(subscription)
+                PlanScope::Follow(subscription)
             };
             let planned = self
                 .plan_together(inputs, scope, slice, &mut step.since)
@@ -163,8 +163,8 @@ impl Jobs<'_> {
     async fn plan_together(
         self,
         inputs: StepInputs<'_>,
-        scope: Scope,
-        events: &[(KeptEvent, Bytes)],
+        scope: PlanScope,
+        events: &[(RetainedEventRef, Bytes)],
         since: &mut Revision,
     ) -> Result<Vec<PlannedItem>, ServiceError> {
         let subscription = inputs.subscription;
@@ -237,9 +237,9 @@ impl Jobs<'_> {
 /// Splits events into the runs that can be planned together. `repeats` were planned before.
 fn slices<'e>(
     inputs: StepInputs<'_>,
-    events: &'e [(KeptEvent, Bytes)],
+    events: &'e [(RetainedEventRef, Bytes)],
     repeats: &BTreeSet<u64>,
-) -> Vec<&'e [(KeptEvent, Bytes)]> {
+) -> Vec<&'e [(RetainedEventRef, Bytes)]> {
     // The group may apply only a part of the step, so a copy of the state needs a savepoint
     // before each event.
     let has_copy = inputs
@@ -263,9 +263,9 @@ fn slices<'e>(
 }
 
 /// Returns whether the next events are replayed, or are older than the subscription.
-fn is_past(inputs: StepInputs<'_>, events: &[(KeptEvent, Bytes)]) -> bool {
+fn is_past(inputs: StepInputs<'_>, events: &[(RetainedEventRef, Bytes)]) -> bool {
     let created_at = inputs.subscription.settings.created_at;
-    let is_older = |(event, _): &(KeptEvent, Bytes)| event.accepted_at < created_at;
+    let is_older = |(event, _): &(RetainedEventRef, Bytes)| event.accepted_at < created_at;
     inputs.cursor.replay.is_some() || events.first().is_some_and(is_older)
 }
 

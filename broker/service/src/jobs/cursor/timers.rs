@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::jobs::cursor::Cursor;
-use millrace_model::messaging::memory::{Memory as _, Moved};
+use millrace_model::messaging::memory::{PluginStateAccess as _, StateConflict};
 use millrace_model::messaging::timer::Timer;
-use millrace_model::router::{PlanError, Scope};
-use millrace_model::{Answer, Catalog, Query, SubscriptionConfig, Timestamp};
+use millrace_model::router::{PlanError, PlanScope};
+use millrace_model::{Catalog, Query, QueryResponse, SubscriptionConfig, Timestamp};
 
 use super::draft::{Attempts, PlannedItem, Step, StepInputs};
 use crate::messaging::plugin_state::timers::{DueTimers, NEXT_TIMER, NextItem};
@@ -40,7 +40,7 @@ pub(crate) fn fires(catalog: &Catalog, config: &SubscriptionConfig) -> bool {
 }
 
 /// The error of a step whose plugin state has changed since the step began.
-fn state_conflict(conflict: Moved) -> ServiceError {
+fn state_conflict(conflict: StateConflict) -> ServiceError {
     PlanError::Unavailable(conflict.to_string()).into()
 }
 
@@ -67,9 +67,14 @@ impl<'s> Jobs<'s> {
             step: None,
             wanted: NEXT_TIMER,
         };
-        let first_due = match self.context.log().look(route.topic.group, query).await? {
-            Answer::Timers(page) => page.first_due(),
-            Answer::Refused(refusal) => return Err(refusal.into()),
+        let first_due = match self
+            .context
+            .log()
+            .query_stale(route.topic.group, query)
+            .await?
+        {
+            QueryResponse::Timers(page) => page.first_due(),
+            QueryResponse::Refused(refusal) => return Err(refusal.into()),
             _ => return Err(ServiceError::bug("expected timers")),
         };
         let Some(first_due) = first_due else {
@@ -221,9 +226,9 @@ impl StepTimers<'_> {
             side: inputs.side,
         };
         let scope = if is_repeat {
-            Scope::Repeat(Arc::clone(subscription))
+            PlanScope::Repeat(Arc::clone(subscription))
         } else {
-            Scope::Follow(Arc::clone(subscription))
+            PlanScope::Follow(Arc::clone(subscription))
         };
 
         let memory = Some(self.memory.lend());

@@ -22,7 +22,7 @@ pub(crate) enum Payer {
 
 /// The node's budgets for requests that bring data.
 #[derive(Debug)]
-pub(crate) struct Admission {
+pub(crate) struct RequestBudgets {
     requests: Budget,
     bytes: Budget,
     /// Separate from events, since a component stays in memory for the minutes of its compilation.
@@ -51,7 +51,7 @@ pub struct Permit {
     bytes: usize,
 }
 
-impl Admission {
+impl RequestBudgets {
     pub(crate) fn new(requests: usize, bytes: usize) -> Self {
         Self {
             requests: Budget::new(requests),
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_requests_memory_is_released() {
-        let admission = Admission::new(1, 10);
+        let admission = RequestBudgets::new(1, 10);
         let mut first = admission.admit(Payer::Sole).expect("room");
         assert!(admission.admit(Payer::Sole).is_err());
         first.grow_to(8).expect("fits");
@@ -172,7 +172,7 @@ mod tests {
     fn one_account_leaves_a_fifth_of_the_requests_and_bytes() {
         let [greedy, other] =
             ["100000000001", "100000000002"].map(|it| Payer::Shared(it.parse().unwrap()));
-        let admission = Admission::new(100, 100 << 20);
+        let admission = RequestBudgets::new(100, 100 << 20);
         let mut held = Vec::from_iter(std::iter::from_fn(|| admission.admit(greedy).ok()));
         assert_eq!(held.len(), 80);
         let grown = held.iter_mut().filter_map(|it| it.grow_to(2 << 20).ok());

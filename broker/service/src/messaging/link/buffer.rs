@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::catalog::Queue;
-use millrace_model::config::link::Record;
-use millrace_model::log::command::{Confirm, ConfirmWithTally, Paired as _};
-use millrace_model::log::query::Peeked;
+use millrace_model::config::link::StoredLinkState;
+use millrace_model::log::command::{Confirm, ConfirmWithTally, TypedCommand as _};
+use millrace_model::log::query::PeekedEntry;
 use millrace_model::{Command, Feature, KeyScope, Proposal, Query, limit};
 
 use crate::base::error::ServiceError;
@@ -17,7 +17,7 @@ impl Messaging<'_> {
     ///
     /// # Errors
     /// `queue_not_found`, `queue_moving`, or an availability error.
-    pub async fn link_progress(self, buffer: &Queue) -> Result<Record, ServiceError> {
+    pub async fn link_progress(self, buffer: &Queue) -> Result<StoredLinkState, ServiceError> {
         let read = self.context.locate(buffer.name.as_str(), |_, queue| {
             self.link_record(queue.group, KeyScope::Queue(buffer.id), 0)
         });
@@ -33,13 +33,13 @@ impl Messaging<'_> {
         buffer: &Queue,
         after: u64,
         limit: u32,
-    ) -> Result<Vec<(Peeked, Bytes)>, ServiceError> {
+    ) -> Result<Vec<(PeekedEntry, Bytes)>, ServiceError> {
         let query = Query::LinkBuffer {
             queue: buffer.id,
             after,
             limit,
         };
-        let mut entries: Vec<Peeked> = self.context.read(buffer.group, query).await??;
+        let mut entries: Vec<PeekedEntry> = self.context.read(buffer.group, query).await??;
 
         // The first entry is kept even if it exceeds the size of a batch.
         let mut bytes = 0;
@@ -74,10 +74,10 @@ impl Messaging<'_> {
         self,
         buffer: &Queue,
         upto: u64,
-        record: &mut Record,
+        record: &mut StoredLinkState,
     ) -> Result<(), ServiceError> {
         record.progress.step += 1;
-        let Record { progress, tally } = *record;
+        let StoredLinkState { progress, tally } = *record;
         let confirm = Confirm {
             queue: buffer.id,
             upto,
@@ -90,7 +90,7 @@ impl Messaging<'_> {
             confirm.into()
         };
         self.context
-            .commit_any(buffer.group, Proposal::bare(command), Confirm::told)
+            .commit_any(buffer.group, Proposal::bare(command), Confirm::from_outcome)
             .await??;
         Ok(())
     }

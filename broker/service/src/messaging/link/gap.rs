@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_model::catalog::{Link, Queue, Topic, TopicRoute};
 use millrace_model::jobs::cursor::Start;
-use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::log::query::{DeliveryRecordQuery, DeliveryRecords, RetainedEventRef};
 use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::{Catalog, Query, Refusal, Stamp, SubscriptionId, Timestamp, limit};
 
 use crate::base::error::ServiceError;
 use crate::base::lookup;
-use crate::limits::memory::cut;
+use crate::limits::memory::truncate_to_response_limit;
 use crate::messaging::Messaging;
 
 /// Tells which entries of a link's buffer were sent after the target's mark. An entry has a
@@ -35,7 +35,7 @@ impl SentBounds {
     }
 
     /// Counts the entries of an event that were sent after the target's mark.
-    fn count_sent(&self, event: &KeptEvent, outputs: &EventOutputs) -> u64 {
+    fn count_sent(&self, event: &RetainedEventRef, outputs: &EventOutputs) -> u64 {
         let sent = self.position.saturating_add(1)..self.first_unsent_entry;
         let mut count = count_entries(outputs, sent);
 
@@ -67,7 +67,7 @@ impl Messaging<'_> {
         link: &Link,
         buffer: &Queue,
         position: u64,
-        mut each: impl FnMut(&KeptEvent, &Bytes, u64),
+        mut each: impl FnMut(&RetainedEventRef, &Bytes, u64),
     ) -> Result<bool, ServiceError> {
         let catalog = self.context.fresh().await?;
         let topic = &topic_of(&catalog, link)?.topic;
@@ -110,7 +110,7 @@ impl Messaging<'_> {
         let mut first_hole = None;
         let mut has_holes = false;
         while from < end {
-            let MadeEvents { mut events, next } =
+            let DeliveryRecords { mut events, next } =
                 self.delivery_page(topic, subscription, from).await?;
             from = if next > from { next } else { end };
 
@@ -131,7 +131,7 @@ impl Messaging<'_> {
             events.retain(|(event, outputs)| {
                 event.sequence < end && bounds.count_sent(event, outputs) > 0
             });
-            if cut(&mut events, |(event, _)| event.payload) {
+            if truncate_to_response_limit(&mut events, |(event, _)| event.payload) {
                 from = events.last().map_or(from, |(last, _)| last.sequence + 1);
             }
             let payloads = events.iter().map(|(event, _)| event.payload).collect();
@@ -149,8 +149,8 @@ impl Messaging<'_> {
         topic: &Topic,
         subscription: SubscriptionId,
         from: u64,
-    ) -> Result<MadeEvents, ServiceError> {
-        let query = Query::Made(MadeWanted {
+    ) -> Result<DeliveryRecords, ServiceError> {
+        let query = Query::Made(DeliveryRecordQuery {
             topic: topic.id,
             subscription,
             from,

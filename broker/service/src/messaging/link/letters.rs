@@ -8,13 +8,13 @@ use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::PullKind;
 use millrace_model::log::command::Purge;
-use millrace_model::log::query::{EntryState, Peeked, States};
+use millrace_model::log::query::{EntryState, PeekedEntry, States};
 use millrace_model::{Catalog, Event, Name, Query, Refusal, limit};
 
 use super::pulled::{Pulled, SourceHistory, letter_name, source_queue};
 use crate::auth::access::{Action, Principal, Resource};
 use crate::base::error::ServiceError;
-use crate::limits::memory::cut;
+use crate::limits::memory::truncate_to_response_limit;
 use crate::messaging::Messaging;
 use crate::messaging::import::NO_QUEUE;
 
@@ -101,7 +101,7 @@ impl Messaging<'_> {
         // Take the link's dead letters that the state machine cannot move back by itself.
         let source_name = letter_name(link);
         let is_in_other_group = source.is_some_and(|source| source.group != queue.group);
-        let is_wanted = |entry: &Peeked| {
+        let is_wanted = |entry: &PeekedEntry| {
             let Some(origin) = &entry.dead_letter else {
                 return false;
             };
@@ -130,8 +130,8 @@ impl Messaging<'_> {
                 after,
                 limit: limit::PAGE_ITEMS_MAX,
             };
-            let mut entries: Vec<Peeked> = self.context.read(queue.group, query).await??;
-            cut(&mut entries, |entry| entry.payload);
+            let mut entries: Vec<PeekedEntry> = self.context.read(queue.group, query).await??;
+            truncate_to_response_limit(&mut entries, |entry| entry.payload);
             entries.truncate(usize::try_from(unseen).unwrap_or(usize::MAX));
             unseen -= entries.len() as u64;
             let Some(last) = entries.last() else { break };
@@ -156,7 +156,7 @@ impl Messaging<'_> {
         self,
         link: &Link,
         queue: &Queue,
-        entry: &Peeked,
+        entry: &PeekedEntry,
         to: DestinationRef<'_>,
     ) -> Result<Option<u64>, ServiceError> {
         let read = self

@@ -10,7 +10,7 @@ use millrace_model::config::queue::QueueCounters;
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::log::command::{EventDeduplication, PullKind, PullOrigin};
 use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
-use millrace_model::messaging::intake::Vacancy;
+use millrace_model::messaging::intake::FreeCapacity;
 use millrace_model::{Account, Catalog, Event, Feature, Name, Query, Refusal, Timestamp, limit};
 
 use super::BatchResult;
@@ -109,7 +109,7 @@ impl Messaging<'_> {
             receive_count: 0,
             first_received_at: None,
             dead_at: self.context.clock().now(),
-            death: DeadLetterReason::Rejected,
+            cause: DeadLetterReason::Rejected,
             reason: Some(reason),
         };
 
@@ -224,8 +224,8 @@ impl Messaging<'_> {
         for partition in queues.into_iter().flat_map(|queue| queue.partitions()) {
             let read = self
                 .context
-                .read(partition.group, Query::Vacancy(partition.id));
-            let free: Vacancy = read.await??;
+                .read(partition.group, Query::FreeCapacity(partition.id));
+            let free: FreeCapacity = read.await??;
             max = max.min(count_fitting(&free, bytes));
         }
 
@@ -315,7 +315,7 @@ fn keep_history(item: &mut PulledItem, queue: &Queue, history: &SourceHistory, n
 }
 
 /// Returns how many messages of `message_bytes` fit into the `free` capacity of a queue.
-fn count_fitting(free: &Vacancy, message_bytes: u64) -> u64 {
+fn count_fitting(free: &FreeCapacity, message_bytes: u64) -> u64 {
     let message_bytes = message_bytes.max(1);
     let by_size = if !free.drops_oldest {
         // The last message may exceed the limit.
@@ -385,7 +385,7 @@ fn adopt_letter(
 
 /// Adapts a dead letter's origin to the cluster's format and to the size limit of its reason.
 fn storable(mut letter: DeadLetterOrigin, format: FormatVersion) -> DeadLetterOrigin {
-    letter.death = letter.death.stored_at(format);
+    letter.cause = letter.cause.stored_at(format);
     letter.reason = letter
         .reason
         .map(|reason| cut(&reason, limit::REJECT_REASON_BYTES_MAX));
@@ -419,7 +419,7 @@ fn refusing_queues<'c>(catalog: &'c Catalog, topic: &Name) -> Vec<&'c Arc<Queue>
             DestinationRef::Queue(name) => Vec::from_iter(catalog.queues.get(name)),
             DestinationRef::Topic(name) => catalog.reachable(name),
         });
-    queues.filter(|queue| queue.is_limited()).collect()
+    queues.filter(|queue| queue.rejects_when_full()).collect()
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use millrace_model::messaging::state::{Refusal, Size, Value, Write};
+use millrace_model::messaging::state::{Size, StateWriteError, Value, Write};
 use millrace_model::messaging::timer::{Timer, TimerId};
 use millrace_model::{Timestamp, limit};
 
@@ -109,14 +109,14 @@ impl Layer {
     }
 
     /// Writes a key for the current event, within the limits of one event.
-    pub(crate) fn write(&mut self, Write { key, value }: Write) -> Result<(), Refusal> {
+    pub(crate) fn write(&mut self, Write { key, value }: Write) -> Result<(), StateWriteError> {
         let bytes = key.len() + value.as_ref().map_or(0, |value| value.bytes.len());
         self.event_bytes += bytes;
 
         let is_new_key = !self.event_undo.contains_key(&key);
         let has_too_many_keys = is_new_key && self.event_undo.len() >= limit::STATE_EVENT_KEYS_MAX;
         if has_too_many_keys || self.event_bytes > limit::STATE_EVENT_BYTES_MAX {
-            return Err(Refusal::TooLarge);
+            return Err(StateWriteError::TooLarge);
         }
 
         self.bytes += bytes;
@@ -206,7 +206,7 @@ impl Layer {
         let are_timers = self.timer_index.is_some();
         let mut bytes = 0;
         self.written.retain(|key, value| match value {
-            Some(value) if are_timers || value.is_there(self.at) => {
+            Some(value) if are_timers || value.is_live_at(self.at) => {
                 bytes += key.len() + value.bytes.len();
                 true
             }
@@ -215,7 +215,7 @@ impl Layer {
         self.bytes = bytes;
 
         Size {
-            space: 0,
+            state_id: 0,
             keys: self.written.len() as u64,
             bytes: bytes as u64,
         }
@@ -250,7 +250,10 @@ impl Layer {
                 break;
             }
 
-            if value.as_ref().is_some_and(|value| value.is_there(self.at)) {
+            if value
+                .as_ref()
+                .is_some_and(|value| value.is_live_at(self.at))
+            {
                 live_count += 1;
             }
             writes.push((key.clone(), value.clone()));

@@ -88,9 +88,9 @@ async fn keys_values_and_changes_have_limits() {
     };
     let max = (limit::STATE_KEY_BYTES_MAX, limit::STATE_VALUE_BYTES_MAX);
     for (write, refusal) in [
-        (write(0, 1), Err(Refusal::BadKey)),
-        (write(max.0 + 1, 1), Err(Refusal::BadKey)),
-        (write(1, max.1 + 1), Err(Refusal::TooLarge)),
+        (write(0, 1), Err(StateWriteError::BadKey)),
+        (write(max.0 + 1, 1), Err(StateWriteError::BadKey)),
+        (write(1, max.1 + 1), Err(StateWriteError::TooLarge)),
         (write(max.0, max.1), Ok(())),
     ] {
         assert_eq!(memory.write(write).await, Ok(refusal));

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use millrace_model::messaging::memory::{Memory as _, Moved};
-use millrace_model::messaging::state::{Refusal, StateSelection, Value, Write};
+use millrace_model::messaging::memory::{PluginStateAccess as _, StateConflict};
+use millrace_model::messaging::state::{StateSelection, StateWriteError, Value, Write};
 use millrace_model::messaging::timer::{Timer, TimerPage, TimerSelection};
-use millrace_model::{Answer, Feature, GroupId, Query, SubscriptionId, Timestamp};
+use millrace_model::{Feature, GroupId, Query, QueryResponse, SubscriptionId, Timestamp};
 
 use super::{COPY_BYTES_MAX, StepMemory};
 use crate::{Messaging, ServiceError};
@@ -101,7 +101,7 @@ impl Messaging<'_> {
             return Ok(self.context.clock().now());
         }
         match self.context.log().query(group, Query::Time).await? {
-            Answer::Time(now) => Ok(now),
+            QueryResponse::Time(now) => Ok(now),
             _ => Err(ServiceError::bug("expected a time")),
         }
     }
@@ -113,7 +113,7 @@ impl StepMemory {
         &self,
         until: Timestamp,
         limit: u32,
-    ) -> Result<DueTimers<'_>, Moved> {
+    ) -> Result<DueTimers<'_>, StateConflict> {
         let page = self
             .read_timers(TimerSelection::Due { until, limit })
             .await?;
@@ -124,7 +124,7 @@ impl StepMemory {
         })
     }
 
-    async fn read_timers(&self, wanted: TimerSelection) -> Result<TimerPage, Moved> {
+    async fn read_timers(&self, wanted: TimerSelection) -> Result<TimerPage, StateConflict> {
         let Some(committed) = &self.committed else {
             return Ok(TimerPage::default());
         };
@@ -133,16 +133,21 @@ impl StepMemory {
             step: Some(committed.step),
             wanted,
         };
-        match committed.context.log().look(committed.group, query).await {
-            Ok(Answer::Timers(page)) => {
+        match committed
+            .context
+            .log()
+            .query_stale(committed.group, query)
+            .await
+        {
+            Ok(QueryResponse::Timers(page)) => {
                 self.timers_size.get_or_init(|| page.size);
                 Ok(page)
             }
-            _ => Err(Moved),
+            _ => Err(StateConflict),
         }
     }
 
-    pub(super) async fn find_timer(&self, key: String) -> Result<Option<Timer>, Moved> {
+    pub(super) async fn find_timer(&self, key: String) -> Result<Option<Timer>, StateConflict> {
         let changed = self.changes().timers.written.get(&key).cloned();
         if let Some(value) = changed {
             return Ok(value.map(|value| Timer::from_entry((key, value))));
@@ -152,16 +157,19 @@ impl StepMemory {
         Ok(entry.map(Timer::from_entry))
     }
 
-    pub(super) async fn change_timer(&self, write: Write) -> Result<Result<(), Refusal>, Moved> {
+    pub(super) async fn change_timer(
+        &self,
+        write: Write,
+    ) -> Result<Result<(), StateWriteError>, StateConflict> {
         if let Some(value) = &write.value
             && !self.has_timer_capacity(&write.key, value).await?
         {
-            return Ok(Err(Refusal::Full));
+            return Ok(Err(StateWriteError::Full));
         }
         Ok(self.changes().timers.write(write))
     }
 
-    async fn has_timer_capacity(&self, key: &str, value: &Value) -> Result<bool, Moved> {
+    async fn has_timer_capacity(&self, key: &str, value: &Value) -> Result<bool, StateConflict> {
         if self.is_copy {
             return Ok(self.changes().bytes() < COPY_BYTES_MAX);
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Topic, TopicRoute};
-use millrace_model::log::command::{EventOptions, Paired, Publish, Routed, Transferred};
+use millrace_model::log::command::{EventOptions, Publish, Routed, Transferred, TypedCommand};
 use millrace_model::observe::trace::SPANS;
 use millrace_model::router::Plan;
 use millrace_model::{GroupId, KeyScope, Proposal, Refusal};
@@ -52,7 +52,7 @@ struct Draft {
     pending: Vec<PendingResult>,
 }
 
-type PublishResult = GroupResult<<Publish as Paired>::Outcome>;
+type PublishResult = GroupResult<<Publish as TypedCommand>::Outcome>;
 
 impl<'a> Publishing<'a> {
     /// Publishes the events that passed the checks, and charges their plans to `permit`. Returns

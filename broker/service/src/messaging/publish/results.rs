@@ -95,7 +95,7 @@ pub(crate) fn results(
 /// Builds the result of one event. This attempt's explanation is added only if it agrees with the
 /// outcome, which may come from an earlier attempt.
 fn merged(result: Result<Accepted, Refusal>, entry: PendingResult) -> EventResult {
-    let was_declined = matches!(result, Err(Refusal::Declined(_)));
+    let was_declined = matches!(result, Err(Refusal::EarlyRejection(_)));
     let event = EventResult::of(result);
     if was_declined != entry.refused.is_some() {
         return event;

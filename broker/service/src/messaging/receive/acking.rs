@@ -88,7 +88,7 @@ impl Messaging<'_> {
         tokio::select! {
             biased;
             () = withdrawn, if principal.who.is_revocable() => Received::default(),
-            received = self.hand_out(leased, None) => received.unwrap_or_default(),
+            received = self.load_messages(leased, None) => received.unwrap_or_default(),
         }
     }
 

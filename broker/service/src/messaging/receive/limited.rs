@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::Receive;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{Refusal, Unavailable};
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ impl Messaging<'_> {
         queue: Arc<Queue>,
         receive: Receive,
         wait: Duration,
-    ) -> Result<Result<Vec<Message>, Refusal>, Unavailable> {
+    ) -> Result<Result<Vec<LeasedEvent>, Refusal>, Unavailable> {
         let until = Instant::now() + wait;
         let reservation = self.state.rates.reserve(&queue, receive.max, until).await;
         if reservation.count == 0 {

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::Receive;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use millrace_model::{BoxFuture, Refusal, Unavailable};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -30,7 +30,7 @@ impl<'a> Messaging<'a> {
         queue: &Arc<Queue>,
         receive: Receive,
         wait: Duration,
-    ) -> BoxFuture<'a, Reply<Vec<Message>>> {
+    ) -> BoxFuture<'a, Reply<Vec<LeasedEvent>>> {
         if queue.is_partitioned() {
             return Box::pin(self.receive_partitioned(
                 Arc::clone(queue),
@@ -47,7 +47,7 @@ impl<'a> Messaging<'a> {
         queue: Arc<Queue>,
         receive: Receive,
         until: Instant,
-    ) -> Reply<Vec<Message>> {
+    ) -> Reply<Vec<LeasedEvent>> {
         let lease = |partition: &Queue| {
             self.context.log().receive(
                 partition.group,

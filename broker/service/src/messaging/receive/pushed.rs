@@ -7,7 +7,7 @@ use millrace_model::Receipt;
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::{Receive, ReceiveAfter};
 use millrace_model::messaging::partition;
-use millrace_model::ports::Message;
+use millrace_model::ports::LeasedEvent;
 use tokio::time::Instant;
 
 use super::Share;
@@ -54,7 +54,7 @@ impl Messaging<'_> {
             needed_bytes = bytes(first);
             let share = self.fit_share(&mut leased).await;
             if !leased.messages.is_empty() {
-                return self.hand_out(leased, Some(share)).await;
+                return self.load_messages(leased, Some(share)).await;
             }
         }
     }
@@ -80,7 +80,11 @@ impl Messaging<'_> {
         if leased.messages.is_empty() {
             return Some(Received::default());
         }
-        Some(self.hand_out(leased, Some(share)).await.unwrap_or_default())
+        Some(
+            self.load_messages(leased, Some(share))
+                .await
+                .unwrap_or_default(),
+        )
     }
 
     /// Charges the messages to the queue's share of memory, and releases those that exceed it.
@@ -172,6 +176,6 @@ impl Messaging<'_> {
     }
 }
 
-fn bytes(message: &Message) -> usize {
+fn bytes(message: &LeasedEvent) -> usize {
     response_bytes(std::iter::once(message.lease.payload))
 }

@@ -7,7 +7,9 @@ use futures::future::join_all;
 use millrace_model::catalog::Queue;
 use millrace_model::log::command::{EventDeduplication, EventOptions, Send, Transferred};
 use millrace_model::log::outcome::Accepted;
-use millrace_model::{KeyScope, Marks, Proposal, Refusal, Unavailable, messaging::partition};
+use millrace_model::{
+    EntryMetadata, KeyScope, Proposal, Refusal, Unavailable, messaging::partition,
+};
 use tokio::time::Instant;
 
 use super::Sending;
@@ -24,7 +26,7 @@ pub(super) struct Item {
     /// The event's index in the request's checked events.
     index: usize,
     pub(super) options: EventOptions,
-    metadata: Marks,
+    metadata: EntryMetadata,
     /// Selects the partition; `None` if any will do.
     routing_key: Option<u64>,
     /// Whether its deduplication key is derived from the request's idempotency key.

@@ -119,7 +119,7 @@ impl Sending<'_> {
     ) -> GroupResult<Option<Vec<EventResult>>> {
         let messaging = self.messaging;
         let scope = KeyScope::Queue(queue.id);
-        if let Some(moving) = queue.moving.filter(|moving| moving.leaves) {
+        if let Some(moving) = queue.moving.filter(|moving| moving.handover_started) {
             let in_old_group = messaging
                 .find_earlier_results(moving.from, scope, key, true)
                 .await?;

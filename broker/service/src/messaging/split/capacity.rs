@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
 use millrace_model::catalog::Queue;
-use millrace_model::messaging::intake::{Intake, Vacancy};
+use millrace_model::messaging::intake::{EnqueueReason, FreeCapacity};
 use millrace_model::{Query, Refusal, limit};
 
 use super::{Split, SplitTarget};
@@ -29,7 +29,7 @@ impl Split<'_> {
         // As for any publish, the limits of queues in other groups do not count.
         let limited = reachable
             .into_iter()
-            .filter(|queue| queue.is_limited() && seen.insert(queue.id))
+            .filter(|queue| queue.rejects_when_full() && seen.insert(queue.id))
             .flat_map(|queue| queue.partitions())
             .filter(|partition| partition.group == topic.group);
         let full = self.messaging.full_queues(Vec::from_iter(limited)).await?;
@@ -62,15 +62,15 @@ impl Messaging<'_> {
         for queue in &queues {
             reads.push(
                 self.context
-                    .read::<Vacancy>(queue.group, Query::Vacancy(queue.id)),
+                    .read::<FreeCapacity>(queue.group, Query::FreeCapacity(queue.id)),
             );
         }
         let vacancies = try_join_all(reads).await?;
 
         let mut full = Vec::new();
-        for (queue, vacancy) in queues.into_iter().zip(vacancies) {
+        for (queue, capacity) in queues.into_iter().zip(vacancies) {
             // A queue that is moving or deleted does not answer, and is left to the command.
-            if vacancy.is_ok_and(|vacancy| !vacancy.takes(Intake::New, 1)) {
+            if capacity.is_ok_and(|capacity| !capacity.takes(EnqueueReason::New, 1)) {
                 full.push(queue);
             }
         }

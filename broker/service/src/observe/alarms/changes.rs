@@ -6,7 +6,7 @@ use millrace_model::observe::alarm::{
 use millrace_model::{Timestamp, limit};
 use serde_json::Number;
 
-use super::rule::Verdict;
+use super::rule::AlarmResult;
 
 /// An alarm's state at the end of a period, and its changes since the previous one.
 pub(super) struct Changes<'c> {
@@ -42,14 +42,14 @@ impl<'c> Changes<'c> {
         &mut self,
         name: &str,
         fired: Option<&Fired>,
-        verdict: Verdict,
+        verdict: AlarmResult,
         is_silenced: impl FnOnce() -> bool,
     ) {
         match (verdict, fired) {
-            (Verdict::Fires(value), Some(fired)) => {
+            (AlarmResult::Fires(value), Some(fired)) => {
                 // A notification is due if none was sent yet, or if it is time to repeat it.
                 let repeat_ms = self.config.repeat_seconds.map(|seconds| seconds * 1_000);
-                let is_due = match fired.told_at {
+                let is_due = match fired.notified_at {
                     Some(notified_at) => {
                         repeat_ms.is_some_and(|ms| notified_at.plus_ms(ms) <= self.at)
                     }
@@ -62,15 +62,15 @@ impl<'c> Changes<'c> {
                     self.firing.insert(name.to_owned(), fired.clone());
                 }
             }
-            (Verdict::Fires(value), None) if self.capacity > 0 => {
+            (AlarmResult::Fires(value), None) if self.capacity > 0 => {
                 self.capacity -= 1;
                 self.fire(name, self.at, value, !is_silenced());
             }
-            (Verdict::Rests(value) | Verdict::Pending(value), Some(fired)) => {
+            (AlarmResult::Rests(value) | AlarmResult::Pending(value), Some(fired)) => {
                 self.clear(name, fired, number(value));
             }
             // Without a value, the state stays as it is.
-            (Verdict::Unknown, Some(fired)) => {
+            (AlarmResult::Unknown, Some(fired)) => {
                 self.firing.insert(name.to_owned(), fired.clone());
             }
             _ => {}
@@ -81,7 +81,7 @@ impl<'c> Changes<'c> {
         let fired = Fired {
             since,
             value: number(value),
-            told_at: is_notified.then_some(self.at),
+            notified_at: is_notified.then_some(self.at),
         };
         let list = if is_notified {
             &mut self.notified
@@ -96,7 +96,7 @@ impl<'c> Changes<'c> {
     pub(super) fn clear(&mut self, name: &str, fired: &Fired, value: Number) {
         let mut seen = ObjectValue::new(name, fired);
         seen.value = value;
-        match fired.told_at {
+        match fired.notified_at {
             Some(_) => self.cleared.push(seen),
             None => self.cleared_silently.push(seen),
         }
@@ -147,9 +147,9 @@ mod tests {
         for (minute, (value, is_silenced)) in (1_u64..).zip(steps) {
             let mut changes = Changes::new(&config, Timestamp(minute * 60_000), &firing);
             let verdict = if *value > 0.0 {
-                Verdict::Fires(*value)
+                AlarmResult::Fires(*value)
             } else {
-                Verdict::Rests(0.0)
+                AlarmResult::Rests(0.0)
             };
             changes.note("q", firing.get("q"), verdict, || *is_silenced);
             let news;

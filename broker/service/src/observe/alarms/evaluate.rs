@@ -129,7 +129,7 @@ impl Observe<'_> {
             // Give up on a sample that is still missing long after the end of the period.
             return Ok(self.context.clock().now().0 / 1_000 > end + LATE_MAX);
         };
-        if note.news.is_empty() {
+        if note.transitions.is_empty() {
             return Ok(true);
         }
 
@@ -161,7 +161,7 @@ impl Observe<'_> {
         };
 
         let firing = note
-            .news
+            .transitions
             .iter_mut()
             .filter(|transition| transition.kind == NewsKind::Firing);
         for object in firing
@@ -182,7 +182,7 @@ impl Observe<'_> {
         let observe = self.with(&context);
 
         let queues = note
-            .news
+            .transitions
             .iter_mut()
             .filter(|transition| transition.kind == NewsKind::Firing && !transition.silenced)
             .flat_map(|transition| &mut transition.objects)
@@ -212,7 +212,7 @@ impl Observe<'_> {
     ) -> Option<AlarmEvaluation> {
         let config = &alarm.settings.config;
         let at = Timestamp(end * 1_000);
-        let status = catalog.standing.get(&alarm.name);
+        let status = catalog.alarm_states.get(&alarm.name);
         let AlarmStatus { firing, last } =
             status.map_or_else(Default::default, |status| (**status).clone());
         let mut changes = Changes::new(config, at, &firing);
@@ -238,14 +238,14 @@ impl Observe<'_> {
             changes.clear(name, fired, fired.value.clone());
         }
 
-        let (firing, news) = changes.news();
+        let (firing, transitions) = changes.news();
         Some(AlarmEvaluation {
             alarm: alarm.name.clone(),
             version: alarm.settings.version,
             last,
             at,
             firing,
-            news,
+            transitions,
         })
     }
 
@@ -278,14 +278,14 @@ pub(super) fn last_period(seconds: u64, now: Timestamp) -> u64 {
 /// of the resources that it watches. So unused accounts cost nothing.
 fn is_idle(alarm: &Alarm, objects_max: usize, catalog: &Catalog) -> bool {
     let is_shipped = alarm.settings.version == Revision(0);
-    is_shipped && objects_max == 0 && !catalog.standing.contains_key(&alarm.name)
+    is_shipped && objects_max == 0 && !catalog.alarm_states.contains_key(&alarm.name)
 }
 
 /// For how many objects the alarms of the default account fire, by severity. Operators watch this
 /// metric, and critical alarms of other accounts must not wake them.
 fn count_firing(catalog: &Catalog) -> [i64; 3] {
     let mut counts = [0; 3];
-    let statuses = catalog.standing.iter();
+    let statuses = catalog.alarm_states.iter();
     for (name, status) in statuses.filter(|(name, _)| name.account().is_none()) {
         if let Some(alarm) = catalog.alarms.get(name) {
             let count = i64::try_from(status.firing.len()).unwrap_or(i64::MAX);

@@ -7,14 +7,14 @@ use std::time::Duration;
 use millrace_model::catalog::Notifier;
 use millrace_model::config::subscription::Destination;
 use millrace_model::log::command::CatalogCommand;
-use millrace_model::observe::alarm::{NotifierConfig, Record};
+use millrace_model::observe::alarm::{AlarmLogEntry, NotifierConfig};
 use millrace_model::{
     Catalog, Command, Event, GroupId, Name, Outcome, Proposal, Refusal, Timestamp,
 };
 
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::catalog::resource::{Change, NamedResource};
+use crate::catalog::resource::{AuthorizedPut, NamedResource};
 use crate::messaging::event::key_of;
 use crate::{Leadership, Observe, Options, Principal, ServiceError};
 
@@ -29,7 +29,10 @@ const ONCE_MS: u64 = 3_600_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl NamedResource for Notifier {
-    async fn validate(change: Change<'_>, config: &mut NotifierConfig) -> Result<(), ServiceError> {
+    async fn validate(
+        change: AuthorizedPut<'_>,
+        config: &mut NotifierConfig,
+    ) -> Result<(), ServiceError> {
         if let Some(to) = config.inside() {
             let auth = change.api.auth();
             auth.authorize_for(change.principal, to.as_ref()).await?;
@@ -39,7 +42,7 @@ impl NamedResource for Notifier {
 
     /// Secrets that the configuration omits keep their stored values.
     async fn check(
-        change: Change<'_>,
+        change: AuthorizedPut<'_>,
         catalog: &Catalog,
         config: &NotifierConfig,
     ) -> Result<(), ServiceError> {
@@ -52,12 +55,15 @@ impl NamedResource for Notifier {
 impl Leadership {
     /// The notifications that this node has to send, oldest first: none unless it leads the
     /// catalog.
-    pub fn pending_notifications(&self) -> impl Iterator<Item = (&Name, &Arc<Record>)> {
+    pub fn pending_notifications(&self) -> impl Iterator<Item = (&Name, &Arc<AlarmLogEntry>)> {
         let records = self.catalog.alarm_log.values();
         let records = records.filter(|record| record.waits() && self.leads_catalog());
         records.flat_map(|record| {
-            let waiting = record.telling.iter().filter(|telling| telling.waits());
-            waiting.map(move |telling| (&telling.notifier, record))
+            let waiting = record
+                .notifications
+                .iter()
+                .filter(|notifications| notifications.waits());
+            waiting.map(move |notifications| (&notifications.notifier, record))
         })
     }
 }
@@ -84,8 +90,8 @@ impl Observe<'_> {
             loop {
                 let catalog = self.context.log().catalog();
                 let record = catalog.alarm_log.get(&number);
-                let telling = record.and_then(|record| record.telling.first());
-                if let Some(ended) = telling.filter(|telling| !telling.waits()) {
+                let notifications = record.and_then(|record| record.notifications.first());
+                if let Some(ended) = notifications.filter(|notifications| !notifications.waits()) {
                     return ended.failure.clone();
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;

@@ -27,7 +27,7 @@ pub struct Episode {
 
 /// What an alarm says of an object at the end of a period.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Verdict {
+pub(super) enum AlarmResult {
     /// The comparison holds for long enough, with this value.
     Fires(f64),
     /// It holds, and not for long enough yet.
@@ -58,26 +58,26 @@ impl Periods {
 
 /// The verdict on an object for the period that ends at `end`. It depends on whether the alarm
 /// fires for the object already.
-pub(super) fn verdict(rule: &AlarmConfig, line: &Line, end: u64, is_firing: bool) -> Verdict {
+pub(super) fn verdict(rule: &AlarmConfig, line: &Line, end: u64, is_firing: bool) -> AlarmResult {
     let periods = Periods::of(rule, line);
     let holds = |value, threshold: &Number| {
         let threshold = threshold.as_f64().unwrap_or(f64::NAN);
         rule.comparison.holds(value, threshold)
     };
     let Some(value) = value(rule, line, end, periods.seconds) else {
-        return Verdict::Unknown;
+        return AlarmResult::Unknown;
     };
 
     if is_firing {
         let clear = rule.clear_threshold.as_ref().unwrap_or(&rule.threshold);
         return if holds(value, clear) {
-            Verdict::Fires(value)
+            AlarmResult::Fires(value)
         } else {
-            Verdict::Rests(value)
+            AlarmResult::Rests(value)
         };
     }
     if !holds(value, &rule.threshold) {
-        return Verdict::Rests(value);
+        return AlarmResult::Rests(value);
     }
 
     // The alarm fires once the comparison has held for enough consecutive periods.
@@ -87,9 +87,9 @@ pub(super) fn verdict(rule: &AlarmConfig, line: &Line, end: u64, is_firing: bool
         earlier.is_some_and(|earlier| holds(earlier, &rule.threshold))
     });
     if held_before {
-        Verdict::Fires(value)
+        AlarmResult::Fires(value)
     } else {
-        Verdict::Pending(value)
+        AlarmResult::Pending(value)
     }
 }
 
@@ -107,17 +107,17 @@ pub(super) fn episodes(rule: &AlarmConfig, line: &Line, now: u64) -> Vec<Episode
             .last_mut()
             .filter(|episode| episode.until.is_none());
         match (verdict(rule, line, end, ongoing.is_some()), ongoing) {
-            (Verdict::Fires(value), Some(episode))
+            (AlarmResult::Fires(value), Some(episode))
                 if rule.comparison.holds(value, episode.peak) =>
             {
                 episode.peak = value;
             }
-            (Verdict::Fires(peak), None) => episodes.push(Episode {
+            (AlarmResult::Fires(peak), None) => episodes.push(Episode {
                 from: end,
                 until: None,
                 peak,
             }),
-            (Verdict::Rests(_), Some(episode)) => episode.until = Some(end),
+            (AlarmResult::Rests(_), Some(episode)) => episode.until = Some(end),
             _ => {}
         }
     }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_model::catalog::Alarm;
-use millrace_model::observe::alarm::{Fired, Record};
+use millrace_model::observe::alarm::{AlarmLogEntry, Fired};
 use millrace_model::{Catalog, Refusal};
 
 use super::evaluate::last_period;
-use super::rule::Verdict;
+use super::rule::AlarmResult;
 use super::targets::Targets;
 use super::view::{self, View};
 use crate::auth::access::{Action, Resource};
@@ -207,7 +207,7 @@ impl Observe<'_> {
     /// Adds the objects for which an alarm fires.
     fn add_firing(self, alarm: &Arc<Alarm>, catalog: &Catalog, page: &mut Page<'_>) {
         let now = self.context.clock().now();
-        let status = catalog.standing.get(&alarm.name);
+        let status = catalog.alarm_states.get(&alarm.name);
         let firing = status.into_iter().flat_map(|status| &status.firing);
         let states = firing.map(|(object, fired)| AlarmView {
             alarm: Arc::clone(alarm),
@@ -233,18 +233,18 @@ impl Observe<'_> {
         let config = &alarm.settings.config;
         let end = last_period(config.period_seconds, self.context.clock().now());
         let view = View::at(self, config, end);
-        let status = catalog.standing.get(&alarm.name);
+        let status = catalog.alarm_states.get(&alarm.name);
         let fires = |name: &str| status.is_some_and(|status| status.firing.contains_key(name));
         let targets = Targets::seen(catalog, self.context.account());
         let objects = view::watched(self, config, objects_max, &targets);
 
         for object in objects.filter(|object| !fires(&object.name)) {
             let (state, value) = match view.verdict(&object, end, false) {
-                Verdict::Fires(value) | Verdict::Pending(value) => {
+                AlarmResult::Fires(value) | AlarmResult::Pending(value) => {
                     (AlarmState::Pending, Some(value))
                 }
-                Verdict::Rests(value) => (AlarmState::Ok, Some(value)),
-                Verdict::Unknown => (AlarmState::Ok, None),
+                AlarmResult::Rests(value) => (AlarmState::Ok, Some(value)),
+                AlarmResult::Unknown => (AlarmState::Ok, None),
             };
             page.add(AlarmView {
                 alarm: Arc::clone(alarm),
@@ -267,7 +267,7 @@ impl Observe<'_> {
         alarm: Option<&str>,
         before: Option<u64>,
         limit: usize,
-    ) -> Result<Vec<Arc<Record>>, ServiceError> {
+    ) -> Result<Vec<Arc<AlarmLogEntry>>, ServiceError> {
         let resource = Resource::Alarm(alarm.unwrap_or("*"));
         self.auth()
             .authorize(principal, Action::Get, resource)
@@ -287,19 +287,23 @@ impl Observe<'_> {
     }
 
     /// Returns an entry of the alarm log without the objects that `principal` may not see.
-    fn redact_log_entry(self, principal: Principal, entry: &Arc<Record>) -> Arc<Record> {
+    fn redact_log_entry(
+        self,
+        principal: Principal,
+        entry: &Arc<AlarmLogEntry>,
+    ) -> Arc<AlarmLogEntry> {
         let rule = &entry.rule;
         if self.auth().may_get(principal, view::of(rule)) {
             return Arc::clone(entry);
         }
 
-        let mut redacted = Record::clone(entry);
-        let transition = &mut redacted.news;
+        let mut redacted = AlarmLogEntry::clone(entry);
+        let transition = &mut redacted.transition;
         transition.objects.retain(|object| {
             self.auth()
                 .may_get(principal, view::called(rule, &object.name))
         });
-        transition.more += (entry.news.objects.len() - transition.objects.len()) as u64;
+        transition.more += (entry.transition.objects.len() - transition.objects.len()) as u64;
         Arc::new(redacted)
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use millrace_model::observe::alarm::{AlarmConfig, Missing, SAMPLE_SECONDS, Statistic};
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, Metric, Object as Kind};
+use millrace_model::observe::metric::{Metric, Object as Kind, Stats};
 use millrace_model::watch::{Range, TimeSeries};
-use millrace_model::{Account, with_figures};
+use millrace_model::{Account, with_stats};
 
-use super::rule::{self, Line, Verdict};
+use super::rule::{self, AlarmResult, Line};
 use super::targets::Targets;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -178,11 +178,11 @@ impl<'v> View<'v> {
     }
 
     /// The verdict on an object for the period that ends at `end`.
-    pub(super) fn verdict(&self, object: &Object, end: u64, is_firing: bool) -> Verdict {
+    pub(super) fn verdict(&self, object: &Object, end: u64, is_firing: bool) -> AlarmResult {
         match (self.line(object), self.config.missing) {
             (Some(line), _) => rule::verdict(self.config, &line, end, is_firing),
-            (None, Missing::Fire) => Verdict::Fires(0.0),
-            (None, Missing::Clear) => Verdict::Rests(0.0),
+            (None, Missing::Fire) => AlarmResult::Fires(0.0),
+            (None, Missing::Clear) => AlarmResult::Rests(0.0),
         }
     }
 
@@ -192,16 +192,11 @@ impl<'v> View<'v> {
         let past = self.observe.state.watch.glance(key, self.range);
         let (_, name) = self.config.series();
         let kind = key.object();
-        Some(with_figures!(kind, F => self.values::<F>(kind, F::series(name), &past)))
+        Some(with_stats!(kind, F => self.values::<F>(kind, F::series(name), &past)))
     }
 
     /// The values of a series. They are all unknown if this broker no longer has the series.
-    fn values<F: Figures>(
-        &self,
-        kind: Kind,
-        series: Option<&Metric<F>>,
-        past: &TimeSeries,
-    ) -> Line {
+    fn values<F: Stats>(&self, kind: Kind, series: Option<&Metric<F>>, past: &TimeSeries) -> Line {
         let times = (past.from..).step_by(usize::try_from(past.step).unwrap_or(1));
         let value = |(point, at): (&Option<Vec<u64>>, u64)| {
             self.known.at(at)?;

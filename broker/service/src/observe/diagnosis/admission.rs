@@ -8,7 +8,7 @@ use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severit
 use millrace_model::observe::metric::Object;
 use millrace_model::{Catalog, Name};
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings};
 use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -17,7 +17,7 @@ const FIX: &str = "End this subscription with the same stages, or give its own t
                    admission.";
 
 impl Observe<'_> {
-    pub(super) fn examine_admissions(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) fn examine_admissions(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut findings = Vec::new();
         for route in scope.catalog.topics.values() {
             for subscription in route.subscriptions.values() {
@@ -33,7 +33,7 @@ impl Observe<'_> {
     /// Reports a subscription whose events skip the admission of a topic that it delivers to.
     fn bypassed_admission(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         source: &Topic,
         subscription: &Subscription,
     ) -> Option<ResourceFinding> {

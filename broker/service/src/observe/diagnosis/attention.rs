@@ -26,7 +26,7 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// What the parts of a diagnosis share.
 #[derive(Clone, Copy)]
-pub(super) struct Scope<'s> {
+pub(super) struct DiagnosisContext<'s> {
     pub(super) principal: Principal,
     pub(super) catalog: &'s Catalog,
     pub(super) survey: &'s Survey,
@@ -67,7 +67,7 @@ impl Observe<'_> {
 
         let catalog = self.context.log().catalog();
         let survey = self.survey().await?;
-        let scope = Scope {
+        let scope = DiagnosisContext {
             principal,
             catalog: &catalog,
             survey: &survey,
@@ -104,7 +104,7 @@ impl Observe<'_> {
 
     /// Runs the examinations of the account's resources. Those that wait for groups run
     /// concurrently.
-    async fn examine_resources(self, scope: Scope<'_>) -> ExaminedFindings {
+    async fn examine_resources(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let awaited = tokio::join!(
             self.examine_queues(scope),
             self.examine_subscriptions(scope),
@@ -150,7 +150,7 @@ impl Observe<'_> {
     }
 
     /// The queues in use that the caller may see, without the buffers of links.
-    fn visible_queues<'s>(self, scope: Scope<'s>) -> Vec<&'s QueueRow> {
+    fn visible_queues<'s>(self, scope: DiagnosisContext<'s>) -> Vec<&'s QueueRow> {
         let may_get = |name| self.auth().may_get(scope.principal, Resource::Queue(name));
         let sees_all = may_get("*");
         let rows = scope.survey.queues.values().filter(|row| {
@@ -163,7 +163,7 @@ impl Observe<'_> {
     }
 
     /// Examines the queues that are most likely in trouble, concurrently.
-    async fn examine_queues(self, scope: Scope<'_>) -> ExaminedFindings {
+    async fn examine_queues(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut suspects: Vec<_> = self
             .visible_queues(scope)
             .into_iter()
@@ -194,7 +194,7 @@ impl Observe<'_> {
     /// Returns the warnings and worse findings for one queue, or `None` if that takes too long.
     async fn examine_queue(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         row: &QueueRow,
         has_feeds: bool,
     ) -> Option<Vec<ResourceFinding>> {
@@ -219,7 +219,7 @@ impl Observe<'_> {
     }
 
     /// Counts dead letters and parked events, and finds the queue with the oldest ready message.
-    fn summary(self, scope: Scope<'_>) -> Summary {
+    fn summary(self, scope: DiagnosisContext<'_>) -> Summary {
         let mut summary = Summary::default();
         let mut oldest = None;
         for row in self.visible_queues(scope) {
@@ -263,7 +263,7 @@ struct Suspicion {
 }
 
 /// For a queue whose stats suggest a finding: a key that sorts the likely worst first.
-fn suspicion(row: &QueueRow, scope: Scope<'_>) -> Option<Suspicion> {
+fn suspicion(row: &QueueRow, scope: DiagnosisContext<'_>) -> Option<Suspicion> {
     let state = row.now.state;
     let totals = row.now.totals;
     let receivers = row.now.receivers;

@@ -8,7 +8,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::rollout::change::ChangeState;
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings};
 use super::findings::finding;
 use crate::Observe;
 
@@ -19,7 +19,7 @@ const OPEN_SECONDS_MAX: u64 = 3_600;
 const ROLLBACK_SECONDS_MAX: u64 = 86_400;
 
 impl Observe<'_> {
-    pub(super) fn examine_changes(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) fn examine_changes(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut findings = Vec::new();
         let mut later_members = BTreeSet::new();
 
@@ -41,7 +41,7 @@ impl Observe<'_> {
 
     fn examine_change(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         change: &RoutingChange,
         is_latest: bool,
     ) -> Option<Finding> {

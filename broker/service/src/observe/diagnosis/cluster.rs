@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
-use millrace_model::observe::metric::{Figures, NodeFigures, Object};
-use millrace_model::ports::Status;
+use millrace_model::observe::metric::{NodeStats, Object, Stats};
+use millrace_model::ports::ClusterStatus;
 use millrace_model::{Advice, CliCommand};
 
 use super::findings::finding;
@@ -14,16 +14,20 @@ use super::symptoms;
 use crate::Observe;
 
 impl Observe<'_> {
-    fn node_stats(self, node: u64) -> NodeFigures {
+    fn node_stats(self, node: u64) -> NodeStats {
         let values = self.state.watch.now(StatsKey::Node(node));
         values
-            .and_then(|values| NodeFigures::read(&values))
+            .and_then(|values| NodeStats::read(&values))
             .unwrap_or_default()
     }
 
     /// Examines the groups and nodes. A caller who may not read the cluster (`sees_all` is false)
     /// learns only what stops their own resources.
-    pub(super) fn examine_cluster(self, status: &Status, sees_all: bool) -> Vec<ResourceFinding> {
+    pub(super) fn examine_cluster(
+        self,
+        status: &ClusterStatus,
+        sees_all: bool,
+    ) -> Vec<ResourceFinding> {
         let mut findings = Vec::from_iter(leaderless(status));
         if let Some(on_hold) = hold(status) {
             findings.push(on_hold.about(Object::Group, "0"));
@@ -81,7 +85,7 @@ impl Observe<'_> {
 }
 
 /// Reports that the cluster is on hold.
-pub(super) fn hold(status: &Status) -> Option<Finding> {
+pub(super) fn hold(status: &ClusterStatus) -> Option<Finding> {
     if !status.is_held {
         return None;
     }
@@ -99,7 +103,7 @@ pub(super) fn hold(status: &Status) -> Option<Finding> {
 }
 
 /// Reports all groups without a leader in one finding. A halted group has a finding of its own.
-fn leaderless(status: &Status) -> Option<ResourceFinding> {
+fn leaderless(status: &ClusterStatus) -> Option<ResourceFinding> {
     let names: Vec<String> = status
         .groups
         .iter()

@@ -5,7 +5,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::{Advice, Catalog, Feature, Name};
 
-use super::attention::{ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, ExaminedFindings};
 use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -17,7 +17,7 @@ const TEXT: &str = "The filter's `exists: false` does not match events without a
                     attribute. If it was set before release 0.3.0, it did until that upgrade.";
 
 impl Observe<'_> {
-    pub(super) fn examine_filters(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) fn examine_filters(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut suspects = scope.catalog.topics.iter().flat_map(|(topic, route)| {
             let subscriptions = route
                 .subscriptions

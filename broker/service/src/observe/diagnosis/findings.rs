@@ -7,7 +7,7 @@ mod stuck;
 
 use millrace_model::catalog::Queue;
 use millrace_model::config::queue::{Overflow, QueueCounters};
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::push_status::PushHistory;
 use millrace_model::{Account, Advice, CliCommand, Name, Timestamp, limit};
@@ -52,7 +52,7 @@ pub(super) struct Facts<'q> {
     /// The subscriptions that bring much more than before.
     pub(super) jumped: Vec<String>,
     /// The subscriptions that are blocked or throttled.
-    pub(super) stalled: Vec<(String, Obstacle)>,
+    pub(super) stalled: Vec<(String, BlockReason)>,
     /// The topics that refuse what the queue refuses, as far as the caller may see them.
     pub(super) refusing: Vec<String>,
     pub(super) flow: Throughput,
@@ -344,13 +344,13 @@ impl Facts<'_> {
     }
 
     fn stalled(&self) -> Option<Finding> {
-        let ((first, obstacle), others) = self.stalled.split_first()?;
+        let ((first, block_reason), others) = self.stalled.split_first()?;
 
         let others = match others.len() {
             0 => String::new(),
             count => format!(" Other subscriptions that are held up: {count}."),
         };
-        let Obstacle { code, detail, .. } = obstacle;
+        let BlockReason { code, detail, .. } = block_reason;
         let text = format!("Subscription {first} is held up ({code}): {detail}.{others}");
         let evidence = Evidence {
             names: self.stalled.iter().map(|(name, _)| name.clone()).collect(),

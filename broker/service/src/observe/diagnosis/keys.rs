@@ -4,7 +4,7 @@ use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severit
 use millrace_model::observe::metric::Object;
 use millrace_model::{Advice, CliCommand};
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings};
 use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -13,7 +13,7 @@ use crate::observe::reports::keys::ExpiringKey;
 const DAY_SECONDS: u64 = 86_400;
 
 impl Observe<'_> {
-    pub(super) fn examine_keys(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) fn examine_keys(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut findings = Vec::new();
         for expiring in self.expiring_keys(scope.catalog) {
             let user = Resource::User(expiring.key.user.as_str());

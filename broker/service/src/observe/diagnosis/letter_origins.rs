@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use millrace_model::Name;
 use millrace_model::catalog::Queue;
-use millrace_model::log::query::Peeked;
+use millrace_model::log::query::PeekedEntry;
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, QueueFigures};
+use millrace_model::observe::metric::{QueueStats, Stats};
 
 use crate::Observe;
 
@@ -15,7 +15,7 @@ impl Observe<'_> {
     /// `configured` sources that have ever produced a dead letter count too.
     pub(super) fn letter_origins(
         self,
-        sample: &[Peeked],
+        sample: &[PeekedEntry],
         entries: u64,
         configured: &[Name],
     ) -> Vec<Name> {
@@ -40,7 +40,7 @@ impl Observe<'_> {
 
     fn may_have_produced_letters(self, queue: &Queue) -> bool {
         let values = self.state.watch.now(StatsKey::Queue(queue.id));
-        let stats = values.and_then(|values| QueueFigures::read(&values));
+        let stats = values.and_then(|values| QueueStats::read(&values));
         stats.is_none_or(|stats| stats.totals.dead_lettered > 0)
     }
 }

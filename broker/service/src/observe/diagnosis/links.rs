@@ -7,10 +7,10 @@ use millrace_model::config::link::{Direction, LinkCounters, LinkState};
 use millrace_model::config::subscription::{Destination, DestinationRef};
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::observe::metric::{Figures, LinkFigures, Object};
+use millrace_model::observe::metric::{LinkStats, Object, Stats};
 use millrace_model::{Advice, Catalog, Feature};
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope, WAIT_MAX};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings, WAIT_MAX};
 use super::filters::run_phrase;
 use super::findings::{counted, finding};
 use crate::auth::access::Resource;
@@ -18,7 +18,7 @@ use crate::{Observe, Principal};
 
 impl Observe<'_> {
     /// Examines the links that the caller may see, beginning with those most likely in trouble.
-    pub(super) async fn examine_links(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) async fn examine_links(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         // Every link would repeat the outage, after waiting for it.
         if !scope.leaderless.is_empty() {
             return ExaminedFindings::default();
@@ -69,14 +69,14 @@ impl Observe<'_> {
     }
 
     /// Whether a link is paused, has dead letters, or is failing according to its latest stats.
-    fn is_suspect_link(self, scope: Scope<'_>, link: &Link) -> bool {
+    fn is_suspect_link(self, scope: DiagnosisContext<'_>, link: &Link) -> bool {
         if link.settings.config.paused || has_dead_letters(scope, link) {
             return true;
         }
 
         let key = StatsKey::Link(link.id(self.context.account()));
         let values = self.state.watch.now(key);
-        let stats = values.and_then(|values| LinkFigures::read(&values));
+        let stats = values.and_then(|values| LinkStats::read(&values));
         stats.is_some_and(|stats| stats.failing > 0)
     }
 
@@ -141,13 +141,13 @@ impl Observe<'_> {
 
         let queue = catalog.queues.get(name);
         !config.drops_oldest(catalog.version)
-            && queue.is_some_and(|queue| queue.is_bounded() && !queue.is_limited())
+            && queue.is_some_and(|queue| queue.is_bounded() && !queue.rejects_when_full())
     }
 
     /// Reports the last rejection of an event, as long as the link's dead letters wait.
     fn link_rejections(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         link: &Link,
         counters: &LinkCounters,
     ) -> Option<Finding> {
@@ -230,7 +230,7 @@ fn feeds_queue(catalog: &Catalog, link: &Link, queue: &Queue) -> bool {
 }
 
 /// Whether the link's dead-letter queue has ready messages, according to the survey.
-fn has_dead_letters(scope: Scope<'_>, link: &Link) -> bool {
+fn has_dead_letters(scope: DiagnosisContext<'_>, link: &Link) -> bool {
     let name = link.settings.config.dead_letter.as_ref();
     let queue = name.and_then(|name| scope.catalog.queues.get(name));
     let row = queue.and_then(|queue| scope.survey.queues.get(&queue.id));

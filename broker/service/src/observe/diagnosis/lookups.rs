@@ -8,7 +8,7 @@ use millrace_model::catalog::{LookupUse, PinRole};
 use millrace_model::config::lookup::{LookupVersion, sealing_key_of};
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings};
 use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -17,7 +17,7 @@ use crate::auth::access::Resource;
 const NAMED_MAX: usize = 5;
 
 impl Observe<'_> {
-    pub(super) async fn examine_lookups(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) async fn examine_lookups(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut uses = scope.catalog.lookup_uses();
         uses.retain(|usage| {
             let lookup = Resource::Lookup(usage.lookup.as_str());
@@ -34,7 +34,7 @@ impl Observe<'_> {
 
     async fn unreadable_secrets(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         uses: &[LookupUse<'_>],
     ) -> Vec<ResourceFinding> {
         let pins = BTreeSet::from_iter(uses.iter().map(|usage| (usage.lookup, usage.version)));

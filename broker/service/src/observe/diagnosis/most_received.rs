@@ -7,7 +7,7 @@ use futures::future::join_all;
 use millrace_model::Query;
 use millrace_model::catalog::Queue;
 use millrace_model::config::queue::QueueCounters;
-use millrace_model::log::query::{Peeked, States};
+use millrace_model::log::query::{PeekedEntry, States};
 
 use crate::Observe;
 
@@ -35,7 +35,7 @@ impl Observe<'_> {
         self,
         queue: &Queue,
         counters: &[QueueCounters],
-    ) -> Vec<Peeked> {
+    ) -> Vec<PeekedEntry> {
         let limit = EXAMINED_MAX / queue.partition_count();
         let mut reads = Vec::new();
         for (partition, counters) in queue.partitions().zip(counters) {
@@ -47,7 +47,10 @@ impl Observe<'_> {
                     after: None,
                     limit,
                 };
-                reads.push(self.context.read::<Vec<Peeked>>(partition.group, query));
+                reads.push(
+                    self.context
+                        .read::<Vec<PeekedEntry>>(partition.group, query),
+                );
             }
         }
         let pages = join_all(reads).await.into_iter().flatten().flatten();
@@ -56,9 +59,9 @@ impl Observe<'_> {
 }
 
 impl MostReceived {
-    pub(super) fn among(sample: &[Peeked]) -> Self {
+    pub(super) fn among(sample: &[PeekedEntry]) -> Self {
         // Of a batch that fails together, the first message is the likely cause.
-        let rank = |entry: &&Peeked| (entry.receive_count, Reverse(entry.sequence));
+        let rank = |entry: &&PeekedEntry| (entry.receive_count, Reverse(entry.sequence));
         let most = sample.iter().max_by_key(rank);
         most.map_or_else(Self::default, |entry| Self {
             sequence: entry.sequence,

@@ -2,8 +2,8 @@
 
 use millrace_model::admin::health::Condition;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::observe::metric::NodeFigures;
-use millrace_model::ports::Status;
+use millrace_model::observe::metric::NodeStats;
+use millrace_model::ports::ClusterStatus;
 use millrace_model::{Advice, CliCommand, FormatVersion};
 
 use super::findings::finding;
@@ -26,8 +26,8 @@ const CERTIFICATE_LEFT_MIN: u64 = 14 * DAY;
 /// The facts about one node.
 pub(super) struct NodeFacts<'s> {
     pub(super) node: u64,
-    pub(super) status: &'s Status,
-    pub(super) stats: NodeFigures,
+    pub(super) status: &'s ClusterStatus,
+    pub(super) stats: NodeStats,
     /// In seconds since 1970.
     pub(super) now: u64,
 }
@@ -53,7 +53,7 @@ impl NodeFacts<'_> {
         } else {
             DISK_USED_MAX
         };
-        if !(used_max..NodeFigures::DISK_FULL).contains(&self.stats.disk_used) {
+        if !(used_max..NodeStats::DISK_FULL).contains(&self.stats.disk_used) {
             return None;
         }
 

@@ -4,7 +4,7 @@ use millrace_model::Feature;
 use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
 
-use super::attention::{Scope, WAIT_MAX};
+use super::attention::{DiagnosisContext, WAIT_MAX};
 use super::findings::finding;
 use crate::Observe;
 
@@ -21,7 +21,7 @@ impl Observe<'_> {
     /// a plan would wait for the nodes that they miss, only to repeat them.
     pub(super) async fn examine_placement(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         earlier: &[ResourceFinding],
     ) -> Vec<ResourceFinding> {
         let has_outage = earlier.iter().any(|other| {

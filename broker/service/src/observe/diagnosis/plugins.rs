@@ -7,7 +7,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding
 use millrace_model::observe::metric::Object;
 use millrace_model::{Advice, SubscriptionId};
 
-use super::attention::{EXAMINED_MAX, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX};
 use super::findings::{counted, finding};
 use super::throughput::number;
 use crate::Observe;
@@ -24,7 +24,7 @@ impl Observe<'_> {
     /// Reports the plugins that fail often, except those that an `earlier` finding accounts for.
     pub(super) fn failing_plugins(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         earlier: &[ResourceFinding],
     ) -> Vec<ResourceFinding> {
         let runs = self.state.plugin_runs.sum();
@@ -71,7 +71,7 @@ impl Observe<'_> {
     /// fails.
     fn losing_subscriptions(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         ids: &BTreeSet<SubscriptionId>,
         plugin: &str,
         version: &str,

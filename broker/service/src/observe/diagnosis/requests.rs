@@ -6,7 +6,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::observe::refusals::{RefusalCounts, sum_by_topic};
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings};
 use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -15,7 +15,7 @@ use crate::auth::access::Resource;
 const NAMED_SECONDS: u64 = 3_600;
 
 impl Observe<'_> {
-    pub(super) async fn examine_requests(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) async fn examine_requests(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let nodes = self.state.reports.request_refusals().await;
         let by_topic = sum_by_topic(nodes.values().flatten());
         if by_topic.is_empty() {

@@ -5,7 +5,7 @@ use millrace_model::observe::finding::{Cause, Evidence, Severity};
 use millrace_model::observe::metric::Object;
 use serde_json::{Value, json};
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings};
 use super::findings::finding;
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -14,7 +14,7 @@ use crate::auth::access::Resource;
 const RULES_MIN: usize = 10;
 
 impl Observe<'_> {
-    pub(super) fn examine_selects(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) fn examine_selects(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut findings = scope.catalog.topics.iter().filter_map(|(topic, route)| {
             let mut rules = route
                 .subscriptions

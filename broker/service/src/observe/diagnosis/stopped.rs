@@ -12,7 +12,7 @@ use millrace_model::observe::metric::Object;
 use millrace_model::rollout::change::{ChangeState, OUTAGE_EVENTS_MIN};
 use millrace_model::{Advice, Catalog, Query, QueueId};
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope, WAIT_MAX};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings, WAIT_MAX};
 use super::findings::finding;
 use crate::auth::access::Resource;
 use crate::messaging::plugin_state::is_stateful;
@@ -35,7 +35,7 @@ struct Shares {
 }
 
 impl Observe<'_> {
-    pub(super) async fn examine_deliveries(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) async fn examine_deliveries(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut suspects = Vec::new();
         for change in scope.catalog.changes.of(self.context.account()) {
             let is_recent =
@@ -82,7 +82,7 @@ impl Observe<'_> {
 
     async fn stopped_queues(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         change: &RoutingChange,
         route: &TopicRoute,
     ) -> Result<Vec<(QueueId, ResourceFinding)>, ServiceError> {

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 
 use futures::future::join_all;
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::{Advice, CliCommand, GroupId, SubscriptionId};
 
 use super::NO_TIMERS;
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope, WAIT_MAX};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings, WAIT_MAX};
 use super::findings::{counted, finding};
 use crate::auth::access::Resource;
 use crate::base::lookup;
@@ -21,7 +21,10 @@ const SLOWING: [&str; 3] = ["plugin_overloaded", "plugin_slow", "overloaded"];
 
 impl Observe<'_> {
     /// The survey's rows of the subscriptions that the caller may see.
-    pub(super) fn visible_subscriptions<'s>(self, scope: Scope<'s>) -> Vec<&'s SubscriptionRow> {
+    pub(super) fn visible_subscriptions<'s>(
+        self,
+        scope: DiagnosisContext<'s>,
+    ) -> Vec<&'s SubscriptionRow> {
         let rows = scope.survey.subscriptions.iter().filter(|row| {
             let resource = Resource::Subscription(row.topic.as_str(), row.name.as_str());
             self.auth().may_get(scope.principal, resource)
@@ -30,7 +33,10 @@ impl Observe<'_> {
     }
 
     /// Examines the subscriptions with the most waiting events, concurrently.
-    pub(super) async fn examine_subscriptions(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) async fn examine_subscriptions(
+        self,
+        scope: DiagnosisContext<'_>,
+    ) -> ExaminedFindings {
         let mut rows = self.visible_subscriptions(scope);
         rows.sort_by_key(|row| Reverse(row.parked + row.lag));
 
@@ -60,7 +66,11 @@ impl Observe<'_> {
     }
 
     /// Reports a subscription's pause or block, its held timers, and its parked events.
-    async fn examine_subscription(self, scope: Scope<'_>, row: &SubscriptionRow) -> Vec<Finding> {
+    async fn examine_subscription(
+        self,
+        scope: DiagnosisContext<'_>,
+        row: &SubscriptionRow,
+    ) -> Vec<Finding> {
         let topic = row.topic.as_str();
         let name = row.name.as_str();
         let Ok((route, subscription)) = lookup::subscription(scope.catalog, topic, name) else {
@@ -167,8 +177,8 @@ fn paused(waiting: u64, resume: CliCommand) -> Finding {
     note.with(Advice::new("Run {}.", [resume]))
 }
 
-fn slowed_or_blocked(reason: &Obstacle, lag: u64) -> Finding {
-    let Obstacle {
+fn slowed_or_blocked(reason: &BlockReason, lag: u64) -> Finding {
+    let BlockReason {
         code,
         detail,
         plugin,

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use millrace_model::admin::health::{Condition, Symptom};
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
-use millrace_model::ports::Status;
+use millrace_model::ports::ClusterStatus;
 use millrace_model::{Advice, CliCommand};
 
 use super::findings::finding;
 
 /// One finding for each kind of symptom of each node, and one for each cut connection.
-pub(super) fn of_all_nodes(status: &Status) -> Vec<ResourceFinding> {
+pub(super) fn of_all_nodes(status: &ClusterStatus) -> Vec<ResourceFinding> {
     let mut findings: Vec<ResourceFinding> = Vec::new();
     for node in status.health.nodes() {
         let mut listed = BTreeSet::new();
@@ -35,7 +35,7 @@ pub(super) fn of_all_nodes(status: &Status) -> Vec<ResourceFinding> {
 
 /// The full and stalled disks of this node and of `leaders`, which stop any caller's requests.
 pub(super) fn of_serving_disks(
-    status: &Status,
+    status: &ClusterStatus,
     leaders: &BTreeSet<u64>,
 ) -> impl Iterator<Item = (u64, Finding)> {
     let others = leaders
@@ -56,7 +56,7 @@ pub(super) fn of_serving_disks(
         })
 }
 
-fn to_finding(status: &Status, node: u64, symptom: &Symptom) -> Option<Finding> {
+fn to_finding(status: &ClusterStatus, node: u64, symptom: &Symptom) -> Option<Finding> {
     let (code, severity) = classify(symptom)?;
     let mut evidence = Evidence {
         names: vec![node.to_string()],
@@ -109,7 +109,7 @@ fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
     })
 }
 
-fn fix(status: &Status, node: u64, condition: Condition) -> Option<Advice> {
+fn fix(status: &ClusterStatus, node: u64, condition: Condition) -> Option<Advice> {
     use Condition as C;
     let address = status
         .addresses

@@ -2,7 +2,7 @@
 
 use millrace_model::Watch;
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, QueueFigures, TopicFigures};
+use millrace_model::observe::metric::{QueueStats, Stats, TopicStats};
 use millrace_model::watch::Range;
 
 /// How far back the totals are read, in seconds.
@@ -152,19 +152,19 @@ fn between(first: &Point, last: &Point) -> Option<(Point, u64)> {
 
 fn point(key: StatsKey, values: &[u64], at: u64) -> Option<Point> {
     if let StatsKey::Topic(_) | StatsKey::Topics = key {
-        let came = TopicFigures::read(values)?.state.published;
+        let came = TopicStats::read(values)?.state.published;
         return Some(Point {
             at,
             came,
             ..Point::default()
         });
     }
-    let QueueFigures {
+    let QueueStats {
         state,
         totals,
         receivers,
         ..
-    } = QueueFigures::read(values)?;
+    } = QueueStats::read(values)?;
     Some(Point {
         at,
         came: totals.entered(),

@@ -7,7 +7,7 @@ use millrace_model::config::subscription::OnFailure;
 use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings};
 use super::findings::{counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -20,7 +20,7 @@ const REFUSED_MIN: u64 = 5;
 const NAMED_MAX: usize = 5;
 
 impl Observe<'_> {
-    pub(super) fn examine_topics(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) fn examine_topics(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let mut refusing = Vec::new();
         for row in scope.survey.topics.values() {
             if row.refused < row.recent.max(REFUSED_MIN) {
@@ -60,7 +60,7 @@ impl Observe<'_> {
     /// Reports a topic that has refused many of its recent events.
     fn refused_publishes(
         self,
-        scope: Scope<'_>,
+        scope: DiagnosisContext<'_>,
         row: &TopicRow,
         route: &TopicRoute,
     ) -> ResourceFinding {
@@ -87,7 +87,7 @@ impl Observe<'_> {
         refusals.with(fix).about(Object::Topic, name.as_str())
     }
 
-    pub(super) fn examine_early_drops(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) fn examine_early_drops(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let account = self.context.account();
         let fix = "Add disk space, or reduce the retention of topics. Queues have lost nothing, \
                    but replays, backtests and redos no longer cover these events.";
@@ -116,7 +116,7 @@ impl Observe<'_> {
     }
 
     /// The settings by which a topic can refuse events.
-    fn refusing_settings(self, scope: Scope<'_>, route: &TopicRoute) -> Vec<String> {
+    fn refusing_settings(self, scope: DiagnosisContext<'_>, route: &TopicRoute) -> Vec<String> {
         let topic = route.topic.name.as_str();
         let config = &route.topic.settings.config;
         let topic_settings = [
@@ -144,7 +144,7 @@ impl Observe<'_> {
             let is_visible = self
                 .auth()
                 .may_get(scope.principal, Resource::Subscription(topic, name));
-            (is_visible && !subscription.is_follower())
+            (is_visible && !subscription.is_asynchronous())
                 .then(|| format!("`{setting}` of {topic}/{name}"))
         });
         of_topic.chain(of_subscriptions).take(NAMED_MAX).collect()

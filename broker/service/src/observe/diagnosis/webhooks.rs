@@ -3,10 +3,10 @@
 use millrace_model::catalog::Topic;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::finding::{Cause, Evidence, Finding, Severity};
-use millrace_model::observe::metric::{Object, TopicFigures};
+use millrace_model::observe::metric::{Object, TopicStats};
 use millrace_model::{Advice, CliCommand};
 
-use super::attention::{EXAMINED_MAX, ExaminedFindings, Scope};
+use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings};
 use super::findings::{counted, finding};
 use crate::Observe;
 use crate::auth::access::Resource;
@@ -20,7 +20,7 @@ const REFUSED_MIN: u64 = 3;
 const PERIODS: [u64; 3] = [3_600, 600, RECENT];
 
 impl Observe<'_> {
-    pub(super) fn examine_webhooks(self, scope: Scope<'_>) -> ExaminedFindings {
+    pub(super) fn examine_webhooks(self, scope: DiagnosisContext<'_>) -> ExaminedFindings {
         let sealing_keys = self.auth().sealing_keys();
         let mut findings = scope.catalog.topics.values().filter_map(|route| {
             let topic = &route.topic;
@@ -51,11 +51,11 @@ impl Observe<'_> {
             let Interval {
                 before: mut first,
                 now: last,
-            } = within::<TopicFigures>(watch, key, now, seconds)?;
+            } = within::<TopicStats>(watch, key, now, seconds)?;
 
             // The history has no baseline for what came before the node's first sample.
             if topic.settings.created_at.0 / 1_000 + seconds >= now {
-                first = TopicFigures::default();
+                first = TopicStats::default();
             }
 
             let refused = last.arrivals.refused.saturating_sub(first.arrivals.refused);

@@ -132,7 +132,7 @@ impl<'c> EventSides<'c> {
         let (id, member) = change.members.first_key_value()?;
         let decided = all
             .iter()
-            .find_map(|decisions| Some((decisions, decisions.made_by(*id)?)));
+            .find_map(|decisions| Some((decisions, decisions.outputs_of(*id)?)));
         let revision = decided.as_ref().map_or(self.accepted?.revision, |(by, _)| {
             by.corrected_at().unwrap_or(by.revision)
         });

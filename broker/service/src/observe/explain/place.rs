@@ -1,7 +1,7 @@
 //! Looks up the present state of an event's messages and parked entries.
 
 use millrace_model::catalog::Subscription;
-use millrace_model::messaging::decision::Status;
+use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::{Name, QueueId, Refusal, SubscriptionId};
 
 use super::version::{destination_queue, destination_topic};
@@ -20,7 +20,7 @@ impl Explainer<'_> {
         let messages = Vec::from_iter(decision.messages(recorded.entries.iter().copied()));
         let replayed: Vec<_> = messages
             .iter()
-            .filter(|message| message.detail.status == Status::Replayed)
+            .filter(|message| message.detail.status == RecordedStatus::Replayed)
             .collect();
 
         let mut deliveries = Vec::with_capacity(recorded.entries.len() + decision.topics.len() + 1);

@@ -1,9 +1,9 @@
 //! The subject of a stats query: one object, or the sum of an account's queues or topics.
 
 use millrace_model::observe::board::StatsKey;
-use millrace_model::observe::metric::{Figures, Object};
+use millrace_model::observe::metric::{Object, Stats};
 use millrace_model::watch::{Range, TimeSeries};
-use millrace_model::{Watch, with_figures};
+use millrace_model::{Watch, with_stats};
 
 /// The object whose stats are read.
 pub(super) struct Subject {
@@ -44,7 +44,7 @@ impl Subject {
     }
 
     fn sum(&self, parts: impl Iterator<Item: AsRef<[u64]>>) -> Vec<u64> {
-        with_figures!(self.object(), F => {
+        with_stats!(self.object(), F => {
             let parts = parts.filter_map(|part| F::read(part.as_ref()));
             let mut values = vec![0; F::COUNT];
             parts.fold(F::default(), F::with).write(&mut values);

@@ -6,8 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::admin::early_drop::EarlyDrop;
-use millrace_model::auth::audit::Record;
-use millrace_model::{Answer, GroupId, Name, Query, Timestamp, limit};
+use millrace_model::auth::audit::AuditEntry;
+use millrace_model::{GroupId, Name, Query, QueryResponse, Timestamp, limit};
 
 use crate::Observe;
 
@@ -70,7 +70,7 @@ impl Observe<'_> {
         let now = self.context.clock().now();
         let last_read = self.state.early_drops.lock().last_read;
         let is_new =
-            |record: &Record| record.sequence > last_read && now.since(record.at) < REPORTED_MS;
+            |record: &AuditEntry| record.sequence > last_read && now.since(record.at) < REPORTED_MS;
         let records = tokio::time::timeout(READ_MAX, self.newest_audit_records(is_new)).await;
         let mut records = records.ok().flatten().unwrap_or_default();
 
@@ -89,9 +89,9 @@ impl Observe<'_> {
     /// Reads backwards while the records are wanted. Returns `None` if group 0 is unavailable.
     async fn newest_audit_records(
         self,
-        is_wanted: impl Fn(&Record) -> bool,
-    ) -> Option<Vec<Record>> {
-        let mut records: Vec<Record> = Vec::new();
+        is_wanted: impl Fn(&AuditEntry) -> bool,
+    ) -> Option<Vec<AuditEntry>> {
+        let mut records: Vec<AuditEntry> = Vec::new();
         // Usually nothing is new.
         let mut page_size = 1;
         loop {
@@ -100,7 +100,11 @@ impl Observe<'_> {
                 before,
                 limit: page_size,
             };
-            let Ok(Answer::Trail(page)) = self.context.log().look(GroupId::CATALOG, query).await
+            let Ok(QueryResponse::Trail(page)) = self
+                .context
+                .log()
+                .query_stale(GroupId::CATALOG, query)
+                .await
             else {
                 return None;
             };

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use millrace_model::auth::user::Key;
-use millrace_model::observe::board::{BoardWriter, StatsKey};
+use millrace_model::observe::board::{StatsKey, StatsWriter};
 use millrace_model::observe::key_uses::is_expiring;
-use millrace_model::observe::metric::UserFigures;
+use millrace_model::observe::metric::UserStats;
 use millrace_model::{Catalog, Feature, Timestamp};
 
 use crate::Observe;
@@ -53,14 +53,14 @@ impl Observe<'_> {
     }
 }
 
-/// The history keeps the last sample of a user that leaves the board, and its alarm would go on.
+/// The history keeps the last sample of a user that leaves the registry, and its alarm would go on.
 /// So it first has empty stats for this many milliseconds.
 const EMPTY_MS: u64 = 60_000;
 
-/// The users on the board, each with the last time at which it had an expiring key.
-pub(super) struct UserStats(BTreeMap<StatsKey, Timestamp>);
+/// The users in the registry, each with the last time at which it had an expiring key.
+pub(super) struct UsersWithKeys(BTreeMap<StatsKey, Timestamp>);
 
-impl UserStats {
+impl UsersWithKeys {
     /// Starts with the users that the history has from before a restart.
     pub(super) fn restore(observe: Observe<'_>) -> Self {
         let now = observe.context.clock().now();
@@ -73,7 +73,7 @@ impl UserStats {
         Self(recorded.map(|user| (user, now)).collect())
     }
 
-    pub(super) async fn collect(&mut self, observe: Observe<'_>, writer: &mut BoardWriter) {
+    pub(super) async fn collect(&mut self, observe: Observe<'_>, writer: &mut StatsWriter) {
         let catalog = observe.context.full_catalog();
         observe.refresh_key_uses(&catalog).await;
         // An earlier release could not read a history file that has users.
@@ -86,14 +86,14 @@ impl UserStats {
         for expiring in observe.expiring_keys(&catalog) {
             let key_ends = expiring.expires_at.0 / 1_000;
             let user = StatsKey::user(expiring.key.user.as_str());
-            users.entry(user).or_insert(UserFigures { key_ends });
+            users.entry(user).or_insert(UserStats { key_ends });
             self.0.insert(user, now);
         }
 
         self.0.retain(|user, seen_at| {
-            let figures = users.get(user).copied().unwrap_or_default();
+            let stats = users.get(user).copied().unwrap_or_default();
             let stays = now < seen_at.plus_ms(EMPTY_MS);
-            writer.write(*user, stays.then_some(&figures));
+            writer.write(*user, stays.then_some(&stats));
             stays
         });
     }

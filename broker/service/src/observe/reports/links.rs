@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use millrace_model::catalog::Link;
 use millrace_model::config::link::Activity;
-use millrace_model::observe::board::{BoardWriter, StatsKey};
-use millrace_model::observe::metric::{LinkFigures, QueueFigures, SubscriptionFigures};
+use millrace_model::observe::board::{StatsKey, StatsWriter};
+use millrace_model::observe::metric::{LinkStats, QueueStats, SubscriptionStats};
 use millrace_model::{Account, Catalog, Timestamp, Watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -25,7 +25,7 @@ pub(super) struct Links {
 
 #[derive(Default)]
 struct LinkTracker {
-    figures: LinkFigures,
+    stats: LinkStats,
     /// The last report of each node.
     nodes: BTreeMap<u64, Activity>,
     /// How many events the subscription had processed when it last moved or had no lag, and when.
@@ -40,7 +40,7 @@ impl Links {
         }
     }
 
-    pub(super) async fn collect(&mut self, observe: Observe<'_>, writer: &mut BoardWriter) {
+    pub(super) async fn collect(&mut self, observe: Observe<'_>, writer: &mut StatsWriter) {
         let catalog = observe.context.full_catalog();
         let watch = &*observe.state.watch;
         let nodes = if catalog.links.is_empty() {
@@ -55,7 +55,7 @@ impl Links {
         for link in catalog.links.values() {
             let id = link.id(Account::DEFAULT);
             let mut tracker = previous.remove(&id).unwrap_or_else(|| LinkTracker {
-                figures: last(watch, StatsKey::Link(id)).unwrap_or_default(),
+                stats: last(watch, StatsKey::Link(id)).unwrap_or_default(),
                 ..LinkTracker::default()
             });
 
@@ -74,17 +74,17 @@ impl Links {
             let is_stalled =
                 tracker.moved.is_some_and(|(_, since)| since < at) && !link.settings.config.paused;
             if is_stalled
-                && tracker.figures.failing == 0
+                && tracker.stats.failing == 0
                 && let Some((subscription, _)) = catalog.link_parts(link)
             {
                 let group = catalog.placement.subscription(subscription.id);
                 let read = observe.messaging().cursor_of(group, subscription.id);
                 if let Ok(Ok(Ok(CursorStatus { cursor, .. }))) = timeout_at(deadline, read).await {
-                    tracker.figures.failing = cursor_error(&cursor).is_some().into();
+                    tracker.stats.failing = cursor_error(&cursor).is_some().into();
                 }
             }
 
-            writer.write(StatsKey::Link(id), Some(&tracker.figures));
+            writer.write(StatsKey::Link(id), Some(&tracker.stats));
             self.known.insert(id, tracker);
         }
 
@@ -103,17 +103,17 @@ impl LinkTracker {
             None if now.started_at < started_at => return,
             _ => Activity::default(),
         };
-        self.figures.transferred += now.transferred.saturating_sub(before.transferred);
-        self.figures.dead_lettered += now.dead_lettered.saturating_sub(before.dead_lettered);
-        self.figures.echoes += now.echoes.saturating_sub(before.echoes);
+        self.stats.transferred += now.transferred.saturating_sub(before.transferred);
+        self.stats.dead_lettered += now.dead_lettered.saturating_sub(before.dead_lettered);
+        self.stats.echoes += now.echoes.saturating_sub(before.echoes);
     }
 
     fn set_state(&mut self, link: &Link, activity: &Activity) {
-        self.figures.failing = activity.error.is_some().into();
-        self.figures.lag = activity.backlog.unwrap_or(0);
+        self.stats.failing = activity.error.is_some().into();
+        self.stats.lag = activity.backlog.unwrap_or(0);
 
         // An on-demand link leaves messages at their source on purpose.
-        self.figures.oldest = match activity.sent_at {
+        self.stats.oldest = match activity.sent_at {
             Some(sent_at) if !link.settings.config.on_demand => sent_at.0 / 1_000,
             _ => 0,
         };
@@ -123,9 +123,9 @@ impl LinkTracker {
         let Some((subscription, buffer)) = catalog.link_parts(link) else {
             return;
         };
-        let cursor: SubscriptionFigures =
+        let cursor: SubscriptionStats =
             now(watch, StatsKey::Subscription(subscription.id)).unwrap_or_default();
-        let buffer = now::<QueueFigures>(watch, StatsKey::Queue(buffer.id))
+        let buffer = now::<QueueStats>(watch, StatsKey::Queue(buffer.id))
             .unwrap_or_default()
             .state;
 
@@ -137,14 +137,14 @@ impl LinkTracker {
 
         let lost = self.nodes.values().map(|node| node.lost).max().unwrap_or(0);
         // An alarm on the total would miss a loss that precedes the first sample.
-        if lost + cursor.missed > self.figures.lost {
-            self.figures.lost = lost + cursor.missed;
-            self.figures.loss_until = at + 3_600;
+        if lost + cursor.missed > self.stats.lost {
+            self.stats.lost = lost + cursor.missed;
+            self.stats.loss_until = at + 3_600;
         }
-        self.figures.lost_recently = (at < self.figures.loss_until).into();
+        self.stats.lost_recently = (at < self.stats.loss_until).into();
 
-        self.figures.lag = cursor.lag + buffer.ready + buffer.delayed;
-        self.figures.oldest = if buffer.oldest == 0 && cursor.lag > 0 {
+        self.stats.lag = cursor.lag + buffer.ready + buffer.delayed;
+        self.stats.oldest = if buffer.oldest == 0 && cursor.lag > 0 {
             moved_at
         } else {
             buffer.oldest

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
 use millrace_model::SubscriptionId;
-use millrace_model::observe::metric::PluginFigures;
+use millrace_model::observe::metric::PluginStats;
 
 use crate::observe::survey::RECENT;
 
@@ -26,7 +26,7 @@ impl RecentRuns {
     pub(super) fn add(
         &self,
         at: u64,
-        plugins: &BTreeMap<String, PluginFigures>,
+        plugins: &BTreeMap<String, PluginStats>,
         mut losing: BTreeSet<SubscriptionId>,
     ) {
         if plugins.values().all(|stats| stats.failures == 0) {
@@ -64,10 +64,10 @@ mod tests {
 
     #[test]
     fn one_burst_of_failures_is_remembered_for_a_minute() {
-        let burst = PluginFigures {
+        let burst = PluginStats {
             events: 20,
             failures: 20,
-            ..PluginFigures::default()
+            ..PluginStats::default()
         };
         let runs = RecentRuns::default();
         runs.add(

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use millrace_model::messaging::totals::QueueTotals;
-use millrace_model::observe::board::{BoardWriter, StatsKey};
-use millrace_model::observe::metric::{QueueFigures, ReceiverFigures};
+use millrace_model::observe::board::{StatsKey, StatsWriter};
+use millrace_model::observe::metric::{QueueStats, ReceiverStats};
 use millrace_model::{Catalog, QueueId, Watch};
 
 use super::{last, now, share};
@@ -21,7 +21,7 @@ pub(super) struct Receivers(BTreeMap<QueueId, QueueReceivers>);
 
 #[derive(Default)]
 struct QueueReceivers {
-    stats: ReceiverFigures,
+    stats: ReceiverStats,
     /// The queue's totals at the start of the previous window, and of the current one.
     windows: Option<[WindowStart; 2]>,
 }
@@ -38,7 +38,7 @@ impl Receivers {
     /// Continues the counters from the history that this node had before it started.
     pub(super) fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for queue in catalog.queues.values() {
-            let last_stats = last::<QueueFigures>(watch, StatsKey::Queue(queue.id));
+            let last_stats = last::<QueueStats>(watch, StatsKey::Queue(queue.id));
             let receivers = last_stats.unwrap_or_default().receivers;
             if receivers.receives > 0 {
                 self.0.entry(queue.id).or_default().stats = receivers.past();
@@ -57,8 +57,8 @@ impl Receivers {
     pub(super) fn add_report(
         &mut self,
         queue: QueueId,
-        reported: ReceiverFigures,
-        before: Option<ReceiverFigures>,
+        reported: ReceiverStats,
+        before: Option<ReceiverStats>,
         at: u64,
     ) {
         let receivers = self.0.entry(queue).or_default();
@@ -66,26 +66,26 @@ impl Receivers {
     }
 
     /// Updates each queue's share of redeliveries, and writes its stats.
-    pub(super) fn write(&mut self, at: u64, watch: &dyn Watch, writer: &mut BoardWriter) {
+    pub(super) fn write(&mut self, at: u64, watch: &dyn Watch, writer: &mut StatsWriter) {
         for (queue, receivers) in &mut self.0 {
             let key = StatsKey::Queue(*queue);
-            let queue_stats = now::<QueueFigures>(watch, key).unwrap_or_default();
+            let queue_stats = now::<QueueStats>(watch, key).unwrap_or_default();
             receivers.stats.again = receivers.again(at, &queue_stats.totals);
 
-            let reported = QueueFigures {
+            let reported = QueueStats {
                 receivers: receivers.stats,
-                ..QueueFigures::default()
+                ..QueueStats::default()
             };
             writer.write(key, Some(&reported));
         }
     }
 
     /// Forgets queues that are not in the catalog any more.
-    pub(super) fn forget(&mut self, catalog: &Catalog, writer: &mut BoardWriter) {
+    pub(super) fn forget(&mut self, catalog: &Catalog, writer: &mut StatsWriter) {
         self.0.retain(|queue, _| {
             let is_live = catalog.queue_names.contains_key(queue);
             if !is_live {
-                writer.write::<QueueFigures>(StatsKey::Queue(*queue), None);
+                writer.write::<QueueStats>(StatsKey::Queue(*queue), None);
             }
             is_live
         });

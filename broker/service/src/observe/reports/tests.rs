@@ -1,18 +1,18 @@
 //! Tests of the aggregation of reports.
 
-use millrace_model::observe::metric::{QueueFigures, ReceiverFigures};
+use millrace_model::observe::metric::{QueueStats, ReceiverStats};
 use millrace_model::observe::report::Counts;
 use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{QueueId, Timestamp};
 
 use super::*;
 
-/// Remembers what is on the board.
-struct BoardWatch(Arc<Board>);
+/// Remembers what is in the registry.
+struct RegistryWatch(Arc<StatsRegistry>);
 
-impl Watch for BoardWatch {
-    fn now(&self, thing: StatsKey) -> Option<Vec<u64>> {
-        self.0.get(thing)
+impl Watch for RegistryWatch {
+    fn now(&self, resource: StatsKey) -> Option<Vec<u64>> {
+        self.0.get(resource)
     }
 
     fn past(&self, _: StatsKey, _: Range) -> TimeSeries {
@@ -21,28 +21,28 @@ impl Watch for BoardWatch {
 }
 
 fn report(started_at: u64, events: u64, failures: u64) -> Option<Report> {
-    let figures = PluginFigures {
+    let stats = PluginStats {
         events,
         failures,
-        ..PluginFigures::default()
+        ..PluginStats::default()
     };
     Some(Report {
         started_at: Timestamp(started_at),
-        node: NodeFigures {
+        node: NodeStats {
             up: 1,
             disk_used: 7,
-            ..NodeFigures::default()
+            ..NodeStats::default()
         },
         groups: vec![(
             GroupId::DATA,
-            GroupFigures {
+            GroupStats {
                 has_leader: 1,
                 lag_entries: 3,
-                ..GroupFigures::default()
+                ..GroupStats::default()
             },
         )],
         counts: Counts {
-            plugins: BTreeMap::from([("router@1".to_owned(), figures)]),
+            plugins: BTreeMap::from([("router@1".to_owned(), stats)]),
             ..Counts::default()
         },
         ..Report::default()
@@ -51,20 +51,20 @@ fn report(started_at: u64, events: u64, failures: u64) -> Option<Report> {
 
 #[test]
 fn cluster_counters_never_fall_when_a_node_restarts_or_is_silent() {
-    let board = Arc::new(Board::default());
+    let registry = Arc::new(StatsRegistry::default());
     let (mut aggregator, watch) = (
-        Aggregator::new(Arc::clone(&board)),
-        BoardWatch(Arc::clone(&board)),
+        Aggregator::new(Arc::clone(&registry)),
+        RegistryWatch(Arc::clone(&registry)),
     );
     let mut look = |reports: [Option<Report>; 2]| {
         let reports = BTreeMap::from_iter((1..).zip(reports));
         // The revision stays, so that nothing is sought that is gone.
         aggregator.revision = Some(Revision(0));
         aggregator.add(0, reports, &[GroupId::DATA], &Catalog::default(), &watch);
-        let read = |thing| board.get(thing);
-        let plugin = read(StatsKey::plugin("router@1")).and_then(|it| PluginFigures::read(&it));
-        let node = read(StatsKey::Node(2)).and_then(|it| NodeFigures::read(&it));
-        let group = read(StatsKey::Group(GroupId::DATA)).and_then(|it| GroupFigures::read(&it));
+        let read = |resource| registry.get(resource);
+        let plugin = read(StatsKey::plugin("router@1")).and_then(|it| PluginStats::read(&it));
+        let node = read(StatsKey::Node(2)).and_then(|it| NodeStats::read(&it));
+        let group = read(StatsKey::Group(GroupId::DATA)).and_then(|it| GroupStats::read(&it));
         let (plugin, node) = (plugin.expect("one"), node.expect("one"));
         let group = group.expect("one");
         (
@@ -94,32 +94,32 @@ fn cluster_counters_never_fall_when_a_node_restarts_or_is_silent() {
 
 #[test]
 fn the_figures_of_a_plugin_go_on_after_any_number_of_calls() {
-    let figures = |calls, fuel| PluginFigures {
+    let figures = |calls, fuel| PluginStats {
         calls,
         fuel,
-        ..PluginFigures::default()
+        ..PluginStats::default()
     };
     let before = figures(20_000_000_000, u64::MAX);
     let more = figures(4, limit::PLUGIN_CALL_FUEL_MAX);
-    let now = with_shares(before, more, PluginFigures::default());
+    let now = with_shares(before, more, PluginStats::default());
     assert_eq!((now.calls, now.fuel_ratio), (20_000_000_004, 250_000));
 }
 
 #[test]
 fn consumers_at_any_node_count_for_the_queue() {
-    let board = Arc::new(Board::default());
+    let registry = Arc::new(StatsRegistry::default());
     let (mut aggregator, watch) = (
-        Aggregator::new(Arc::clone(&board)),
-        BoardWatch(Arc::clone(&board)),
+        Aggregator::new(Arc::clone(&registry)),
+        RegistryWatch(Arc::clone(&registry)),
     );
     let reported = |receives, waiting| {
-        let figures = ReceiverFigures {
+        let stats = ReceiverStats {
             receives,
             waiting,
-            ..ReceiverFigures::default()
+            ..ReceiverStats::default()
         };
         Some(Report {
-            receivers: BTreeMap::from([(QueueId(7), figures)]),
+            receivers: BTreeMap::from([(QueueId(7), stats)]),
             ..Report::default()
         })
     };
@@ -127,8 +127,8 @@ fn consumers_at_any_node_count_for_the_queue() {
         let reports = BTreeMap::from_iter((1..).zip(reports));
         aggregator.revision = Some(Revision(0));
         aggregator.add(at, reports, &[], &Catalog::default(), &watch);
-        let figures = board.get(StatsKey::Queue(QueueId(7))).expect("a queue");
-        let receivers = QueueFigures::read(&figures).expect("figures").receivers;
+        let stats = registry.get(StatsKey::Queue(QueueId(7))).expect("a queue");
+        let receivers = QueueStats::read(&stats).expect("figures").receivers;
         (receivers.receives, receivers.waiting, receivers.received_at)
     };
     assert_eq!(look(5, [reported(10, 1), reported(5, 2)]), (0, 3, 0));

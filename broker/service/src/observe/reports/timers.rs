@@ -41,7 +41,7 @@ impl TimerCounts {
         let reads_all = self.complete_at != Some(catalog.revision);
         let mut groups = BTreeMap::new();
         for route in catalog.topics.values() {
-            for subscription in route.followers() {
+            for subscription in route.asynchronous_subscriptions() {
                 let config = &subscription.settings.config;
                 let tried = config.canary.iter().map(Canary::stages);
                 let mut versions = tried.chain([config.stages()]);

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::observe::board::{BoardWriter, StatsKey};
-use millrace_model::observe::metric::{ArrivalFigures, TopicFigures};
+use millrace_model::observe::board::{StatsKey, StatsWriter};
+use millrace_model::observe::metric::{ArrivalStats, TopicStats};
 use millrace_model::{Catalog, Name, TopicId, Watch};
 
 use super::early_drops::DroppedEvents;
@@ -11,21 +11,21 @@ use super::last;
 
 /// The counts of the topics that have any.
 #[derive(Default)]
-pub(super) struct Topics(BTreeMap<TopicId, ArrivalFigures>);
+pub(super) struct Topics(BTreeMap<TopicId, ArrivalStats>);
 
 impl Topics {
     /// Continues the counters from the history that this node had before it started.
     pub(super) fn restore(&mut self, catalog: &Catalog, watch: &dyn Watch) {
         for id in catalog.topics.values().map(|route| route.topic.id) {
-            let last_stats = last::<TopicFigures>(watch, StatsKey::Topic(id));
+            let last_stats = last::<TopicStats>(watch, StatsKey::Topic(id));
             self.add_report(id, last_stats.unwrap_or_default().arrivals);
         }
     }
 
     /// Adds what a node has counted of a topic since its previous report.
-    pub(super) fn add_report(&mut self, topic: TopicId, increment: ArrivalFigures) {
+    pub(super) fn add_report(&mut self, topic: TopicId, increment: ArrivalStats) {
         // Nodes keep reporting deleted topics, which must not get an entry again.
-        if increment != ArrivalFigures::default() {
+        if increment != ArrivalStats::default() {
             let sum = self.0.entry(topic).or_default();
             *sum = sum.with(increment);
         }
@@ -47,18 +47,18 @@ impl Topics {
     }
 
     /// Writes the stats of all topics.
-    pub(super) fn write(&self, writer: &mut BoardWriter) {
+    pub(super) fn write(&self, writer: &mut StatsWriter) {
         for (topic, arrivals) in &self.0 {
-            let reported = TopicFigures {
+            let reported = TopicStats {
                 arrivals: *arrivals,
-                ..TopicFigures::default()
+                ..TopicStats::default()
             };
             writer.write(StatsKey::Topic(*topic), Some(&reported));
         }
     }
 
     /// Forgets topics that are not in the catalog any more.
-    pub(super) fn forget(&mut self, catalog: &Catalog, writer: &mut BoardWriter) {
+    pub(super) fn forget(&mut self, catalog: &Catalog, writer: &mut StatsWriter) {
         let live: BTreeSet<_> = catalog
             .topics
             .values()
@@ -67,7 +67,7 @@ impl Topics {
         self.0.retain(|topic, _| {
             let is_live = live.contains(topic);
             if !is_live {
-                writer.write::<TopicFigures>(StatsKey::Topic(*topic), None);
+                writer.write::<TopicStats>(StatsKey::Topic(*topic), None);
             }
             is_live
         });

@@ -5,7 +5,7 @@ use millrace_model::exact::lossless;
 use millrace_model::rollout::backtest::{
     BacktestReport, Costs, Edit, FailureReason, Failures, Reroute, Reroutes,
 };
-use millrace_model::rollout::score::{Both, Spread};
+use millrace_model::rollout::score::{Both, CostHistogram};
 use millrace_model::router::{Compared, Plan, Rejection};
 use millrace_model::{depth, limit};
 use serde_json::value::RawValue;
@@ -34,8 +34,8 @@ pub(super) struct CostSamples {
 
 #[derive(Clone, Debug, Default)]
 struct Spreads {
-    fuel: Spread,
-    time_ns: Spread,
+    fuel: CostHistogram,
+    time_ns: CostHistogram,
 }
 
 impl CostSamples {
@@ -47,7 +47,7 @@ impl CostSamples {
 
     /// Returns the percentiles for a report.
     pub(super) fn costs(&self) -> Costs {
-        let both = |spread: fn(&Spreads) -> &Spread, percent| Both {
+        let both = |spread: fn(&Spreads) -> &CostHistogram, percent| Both {
             from: spread(&self.from).percentile(percent),
             to: spread(&self.to).percentile(percent),
         };

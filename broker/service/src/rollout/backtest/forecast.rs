@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use millrace_model::base::unknown::{UnknownReason, Unknowns};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::log::delivered::{self, Difference, Message};
-use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
+use millrace_model::log::delivered::{self, Difference, RecordedDelivery};
+use millrace_model::log::query::{DeliveryRecordQuery, DeliveryRecords, RetainedEventRef};
 use millrace_model::messaging::decision::{Detail, EventOutputs};
 use millrace_model::messaging::output::{Destination, Original, Output};
 use millrace_model::rollout::backtest::{QueueForecast, RedoForecast};
@@ -23,7 +23,7 @@ pub(super) struct Forecast<'f> {
     route: &'f Arc<TopicRoute>,
     candidate: &'f Arc<Subscription>,
     total: RedoForecast,
-    records: BTreeMap<u64, (KeptEvent, EventOutputs)>,
+    records: BTreeMap<u64, (RetainedEventRef, EventOutputs)>,
     /// The events of the page that change.
     changed: BTreeSet<u64>,
     /// The parked events: the sequence of each in the topic, and in the parked list.
@@ -84,14 +84,14 @@ impl Forecast<'_> {
 }
 
 /// Converts an output to a message; `None` if it goes to a topic.
-fn message(output: &Output) -> Option<Message> {
+fn message(output: &Output) -> Option<RecordedDelivery> {
     let Destination::Queue(queue) = output.to else {
         return None;
     };
-    Some(Message {
+    Some(RecordedDelivery {
         queue,
         sequence: 0,
-        form: output.content,
+        content_hash: output.content,
         detail: Detail {
             delay_ms: output.delay_ms,
             ..Detail::default()
@@ -113,7 +113,7 @@ impl Rollout<'_> {
             route,
             subscription: candidate,
         } = candidate;
-        let wanted = MadeWanted {
+        let wanted = DeliveryRecordQuery {
             topic: route.topic.id,
             subscription: candidate.id,
             from,
@@ -122,7 +122,7 @@ impl Rollout<'_> {
         let made = self
             .context
             .read(self.group_now(route), Query::Made(wanted));
-        let MadeEvents { events, .. } = made.await??;
+        let DeliveryRecords { events, .. } = made.await??;
 
         Ok(Forecast {
             catalog,
@@ -151,7 +151,7 @@ impl Rollout<'_> {
     pub(super) async fn forecast_event(
         self,
         forecast: &mut Forecast<'_>,
-        kept: &KeptEvent,
+        kept: &RetainedEventRef,
         event: &Event,
         compared: &Compared,
     ) -> Result<(), ServiceError> {

@@ -11,7 +11,7 @@ use millrace_model::{Catalog, Event, Timestamp};
 
 use super::Versions;
 use crate::base::lookup;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
@@ -52,7 +52,7 @@ impl Rollout<'_> {
         last: Option<u64>,
     ) -> Result<Impact, ServiceError> {
         let current = self.catalog().deployable(principal, target).await?;
-        let proposed = Proposed::from_routing(Deployable::find(&planned, target)?.routing());
+        let proposed = Proposed::from_routing(DeploymentTarget::find(&planned, target)?.routing());
         let permissions =
             self.catalog()
                 .compare_permissions(current.stages(), current.destinations(), &proposed);
@@ -115,7 +115,7 @@ impl Rollout<'_> {
     async fn backtest_planned(
         self,
         principal: Principal,
-        current: Deployable,
+        current: DeploymentTarget,
         planned: Arc<Catalog>,
         proposed: &Proposed,
         last: Option<u64>,

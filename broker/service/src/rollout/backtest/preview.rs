@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_lane::Tenant;
-use millrace_model::log::query::{EventsWanted, KeptEvent};
+use millrace_model::log::query::{EventsWanted, RetainedEventRef};
 use millrace_model::rollout::backtest::{Backtest, BacktestReport, BacktestTimers};
 use millrace_model::router::Plan;
 use tokio::time::Instant;
@@ -42,7 +42,7 @@ pub struct Preview {
 #[derive(Debug)]
 pub struct PreviewedEvent {
     /// The retained event.
-    pub stored: (KeptEvent, Bytes),
+    pub stored: (RetainedEventRef, Bytes),
     /// Whether a backtest would count it as changed.
     pub is_changed: bool,
     /// The results of the current version and of the new one.
@@ -201,7 +201,7 @@ impl Rollout<'_> {
     async fn preview_event(
         self,
         run: &mut BacktestRun,
-        stored: (KeptEvent, Bytes),
+        stored: (RetainedEventRef, Bytes),
     ) -> Result<Option<PreviewedEvent>, ServiceError> {
         if !run.wanted.takes(stored.0.sequence) {
             return Ok(None);

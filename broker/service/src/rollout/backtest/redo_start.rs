@@ -22,7 +22,7 @@ impl Rollout<'_> {
 
         // A cursor changes versions at a position that is not recorded. During a move, a page has
         // the events of only one group.
-        if subscription.is_follower() || route.topic.moving.is_some() {
+        if subscription.is_asynchronous() || route.topic.moving.is_some() {
             return None;
         }
 
@@ -49,7 +49,10 @@ fn unchanged_since(
     route: &TopicRoute,
     subscription: &Subscription,
 ) -> Option<Revision> {
-    let archive = catalog.former.values().map(|former| &**former);
+    let archive = catalog
+        .archived_subscriptions
+        .values()
+        .map(|former| &**former);
     let (own_past, siblings_past): (Vec<_>, Vec<_>) = archive
         .filter(|former| former.topic == route.topic.id)
         .partition(|former| former.subscription.id == subscription.id);
@@ -66,7 +69,7 @@ fn unchanged_since(
     let latest = revisions.into_iter().max()?;
 
     // The archive drops its oldest entries, so it may have forgotten a later deletion.
-    let oldest_entry = catalog.former.get_min();
+    let oldest_entry = catalog.archived_subscriptions.get_min();
     let has_gap = oldest_entry.is_some_and(|(number, former)| *number > 1 && former.until > latest);
     if has_gap && route.since > latest {
         return None;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::jobs::job::JobState;
 use millrace_model::rollout::backtest::{
     BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests,
@@ -83,21 +83,21 @@ impl Backtests {
     }
 
     /// Notes why a running backtest waits, until its next progress.
-    pub(crate) fn note_wait(&self, id: u64, obstacle: Obstacle) {
+    pub(crate) fn note_wait(&self, id: u64, block_reason: BlockReason) {
         let mut tasks = self.lock();
         let mut running = tasks.iter_mut().filter(|task| task.is_running());
         if let Some(task) = running.find(|task| task.id == id) {
-            task.obstacle = Some(obstacle);
+            task.obstacle = Some(block_reason);
         }
     }
 
-    /// Ends a backtest, unless it was cancelled. With an `obstacle`, it has failed.
-    pub(crate) fn end(&self, id: u64, at: Timestamp, obstacle: Option<Obstacle>) {
+    /// Ends a backtest, unless it was cancelled. With a `block_reason`, it has failed.
+    pub(crate) fn end(&self, id: u64, at: Timestamp, block_reason: Option<BlockReason>) {
         let mut tasks = self.lock();
         let mut running = tasks.iter_mut().filter(|task| task.is_running());
         if let Some(task) = running.find(|task| task.id == id) {
-            let has_failed = obstacle.is_some();
-            task.obstacle = obstacle;
+            let has_failed = block_reason.is_some();
+            task.obstacle = block_reason;
             task.end(
                 at,
                 if has_failed {
@@ -241,17 +241,17 @@ mod tests {
             .begin(1, at, Account::default(), SubscriptionId(1), report())
             .expect("begun")
             .id;
-        let obstacle = Obstacle {
+        let block_reason = BlockReason {
             code: "queue_moving".to_owned(),
             detail: String::new(),
             plugin: None,
         };
         let shown = |cancelled_at| backtests.query(&of(1, Some(id), cancelled_at)).remove(0);
-        backtests.note_wait(id, obstacle.clone());
-        assert_eq!(shown(None).obstacle, Some(obstacle.clone()));
+        backtests.note_wait(id, block_reason.clone());
+        assert_eq!(shown(None).obstacle, Some(block_reason.clone()));
         assert!(backtests.note(id, 1, &report()));
         assert_eq!(shown(None).obstacle, None);
-        backtests.note_wait(id, obstacle);
+        backtests.note_wait(id, block_reason);
         assert_eq!(shown(Some(at)).obstacle, None);
     }
 }

@@ -8,8 +8,8 @@ use millrace_lane::{StepSize, Tenant};
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::config::pipeline::NO_PLUGIN;
-use millrace_model::jobs::cursor::Obstacle;
-use millrace_model::log::query::{EventsWanted, KeptEvent};
+use millrace_model::jobs::cursor::BlockReason;
+use millrace_model::log::query::{EventsWanted, RetainedEventRef};
 use millrace_model::rollout::backtest::{
     Backtest, BacktestReport, BacktestState, BacktestTask, BacktestTimers, BacktestsWanted,
     LocalBacktests as _,
@@ -25,7 +25,7 @@ use super::forecast::Forecast;
 use super::scratch::{ScratchStates, check_size};
 use super::{POLL_INTERVAL, Versions};
 use crate::base::lookup::ResolvedSubscription;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::rollout::wrong_messages::Search;
 use crate::schema::Schemas;
 use crate::{Rollout, ServiceError};
@@ -49,7 +49,7 @@ const ATTEMPTS_MAX: usize = 60;
 pub(super) struct BacktestRun {
     pub(super) catalog: Arc<Catalog>,
     pub(super) route: Arc<TopicRoute>,
-    pub(super) present: Deployable,
+    pub(super) present: DeploymentTarget,
     pub(super) versions: Versions,
     pub(super) wanted: Backtest,
     /// Set if a version is stateful.
@@ -147,13 +147,13 @@ impl Rollout<'_> {
             () = self.context.stopped() => return,
         };
 
-        let obstacle = compared.err().map(|error| Obstacle {
+        let block_reason = compared.err().map(|error| BlockReason {
             code: error.code().to_owned(),
             detail: error.to_string(),
             plugin: Some(task.report.to.clone()).filter(|label| label != NO_PLUGIN),
         });
         let tasks = &*self.state.backtests;
-        tasks.end(task.id, self.context.clock().now(), obstacle);
+        tasks.end(task.id, self.context.clock().now(), block_reason);
     }
 
     /// Resolves soon after a backtest is cancelled. Fails if its subscription or topic is deleted.
@@ -197,12 +197,12 @@ impl Rollout<'_> {
                     error @ ServiceError::Refused(Refusal::QueueMoving(_) | Refusal::TopicMoving),
                 ) => {
                     drop(pause);
-                    let obstacle = Obstacle {
+                    let block_reason = BlockReason {
                         code: error.code().to_owned(),
                         detail: error.to_string(),
                         plugin: None,
                     };
-                    self.state.backtests.note_wait(task.id, obstacle);
+                    self.state.backtests.note_wait(task.id, block_reason);
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
@@ -309,7 +309,7 @@ impl Rollout<'_> {
     async fn compare_events(
         self,
         run: &BacktestRun,
-        stored: Vec<(KeptEvent, Bytes)>,
+        stored: Vec<(RetainedEventRef, Bytes)>,
         progress: &mut Progress,
         forecast: &mut Option<Forecast<'_>>,
     ) -> Result<Duration, ServiceError> {
@@ -398,7 +398,7 @@ impl Rollout<'_> {
     pub(super) async fn run_both_versions(
         self,
         run: &BacktestRun,
-        stored: &[(KeptEvent, Bytes)],
+        stored: &[(RetainedEventRef, Bytes)],
         events: Arc<[Event]>,
         until: Option<Timestamp>,
     ) -> Result<Vec<Compared>, ServiceError> {
@@ -451,7 +451,9 @@ impl Rollout<'_> {
 }
 
 /// Parses stored events, and yields to other tasks between chunks.
-pub(super) async fn events(stored: &[(KeptEvent, Bytes)]) -> Result<Arc<[Event]>, ServiceError> {
+pub(super) async fn events(
+    stored: &[(RetainedEventRef, Bytes)],
+) -> Result<Arc<[Event]>, ServiceError> {
     let mut events = Vec::with_capacity(stored.len());
     for chunk in stored.chunks(READ_AT_ONCE) {
         for (_, text) in chunk {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::rollout::backtest::{BacktestState, BacktestTimers, InitialState};
 use millrace_model::rollout::score::Both;
 
@@ -27,7 +27,7 @@ impl ScratchStates {
     }
 
     /// Returns the handles through which the plugin host uses the states.
-    pub(super) fn lend(&self) -> [Arc<dyn Memory>; 2] {
+    pub(super) fn lend(&self) -> [Arc<dyn PluginStateAccess>; 2] {
         self.0.each_ref().map(StepMemory::lend)
     }
 

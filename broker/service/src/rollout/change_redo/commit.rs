@@ -8,10 +8,10 @@ use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Topic;
 use millrace_model::log::command::{CorrectEvents, EventCorrection};
-use millrace_model::log::delivered::Message;
+use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::outcome::CorrectionResult;
 use millrace_model::log::query::EventRecord;
-use millrace_model::messaging::decision::Status;
+use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::change::{ChangeRedoStep, RedoneQueue};
 use millrace_model::{Event, Plan, Proposal, Query, QueueId, QueueKind, Refusal};
 
@@ -330,16 +330,16 @@ impl Writer<'_> {
                     remote.push((queue, sequence));
                     difference.keep(
                         author,
-                        Message {
+                        RecordedDelivery {
                             queue,
                             sequence,
-                            ..message.with_status(Status::Retracting)
+                            ..message.with_status(RecordedStatus::Retracting)
                         },
                     );
                 }
                 None => {
                     is_repeated = !difference.missing.is_empty();
-                    difference.keep(author, message.with_status(Status::Superseded));
+                    difference.keep(author, message.with_status(RecordedStatus::Superseded));
                 }
             }
         }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::base::unknown::UnknownReason;
-use millrace_model::log::delivered::Message;
+use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::EventRecord;
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::messaging::output::{Original, UNTOUCHED};
@@ -224,9 +224,9 @@ impl Comparer<'_> {
             let is_after_edit = topic.map_or(!edited_topics.is_empty(), |topic| {
                 edited_topics.contains(&topic)
             });
-            let is_unknown = |message: &Message| {
+            let is_unknown = |message: &RecordedDelivery| {
                 message.detail.is_format_1
-                    || (is_after_edit && message.form == UNTOUCHED && message.is_current())
+                    || (is_after_edit && message.content_hash == UNTOUCHED && message.is_current())
             };
             if self.covers(entry.author()) && entry.messages.iter().any(is_unknown) {
                 return Err(Skip::Unknown(UnknownReason::IncompleteRecord));

@@ -20,7 +20,7 @@ use super::difference::Comparer;
 use super::parts::{Difference, Skip};
 use super::record;
 use super::scope::Scope;
-use crate::limits::memory::cut;
+use crate::limits::memory::truncate_to_response_limit;
 use crate::messaging::scan::SCAN_TIME;
 use crate::rollout::rehearsal::reach::Reach;
 use crate::rollout::rehearsal::{Batch, Rehearsal};
@@ -38,7 +38,7 @@ pub(super) struct TopicRedo<'r> {
     rehearsal: Rehearsal,
     rules: Arc<dyn TopicRules>,
     /// The filters of the topic's asynchronous subscriptions on which the result depends.
-    needed_followers: Vec<(SubscriptionId, Vec<Reach>)>,
+    needed_asynchronous: Vec<(SubscriptionId, Vec<Reach>)>,
     /// The next event of each cursor.
     cursors: BTreeMap<SubscriptionId, u64>,
     pub(super) search: Search,
@@ -57,7 +57,7 @@ impl<'r> TopicRedo<'r> {
             sides.names[id].topic == route.topic.name
                 && sides
                     .versions(*id)
-                    .any(|(_, version)| version.is_follower())
+                    .any(|(_, version)| version.is_asynchronous())
         });
 
         Ok(Self {
@@ -72,7 +72,7 @@ impl<'r> TopicRedo<'r> {
                 scope.in_force(),
                 &route.topic,
             ),
-            needed_followers: asynchronous
+            needed_asynchronous: asynchronous
                 .map(|id| (id, Reach::of_subscription(sides, id)))
                 .collect(),
             cursors: BTreeMap::new(),
@@ -97,7 +97,7 @@ impl<'r> TopicRedo<'r> {
         };
         let mut records = writer.records(unread.start).await?;
         records.retain(|record| record.event.sequence < unread.end);
-        cut(&mut records, |record| record.event.payload);
+        truncate_to_response_limit(&mut records, |record| record.event.payload);
 
         let retained_from = records
             .first()
@@ -153,7 +153,7 @@ impl<'r> TopicRedo<'r> {
     async fn read_cursors(&mut self) -> Result<(), ServiceError> {
         let stored = &self.scope.catalog.topics[&self.route.topic.name];
         // A dormant subscription takes no further event once its change has closed.
-        for subscription in stored.followers().filter(|subscription| {
+        for subscription in stored.asynchronous_subscriptions().filter(|subscription| {
             !subscription.is_dormant() || subscription.open_change().is_some()
         }) {
             let status = self
@@ -177,7 +177,7 @@ impl<'r> TopicRedo<'r> {
         let change = &self.scope.change;
         let is_recent = |part: &Decisions| {
             let is_covered = part
-                .made
+                .decisions
                 .iter()
                 .any(|made| self.scope.affected.contains_key(&made.subscription));
             part.corrected_at().or(is_covered.then_some(part.revision)) >= Some(self.scope.began)
@@ -244,13 +244,13 @@ impl<'r> TopicRedo<'r> {
         record: &EventRecord,
         event: &Event,
     ) -> Result<Result<Option<Difference>, Skip>, ServiceError> {
-        let mut decisions = record.decisions.iter().flat_map(|part| &part.made);
+        let mut decisions = record.decisions.iter().flat_map(|part| &part.decisions);
         if !decisions.any(|made| self.scope.affected.contains_key(&made.subscription))
             && !self.reach.may_take(event)
         {
             return Ok(Ok(None));
         }
-        let stateful = match self.stateful_followers(record, event) {
+        let stateful = match self.stateful_asynchronous(record, event) {
             Ok(stateful) => stateful,
             Err(reason) => return Ok(Err(Skip::Unknown(reason))),
         };
@@ -278,7 +278,7 @@ impl<'r> TopicRedo<'r> {
 
     /// Returns the stateful subscriptions that take an event on both sides, or why no part of its
     /// outcome can be planned.
-    fn stateful_followers(
+    fn stateful_asynchronous(
         &self,
         record: &EventRecord,
         event: &Event,
@@ -289,7 +289,7 @@ impl<'r> TopicRedo<'r> {
 
         let sides = &self.scope.sides;
         let mut stateful = Vec::new();
-        for (id, filters) in &self.needed_followers {
+        for (id, filters) in &self.needed_asynchronous {
             // A deleted plugin may have been a window.
             let lacks_plugin = sides.versions(*id).any(|(catalog, version)| {
                 version
@@ -348,7 +348,7 @@ impl<'r> TopicRedo<'r> {
             accepted_at: record.event.accepted_at,
         };
         let mut plans = self.rehearsal.plan(batch, None).await?;
-        for subscription in self.route.followers() {
+        for subscription in self.route.asynchronous_subscriptions() {
             if !self.scope.sides.is_stateful(subscription.id) && !self.lags(subscription.id, record)
             {
                 plans.extend(self.rehearsal.plan(batch, Some(subscription)).await?);

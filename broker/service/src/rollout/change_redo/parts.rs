@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::log::command::Delivery;
-use millrace_model::log::delivered::Message;
-use millrace_model::messaging::decision::Status;
+use millrace_model::log::delivered::RecordedDelivery;
+use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::messaging::output::Original;
 use millrace_model::{QueueId, SubscriptionId};
 
@@ -38,7 +38,7 @@ pub(super) struct Difference {
     /// The new record, without the wrong messages.
     pub(super) entries: Vec<Entry>,
     pub(super) missing: Vec<Missing>,
-    pub(super) wrong: Vec<(SubscriptionId, Message)>,
+    pub(super) wrong: Vec<(SubscriptionId, RecordedDelivery)>,
     pub(super) unparked: Vec<(SubscriptionId, u64)>,
     /// Why some queues were left out, if any was.
     pub(super) left: Option<Skip>,
@@ -132,10 +132,10 @@ impl Difference {
     /// Cancels each missing message against an equal one of the record, first within a
     /// subscription.
     pub(super) fn pair(&mut self, original: &Original<'_>) {
-        let is_equal = |one: &Message, other: &Message| {
+        let is_equal = |one: &RecordedDelivery, other: &RecordedDelivery| {
             one.queue == other.queue
                 && one.detail.delay_ms == other.detail.delay_ms
-                && original.is_same_content(one.form, other.form)
+                && original.is_same_content(one.content_hash, other.content_hash)
         };
 
         for crosses_subscriptions in [false, true] {
@@ -143,7 +143,7 @@ impl Difference {
                 let entry = &mut self.entries[place.0];
                 let twin = self.wrong.iter().position(|(author, message)| {
                     (crosses_subscriptions || *author == entry.author())
-                        && message.detail.status != Status::Retracting
+                        && message.detail.status != RecordedStatus::Retracting
                         && is_equal(message, &entry.messages[place.1])
                 });
                 let Some(twin) = twin else { return true };
@@ -168,7 +168,7 @@ impl Difference {
                 .map(|(_, message)| message)
                 .chain(wanted)
             {
-                message.form = original.resolve(message.form);
+                message.content_hash = original.resolve(message.content_hash);
             }
         }
 
@@ -176,17 +176,23 @@ impl Difference {
         let wanted = Vec::from_iter(self.entries.iter().flat_map(|entry| entry.messages.clone()));
         for (author, message) in std::mem::take(&mut self.wrong) {
             match message.detail.status {
-                Status::Superseded | Status::Retracting => self.keep(author, message),
-                Status::Replayed if wanted.iter().any(|other| is_equal(&message, other)) => {
+                RecordedStatus::Superseded | RecordedStatus::Retracting => {
+                    self.keep(author, message)
+                }
+                RecordedStatus::Replayed
+                    if wanted.iter().any(|other| is_equal(&message, other)) =>
+                {
                     self.keep(author, message);
                 }
-                Status::Current | Status::Replayed => self.wrong.push((author, message)),
+                RecordedStatus::Current | RecordedStatus::Replayed => {
+                    self.wrong.push((author, message))
+                }
             }
         }
     }
 
     /// Keeps a message on record that the routing in force does not make.
-    pub(super) fn keep(&mut self, author: SubscriptionId, message: Message) {
+    pub(super) fn keep(&mut self, author: SubscriptionId, message: RecordedDelivery) {
         let index = self
             .entries
             .iter()
@@ -202,8 +208,8 @@ impl Difference {
 /// Returns whether a message that `queue` lacks is wrong in another queue: with its content, or
 /// from a subscription that has no wrong one here. Then it moves, even if the queue's length stays.
 fn comes_from_elsewhere(
-    missing: &[(SubscriptionId, Message)],
-    wrong: &[(SubscriptionId, Message)],
+    missing: &[(SubscriptionId, RecordedDelivery)],
+    wrong: &[(SubscriptionId, RecordedDelivery)],
     queue: QueueId,
 ) -> bool {
     let (here, elsewhere): (Vec<_>, Vec<_>) =
@@ -213,7 +219,7 @@ fn comes_from_elsewhere(
     lacking.any(|(author, message)| {
         let is_edit = here.iter().any(|(other_author, _)| other_author == author);
         elsewhere.iter().any(|(other_author, other)| {
-            other.form == message.form || (other_author == author && !is_edit)
+            other.content_hash == message.content_hash || (other_author == author && !is_edit)
         })
     })
 }

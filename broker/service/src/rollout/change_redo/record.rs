@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::log::delivered::Message;
+use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::{Decision, Decisions, Revision, SubscriptionId};
 
@@ -10,7 +10,7 @@ use millrace_model::{Decision, Decisions, Revision, SubscriptionId};
 #[derive(Clone)]
 pub(super) struct Entry {
     pub(super) decision: Decision,
-    pub(super) messages: Vec<Message>,
+    pub(super) messages: Vec<RecordedDelivery>,
     /// The sequence in its parked list; 0 if that is in another group.
     pub(super) parked: Option<u64>,
 }
@@ -48,7 +48,7 @@ pub(super) fn read(parts: &[Decisions]) -> Option<Vec<Entry>> {
         }
 
         // A later part replaces its author's decision. Of several, it does not say which.
-        let author = part.made.first().map(|decision| decision.subscription);
+        let author = part.decisions.first().map(|decision| decision.subscription);
         if entries
             .extract_if(.., |entry| Some(entry.author()) == author)
             .count()
@@ -80,7 +80,7 @@ pub(super) fn write(entries: Vec<Entry>, parts: &[Decisions], revision: Revision
     } in entries
     {
         decision.set_messages(&messages);
-        record.made.push(decision);
+        record.decisions.push(decision);
         record.entries.extend(
             messages
                 .iter()

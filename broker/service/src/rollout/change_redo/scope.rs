@@ -111,7 +111,7 @@ impl Scope {
 
         let former = self
             .catalog
-            .former
+            .archived_subscriptions
             .values()
             .map(|former| &former.subscription);
         let present = self.change.members.keys().filter_map(|id| self.stored(*id));
@@ -194,7 +194,7 @@ impl Scope {
 
         for former in self
             .catalog
-            .former
+            .archived_subscriptions
             .values()
             .filter(|former| former.until >= self.began || self.request.from.is_some())
         {
@@ -254,7 +254,7 @@ impl Scope {
         let rules = members.flat_map(|member| member.old.iter().chain(&member.new));
         let former = self
             .catalog
-            .former
+            .archived_subscriptions
             .values()
             .map(|former| &former.subscription);
         let departed = former.filter(|stored| self.departed.contains(&stored.id));
@@ -354,7 +354,7 @@ impl Scope {
                 let first_edit = later.find(|deployment| is_edit(deployment));
                 stored.settings.config.canary.is_some()
                     || first_edit
-                        .is_some_and(|edit| edit.previous_version != Some(stored.versions.in_force))
+                        .is_some_and(|edit| edit.previous_version != Some(stored.versions.baseline))
             })
         });
 

@@ -13,7 +13,7 @@ use millrace_model::{Catalog, Feature, Name, limit};
 use super::{ChangeStatus, check_reason};
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
-use crate::rollout::terms::Terms;
+use crate::rollout::terms::TrialSettings;
 use crate::{Principal, Rollout, ServiceError};
 
 /// How long a request waits for new queues to move to their topics. The controller does the rest.
@@ -66,7 +66,8 @@ impl Rollout<'_> {
             ACCEPT_BYTES_MAX,
         )?;
 
-        let terms = Terms::of(&options.to_deployment()).map_err(|error| error.below("/rollout"))?;
+        let terms =
+            TrialSettings::of(&options.to_deployment()).map_err(|error| error.below("/rollout"))?;
         Ok(terms
             .canary(&Routing::default(), false)
             .map(|canary| TrialTerms {

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use millrace_model::config::guard::SECONDS_MAX;
 use millrace_model::config::subscription::Canary;
-use millrace_model::rollout::deployment::{Cause, Deployment, OldState};
+use millrace_model::rollout::deployment::{Deployment, DeploymentDetails, OldState};
 use millrace_model::rollout::score::{Figures, Score};
 use millrace_model::{Catalog, Timestamp};
 
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::context::part::OwnedPart;
 use crate::messaging::plugin_state::has_timers;
 use crate::rollout::RolloutState;
@@ -36,7 +36,7 @@ impl Rollout<'_> {
         supervisor.spawn_while("deployments", Leadership::leads_catalog, self.owned(), run);
     }
 
-    async fn enforce_guard(self, open: &Deployable) {
+    async fn enforce_guard(self, open: &DeploymentTarget) {
         let Some(score) = self.catalog().score(open.on_trial()).await else {
             return;
         };
@@ -69,7 +69,7 @@ impl Rollout<'_> {
     /// `precondition_failed` when its configuration has changed, or an availability error.
     pub(crate) async fn end_deployment(
         self,
-        open: &Deployable,
+        open: &DeploymentTarget,
         decision: GuardDecision,
         score: Option<Figures>,
     ) -> Result<(), ServiceError> {
@@ -77,14 +77,14 @@ impl Rollout<'_> {
             GuardDecision::Promote(reason) => (open.canary(), reason),
             GuardDecision::RollBack(reason) => (None, reason),
         };
-        let cause = Cause {
+        let cause = DeploymentDetails {
             reason: Some(reason.clone()),
             score,
             old_state: match promoted {
                 Some(canary) if canary.migrates => OldState::Migrate,
                 _ => OldState::Keep,
             },
-            ..Cause::default()
+            ..DeploymentDetails::default()
         };
 
         // A version that has a further step gets a larger share, instead of taking over.
@@ -96,7 +96,7 @@ impl Rollout<'_> {
         });
         let share = raised.as_ref().map(|canary| canary.share_percent);
         let takes_over = promoted.is_some() && raised.is_none();
-        let next = if takes_over && let Some(trial) = open.tried() {
+        let next = if takes_over && let Some(trial) = open.trial_routing() {
             open.with(trial, None)
         } else {
             open.with(open.routing(), raised)
@@ -138,15 +138,15 @@ async fn run(rollout: OwnedPart<RolloutState>, task: Task) {
 }
 
 /// Returns the subscriptions and admissions that have a version on trial.
-fn all_open(catalog: &Catalog) -> Vec<Deployable> {
+fn all_open(catalog: &Catalog) -> Vec<DeploymentTarget> {
     let mut open = Vec::new();
     for route in catalog.topics.values() {
         if route.topic.settings.config.admission_canary.is_some() {
-            open.push(Deployable::new(&route.topic, None));
+            open.push(DeploymentTarget::new(&route.topic, None));
         }
         for subscription in route.subscriptions.values() {
             if subscription.settings.config.canary.is_some() {
-                open.push(Deployable::new(&route.topic, Some(subscription)));
+                open.push(DeploymentTarget::new(&route.topic, Some(subscription)));
             }
         }
     }

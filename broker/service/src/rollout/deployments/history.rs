@@ -13,7 +13,7 @@ use millrace_model::{Pipeline, Revision, Timestamp};
 use tokio::time::Instant;
 
 use super::DeploymentRef;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::messaging::retained::Side;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
@@ -112,14 +112,14 @@ impl Rollout<'_> {
         }
     }
 
-    async fn deployment_status(self, deployable: &Deployable, index: usize) -> DeploymentStatus {
-        let topic = &*deployable.topic;
-        let history = deployable.history();
+    async fn deployment_status(self, target: &DeploymentTarget, index: usize) -> DeploymentStatus {
+        let topic = &*target.topic;
+        let history = target.history();
         let deployment = history[index].clone();
-        let (state, end) = Deployment::fate(&history, index);
+        let (state, end) = Deployment::state_at(&history, index);
         let (score, newly_failed) = match state {
             State::Running => {
-                let score = self.trial_score(deployable).await;
+                let score = self.trial_score(target).await;
                 score
                     .map(|score| (score.figures(), score.newly_failed))
                     .unzip()
@@ -129,8 +129,8 @@ impl Rollout<'_> {
 
         // A subscription that runs from events changes its plugin at its cursor, which can move
         // back. So its deployments have no range of sequences.
-        let subscription = deployable.subscription.as_ref();
-        let has_sequences = subscription.is_none_or(|subscription| !subscription.is_follower());
+        let subscription = target.subscription.as_ref();
+        let has_sequences = subscription.is_none_or(|subscription| !subscription.is_asynchronous());
         let mut end_sequence = None;
         let mut from_sequence = None;
         if has_sequences {

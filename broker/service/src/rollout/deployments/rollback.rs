@@ -3,11 +3,11 @@
 use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::{Destination, DestinationRef, Destinations};
 use millrace_model::filter::FilterConfig;
-use millrace_model::rollout::deployment::{Cause, Deployment};
+use millrace_model::rollout::deployment::{Deployment, DeploymentDetails};
 use millrace_model::{Name, Pipeline, Problem};
 
-use super::{Deployed, DeploymentRef, Ending, history};
-use crate::catalog::deployable::Deployable;
+use super::{Deployed, DeploymentRef, EndDeploymentRequest, history};
+use crate::catalog::deployable::DeploymentTarget;
 use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError};
 
 impl Rollout<'_> {
@@ -20,11 +20,11 @@ impl Rollout<'_> {
         self,
         principal: Principal,
         target: PluginTarget<'_>,
-        mut ending: Ending,
+        mut ending: EndDeploymentRequest,
         number: Option<u64>,
         precondition: &Precondition,
     ) -> Result<Deployed, ServiceError> {
-        let current = self.changeable(principal, target).await?;
+        let current = self.authorize_and_load(principal, target).await?;
         let deployments = current.history();
         let which = ending.deployment;
         let next = match (number, which) {
@@ -47,7 +47,7 @@ impl Rollout<'_> {
         };
 
         ending.reason.get_or_insert_with(|| "rollback".to_owned());
-        let cause = Cause {
+        let cause = DeploymentDetails {
             deploys_routing: current.has_other_filter_or_destinations(&next.routing()),
             ..ending.cause()
         };
@@ -72,9 +72,9 @@ impl Rollout<'_> {
     async fn undo(
         self,
         principal: Principal,
-        current: &Deployable,
+        current: &DeploymentTarget,
         which: DeploymentRef,
-    ) -> Result<Deployable, ServiceError> {
+    ) -> Result<DeploymentTarget, ServiceError> {
         let deployments = current.history();
         let (stages, previous_to) = version_before(&deployments, which)?;
         let undone = &deployments[history::place(&deployments, which)?..];
@@ -108,7 +108,7 @@ impl Rollout<'_> {
 
 /// Returns the filter from before the `undone` deployments, unless an update has set another one
 /// since.
-fn filter_without(current: &Deployable, undone: &[Deployment]) -> Option<FilterConfig> {
+fn filter_without(current: &DeploymentTarget, undone: &[Deployment]) -> Option<FilterConfig> {
     let subscription = current.subscription.as_ref()?;
     let filter_of = |number: Option<u64>| Some(&subscription.versions.get(number?)?.routing.filter);
 

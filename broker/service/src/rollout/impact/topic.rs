@@ -342,7 +342,10 @@ impl TopicRun {
             return Ok(passages);
         };
 
-        for asynchronous in [None].into_iter().chain(route.followers().map(Some)) {
+        for asynchronous in [None]
+            .into_iter()
+            .chain(route.asynchronous_subscriptions().map(Some))
+        {
             let mut events = Vec::new();
             let mut open = Vec::new();
             for (passage, input) in passages.iter_mut().zip(inputs) {

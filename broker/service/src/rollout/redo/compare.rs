@@ -1,8 +1,8 @@
 //! Compares the new plan of an event with the record of what was delivered.
 
-use millrace_model::log::delivered::{self, Difference, Message};
-use millrace_model::log::query::KeptEvent;
-use millrace_model::messaging::decision::{EventOutputs, Status};
+use millrace_model::log::delivered::{self, Difference, RecordedDelivery};
+use millrace_model::log::query::RetainedEventRef;
+use millrace_model::messaging::decision::{EventOutputs, RecordedStatus};
 use millrace_model::messaging::output::{Destination, Original, Output};
 use millrace_model::rollout::redo::RedoMode;
 use millrace_model::{Event, Plan, limit};
@@ -15,7 +15,7 @@ use crate::rollout::wrong_messages::Comparison;
 /// `suffix` makes the id of a missing message unique, where that is needed. It is `None` at format
 /// 1, where plans are compared as they are.
 pub(super) fn compare<'c>(
-    kept: &'c KeptEvent,
+    kept: &'c RetainedEventRef,
     made: &'c EventOutputs,
     event: &'c Event,
     plan: &mut Plan,
@@ -52,12 +52,15 @@ pub(super) fn compare<'c>(
     Some(compared)
 }
 
-fn outputs(messages: &[Message], byte_hashes: &[u64]) -> Vec<Output> {
+fn outputs(messages: &[RecordedDelivery], byte_hashes: &[u64]) -> Vec<Output> {
     let outputs = messages.iter().enumerate().map(|(index, message)| Output {
         to: Destination::Queue(message.queue),
-        content: message.form,
+        content: message.content_hash,
         delay_ms: message.detail.delay_ms,
-        byte_hash: byte_hashes.get(index).copied().unwrap_or(message.form),
+        byte_hash: byte_hashes
+            .get(index)
+            .copied()
+            .unwrap_or(message.content_hash),
     });
     outputs.collect()
 }
@@ -80,7 +83,7 @@ fn rename(compared: &mut Comparison<'_>, plan: &mut Plan, suffix: &str, mode: Re
         let consumed = compared
             .record
             .iter()
-            .filter(|message| message.detail.status == Status::Superseded);
+            .filter(|message| message.detail.status == RecordedStatus::Superseded);
         let collides = staying.chain(consumed).any(|other| {
             !other.detail.is_format_1
                 && (other.queue, other.detail.piece) == (wanted.queue, wanted.detail.piece)

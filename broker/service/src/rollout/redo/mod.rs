@@ -12,7 +12,7 @@ use millrace_model::jobs::cursor::Start;
 use millrace_model::log::command::{StartRedo, StopRedo};
 use millrace_model::log::query::EventsWanted;
 use millrace_model::messaging::timer::TimerSelection;
-use millrace_model::rollout::deployment::{Candidate, Candidates, Deployment, Wanted};
+use millrace_model::rollout::deployment::{Candidate, Candidates, Deployment, VersionRequest};
 use millrace_model::rollout::lookup_change::LookupChange;
 use millrace_model::rollout::redo::{Corrected, RedoMode, RedoOptions, RedoTask, RedoVersion};
 use millrace_model::{Catalog, Feature, Name, Proposal, Query, Refusal, SubscriptionId, Timestamp};
@@ -21,7 +21,7 @@ use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::base::lookup;
 use crate::base::lookup::ResolvedSubscription;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::phase::Phase;
 use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
@@ -59,10 +59,10 @@ pub struct RedoRequest {
 
 impl RedoRequest {
     /// Returns the requested version; `None` for the subscription's own.
-    fn wanted(&self) -> Option<Wanted<'_>> {
-        let wanted = Wanted {
+    fn wanted(&self) -> Option<VersionRequest<'_>> {
+        let wanted = VersionRequest {
             number: self.version,
-            ..Wanted::of(Candidates::of(self.with.as_ref(), self.plugins.as_deref()))
+            ..VersionRequest::of(Candidates::of(self.with.as_ref(), self.plugins.as_deref()))
         };
         (wanted.names_stages() || wanted.number.is_some()).then_some(wanted)
     }
@@ -239,7 +239,7 @@ impl Rollout<'_> {
         let (_, mut last) = redos.await??.pop().ok_or(Refusal::RedoNotFound)?;
 
         self.auth()
-            .conceal(principal, names, &mut last.found.failure);
+            .redact_failure(principal, names, &mut last.found.failure);
         let resolved = ResolvedSubscription {
             catalog: &catalog,
             route,
@@ -298,7 +298,7 @@ impl Rollout<'_> {
         let stopped = self.context.commit(route.topic.group, Proposal::bare(stop));
         let mut last = stopped.await??;
         self.auth()
-            .conceal(principal, names, &mut last.found.failure);
+            .redact_failure(principal, names, &mut last.found.failure);
         Ok(self.to_status(&catalog, *last))
     }
 
@@ -359,7 +359,7 @@ impl Rollout<'_> {
             .messaging()
             .timers_of(group, resolved.subscription.id, summary)
             .await?;
-        Ok(timers.size.space > 0)
+        Ok(timers.size.state_id > 0)
     }
 
     /// Returns the version with the request's plugins, or else with the subscription's.
@@ -377,12 +377,14 @@ impl Rollout<'_> {
         phase.check_distinct()?;
 
         let mut version = match request.wanted().map(|wanted| wanted.stages) {
-            Some(stages) => Proposed::new(&stages, phase.inherited_by_sole(&stages)?)?,
+            Some(stages) => {
+                Proposed::new(&stages, phase.config_source_for_single_version(&stages)?)?
+            }
             None if subscription.deployments.is_empty() => {
                 let detail = "the subscription has no plugin: specify the plugin for the redo";
                 return Err(ServiceError::problem("/plugin", "missing_field", detail));
             }
-            None => Proposed::from_stages(phase.sole()?),
+            None => Proposed::from_stages(phase.single_version()?),
         };
 
         let routing = phase.routing_for(&version.pipeline);
@@ -403,7 +405,8 @@ impl Rollout<'_> {
             route,
             subscription,
         } = resolved;
-        let routing = Deployable::new(&route.topic, Some(subscription)).version(catalog, number)?;
+        let routing =
+            DeploymentTarget::new(&route.topic, Some(subscription)).version(catalog, number)?;
         let config = &with_routing(subscription, routing.clone()).settings.config;
 
         let api = self.catalog();

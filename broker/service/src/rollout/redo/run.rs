@@ -13,13 +13,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_lane::StepSize;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::log::command::{Redo, RedoDetails, Replanned, StopRedo};
-use millrace_model::log::delivered::Message;
-use millrace_model::log::query::{KeptEvent, MadeEvents, MadeWanted};
-use millrace_model::messaging::decision::{EventOutputs, Status};
+use millrace_model::log::delivered::RecordedDelivery;
+use millrace_model::log::query::{DeliveryRecordQuery, DeliveryRecords, RetainedEventRef};
+use millrace_model::messaging::decision::{EventOutputs, RecordedStatus};
 use millrace_model::rollout::redo::{Corrected, RedoTask};
-use millrace_model::router::{Rejection, Scope};
+use millrace_model::router::{PlanScope, Rejection};
 use millrace_model::{
     Event, Feature, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision,
     SubscriptionId, config::digest, limit,
@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use self::withdrawn::{check_overtaken, missing_plugin, redo_subscription};
 use super::compare::compare;
 use super::remote::Retractions;
-use crate::limits::memory::{cut, response_bytes};
+use crate::limits::memory::{response_bytes, truncate_to_response_limit};
 use crate::messaging::cross_group;
 use crate::messaging::replan::{
     ParsedEvents, Slice, delay_until, parked_plan, parse_events, to_replanned,
@@ -43,7 +43,7 @@ const EVENTS_MAX: u32 = 256;
 
 /// An event that the subscription's filter matched.
 struct MatchedEvent {
-    retained: KeptEvent,
+    retained: RetainedEventRef,
     /// What the subscription delivered for it.
     outputs: EventOutputs,
     text: Bytes,
@@ -84,7 +84,7 @@ struct Step {
     retracted: Vec<(QueueId, Option<u64>)>,
     /// The events of `retracted`, each with those messages as its topic records them.
     settled: Vec<(u64, Vec<(QueueId, u64)>)>,
-    obstacle: Option<Obstacle>,
+    obstacle: Option<BlockReason>,
 }
 
 impl Rollout<'_> {
@@ -130,7 +130,7 @@ impl Rollout<'_> {
             // waits.
             Err(error @ ServiceError::Refused(Refusal::QueueMoving(_))) => {
                 step = Step::new(inputs);
-                step.obstacle = Some(obstacle(&error));
+                step.obstacle = Some(block_reason(&error));
                 if step.obstacle == task.obstacle {
                     return Ok(false);
                 }
@@ -190,7 +190,7 @@ impl Rollout<'_> {
             .await
     }
 
-    async fn fail_redo(self, id: RedoId, failure: Obstacle) -> Result<(), ServiceError> {
+    async fn fail_redo(self, id: RedoId, failure: BlockReason) -> Result<(), ServiceError> {
         let stop = StopRedo {
             subscription: id.subscription,
             id: Some(id.number),
@@ -232,7 +232,7 @@ impl Rollout<'_> {
 
             match planned {
                 Err(error @ ServiceError::Planning(_)) => {
-                    step.obstacle = Some(obstacle(&error));
+                    step.obstacle = Some(block_reason(&error));
                     break;
                 }
                 planned => planned?,
@@ -292,22 +292,23 @@ impl Rollout<'_> {
         inputs: StepInputs<'_>,
         from: u64,
         max: u32,
-    ) -> Result<(Vec<(KeptEvent, EventOutputs)>, u64), ServiceError> {
+    ) -> Result<(Vec<(RetainedEventRef, EventOutputs)>, u64), ServiceError> {
         let StepInputs { route, task, .. } = inputs;
         let remaining = u32::try_from(task.to + 1 - from).unwrap_or(u32::MAX);
-        let query = Query::Made(MadeWanted {
+        let query = Query::Made(DeliveryRecordQuery {
             topic: task.topic,
             subscription: inputs.subscription.id,
             from,
             limit: remaining.min(max),
         });
-        let MadeEvents { mut events, next } = self.context.read(route.topic.group, query).await??;
+        let DeliveryRecords { mut events, next } =
+            self.context.read(route.topic.group, query).await??;
 
         // The page reaches past the end of the redo if the topic has dropped its first events.
         events.retain(|(event, _)| event.sequence <= task.to);
         let mut next = next.min(task.to + 1);
 
-        let is_truncated = cut(&mut events, |(event, _)| event.payload);
+        let is_truncated = truncate_to_response_limit(&mut events, |(event, _)| event.payload);
         if is_truncated && let Some((last, _)) = events.last() {
             next = last.sequence + 1;
         }
@@ -334,7 +335,7 @@ impl Rollout<'_> {
         let events: Arc<[Event]> = events.into();
 
         let accepted_at = batch.first().map(|matched| matched.retained.accepted_at);
-        let scope = Scope::Redrive(Arc::clone(inputs.subscription));
+        let scope = PlanScope::Redrive(Arc::clone(inputs.subscription));
         let accepted = Slice::from_events(&events, accepted_at);
         let plans = self
             .messaging()
@@ -419,8 +420,8 @@ impl Step {
         }
 
         // An earlier step has marked some messages. Only the others have to be searched for.
-        let is_marked = |message: &Message| {
-            message.detail.status == Status::Retracting && !inputs.task.mode.is_dry()
+        let is_marked = |message: &RecordedDelivery| {
+            message.detail.status == RecordedStatus::Retracting && !inputs.task.mode.is_dry()
         };
         let name = &inputs.subscription.name;
         self.wrong
@@ -449,7 +450,7 @@ impl Step {
         let plugin = inputs.task.pipeline.to_string();
         let is_known =
             compared.difference.missing.is_empty() && compared.made.redone_by == Some(plugin);
-        let is_remote = |it: &Message| is_remote(inputs, it.queue, it.sequence);
+        let is_remote = |it: &RecordedDelivery| is_remote(inputs, it.queue, it.sequence);
         if !(is_known || inputs.task.mode.is_dry()) || !compared.wrong().any(is_remote) {
             return;
         }
@@ -547,12 +548,12 @@ fn subscription_to_run(
     route: &TopicRoute,
     current: &Arc<Subscription>,
     task: &RedoTask,
-) -> Result<Arc<Subscription>, Obstacle> {
+) -> Result<Arc<Subscription>, BlockReason> {
     if let Some(failure) = missing_plugin(catalog, task).or_else(|| check_overtaken(current, task))
     {
         return Err(failure);
     }
-    redo_subscription(catalog, route, current, task).map_err(|error| obstacle(&error))
+    redo_subscription(catalog, route, current, task).map_err(|error| block_reason(&error))
 }
 
 /// Returns what this redo appends to a message's id to make it unique. `None` at format 1.
@@ -588,8 +589,8 @@ fn is_remote(inputs: StepInputs<'_>, id: QueueId, sequence: u64) -> bool {
 }
 
 /// Converts an error to the obstacle of a redo.
-fn obstacle(error: &ServiceError) -> Obstacle {
-    Obstacle {
+fn block_reason(error: &ServiceError) -> BlockReason {
+    BlockReason {
         code: error.code().to_owned(),
         detail: error.to_string(),
         plugin: None,

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use millrace_model::catalog::Subscription;
-use millrace_model::filter::{Budget, Filter, Index, Places};
+use millrace_model::filter::{Budget, Filter, Index, PropertyPaths};
 use millrace_model::{Catalog, Event, Name, SubscriptionId, limit};
 
 use super::sides::{Sides, onward_topics};
@@ -12,7 +12,7 @@ use super::sides::{Sides, onward_topics};
 /// The union of some filters. `None` stands for one that takes every event.
 pub(in crate::rollout) struct Reach {
     filters: Vec<Option<Filter>>,
-    places: Places,
+    places: PropertyPaths,
     index: Index,
 }
 
@@ -66,7 +66,7 @@ impl Reach {
 
     fn new(filters: Vec<Option<Filter>>) -> Self {
         Self {
-            places: Places::of(filters.iter().flatten()),
+            places: PropertyPaths::of(filters.iter().flatten()),
             index: Index::new(filters.iter().map(Option::as_ref)),
             filters,
         }

@@ -394,7 +394,7 @@ fn flatten(
             let has_trial =
                 subscription.membership.is_some() || subscription.settings.config.canary.is_some();
             if has_trial
-                || subscription.is_follower()
+                || subscription.is_asynchronous()
                 || subscription.settings.config.fuel_per_second.is_some()
             {
                 let plain = Arc::make_mut(&mut subscription);

@@ -28,7 +28,7 @@ impl Rollout<'_> {
             .iter()
             .filter_map(|name| sides.catalogs[0].topics.get(name))
         {
-            for subscription in route.followers() {
+            for subscription in route.asynchronous_subscriptions() {
                 if sides.members.contains_key(&subscription.id)
                     || onward_topics(subscription).any(|topic| sides.entries.contains(topic))
                 {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use millrace_model::config::plugin::World;
 use millrace_model::event::Event;
 use millrace_model::limit::{STATE_GET_KEYS_MAX, STATE_MIGRATED_BYTES_MAX};
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::state::Entry;
 use millrace_model::messaging::timer;
 use millrace_model::router::{Migrated, PlanError};
 use millrace_model::time::Timestamp;
 
-use super::{Binding, NotReady, Verdict, kept};
+use super::{Binding, NotReady, PluginResult, kept};
 use crate::call::plan_budget::PlanBudget;
 use crate::runtime::configured::Configured;
 use crate::runtime::failure::{CallError, Failure};
@@ -27,14 +27,14 @@ const MIGRATING_TIME_MAX: Duration = Duration::from_millis(500);
 /// The state that a stateful call uses, and the time at which it sees that state.
 #[derive(Clone, Copy)]
 pub(crate) struct StateAt<'s> {
-    pub(crate) memory: &'s Arc<dyn Memory>,
+    pub(crate) memory: &'s Arc<dyn PluginStateAccess>,
     pub(crate) at: Timestamp,
     /// Whether the events are those of the subscription's timers.
     pub(crate) are_timers: bool,
 }
 
 impl<'s> StateAt<'s> {
-    pub(crate) fn new(memory: &'s Arc<dyn Memory>, at: Timestamp) -> Self {
+    pub(crate) fn new(memory: &'s Arc<dyn PluginStateAccess>, at: Timestamp) -> Self {
         Self {
             memory,
             at,
@@ -59,7 +59,7 @@ impl Binding {
     }
 
     /// Runs a stateful plugin up to the first event on which it fails. Later events get
-    /// [`Decision::NoRoom`], since the state that they must see is not yet decided.
+    /// [`Decision::OverBudget`], since the state that they must see is not yet decided.
     ///
     /// # Errors
     /// As [`Binding::run`], and when the state has changed meanwhile.
@@ -68,7 +68,7 @@ impl Binding {
         events: &[&Event],
         state: StateAt<'_>,
         budget: &PlanBudget<'_>,
-    ) -> Result<Vec<Verdict>, PlanError> {
+    ) -> Result<Vec<PluginResult>, PlanError> {
         let place = self.places.try_acquire();
         let _place = place.map_err(|_| PlanError::Overloaded)?;
         let _turn = self.turn().await?;
@@ -84,9 +84,9 @@ impl Binding {
             }
         };
         if let Err(not_ready) = handled {
-            verdicts.push(Verdict::of(Err(self.failure(not_ready)?)));
+            verdicts.push(PluginResult::of(Err(self.failure(not_ready)?)));
         }
-        verdicts.resize_with(events.len(), Verdict::over_budget);
+        verdicts.resize_with(events.len(), PluginResult::over_budget);
         self.count(&verdicts);
         Ok(verdicts)
     }
@@ -96,14 +96,14 @@ impl Binding {
         events: &[&Event],
         state: StateAt<'_>,
         budget: &PlanBudget<'_>,
-        verdicts: &mut Vec<Verdict>,
+        verdicts: &mut Vec<PluginResult>,
     ) -> Result<(), NotReady> {
         let mut instance = self.instance().await?;
         for event in events {
             let verdict;
             (verdict, instance) = self.handle_one(instance, event, state).await?;
             let verdict = kept(budget, verdict).map_err(NotReady::Now)?;
-            let goes_on = matches!(verdict.said, Ok(Decision::Handled(..)));
+            let goes_on = matches!(verdict.result, Ok(Decision::Handled(..)));
             verdicts.push(verdict);
             if !goes_on {
                 return Ok(());
@@ -123,7 +123,7 @@ impl Binding {
         mut instance: Configured,
         event: &Event,
         state: StateAt<'_>,
-    ) -> Result<(Verdict, Configured), NotReady> {
+    ) -> Result<(PluginResult, Configured), NotReady> {
         let StateAt { memory, at, .. } = state;
         let has_timers = self.has_timers();
         if has_timers && !state.are_timers && event.kind == timer::EVENT_TYPE {
@@ -133,7 +133,7 @@ impl Binding {
                 timer::EVENT_TYPE
             );
             let failure = Failure::new("reserved_type", detail);
-            return Ok((Verdict::of(Err(failure)), instance));
+            return Ok((PluginResult::of(Err(failure)), instance));
         }
 
         if instance.retains_random() {
@@ -150,15 +150,15 @@ impl Binding {
             match self.call(&mut instance, &[event], at).await? {
                 Ok(mut verdicts) => {
                     let mut verdict = verdicts.swap_remove(0);
-                    let result = &verdict.said;
+                    let result = &verdict.result;
                     if !was_fresh && matches!(result, Err(failure) if failure.may_succeed) {
                         self.stats.tried_again();
                         instance = self.renew(instance).await?;
                         continue;
                     }
 
-                    let writes = memory.end(verdict.said.is_ok());
-                    verdict.said = verdict.said.map(|decision| match decision {
+                    let writes = memory.end(verdict.result.is_ok());
+                    verdict.result = verdict.result.map(|decision| match decision {
                         Decision::Outputs(outputs) => Decision::Handled(outputs, writes),
                         other => other,
                     });
@@ -168,7 +168,7 @@ impl Binding {
                 Err(_) if !was_fresh => instance = self.renew(instance).await?,
                 Err(failure) => {
                     memory.end(false);
-                    return Ok((Verdict::of(Err(failure)), instance));
+                    return Ok((PluginResult::of(Err(failure)), instance));
                 }
             }
         }
@@ -247,7 +247,7 @@ impl Binding {
     }
 }
 
-impl Verdict {
+impl PluginResult {
     /// The verdict of a version in which a timer of the other version does not fire.
     pub(crate) fn not_fired() -> Self {
         Self::of(Ok(Decision::Outputs(Vec::new())))
@@ -263,7 +263,7 @@ impl Verdict {
 
     /// The verdict for an event that the plugin has not handled yet.
     pub(crate) fn over_budget() -> Self {
-        Self::of(Ok(Decision::NoRoom))
+        Self::of(Ok(Decision::OverBudget))
     }
 }
 

@@ -9,7 +9,7 @@ use millrace_model::limit::{self, PIPELINE_FUEL_MAX, PIPELINE_MS_MAX};
 use millrace_model::router::PlanError;
 
 use super::Run;
-use crate::call::binding::{Binding, Verdict};
+use crate::call::binding::{Binding, PluginResult};
 use crate::call::plan_budget::PlanBudget;
 use crate::runtime::failure::Failure;
 
@@ -25,8 +25,8 @@ pub(super) struct Cost {
 }
 
 impl Cost {
-    pub(super) fn of(original: &Event, verdict: &Verdict) -> Self {
-        let Verdict { fuel, ran, .. } = *verdict;
+    pub(super) fn of(original: &Event, verdict: &PluginResult) -> Self {
+        let PluginResult { fuel, ran, .. } = *verdict;
         let two_calls = 2 * u64::from(limit::plugin_call_units(original.data.bytes().len()));
         Self {
             fuel,
@@ -36,7 +36,7 @@ impl Cost {
         }
     }
 
-    fn add(&mut self, verdict: &Verdict) {
+    fn add(&mut self, verdict: &PluginResult) {
         self.fuel += verdict.fuel;
         self.ran += verdict.ran;
     }
@@ -54,7 +54,7 @@ pub(super) async fn run_within(
     inputs: &[&Event],
     costs: &[(Cost, usize)],
     budget: &PlanBudget<'_>,
-) -> Result<Vec<Verdict>, PlanError> {
+) -> Result<Vec<PluginResult>, PlanError> {
     let is_cheap = |(cost, count): &(Cost, usize)| *count <= SLICE_INPUTS && !cost.is_spent();
     let is_stateful = stage.is_stateful() && run.memory.is_some();
     let mut verdicts = Vec::with_capacity(inputs.len());
@@ -82,14 +82,14 @@ pub(super) async fn run_within(
             }
             let results = run.stage(stage, slice, budget).await?;
             results.iter().for_each(|verdict| cost.add(verdict));
-            has_failed = results.iter().any(|verdict| verdict.said.is_err());
+            has_failed = results.iter().any(|verdict| verdict.result.is_err());
             verdicts.extend(results);
         }
-        verdicts.resize_with(group_end, || Verdict::of(Err(budget_spent(cost))));
+        verdicts.resize_with(group_end, || PluginResult::of(Err(budget_spent(cost))));
 
         // The state of later events must not depend on writes that are dropped.
         if is_stateful && has_failed {
-            verdicts.resize_with(inputs.len(), Verdict::over_budget);
+            verdicts.resize_with(inputs.len(), PluginResult::over_budget);
             break;
         }
     }

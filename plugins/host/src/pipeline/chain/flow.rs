@@ -7,8 +7,8 @@ use millrace_model::messaging::state::Writes;
 use millrace_model::router::PlanError;
 
 use super::cost::Cost;
-use super::piece::{Piece, Site};
-use crate::call::binding::{Binding, Verdict, kept};
+use super::piece::{StageOutput, SubscriptionContext};
+use crate::call::binding::{Binding, PluginResult, kept};
 use crate::call::plan_budget::PlanBudget;
 use crate::output::edit;
 use crate::runtime::contract::Output;
@@ -18,7 +18,7 @@ use crate::runtime::instance::{Decision, output_bytes, writes_bytes};
 /// The events of a run.
 pub(super) struct Flow<'e> {
     passages: Vec<EventRun<'e>>,
-    site: &'e Site,
+    site: &'e SubscriptionContext,
     stages: usize,
     /// Whether the run ends at the first failure. Its state writes are dropped, so later events
     /// must not depend on them.
@@ -31,10 +31,10 @@ pub(super) struct Flow<'e> {
 struct EventRun<'e> {
     original: &'e Event,
     /// The inputs of the next stage; none once the event is decided.
-    pieces: Vec<Piece<'e>>,
+    pieces: Vec<StageOutput<'e>>,
     writes: Writes,
     /// The costs so far, and the decision once there are no pieces.
-    verdict: Verdict,
+    verdict: PluginResult,
 }
 
 /// Why an event goes no further.
@@ -46,22 +46,22 @@ enum Halt {
     /// An admission plugin has refused it.
     Refused(Problem),
     /// The event must be planned again.
-    NoRoom,
+    OverBudget,
 }
 
 impl<'e> Flow<'e> {
     pub(super) fn new(
         events: &[&'e Event],
-        site: &'e Site,
+        site: &'e SubscriptionContext,
         stages: usize,
         is_stateful: bool,
         timers_at: Option<usize>,
     ) -> Self {
         let passages = events.iter().map(|original| EventRun {
             original,
-            pieces: vec![Piece::of(original)],
+            pieces: vec![StageOutput::of(original)],
             writes: Writes::default(),
-            verdict: Verdict::of(Ok(Decision::Outputs(Vec::new()))),
+            verdict: PluginResult::of(Ok(Decision::Outputs(Vec::new()))),
         });
         Self {
             passages: passages.collect(),
@@ -74,8 +74,8 @@ impl<'e> Flow<'e> {
 
     /// The inputs of the next stage, in order.
     pub(super) fn inputs(&self) -> Vec<&Event> {
-        let pieces = self.passages.iter().flat_map(|passage| &passage.pieces);
-        pieces.map(|piece| &*piece.event).collect()
+        let outputs = self.passages.iter().flat_map(|passage| &passage.pieces);
+        outputs.map(|output| &*output.event).collect()
     }
 
     /// Each event's cost so far, and its number of [`Self::inputs`].
@@ -94,19 +94,19 @@ impl<'e> Flow<'e> {
         &mut self,
         index: usize,
         stage: &Binding,
-        verdicts: Vec<Verdict>,
+        verdicts: Vec<PluginResult>,
         budget: &PlanBudget<'_>,
     ) -> Result<(), PlanError> {
         let mut verdicts = verdicts.into_iter();
         let mut has_ended = false;
         for (place, passage) in self.passages.iter_mut().enumerate() {
-            let pieces = std::mem::take(&mut passage.pieces);
-            let event_verdicts: Vec<_> = verdicts.by_ref().take(pieces.len()).collect();
+            let outputs = std::mem::take(&mut passage.pieces);
+            let event_verdicts: Vec<_> = verdicts.by_ref().take(outputs.len()).collect();
             if has_ended {
-                passage.verdict = Verdict::over_budget();
+                passage.verdict = PluginResult::over_budget();
                 continue;
             }
-            if pieces.is_empty() {
+            if outputs.is_empty() {
                 continue;
             }
 
@@ -117,7 +117,7 @@ impl<'e> Flow<'e> {
                 passage.verdict.ran += verdict.ran;
             }
 
-            let results = pieces.iter().zip(event_verdicts);
+            let results = outputs.iter().zip(event_verdicts);
             let is_last_stage = index + 1 == self.stages;
             let passed = if is_last_stage {
                 passage.conclude(results)
@@ -127,11 +127,11 @@ impl<'e> Flow<'e> {
 
             let precedes_timers = self.timers_at.is_some_and(|at| index < at);
             let halt = match passed {
-                Ok(_) if precedes_timers && passage.pieces.iter().any(Piece::has_choice) => {
+                Ok(_) if precedes_timers && passage.pieces.iter().any(StageOutput::has_choice) => {
                     Some(Halt::Invalid(choice_before_timers()))
                 }
                 Ok(bytes) if budget.take(bytes)? => None,
-                Ok(_) => Some(Halt::NoRoom),
+                Ok(_) => Some(Halt::OverBudget),
                 Err(halt) => Some(halt),
             };
             if let Some(halt) = halt {
@@ -147,15 +147,15 @@ impl<'e> Flow<'e> {
     ///
     /// # Errors
     /// [`PlanError::Overloaded`] when the node has no memory for them.
-    pub(super) fn finish(self, budget: &PlanBudget<'_>) -> Result<Vec<Verdict>, PlanError> {
+    pub(super) fn finish(self, budget: &PlanBudget<'_>) -> Result<Vec<PluginResult>, PlanError> {
         let mut has_ended = false;
         let verdicts = self.passages.into_iter().map(|passage| {
             let mut verdict = passage.verdict;
             if has_ended {
-                return Ok(Verdict::over_budget());
+                return Ok(PluginResult::over_budget());
             }
 
-            verdict.said = verdict.said.map(|decision| match decision {
+            verdict.result = verdict.result.map(|decision| match decision {
                 Decision::Outputs(outputs) if self.is_stateful => {
                     Decision::Handled(outputs, passage.writes)
                 }
@@ -163,7 +163,7 @@ impl<'e> Flow<'e> {
             });
 
             let verdict = kept(budget, verdict)?;
-            has_ended = self.is_stateful && !matches!(verdict.said, Ok(Decision::Handled(..)));
+            has_ended = self.is_stateful && !matches!(verdict.result, Ok(Decision::Handled(..)));
             Ok(verdict)
         });
         verdicts.collect()
@@ -174,8 +174,8 @@ impl<'e> EventRun<'e> {
     /// Makes the inputs of the next stage, and returns the memory that they take.
     fn pass_on<'p>(
         &mut self,
-        results: impl Iterator<Item = (&'p Piece<'e>, Verdict)>,
-        site: &Site,
+        results: impl Iterator<Item = (&'p StageOutput<'e>, PluginResult)>,
+        site: &SubscriptionContext,
     ) -> Result<usize, Halt>
     where
         'e: 'p,
@@ -205,13 +205,13 @@ impl<'e> EventRun<'e> {
         for (place, piece) in (1..).zip(&mut self.pieces) {
             piece.number(self.original, site, place, count);
         }
-        Ok(self.pieces.iter().map(Piece::own_bytes).sum())
+        Ok(self.pieces.iter().map(StageOutput::own_bytes).sum())
     }
 
     /// Makes the decision from the results of the last stage, and returns the memory that it takes.
     fn conclude<'p>(
         &mut self,
-        results: impl Iterator<Item = (&'p Piece<'e>, Verdict)>,
+        results: impl Iterator<Item = (&'p StageOutput<'e>, PluginResult)>,
     ) -> Result<usize, Halt>
     where
         'e: 'p,
@@ -227,13 +227,13 @@ impl<'e> EventRun<'e> {
             }
         }
 
-        self.verdict.said = Ok(Decision::Outputs(outputs));
+        self.verdict.result = Ok(Decision::Outputs(outputs));
         Ok(bytes)
     }
 
     /// The decision of a stage of any world, as outputs. Keeps its state writes.
-    fn outputs(&mut self, verdict: Verdict) -> Result<Vec<Output>, Halt> {
-        Ok(match verdict.said.map_err(Halt::Failed)? {
+    fn outputs(&mut self, verdict: PluginResult) -> Result<Vec<Output>, Halt> {
+        Ok(match verdict.result.map_err(Halt::Failed)? {
             Decision::Keep(true) => vec![Output::same(Vec::new())],
             Decision::To(names) if !names.is_empty() => vec![Output::same(names)],
             Decision::Keep(false) | Decision::To(_) => Vec::new(),
@@ -244,13 +244,13 @@ impl<'e> EventRun<'e> {
                 check_bytes(writes_bytes(self.writes.iter()))?;
                 outputs
             }
-            Decision::NoRoom => return Err(Halt::NoRoom),
+            Decision::OverBudget => return Err(Halt::OverBudget),
         })
     }
 
     fn halt(&mut self, halt: Halt, stage: &Binding, is_first: bool) {
         self.pieces.clear();
-        self.verdict.said = match halt {
+        self.verdict.result = match halt {
             // The batch that failed began with this event's own pieces, so it would fail alone too.
             Halt::Failed(failure) if is_first && self.verdict.stage > 0 => Err(Failure {
                 is_shared: false,
@@ -262,7 +262,7 @@ impl<'e> EventRun<'e> {
                 Err(failure)
             }
             Halt::Refused(problem) => Ok(Decision::Refuse(problem)),
-            Halt::NoRoom => Ok(Decision::NoRoom),
+            Halt::OverBudget => Ok(Decision::OverBudget),
         };
     }
 }

@@ -1,4 +1,4 @@
-//! [`Piece`]: an event between two stages. It stays parsed, and shares unchanged data.
+//! [`StageOutput`]: an event between two stages. It stays parsed, and shares unchanged data.
 
 use std::borrow::Cow;
 
@@ -24,7 +24,7 @@ const EDITABLE: [&str; 6] = [
 
 /// The subscription that a version runs for, with its destinations.
 #[derive(Clone)]
-pub(crate) struct Site {
+pub(crate) struct SubscriptionContext {
     pub(crate) topic: Name,
     /// For an admission plugin, the topic again.
     pub(crate) subscription: Name,
@@ -34,7 +34,7 @@ pub(crate) struct Site {
 
 /// An output of a stage, with the choices of all stages so far.
 #[derive(Clone)]
-pub(super) struct Piece<'e> {
+pub(super) struct StageOutput<'e> {
     pub(super) event: Cow<'e, Event>,
     /// Whether a stage has replaced the data.
     is_replaced: bool,
@@ -43,7 +43,7 @@ pub(super) struct Piece<'e> {
     delay_ms: Option<u64>,
 }
 
-impl<'e> Piece<'e> {
+impl<'e> StageOutput<'e> {
     /// The input of the first stage.
     pub(super) fn of(event: &'e Event) -> Self {
         Self {
@@ -59,7 +59,11 @@ impl<'e> Piece<'e> {
     ///
     /// # Errors
     /// The failure that the output would have if this stage were the last.
-    pub(super) fn apply(&self, mut output: Output, site: &Site) -> Result<Self, Failure> {
+    pub(super) fn apply(
+        &self,
+        mut output: Output,
+        site: &SubscriptionContext,
+    ) -> Result<Self, Failure> {
         check_delay(output.delay_ms)?;
 
         let mut to = std::mem::take(&mut output.to);
@@ -103,7 +107,13 @@ impl<'e> Piece<'e> {
     }
 
     /// Gives the piece the id that it would have as output number `place` (one-based) of `count`.
-    pub(super) fn number(&mut self, original: &Event, site: &Site, place: usize, count: usize) {
+    pub(super) fn number(
+        &mut self,
+        original: &Event,
+        site: &SubscriptionContext,
+        place: usize,
+        count: usize,
+    ) {
         let is_original = matches!(self.event, Cow::Borrowed(_));
         let id = if count > 1 && !(place == 1 && is_original) {
             let path = SubscriptionPath::of(&site.topic, &site.subscription);

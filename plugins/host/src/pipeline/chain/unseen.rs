@@ -5,16 +5,16 @@ use millrace_model::exact::lossless::repeats_a_name;
 use millrace_model::{Event, Problem};
 use serde::de::IgnoredAny;
 
-use crate::call::binding::Verdict;
+use crate::call::binding::PluginResult;
 use crate::runtime::contract::Output;
 use crate::runtime::instance::Decision;
 
-pub(super) fn refuse(event: &Event, verdict: &mut Verdict) {
-    if let Ok(Decision::Outputs(outputs)) = &verdict.said
+pub(super) fn refuse(event: &Event, verdict: &mut PluginResult) {
+    if let Ok(Decision::Outputs(outputs)) = &verdict.result
         && let [output] = &outputs[..]
         && let Some(problem) = problem(event, output)
     {
-        verdict.said = Ok(Decision::Refuse(problem));
+        verdict.result = Ok(Decision::Refuse(problem));
     }
 }
 

@@ -4,7 +4,7 @@ use millrace_model::config::subscription::OnFailure;
 use millrace_model::limit::ROW_BYTES;
 use millrace_model::log::command::Park;
 use millrace_model::messaging::decision::Verdict as Outcome;
-use millrace_model::router::{PlanError, Rejection, Scope};
+use millrace_model::router::{PlanError, PlanScope, Rejection};
 
 use super::note::DecisionNote;
 use crate::output::check::TOO_LATE;
@@ -53,12 +53,12 @@ impl Planner<'_> {
             Slot::Present | Slot::Trial => failure,
         };
 
-        let is_publish = matches!(self.request.scope, Scope::Topic);
+        let is_publish = matches!(self.request.scope, PlanScope::Topic);
         let is_requested_subscription = match &self.request.scope {
-            Scope::Follow(requested) | Scope::Repeat(requested) | Scope::Redrive(requested) => {
-                requested.id == here.ready.subscription.id
-            }
-            Scope::Topic => true,
+            PlanScope::Follow(requested)
+            | PlanScope::Repeat(requested)
+            | PlanScope::Redrive(requested) => requested.id == here.ready.subscription.id,
+            PlanScope::Topic => true,
         };
 
         // A shared failure may be the fault of another event in the batch. This event is stored,

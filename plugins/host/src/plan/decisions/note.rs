@@ -64,7 +64,7 @@ impl<'n> DecisionNote<'n> {
             fuel: saturate(here.fuel.div_ceil(decision::Decision::FUEL_UNIT)),
             edited: is_edited.then(|| decision::Edited {
                 bytes: saturate(self.edited_bytes as u64),
-                forms: self.message_hashes.to_vec(),
+                content_hashes: self.message_hashes.to_vec(),
                 details: has_details.then(|| self.details.to_vec()),
             }),
             reason: self.reason.map(decision::Decision::reason),
@@ -118,8 +118,8 @@ fn inherit(decision: &mut decision::Decision, routed: &RoutedEvent) {
 
     let mut messages = decision.messages((0..decision.deliveries).map(|_| (QueueId(0), 0)));
     for message in &mut messages {
-        if message.form == UNTOUCHED {
-            message.form = routed.content;
+        if message.content_hash == UNTOUCHED {
+            message.content_hash = routed.content;
         }
         message.detail.delay_ms = message.detail.delay_ms.or(routed.delay_ms);
     }

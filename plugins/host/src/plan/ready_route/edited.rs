@@ -7,7 +7,7 @@ use millrace_model::router::PlanError;
 
 use super::ReadyRoute;
 use crate::call::shared::Shared;
-use crate::plan::ready::Ready;
+use crate::plan::ready::CompiledSubscription;
 use crate::plan::route_index::{EDITS_MAX, Edit};
 
 impl ReadyRoute {
@@ -41,8 +41,14 @@ impl ReadyRoute {
             }
             if let Some(new) = new.and_then(|one| one.on_side(None)) {
                 let before = self.find(&new);
-                let mut ready =
-                    Ready::new(shared, self.topic(), Some(route), &new, catalog, before)?;
+                let mut ready = CompiledSubscription::new(
+                    shared,
+                    self.topic(),
+                    Some(route),
+                    &new,
+                    catalog,
+                    before,
+                )?;
                 ready.tally = shared.scores.tallies.synchronous(new.id, &self.seen);
                 places = places.and(ready.filters());
                 plugin_users += usize::from(ready.runs_plugin());
@@ -74,10 +80,10 @@ impl ReadyRoute {
 }
 
 fn is_ordinary(subscription: &Subscription) -> bool {
-    !subscription.is_follower() && subscription.open_change().is_none()
+    !subscription.is_asynchronous() && subscription.open_change().is_none()
 }
 
 /// Where a subscription is, or belongs.
-fn position_of(subscriptions: &[Arc<Ready>], subscription: &Subscription) -> usize {
+fn position_of(subscriptions: &[Arc<CompiledSubscription>], subscription: &Subscription) -> usize {
     subscriptions.partition_point(|ready| ready.subscription.name < subscription.name)
 }

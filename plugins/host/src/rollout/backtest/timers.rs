@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_model::messaging::memory::Memory;
+use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::output::{Original, Output};
 use millrace_model::messaging::timer::Timer;
 use millrace_model::rollout::score::Both;
@@ -11,7 +11,7 @@ use millrace_model::router::{Compared, Plan, PlanError, PlanRequest};
 use millrace_model::{Event, Timestamp};
 
 use super::{Versions, costs, outputs};
-use crate::call::binding::{StateAt, Verdict};
+use crate::call::binding::{PluginResult, StateAt};
 use crate::plan::planner::Planner;
 use crate::runtime::instance::Decision;
 
@@ -25,7 +25,10 @@ pub(super) struct Due {
 }
 
 /// The next timer of either version, if it is due by `until`.
-pub(super) fn due(scratch: &[Arc<dyn Memory>; 2], until: Option<Timestamp>) -> Option<Due> {
+pub(super) fn due(
+    scratch: &[Arc<dyn PluginStateAccess>; 2],
+    until: Option<Timestamp>,
+) -> Option<Due> {
     let next = scratch.each_ref().map(|state| state.next_timer());
     let first = next.iter().flatten().min_by_key(|timer| &timer.id)?.clone();
     let next = next.map(|timer| timer.filter(|timer| timer.id == first.id));
@@ -40,7 +43,7 @@ impl Versions<'_> {
     pub(super) async fn compare_timers(
         &mut self,
         due: Due,
-        scratch: &[Arc<dyn Memory>; 2],
+        scratch: &[Arc<dyn PluginStateAccess>; 2],
         written: &mut usize,
     ) -> Result<Compared, PlanError> {
         let Due {
@@ -57,14 +60,14 @@ impl Versions<'_> {
             .map(|timer| timer.event(topic, subscription));
 
         // Fire the timer in each version that has it.
-        let mut verdicts = [Verdict::not_fired(), Verdict::not_fired()];
+        let mut verdicts = [PluginResult::not_fired(), PluginResult::not_fired()];
         for side in (0..2).filter(|side| fires[*side]) {
             scratch[side].remove_timer(&id.key);
             let state = StateAt::new(&scratch[side], id.due).for_timers(true);
             verdicts[side] = self
                 .handle(side, (&events[side], state), &budget, written)
                 .await?;
-            if is_last && let Ok(Decision::Handled(_, writes)) = &verdicts[side].said {
+            if is_last && let Ok(Decision::Handled(_, writes)) = &verdicts[side].result {
                 for timer in &writes.timers {
                     scratch[side].remove_timer(&timer.key);
                 }
@@ -94,7 +97,7 @@ impl Versions<'_> {
     }
 
     /// The outputs of a version, independent of its event: the two timers may have different data.
-    fn resolved(&self, side: usize, event: &Event, verdict: &Verdict) -> Option<Vec<Output>> {
+    fn resolved(&self, side: usize, event: &Event, verdict: &PluginResult) -> Option<Vec<Output>> {
         let mut outputs = outputs(&self.checks[side], event, verdict)?;
         let original = Original::new(event);
         for output in &mut outputs {
@@ -108,7 +111,7 @@ impl Versions<'_> {
         &self,
         events: [Event; 2],
         accepted_at: Timestamp,
-        [current, new]: [Verdict; 2],
+        [current, new]: [PluginResult; 2],
     ) -> Result<[Plan; 2], PlanError> {
         let request = PlanRequest {
             events: Arc::new(events),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_tests::eventually;
 use serde_json::{Value, json};
 
-use super::super::{PATIENCE, SUBSCRIPTION, read};
+use super::super::{SUBSCRIPTION, TIMEOUT, read};
 use super::Run;
 use crate::scene::{jq, post_all, queue, receive, settle, subscribe, topic};
 
@@ -108,7 +108,7 @@ impl Windows {
         });
         post_all(&run.client, "topics/t", None, events);
         self.published.extend(&numbers);
-        eventually("the windows", PATIENCE, || {
+        eventually("the windows", TIMEOUT, || {
             read(&run.client, "/cursor")["lag"] == 0
         });
         numbers
@@ -189,7 +189,7 @@ impl Windows {
     /// Fills all windows, and checks their outputs.
     pub(super) fn finish(mut self, run: &mut Run) {
         let mut items = Vec::new();
-        eventually("the last window", PATIENCE, || {
+        eventually("the last window", TIMEOUT, || {
             let timers = read(&run.client, "/state?timers=true")["items"].take();
             let timers = timers.as_array().unwrap().iter();
             let users = timers.map(|it| {

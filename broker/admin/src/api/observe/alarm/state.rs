@@ -4,7 +4,9 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{Kind, LIMIT, Param};
 use millrace_gateway::http::rfc3339;
-use millrace_model::observe::alarm::{AlarmDelivery, NewsKind, ObjectValue, Record, Severity};
+use millrace_model::observe::alarm::{
+    AlarmDelivery, AlarmLogEntry, NewsKind, ObjectValue, Severity,
+};
 use millrace_model::{Name, Timestamp};
 use millrace_service::{AlarmState, AlarmStatesQuery, AlarmView};
 use serde::Serialize;
@@ -100,7 +102,7 @@ impl<'a> From<&'a AlarmView> for StateView<'a> {
             metric: &config.metric,
             value: view.value.map(Value),
             since: fired.map(|fired| rfc3339::text(fired.since)),
-            notified_at: fired.and_then(|fired| fired.told_at).map(rfc3339::text),
+            notified_at: fired.and_then(|fired| fired.notified_at).map(rfc3339::text),
         }
     }
 }
@@ -230,9 +232,9 @@ pub(crate) struct TellingView<'a> {
     reason: Option<&'a str>,
 }
 
-impl<'a> From<&'a Record> for AlarmRecordView<'a> {
-    fn from(record: &'a Record) -> Self {
-        let news = &record.news;
+impl<'a> From<&'a AlarmLogEntry> for AlarmRecordView<'a> {
+    fn from(record: &'a AlarmLogEntry) -> Self {
+        let news = &record.transition;
         Self {
             sequence: record.number,
             at: rfc3339::text(record.at),
@@ -243,7 +245,7 @@ impl<'a> From<&'a Record> for AlarmRecordView<'a> {
             objects: news.objects.iter().map(SeenView::from).collect(),
             more: news.more,
             silenced: news.silenced,
-            notified: record.telling.iter().map(TellingView::from).collect(),
+            notified: record.notifications.iter().map(TellingView::from).collect(),
         }
     }
 }
@@ -260,17 +262,17 @@ impl<'a> From<&'a ObjectValue> for SeenView<'a> {
 }
 
 impl<'a> From<&'a AlarmDelivery> for TellingView<'a> {
-    fn from(telling: &'a AlarmDelivery) -> Self {
-        let at: Option<Timestamp> = telling.ended_at;
+    fn from(notifications: &'a AlarmDelivery) -> Self {
+        let at: Option<Timestamp> = notifications.ended_at;
         Self {
-            notifier: &telling.notifier,
-            state: match (at, &telling.failure) {
+            notifier: &notifications.notifier,
+            state: match (at, &notifications.failure) {
                 (None, _) => TellingState::Waiting,
                 (_, None) => TellingState::Told,
                 (_, Some(_)) => TellingState::GivenUp,
             },
             at: at.map(rfc3339::text),
-            reason: telling.failure.as_deref(),
+            reason: notifications.failure.as_deref(),
         }
     }
 }

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use super::references::{Directory, ENV, FILE, argument};
 use crate::config::fields::Fields;
-use crate::config::project::record::Record;
+use crate::config::project::record::LastApplied;
 use crate::config::project::yaml::{Content, Invalid, Node, Position};
 
 /// A placeholder that is valid for every signature scheme, as a header and as a credential. It is
@@ -276,7 +276,9 @@ impl Secrets {
         response: &Value,
         fields: &mut Fields,
     ) {
-        let recorded_fields = Record::from_response(response).unwrap_or_default().fields;
+        let recorded_fields = LastApplied::from_response(response)
+            .unwrap_or_default()
+            .fields;
         for (secret, declared) in &self.members {
             if !secret.optional || !response[secret.field].is_object() {
                 continue;

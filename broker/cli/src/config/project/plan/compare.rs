@@ -14,7 +14,7 @@ use crate::config::project::file::Resource;
 use crate::config::project::item::{Action, Exit, Item, StoredResource, Write};
 use crate::config::project::merge::{Baseline, Merge, VersionState};
 use crate::config::project::pins;
-use crate::config::project::record::{Digests, Record, digest, digests};
+use crate::config::project::record::{Digests, LastApplied, digest, digests};
 use crate::config::project::unit::ChangeState;
 
 /// The members of a field that decide who gets its secrets, as JSON Pointers.
@@ -25,7 +25,7 @@ const ENDPOINTS: [&str; 4] = ["push", "remote", "webhook", "email"];
 
 impl Planner<'_> {
     /// Returns the project's own record of a resource.
-    fn record<'p>(&self, current: &'p StoredResource) -> Option<&'p Record> {
+    fn record<'p>(&self, current: &'p StoredResource) -> Option<&'p LastApplied> {
         current.record_of(&self.project.name)
     }
 
@@ -67,7 +67,7 @@ impl Planner<'_> {
             item.included.places.0 |= record.included.0;
         }
 
-        item.record = Record {
+        item.record = LastApplied {
             included: item.included.places,
             project: self.project.name.clone(),
             fields: match (&wanted, own_record) {
@@ -77,7 +77,11 @@ impl Planner<'_> {
             },
             source: Some(resource.digest()),
             previous: own_record.and_then(|record| record.previous.clone()),
-            environment: self.project.environment.as_deref().map(Record::encode_name),
+            environment: self
+                .project
+                .environment
+                .as_deref()
+                .map(LastApplied::encode_name),
             is_rebased: false,
         };
         item.wanted = match (wanted, current) {
@@ -220,7 +224,7 @@ impl Planner<'_> {
         &self,
         key: &Key,
         resource: &Resource,
-        own_record: Option<&'r Record>,
+        own_record: Option<&'r LastApplied>,
     ) -> Baseline<'r> {
         if self.options.overwrites_all && !pause::is_named_in(&resource.body) {
             Baseline::OverwrittenExceptPauses
@@ -437,7 +441,7 @@ pub(super) fn derive_result(item: &mut Item, current: &StoredResource) {
 }
 
 /// Notes changes that are probably unintended.
-fn note_likely_mistakes(item: &mut Item, current: &StoredResource, last_record: &Record) {
+fn note_likely_mistakes(item: &mut Item, current: &StoredResource, last_record: &LastApplied) {
     // The broker is back at the version that the last apply replaced.
     let is_rolled_back = current.fields.version().map(digest) == last_record.previous;
     let is_same_version = item.record.fields.get(VERSION) == last_record.fields.get(VERSION);
@@ -460,7 +464,7 @@ pub(super) fn note_secrets(item: &mut Item, is_changed: bool) {
         return;
     };
 
-    let is_recorded = |stored: &Record| stored.covers(&item.record);
+    let is_recorded = |stored: &LastApplied| stored.covers(&item.record);
     if is_changed {
         item.action = Action::Change;
         item.notes.push(SECRETS_CHANGE.to_owned());

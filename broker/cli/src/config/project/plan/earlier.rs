@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::config::fields::trial_field;
 use crate::config::project::item::{Action, Item, StoredResource};
 use crate::config::project::merge::VersionState;
-use crate::config::project::record::{Record, digest};
+use crate::config::project::record::{LastApplied, digest};
 use crate::config::project::unit::{ChangeState, Membership, ROUTING_FIELDS};
 
 /// Returns the fields and state of a change that is on trial or rolled back.
@@ -22,7 +22,7 @@ fn unpromoted(membership: Option<&Membership>) -> Option<(&[String], VersionStat
 }
 
 /// Returns the record as it would be without the unpromoted change.
-pub(super) fn record_in_force(record: &Record, current: &StoredResource) -> Record {
+pub(super) fn record_in_force(record: &LastApplied, current: &StoredResource) -> LastApplied {
     let mut record = record.clone();
     let fields = unpromoted(current.membership.as_ref()).map(|(fields, _)| fields);
     for field in fields.unwrap_or_default() {
@@ -34,13 +34,13 @@ pub(super) fn record_in_force(record: &Record, current: &StoredResource) -> Reco
     record
 }
 
-fn has_same_routing(item: &Item, applied: &Record) -> bool {
+fn has_same_routing(item: &Item, applied: &LastApplied) -> bool {
     let is_same = |field: &&str| item.record.fields.get(*field) == applied.fields.get(*field);
     ROUTING_FIELDS.iter().all(is_same)
 }
 
 /// Skips the fields that the unpromoted change already sets, if the file still matches it.
-pub(super) fn keep_fields(item: &mut Item, applied: &Record) {
+pub(super) fn keep_fields(item: &mut Item, applied: &LastApplied) {
     let Some((fields, state)) = unpromoted(item.membership.as_ref()) else {
         return;
     };
@@ -56,7 +56,7 @@ pub(super) fn keep_fields(item: &mut Item, applied: &Record) {
 }
 
 /// Leaves a dormant resource to the change that adds it, unless the file has changed its routing.
-pub(super) fn keep_addition(item: &mut Item, applied: &Record) -> bool {
+pub(super) fn keep_addition(item: &mut Item, applied: &LastApplied) -> bool {
     item.action = Action::Keep;
     item.current = None;
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::Planner;
 use crate::catalog::topic::webhook::uncovered_retries;
 use crate::client::Client;
-use crate::config::change::{Change, Verb};
+use crate::config::change::{PlannedRequest, Verb};
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::{Key, in_account};
 use crate::config::listing::{ACCOUNTS, TOPICS};
@@ -49,8 +49,8 @@ impl Planner<'_> {
 }
 
 /// Builds the `PUT` that gives a resource its state after the apply.
-pub(super) fn planned_put(item: &Item, resource: &Resource) -> Change {
-    Change::new(&item.key, Verb::Change(planned_body(item, resource)))
+pub(super) fn planned_put(item: &Item, resource: &Resource) -> PlannedRequest {
+    PlannedRequest::new(&item.key, Verb::Change(planned_body(item, resource)))
 }
 
 /// Builds the body of [`planned_put`].

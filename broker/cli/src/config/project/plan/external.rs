@@ -11,7 +11,7 @@ use crate::config::key::Key;
 use crate::config::project::file::Project;
 use crate::config::project::item::{Action, Exit, Item, ON_TRIAL};
 use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
-use crate::config::project::record::{Record, digest};
+use crate::config::project::record::{LastApplied, digest};
 
 /// With more lookups in a resource, one that becomes or stops being external can be a conflict.
 const REBASED_NAMES_MAX: usize = 8;
@@ -95,7 +95,7 @@ impl BrokerState {
 
 /// Updates a record that was made while other lookups were external. If it describes the stored
 /// stages in those terms, it gets their digest in today's.
-fn rebase(record: &mut Record, kind: &str, unmasked: &Fields, masked: &Fields) {
+fn rebase(record: &mut LastApplied, kind: &str, unmasked: &Fields, masked: &Fields) {
     let field = if kind == "links" { "plugins" } else { VERSION };
     let today = digest(masked.get(field));
     let names = BTreeSet::from_iter(pins::of_fields(unmasked).into_iter().map(|(name, _)| name));

@@ -21,7 +21,7 @@ use crate::config::project::in_force::user_key;
 use crate::config::project::item::{Action, Exit, Item, ON_TRIAL, Plan, StoredResource, Write};
 use crate::config::project::merge::VersionState;
 use crate::config::project::pins::{self, LOOKUPS};
-use crate::config::project::record::Record;
+use crate::config::project::record::LastApplied;
 use crate::config::project::unit::{self, ChangeState, Role, Unit};
 use crate::config::project::verdict::Warning;
 use crate::failure::Verdict;
@@ -209,7 +209,7 @@ impl Planner<'_> {
             } else {
                 item.put = Some(Write {
                     body: item.result.body(&item.key.kind),
-                    record: Record::default(),
+                    record: LastApplied::default(),
                 });
             }
         }

@@ -15,7 +15,7 @@ use super::units;
 use super::upstream::destinations;
 use crate::client::Client;
 use crate::client::response::decode;
-use crate::config::change::{Change, Verb};
+use crate::config::change::{PlannedRequest, Verb};
 use crate::config::dry_run;
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
@@ -88,7 +88,7 @@ impl Planner<'_> {
             ));
         }
         units::join_additions(items, units);
-        units::assign_followers(items, units);
+        units::assign_dependents(items, units);
         Ok(notes)
     }
 
@@ -267,7 +267,7 @@ impl Planner<'_> {
         items: &[Item],
         members: &[usize],
         with_all_writes: bool,
-    ) -> (Vec<usize>, Vec<Change>) {
+    ) -> (Vec<usize>, Vec<PlannedRequest>) {
         let versions = members
             .iter()
             .map(|member| items[*member].result.get(VERSION));
@@ -295,7 +295,7 @@ impl Planner<'_> {
             {
                 let mut body = planned_body(item, resource);
                 self.state.fill_pins(key, &mut body);
-                puts.push((index, Change::new(key, Verb::Change(body))));
+                puts.push((index, PlannedRequest::new(key, Verb::Change(body))));
             }
         }
         puts.into_iter().unzip()
@@ -314,7 +314,7 @@ fn alters_routing(item: &Item) -> bool {
 async fn send(
     client: &mut Client,
     unit: &Unit,
-    changes: &[Change],
+    changes: &[PlannedRequest],
     request: &Value,
 ) -> Result<Result<Value, Refusals>> {
     let began = Instant::now();
@@ -429,7 +429,7 @@ fn adopt(
         if verdict.self_contained {
             item.role = None;
         } else if own.apart {
-            item.role = item.member_of().map(Role::Follower);
+            item.role = item.member_of().map(Role::Dependent);
         } else if item.strategy.is_some() {
             item.strategy.clone_from(&unit.strategy);
         }

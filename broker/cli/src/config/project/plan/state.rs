@@ -17,7 +17,7 @@ use crate::config::project::file::{Definition, Project};
 use crate::config::project::in_force::user_key;
 use crate::config::project::item::StoredResource;
 use crate::config::project::pins::{self, EXTERNAL, LOOKUPS};
-use crate::config::project::record::Record;
+use crate::config::project::record::LastApplied;
 use crate::config::project::unit::{self, ChangeState, Membership};
 use crate::config::project::upload::{Content, Upload};
 use crate::failure;
@@ -304,7 +304,7 @@ impl BrokerState {
         let metadata: Metadata = decode(response)?;
         let stored = StoredResource {
             fields,
-            record: Record::from_response(response),
+            record: LastApplied::from_response(response),
             tag: format!("\"{}\"", metadata.version),
             updated_at: metadata.updated_at,
             membership,

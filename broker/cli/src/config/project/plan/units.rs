@@ -160,7 +160,7 @@ impl Planner<'_> {
         {
             let waits = unit.existing.is_some() && item.merge.version_state.is_none();
             item.role = Some(if waits {
-                Role::Follower(index)
+                Role::Dependent(index)
             } else {
                 Role::Member(index)
             });
@@ -220,7 +220,7 @@ pub(super) fn join_additions(items: &mut [Item], units: &mut [Unit]) {
     }
 
     for item in items {
-        if let Some(Role::Member(index) | Role::Follower(index)) = &mut item.role {
+        if let Some(Role::Member(index) | Role::Dependent(index)) = &mut item.role {
             *index = *targets.get(index).unwrap_or(index);
         }
     }
@@ -228,7 +228,7 @@ pub(super) fn join_additions(items: &mut [Item], units: &mut [Unit]) {
 
 /// Postpones the resources that need the new routing: new links and schedules on its topics,
 /// changed outbound links, and whatever refers to a topic that it adds.
-pub(super) fn assign_followers(items: &mut [Item], units: &[Unit]) {
+pub(super) fn assign_dependents(items: &mut [Item], units: &[Unit]) {
     let mut unit_by_topic = BTreeMap::new();
     for (index, unit) in units.iter().enumerate() {
         if unit.strategy.is_some() || unit.existing.is_some() {
@@ -259,10 +259,10 @@ pub(super) fn assign_followers(items: &mut [Item], units: &[Unit]) {
 
         item.role = match item.key.kind.as_str() {
             "topic_policies" => added.contains(&topic).then_some(Role::Policy(index)),
-            _ if added.contains(&topic) => Some(Role::Follower(index)),
+            _ if added.contains(&topic) => Some(Role::Dependent(index)),
             "notifiers" => None,
             _ => (item.action == Action::Create || changes_link(item))
-                .then_some(Role::Follower(index)),
+                .then_some(Role::Dependent(index)),
         };
         notifier_roles.extend(item.role.map(|role| (item.key.clone(), role)));
     }

@@ -8,7 +8,7 @@ use crate::client::process::{self, Process};
 use crate::client::test_clock::TestClock;
 use crate::config::Mode;
 use crate::config::apply::attempt;
-use crate::config::change::{Change, Verb};
+use crate::config::change::{PlannedRequest, Verb};
 use crate::config::listing::ACCOUNTS;
 use crate::config::project::file::Project;
 use crate::config::project::overwrite::overwrite;
@@ -19,7 +19,7 @@ use crate::failure::{self, Problem};
 pub(super) struct Sandbox {
     pub(super) client: Client,
     pub(super) clock: TestClock,
-    creations: Vec<Change>,
+    creations: Vec<PlannedRequest>,
     broker: Process,
     _folder: TempDir,
 }
@@ -81,8 +81,9 @@ impl Sandbox {
             .iter()
             .rev()
             .filter(|creation| creation.kind != ACCOUNTS);
-        let deletions =
-            Vec::from_iter(deletable.map(|creation| Change::new(&creation.key(), Verb::Delete)));
+        let deletions = Vec::from_iter(
+            deletable.map(|creation| PlannedRequest::new(&creation.key(), Verb::Delete)),
+        );
 
         let refused = attempt(&mut self.client, &deletions, &|| ()).await?;
         fail_on_refusal(&deletions, refused)
@@ -101,7 +102,7 @@ fn is_invalid_anywhere(error: &anyhow::Error) -> bool {
     })
 }
 
-fn fail_on_refusal(changes: &[Change], refused: Refusals) -> Result<()> {
+fn fail_on_refusal(changes: &[PlannedRequest], refused: Refusals) -> Result<()> {
     match refused.into_iter().next() {
         Some((index, error)) => Err(changes[index].failed(error)),
         None => Ok(()),

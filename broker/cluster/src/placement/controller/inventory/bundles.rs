@@ -82,7 +82,7 @@ impl Inventory {
     /// What keeps one resource in its group, apart from a cooldown.
     fn member_pin(&self, catalog: &Catalog, member: &Movable) -> Option<Pin> {
         let sample = self.samples.get(member).copied().unwrap_or_default();
-        if !catalog.ties(member).is_empty() {
+        if !catalog.colocation_constraints(member).is_empty() {
             Some(Pin::Tied(member.clone()))
         } else if sample.is_raising {
             Some(Pin::Raise(member.clone()))

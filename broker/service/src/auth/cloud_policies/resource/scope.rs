@@ -1,8 +1,8 @@
 //! Works out which requests a statement of a cloud policy applies to.
 //!
 //! The broker does not evaluate condition keys for each request. When a policy is converted, a
-//! [`Scope`] starts with the statement's principals, and each condition removes callers, networks
-//! or transports from it.
+//! [`StatementScope`] starts with the statement's principals, and each condition removes callers,
+//! networks or transports from it.
 
 use ipnet::IpNet;
 use millrace_model::auth::access::Effect;
@@ -64,7 +64,7 @@ fn facts(key: &str) -> Option<KeyFacts> {
 }
 
 /// Who sends the requests, from where, and how.
-pub(super) struct Scope<'a> {
+pub(super) struct StatementScope<'a> {
     pub(super) audience: Audience<'a>,
     /// The networks that the requests come from; empty for any.
     pub(super) from: Vec<IpNet>,
@@ -74,7 +74,7 @@ pub(super) struct Scope<'a> {
     pub(super) tls: Option<bool>,
 }
 
-impl<'a> Scope<'a> {
+impl<'a> StatementScope<'a> {
     pub(super) fn new(audience: Audience<'a>) -> Self {
         Self {
             audience,

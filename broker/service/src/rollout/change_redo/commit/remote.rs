@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::{join_all, try_join_all};
 use millrace_model::config::queue::Overflow;
 use millrace_model::log::command::{EventCorrection, Withhold};
-use millrace_model::messaging::decision::Status;
+use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::change::ChangeRedoStep;
 use millrace_model::{Proposal, QueueId};
 use tokio::time::Instant;
@@ -97,7 +97,7 @@ impl Writer<'_> {
             .filter(move |entry| self.scope.affected.contains_key(&entry.author()));
         let marked = covered
             .flat_map(|entry| &entry.messages)
-            .filter(|message| message.detail.status == Status::Retracting);
+            .filter(|message| message.detail.status == RecordedStatus::Retracting);
         marked.map(|message| (message.queue, message.sequence))
     }
 
@@ -152,9 +152,10 @@ impl Writer<'_> {
                 entry.messages.retain_mut(|message| {
                     let place = (message.queue, message.sequence);
                     if consumed.contains(&place) {
-                        message.detail.status = Status::Superseded;
+                        message.detail.status = RecordedStatus::Superseded;
                     }
-                    message.detail.status != Status::Retracting || !deleted.contains_key(&place)
+                    message.detail.status != RecordedStatus::Retracting
+                        || !deleted.contains_key(&place)
                 });
             }
 

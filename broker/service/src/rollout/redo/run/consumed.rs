@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use millrace_lane::StepSize;
-use millrace_model::messaging::decision::Status;
+use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::redo::{RedoMode, RedoOptions, RedoTask, RedoVersion};
 use millrace_model::{Catalog, Name};
 use tokio::time::Instant;
@@ -121,7 +121,7 @@ fn consumed(catalog: &Catalog, wrong: &[WrongMessage], options: RedoOptions) -> 
                 // Such a redo has recorded nothing for the event, so the search decides.
                 is_uncorrected && wrong.waits_at.is_none() && !wrong.is_unknown()
             } else {
-                wrong.message.detail.status == Status::Superseded
+                wrong.message.detail.status == RecordedStatus::Superseded
             };
             if !is_consumed {
                 continue;

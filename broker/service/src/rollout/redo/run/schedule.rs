@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use millrace_lane::{Background, StepSize, Tenant};
 use millrace_model::rollout::redo::RedoTask;
-use millrace_model::{Answer, GroupId, Query, Refusal, SubscriptionId};
+use millrace_model::{GroupId, Query, QueryResponse, Refusal, SubscriptionId};
 use tokio::task::JoinSet;
 
-use super::{RedoId, obstacle};
+use super::{RedoId, block_reason};
 use crate::context::part::OwnedPart;
 use crate::rollout::RolloutState;
 use crate::rollout::redo::remote::Retractions;
@@ -34,8 +34,11 @@ impl Rollout<'_> {
         group: GroupId,
         subscription: Option<SubscriptionId>,
     ) -> Vec<(SubscriptionId, RedoTask)> {
-        let response = self.context.log().look(group, Query::Redos(subscription));
-        let Ok(Answer::Redos(mut redos)) = response.await else {
+        let response = self
+            .context
+            .log()
+            .query_stale(group, Query::Redos(subscription));
+        let Ok(QueryResponse::Redos(mut redos)) = response.await else {
             return Vec::new();
         };
         redos.retain(|(_, redo)| redo.is_running());
@@ -73,7 +76,7 @@ impl Rollout<'_> {
         let stepped = match task.catch_panic(step).await {
             // These would recur at each attempt.
             Err(end @ (ServiceError::Bug | ServiceError::Refused(Refusal::OtherAccount(_)))) => {
-                self.fail_redo(id, obstacle(&end)).await.map(|()| false)
+                self.fail_redo(id, block_reason(&end)).await.map(|()| false)
             }
             stepped => stepped,
         };

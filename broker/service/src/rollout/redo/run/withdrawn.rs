@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use millrace_model::Revision;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
-use millrace_model::jobs::cursor::Obstacle;
+use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::rollout::deployment::{Deployment, State};
 use millrace_model::rollout::redo::{RedoTask, RedoVersion};
 
-use super::obstacle;
+use super::block_reason;
 use crate::ServiceError;
-use crate::catalog::deployable::Deployable;
+use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::phase::Phase;
 use crate::rollout::backtest::{check_exist, with_routing};
 
@@ -26,7 +26,8 @@ pub(super) fn redo_subscription(
     task: &RedoTask,
 ) -> Result<Arc<Subscription>, ServiceError> {
     let routing = if let RedoVersion::Named(number) = task.mode.options().version {
-        let routing = Deployable::new(&route.topic, Some(current)).version(catalog, number)?;
+        let routing =
+            DeploymentTarget::new(&route.topic, Some(current)).version(catalog, number)?;
         if let Some(to) = &routing.to {
             check_exist(catalog, to)?;
         }
@@ -47,16 +48,16 @@ pub(super) fn redo_subscription(
 }
 
 /// Returns the failure of a redo whose plugin or lookup was deleted.
-pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<Obstacle> {
+pub(super) fn missing_plugin(catalog: &Catalog, task: &RedoTask) -> Option<BlockReason> {
     let mut stages = task.pipeline.iter();
     let missing = stages.find_map(|stage| catalog.check_stage_exists(stage).err())?;
-    Some(obstacle(&missing.into()))
+    Some(block_reason(&missing.into()))
 }
 
 /// Returns the failure of a redo that a later deployment has made obsolete. It would otherwise keep
 /// replacing good messages with the output of a withdrawn version, or send to another version's
 /// queues.
-pub(super) fn check_overtaken(subscription: &Subscription, task: &RedoTask) -> Option<Obstacle> {
+pub(super) fn check_overtaken(subscription: &Subscription, task: &RedoTask) -> Option<BlockReason> {
     if task.mode.is_dry() {
         return None;
     }
@@ -74,7 +75,7 @@ pub(super) fn check_overtaken(subscription: &Subscription, task: &RedoTask) -> O
         ),
     };
     let failure = ServiceError::problem("", "deployment_ended", detail);
-    Some(obstacle(&failure))
+    Some(block_reason(&failure))
 }
 
 /// If the redo's version was rolled back after the redo began, returns its deployment number.
@@ -83,7 +84,7 @@ fn rolled_back(history: &[Deployment], task: &RedoTask) -> Option<u64> {
     let newest = of_version.clone().next_back()?;
 
     let ended_by_rollback = of_version.rfind(|index| {
-        let (state, end) = Deployment::fate(history, *index);
+        let (state, end) = Deployment::state_at(history, *index);
         state == State::RolledBack && end.is_some_and(|end| end.at > task.started_at)
     });
     if let Some(index) = ended_by_rollback {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::strategy::{self, Situation};
 use crate::client::Client;
 use crate::client::response::decode;
-use crate::config::change::{Change, Verb};
+use crate::config::change::{PlannedRequest, Verb};
 use crate::config::dry_run;
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::{Key, in_account};
@@ -52,7 +52,7 @@ impl Planner<'_> {
             let mut body = self.as_declared(&it.key, self.project.resources.get(&it.key)?);
             // A dead-letter setting may depend on another change, and has no effect on a backtest.
             body.as_object_mut()?.remove("dead_letter");
-            Some(Change::new(&it.key, Verb::Create(body)))
+            Some(PlannedRequest::new(&it.key, Verb::Create(body)))
         });
         let creations = Vec::from_iter(new_destinations);
         let vocabulary = self.vocabulary(items);
@@ -115,7 +115,7 @@ impl Planner<'_> {
         item: &mut Item,
         target: &Subscription,
         resource: &Resource,
-        creations: &[Change],
+        creations: &[PlannedRequest],
         vocabulary: &Vocabulary,
     ) -> Result<VersionFacts> {
         if self.lacks_component(&item.key, resource) {
@@ -146,8 +146,8 @@ impl Planner<'_> {
 /// refusal of `change`.
 async fn start_backtest(
     client: &mut Client,
-    creations: &[Change],
-    change: &Change,
+    creations: &[PlannedRequest],
+    change: &PlannedRequest,
     request: &Value,
 ) -> Result<Result<VersionFacts>> {
     let began = Instant::now();
