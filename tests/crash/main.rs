@@ -49,7 +49,7 @@ mod trial;
 mod upgrade;
 mod verdict;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The group that holds events and queues.
 const DATA_GROUP: u64 = 1;
@@ -58,8 +58,7 @@ const DATA_GROUP: u64 = 1;
 fn alone() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     millrace_tests::Cluster::use_disk();
-    // A failed test has already reported its failure, so ignore the poisoned lock.
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+    ALONE.lock()
 }
 
 /// The seed of this run: `CRASH_SEED`, or a new one, which is printed.

@@ -12,13 +12,14 @@ mod logins;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use futures::future::{join_all, pending, select};
 use millrace_model::{Timestamp, base::digest};
 use millrace_service::{Identity, Login, LoginId, Service, Subject};
 use millrace_trust::Proxy;
 use millrace_trust::jwt::{BadToken, Claims, JwtKeys, alleged_issuer};
+use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 use crate::problem::Failure;
@@ -90,13 +91,12 @@ impl Providers {
 
     fn reload(&self) -> Result<(), String> {
         let loaded = Arc::new(read(&self.file, &self.proxy)?);
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        *self.loaded.write() = loaded;
         Ok(())
     }
 
     fn loaded(&self) -> Arc<Loaded> {
-        // The lock guards one pointer, so poisoning is harmless.
-        Arc::clone(&self.loaded.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.loaded.read())
     }
 
     /// Returns the login of a token that was verified earlier.

@@ -1,10 +1,11 @@
 //! [`Background`]: a quarter of one core, shared by work that must not slow down live traffic.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::jobs::job::DutyCycle;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::turns::{Tenant, Turn, Turns};
@@ -72,10 +73,7 @@ impl Background {
     /// Ends `pause` at once if the node is idle. `traffic` is a count that live requests raise.
     pub fn skip_if_idle(&self, pause: &mut Pause, traffic: u64) {
         let now = Instant::now();
-        let mut last = self
-            .last_traffic
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_traffic.lock();
         last.take_if(|(count, _)| *count != traffic);
 
         let (_, quiet_since) = *last.get_or_insert((traffic, now));

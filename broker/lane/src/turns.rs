@@ -1,10 +1,11 @@
 //! [`Turns`]: a semaphore that is fair between accounts first, and within an account second.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::{Account, Name};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -113,7 +114,7 @@ impl Turns {
     }
 
     fn lock(&self) -> MutexGuard<'_, Scheduler> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,13 +1,14 @@
 //! Records what a link does, for the reports of the node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::Account;
 use millrace_model::catalog::Link;
 use millrace_model::config::link::{Activity, Cause};
 use millrace_model::observe::push_status::PushStatus;
 use millrace_service::Context;
+use parking_lot::Mutex;
 
 /// The parts of a link that fail independently. The first error in this order is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,7 +57,7 @@ impl Status {
 
     /// Records the error of a part, or with `None` that the part works.
     pub(crate) fn set(&self, part: LinkComponent, error: Option<&Cause>) {
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.errors.lock();
         let previous = errors.remove(&part);
 
         if let Some(error) = error {

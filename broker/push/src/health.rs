@@ -5,9 +5,10 @@
 //! during an outage. The failures may also be due to a few bad messages, so retries lengthen only
 //! the pause of other retries: an untried message gets its turn soon.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -59,15 +60,15 @@ impl AskedPause {
     }
 
     fn until(&self) -> Option<Instant> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     fn end(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.lock() = None;
     }
 
     fn extend(&self, pause: Duration) {
-        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.0.lock();
         *until = (*until).max(Some(Instant::now() + pause));
     }
 }
@@ -121,13 +122,13 @@ fn backoff(cause: FailureCause, doublings: u32) -> Duration {
 impl Health {
     pub(crate) fn new(asked: AskedPause) -> Self {
         let health = Self::default();
-        health.lock().asked = asked;
+        health.state.lock().asked = asked;
         health
     }
 
     /// Notes a successful request. Returns whether the endpoint counted as down before.
     pub(crate) fn succeeded(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.succeeded_at = Some(Instant::now());
         state.first_failures = 0;
         state.retries_resume_at = None;
@@ -142,7 +143,7 @@ impl Health {
         attempt: Attempt,
         asked: Option<Duration>,
     ) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let has_just_succeeded = state
             .succeeded_at
             .is_some_and(|at| at.elapsed() < SUCCESS_COUNTS_FOR);
@@ -180,7 +181,7 @@ impl Health {
 
     /// Ends all pauses. An endpoint that is down is still probed with one message first.
     pub(crate) fn resume(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.resumes_at = None;
         state.retries_resume_at = None;
         state.asked.end();
@@ -188,24 +189,24 @@ impl Health {
     }
 
     pub(crate) fn is_endpoint_down(&self) -> bool {
-        self.lock().failures >= FAILURES_MAX
+        self.state.lock().failures >= FAILURES_MAX
     }
 
     /// Whether the next probe should be a message further back in the queue. Every other one is,
     /// once untried messages keep failing: they may be a run of bad ones.
     pub(crate) fn should_look_ahead(&self) -> bool {
-        let failures = self.lock().first_failures;
+        let failures = self.state.lock().first_failures;
         failures > 0 && failures.is_multiple_of(2)
     }
 
     /// Whether no request may be sent now.
     pub(crate) fn is_paused(&self) -> bool {
-        self.lock().is_paused()
+        self.state.lock().is_paused()
     }
 
     /// How long retries stay paused; zero if they are not.
     pub(crate) fn retry_pause(&self) -> Duration {
-        let until = self.lock().retries_resume_at;
+        let until = self.state.lock().retries_resume_at;
         until.map_or(Duration::ZERO, |until| {
             until.saturating_duration_since(Instant::now())
         })
@@ -216,7 +217,7 @@ impl Health {
         loop {
             let resumed = self.resumes.notified();
             let until = {
-                let state = self.lock();
+                let state = self.state.lock();
                 let retries = if for_retries {
                     state.retries_resume_at
                 } else {
@@ -236,14 +237,9 @@ impl Health {
         let begins = self.pauses.notified();
         tokio::pin!(begins);
         begins.as_mut().enable();
-        if !self.lock().is_paused() {
+        if !self.state.lock().is_paused() {
             begins.await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // The fields stay consistent after a panic elsewhere.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

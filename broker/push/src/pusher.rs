@@ -1,13 +1,14 @@
 //! Runs one task for each push queue whose group this node leads.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::limit;
 use millrace_model::observe::push_status::PushStatus;
 use millrace_service::{Leadership, Service, Stop, Supervisor, Task};
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
 use crate::handshake;
@@ -50,7 +51,7 @@ impl Pusher {
         let gauge = self.0.metrics.queues.clone();
         let pauses = Mutex::new(BTreeMap::<_, AskedPause>::new());
         let wanted = move |leadership: &Leadership| {
-            let mut pauses = pauses.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pauses = pauses.lock();
             pauses.retain(|_, pause| pause.is_needed());
 
             let mut wanted = BTreeMap::new();

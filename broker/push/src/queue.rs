@@ -5,7 +5,7 @@ mod credentials;
 mod delivery;
 mod token;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
@@ -16,6 +16,7 @@ use millrace_model::config::push::{Push, PushFormat};
 use millrace_model::observe::push_status::ResumePush;
 use millrace_model::ports::LeasedEvent;
 use millrace_service::{Pace, ReceiveRequest, Received, Service, ServiceError, Task};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
@@ -281,10 +282,6 @@ impl PushQueue {
         !self.health.is_paused() && self.is_current()
     }
 
-    fn rotation(&self) -> MutexGuard<'_, Rotation> {
-        self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Receives the next messages. Returns them with one permit for each request; `None` when
     /// `push` has changed.
     async fn next(
@@ -328,7 +325,10 @@ impl PushQueue {
             } else {
                 message_limit
             };
-            let pick = self.rotation().pick(looks_ahead || !retry_pause.is_zero());
+            let pick = self
+                .rotation
+                .lock()
+                .pick(looks_ahead || !retry_pause.is_zero());
             let pick = if can_skip { pick } else { Pick::Next };
 
             let result = tokio::select! {
@@ -354,7 +354,7 @@ impl PushQueue {
                     .iter()
                     .map(|message| message.lease.receipt),
             );
-            self.rotation().received(pick, &receipts);
+            self.rotation.lock().received(pick, &receipts);
 
             if looks_ahead && receipts.len() > 1 {
                 self.keep_only_probe(&mut received.messages, &mut permits, done);

@@ -5,10 +5,10 @@
 //! much keeps its attempt.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use http::StatusCode;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// After a refusal, the limit stays for ten times its `Retry-After`, within these bounds. Testing a
@@ -79,21 +79,17 @@ impl Throttle {
 
     /// The most requests that may be in flight now, at least one.
     pub(crate) fn limit(&self) -> u32 {
-        self.lock().limit
+        self.state.lock().limit
     }
 
     pub(crate) fn begin(&self, sequence: u64) -> Request<'_> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.in_flight += 1;
         Request {
             throttle: self,
             sequence,
             began_alone: state.in_flight == 1,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -105,7 +101,7 @@ impl Request<'_> {
         status: Option<StatusCode>,
         retry_after: Option<Duration>,
     ) -> Option<Excuse> {
-        let mut state = self.throttle.lock();
+        let mut state = self.throttle.state.lock();
         let earlier_excuses = state.excuses.remove(&self.sequence).unwrap_or(0);
         let others = state.in_flight - 1;
         let was_alone = self.began_alone && others == 0;
@@ -142,7 +138,7 @@ impl Request<'_> {
 
 impl Drop for Request<'_> {
     fn drop(&mut self) {
-        self.throttle.lock().in_flight -= 1;
+        self.throttle.state.lock().in_flight -= 1;
     }
 }
 

@@ -13,13 +13,14 @@ mod pattern;
 mod references;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+use std::sync::{Arc, LazyLock};
 
 use millrace_lane::Lane;
 use millrace_model::catalog::Topic;
 use millrace_model::{
     Account, Catalog, FormatVersion, PluginVersion, Problem, Revision, TopicId, limit,
 };
+use parking_lot::RwLock;
 use serde_json::Value;
 
 use crate::ServiceError;
@@ -81,7 +82,7 @@ impl Schemas {
     }
 
     fn cached(&self, topic: &Topic) -> Option<Arc<Schema>> {
-        let cache = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let cache = self.0.read();
         let (version, schema) = cache.compiled.get(&cache_key(topic))?;
         (*version == topic.settings.version).then(|| Arc::clone(schema))
     }
@@ -95,7 +96,7 @@ impl Schemas {
         let schema = Arc::new(Schema::compile(text, Origin::Stored).ok()?);
 
         // Freeing a large schema takes a while, so it happens outside of the lock.
-        let mut cache = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.0.write();
         let evicted = cache.insert(topic, Arc::clone(&schema));
         drop(cache);
         drop(evicted);
@@ -103,7 +104,7 @@ impl Schemas {
     }
 
     fn evict_deleted(&self, catalog: &Catalog) {
-        let mut cache = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.0.write();
         if cache.compiled.len() >= catalog.topics.len() {
             let topics = catalog.topics.values();
             let live: BTreeSet<_> = topics.map(|route| route.topic.id).collect();

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -204,17 +205,12 @@ struct InFlight {
 }
 
 impl InFlight {
-    fn lock(&self) -> MutexGuard<'_, Option<BTreeMap<u64, Waiter>>> {
-        // Poisoning is harmless, because every change to the map is a single operation.
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn take(&self, id: u64) -> Option<Waiter> {
-        self.lock().as_mut()?.remove(&id)
+        self.waiters.lock().as_mut()?.remove(&id)
     }
 
     fn close(&self) {
-        self.lock().take();
+        self.waiters.lock().take();
         self.open.send_replace(false);
     }
 }
@@ -314,7 +310,7 @@ impl Connection {
         };
 
         let (waiter, response) = oneshot::channel();
-        match self.in_flight.lock().as_mut() {
+        match self.in_flight.waiters.lock().as_mut() {
             Some(waiters) => waiters.insert(id, waiter),
             None => return Err(RequestError::Unsent),
         };
@@ -347,7 +343,14 @@ async fn run(
 ) -> io::Result<()> {
     let (reader, writer) = stream.split_stream();
     let liveness = Liveness::new();
-    let is_idle = || may_idle && in_flight.lock().as_ref().is_some_and(BTreeMap::is_empty);
+    let is_idle = || {
+        may_idle
+            && in_flight
+                .waiters
+                .lock()
+                .as_ref()
+                .is_some_and(BTreeMap::is_empty)
+    };
     let reader = BufReader::with_capacity(READ_BYTES, reader);
     tokio::select! {
         outcome = write_all(writer, outgoing, &liveness, is_idle) => outcome,

@@ -6,8 +6,9 @@ mod any_node;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::ServerName;
@@ -155,7 +156,7 @@ impl PeerTls {
 
     fn reload(&self) -> Result<(), String> {
         let loaded = read(self.node, &self.files)?;
-        let mut used = self.lock();
+        let mut used = self.used.lock();
         certificate::check_replacement(
             &self.files.certificate,
             used.leaf.as_ref(),
@@ -166,12 +167,7 @@ impl PeerTls {
     }
 
     fn used(&self) -> Arc<Used> {
-        Arc::clone(&self.lock())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Arc<Used>> {
-        // One pointer, which is whole after a panic elsewhere.
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        Arc::clone(&self.used.lock())
     }
 }
 
@@ -314,16 +310,12 @@ mod tests {
         talk(&one, &two).await.unwrap();
         let told = Arc::new(Mutex::new(Vec::new()));
         let (followed, heard) = (Arc::clone(&one), Arc::clone(&told));
-        tokio::spawn(followed.follow(move |read| heard.lock().unwrap().push(read.is_ok())));
+        tokio::spawn(followed.follow(move |read| heard.lock().push(read.is_ok())));
         tokio::time::sleep(Duration::from_secs(1)).await;
 
         fs::copy(dir.path().join("2-key.pem"), dir.path().join("1-key.pem")).unwrap();
         tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(
-            *told.lock().unwrap(),
-            [false],
-            "the key of another certificate"
-        );
+        assert_eq!(*told.lock(), [false], "the key of another certificate");
         talk(&one, &two).await.unwrap();
 
         // While the authority is replaced, nodes trust both.
@@ -335,7 +327,7 @@ mod tests {
         assert!(PeerTls::distrust(&refused).is_some(), "{refused}");
         fs::copy(dir.path().join("both.pem"), dir.path().join("old.pem")).unwrap();
         tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(*told.lock().unwrap(), [false, true]);
+        assert_eq!(*told.lock(), [false, true]);
         talk(&one, &new).await.unwrap();
         talk(&one, &two)
             .await

@@ -4,9 +4,10 @@ use std::collections::HashSet;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::server::danger::ClientCertVerifier;
@@ -68,7 +69,7 @@ impl ServerTls {
     /// When the client speaks no TLS, takes too long, wants what the broker does not have, or shows
     /// a certificate that no authority of clients has signed.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Secured> {
-        let config = Arc::clone(&self.lock().config);
+        let config = Arc::clone(&self.used.lock().config);
         let accepted = TlsAcceptor::from(config).accept(stream);
         let accepted = tokio::time::timeout(HANDSHAKE_MAX, accepted).await;
         let stream = accepted.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
@@ -78,13 +79,13 @@ impl ServerTls {
     /// Whether the certificate of a client was revoked, by its [`crate::Certificate::id`].
     #[must_use]
     pub fn has_revoked(&self, certificate: &str) -> bool {
-        self.lock().revoked.contains(certificate)
+        self.used.lock().revoked.contains(certificate)
     }
 
     /// When the certificate expires, in seconds since 1970, if that can be read.
     #[must_use]
     pub fn expires(&self) -> Option<u64> {
-        self.lock().expires
+        self.used.lock().expires
     }
 
     /// Reads the files again whenever they change. Invalid files change nothing. `told` gets the
@@ -104,7 +105,7 @@ impl ServerTls {
 
     fn reload(&self) -> Result<(), String> {
         let loaded = read(&self.files)?;
-        let mut used = self.lock();
+        let mut used = self.used.lock();
         certificate::check_replacement(
             &self.files.certificate,
             used.leaf.as_ref(),
@@ -112,11 +113,6 @@ impl ServerTls {
         )?;
         *used = loaded;
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Used> {
-        // Replaced as a whole, so it is whole after a panic elsewhere.
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
 use aws_lc_rs::hmac;
+use parking_lot::RwLock;
 
 use crate::files::follow;
 use crate::text;
@@ -71,14 +72,14 @@ impl Tokens {
     #[must_use]
     pub fn find(&self, token: &[u8]) -> Option<u64> {
         let own = digest(&SHA256, token);
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read();
         current.find(&own)
     }
 
     /// Signs a challenge with each token. Two nodes share a token if they get a common signature.
     #[must_use]
     pub fn sign(&self, challenge: &[u8]) -> Vec<[u8; 32]> {
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read();
         let sign = |(_, token): &(u64, Digest)| {
             let tag = hmac::sign(
                 &hmac::Key::new(hmac::HMAC_SHA256, token.as_ref()),
@@ -97,7 +98,7 @@ impl Tokens {
 
     fn reload(&self) -> Result<Vec<u64>, String> {
         let digests = read(&self.file)?;
-        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.write();
         Ok(current.replace(digests))
     }
 }

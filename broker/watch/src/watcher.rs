@@ -7,7 +7,7 @@ mod scan;
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use millrace_model::QueueId;
@@ -16,6 +16,7 @@ use millrace_model::catalog::SharedMap;
 use millrace_model::observe::board::is_blank;
 use millrace_model::observe::board::{StatsKey, StatsRegistry};
 use millrace_model::watch;
+use parking_lot::Mutex;
 
 use crate::file;
 use crate::history::History;
@@ -138,8 +139,8 @@ impl Watcher {
         if !self.is_enabled {
             return;
         }
-        let _guard = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = file::save(&self.path, |read| read(&self.lock())) {
+        let _guard = self.saving.lock();
+        if let Err(error) = file::save(&self.path, |read| read(&self.history.lock())) {
             tracing::warn!(path = %self.path.display(), %error, "the history cannot be saved");
         }
     }
@@ -147,18 +148,18 @@ impl Watcher {
     /// Returns the history's memory use in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.lock().bytes as u64
+        self.history.lock().bytes as u64
     }
 
     /// Takes a sample for the time `at`, in seconds since 1970.
     fn sample(&self, at: u64) {
-        let mut history = self.lock();
+        let mut history = self.history.lock();
         let previous_at = history.last();
         if !history.begin(at) {
             return;
         }
 
-        let mut sampled = self.sampled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sampled = self.sampled.lock();
         // A backward clock jump rewinds all histories, so no block can be skipped.
         if at < previous_at {
             sampled.clear();
@@ -207,13 +208,13 @@ impl Watcher {
 
     /// Returns the sums over all queues and topics, which are cached for [`SUMS_TTL`].
     fn sums(&self) -> Sums {
-        let mut cache = self.sums.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.sums.lock();
         if let Some(cached) = &*cache
             && cached.computed_at.elapsed() < SUMS_TTL
         {
             return cached.sums;
         }
-        let mut sums = self.lock().absent;
+        let mut sums = self.history.lock().absent;
         let mut blocks = cache.take().map(|cached| cached.blocks).unwrap_or_default();
         let skipped_blocks = self.scan(&mut blocks, |key, stats| sums.add(key, stats));
         for (_, block_sums) in skipped_blocks {
@@ -225,10 +226,6 @@ impl Watcher {
             blocks,
         });
         sums
-    }
-
-    fn lock(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -247,20 +244,22 @@ impl Watch for Watcher {
     }
 
     fn last(&self, key: StatsKey) -> Option<Vec<u64>> {
-        Some(self.lock().by_resource.get(&key)?.now.to_vec())
+        Some(self.history.lock().by_resource.get(&key)?.now.to_vec())
     }
 
     fn past(&self, key: StatsKey, range: watch::Range) -> watch::TimeSeries {
         let now = seconds(SystemTime::now());
-        self.lock().view(key, range, now)
+        self.history.lock().view(key, range, now)
     }
 
     fn was_unused(&self, key: StatsKey, at: u64) -> bool {
-        self.lock().was_unused(key, at)
+        self.history.lock().was_unused(key, at)
     }
 
     fn glance(&self, key: StatsKey, range: watch::Range) -> watch::TimeSeries {
-        self.lock().glance(key, range, seconds(SystemTime::now()))
+        self.history
+            .lock()
+            .glance(key, range, seconds(SystemTime::now()))
     }
 }
 
@@ -426,6 +425,6 @@ mod tests {
             }
         });
         let history = file::load(&folder.path().join(FILE), BYTES).expect("whole");
-        assert_eq!(history.by_resource, watcher.lock().by_resource);
+        assert_eq!(history.by_resource, watcher.history.lock().by_resource);
     }
 }

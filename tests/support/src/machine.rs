@@ -11,10 +11,12 @@
 //! their idle time, so a slow or stuck broker still misses its deadline.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// One sleep of the monitor thread.
 const SLEEP: Duration = Duration::from_millis(10);
@@ -81,7 +83,7 @@ impl HostLoadMonitor {
     pub fn lost(&self, from: Instant, to: Instant) -> Duration {
         // Wait for the sample that covers `to`.
         std::thread::sleep(2 * SLEEP * SLEEPS_A_LOOK);
-        let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let lost = self.lost.lock();
         lost.iter().map(|lost| lost.within(from, to)).sum()
     }
 }
@@ -130,7 +132,7 @@ fn watch(lost: &Mutex<Vec<Lost>>, is_over: &AtomicBool) {
         let (to, now) = (Instant::now(), self::used());
         let taken = taken(used, now, cores).max(stood_still);
 
-        let mut lost = lost.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lost = lost.lock();
         lost.push(Lost {
             from,
             to,

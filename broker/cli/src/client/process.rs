@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::ffi::OsStr;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
@@ -203,7 +204,7 @@ async fn drain_output(
             // Only the first URL is awaited, so the receiver may be gone.
             let _ = url_sender.send(url);
         }
-        let mut last = last_lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = last_lines.lock();
         if last.len() == SHOWN_LINES {
             last.pop_front();
         }
@@ -220,7 +221,7 @@ fn ready_url(line: &str) -> Option<String> {
 
 /// Builds an error that quotes the last lines of the server's output.
 fn server_error(problem: &str, lines: &Mutex<VecDeque<String>>) -> anyhow::Error {
-    let lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
+    let lines = lines.lock();
     let lines = Vec::from_iter(lines.iter().map(|line| format!("  {line}")));
     anyhow!("the server {problem}:\n{}", lines.join("\n"))
 }

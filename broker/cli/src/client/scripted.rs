@@ -1,9 +1,10 @@
 //! A mock server for unit tests. It sends prepared responses in order, and records the requests.
 //! The integration tests cover real brokers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -59,10 +60,7 @@ impl Scripted {
     }
 
     pub(crate) fn requests(&self) -> Vec<RecordedRequest> {
-        self.requests
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.requests.lock().clone()
     }
 
     /// Returns the number of accepted connections.
@@ -77,10 +75,7 @@ async fn serve_connection(
     requests: &Mutex<Vec<RecordedRequest>>,
 ) {
     while let Some(request) = read_request(&mut stream).await {
-        requests
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(request);
+        requests.lock().push(request);
         let response = responses
             .next()
             .expect("the script has a response for every request");

@@ -1,12 +1,13 @@
 //! Snapshots that this node keeps open for the backups of any node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::{Fault, GroupId, Unavailable, limit};
 use millrace_store::snapshot::Chunks;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{marks, view};
@@ -38,7 +39,7 @@ impl Exports {
         node: &Node,
         group: GroupId,
     ) -> Result<PlacementReply, Unavailable> {
-        if self.lock().len() >= OPEN_MAX {
+        if self.0.lock().len() >= OPEN_MAX {
             return Err(Unavailable::Overloaded);
         }
 
@@ -54,7 +55,7 @@ impl Exports {
         let (marks, view) = taken.await.map_err(failed)??;
 
         let id = platform::uuid().as_u64_pair().1;
-        self.lock().insert(
+        self.0.lock().insert(
             id,
             Export {
                 began: Instant::now(),
@@ -68,36 +69,33 @@ impl Exports {
 
     /// The next chunk. The snapshot is closed at its end, and after an error.
     pub(crate) async fn read(&self, id: u64) -> Result<Option<Bytes>, Fault> {
-        let open = self.lock().remove(&id);
+        let open = self.0.lock().remove(&id);
         let mut export =
             open.ok_or_else(|| failed("a snapshot has expired, or its node has restarted"))?;
         let read = platform::blocking(move || (export.chunks.next(), export));
         let (chunk, export) = read.await.map_err(failed)?;
         if let Some(Ok(_)) = chunk {
-            self.lock().insert(id, export);
+            self.0.lock().insert(id, export);
         }
         chunk.transpose()
     }
 
     pub(crate) fn close(&self, id: u64) {
-        self.lock().remove(&id);
+        self.0.lock().remove(&id);
     }
 
     pub(crate) fn close_all(&self) {
-        self.lock().clear();
+        self.0.lock().clear();
     }
 
     /// Closes the snapshots of backups whose node has failed. Never ends.
     pub(crate) async fn run_expiry(self: Arc<Self>) {
         loop {
             tokio::time::sleep(EXPIRY_INTERVAL).await;
-            self.lock()
+            self.0
+                .lock()
                 .retain(|_, export| export.began.elapsed() < AGE_MAX);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Export>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

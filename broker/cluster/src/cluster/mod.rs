@@ -74,7 +74,7 @@ pub struct Cluster {
     /// Whether peers can connect to it.
     pub(crate) listens: bool,
     /// The background tasks, which end with the node.
-    tasks: std::sync::Mutex<JoinSet<()>>,
+    tasks: parking_lot::Mutex<JoinSet<()>>,
 }
 
 impl Cluster {
@@ -146,7 +146,7 @@ impl Cluster {
             node,
             membership,
             listens: false,
-            tasks: std::sync::Mutex::new(JoinSet::new()),
+            tasks: parking_lot::Mutex::new(JoinSet::new()),
         };
 
         cluster.listen().await?;
@@ -195,12 +195,12 @@ impl Cluster {
             exports: Arc::clone(&self.exports),
         });
         let encryption = options.encryption.clone();
-        self.lock_tasks().spawn(listener.run(port, encryption));
+        self.tasks.lock().spawn(listener.run(port, encryption));
         Ok(())
     }
 
     fn spawn_tasks(&self) {
-        let mut tasks = self.lock_tasks();
+        let mut tasks = self.tasks.lock();
         let node = &self.node;
         let spiller = Arc::clone(node.spiller());
         tasks.spawn(spill::run(spiller, node.options().spill.pause));
@@ -221,18 +221,12 @@ impl Cluster {
         tasks.spawn(Arc::clone(node).leave_groups_when_sick());
     }
 
-    fn lock_tasks(&self) -> std::sync::MutexGuard<'_, JoinSet<()>> {
-        self.tasks
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
-    }
-
     /// Forms, joins or resumes the cluster.
     async fn begin(&self) -> Result<(), Fault> {
         let has_cluster = self.membership.own.cluster_now().is_some();
         let founders = self.membership.own.founders();
         if self.membership.own.stored().is_joining {
-            self.lock_tasks().spawn(join::run(Arc::clone(&self.node)));
+            self.tasks.lock().spawn(join::run(Arc::clone(&self.node)));
         } else if has_cluster && !founders.is_empty() {
             formation::form(&self.node, &self.membership, founders).await?;
         } else if !has_cluster && self.is_first_alone() {
@@ -247,18 +241,20 @@ impl Cluster {
         } else if !has_cluster {
             let node = Arc::clone(&self.node);
             let membership = Arc::clone(&self.membership);
-            self.lock_tasks()
+            self.tasks
+                .lock()
                 .spawn(formation::together(node, membership));
         }
 
         self.recover().await?;
         version::raise_alone(&self.node).await;
         if !self.node.meta().is_leader() || !hold::attempt(&self.node).await {
-            self.lock_tasks().spawn(hold::run(Arc::clone(&self.node)));
+            self.tasks.lock().spawn(hold::run(Arc::clone(&self.node)));
         }
 
-        self.lock_tasks().spawn(Arc::clone(&self.node).monitor());
-        self.lock_tasks()
+        self.tasks.lock().spawn(Arc::clone(&self.node).monitor());
+        self.tasks
+            .lock()
             .spawn(reservation::maintain(Arc::clone(&self.node)));
         Ok(())
     }
@@ -406,7 +402,7 @@ impl Cluster {
         self.drain();
         // Locked first, so that no replica is left half started or half stopped.
         let mut replicas = self.replicas.lock().await;
-        let mut tasks = std::mem::take(&mut *self.lock_tasks());
+        let mut tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.shutdown().await;
         self.exports.close_all();
         replicas.close().await?;

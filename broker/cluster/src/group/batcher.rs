@@ -4,13 +4,14 @@ mod gather;
 
 use std::collections::VecDeque;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use millrace_model::{Batch, Catalog, Command, GroupId, Proposal, Unavailable, limit};
 use openraft::errors::ClientWriteError;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep};
 
@@ -166,7 +167,7 @@ struct Replies(Arc<Mutex<Vec<oneshot::Sender<CommandResult>>>>);
 
 impl Replies {
     fn take(&self) -> Vec<oneshot::Sender<CommandResult>> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 

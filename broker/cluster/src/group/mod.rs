@@ -10,8 +10,8 @@ pub(crate) mod purge;
 pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -24,6 +24,7 @@ use millrace_store::spill::Payloads;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{Config, LinearizerOption, SnapshotPolicy};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::group::batcher::{Batcher, Receivers};
@@ -366,13 +367,13 @@ impl Group {
     /// Records that an operator chose this node, which already leads, as the leader.
     pub(crate) fn keep_as_leader(&self) {
         let term = self.raft.metrics().borrow_watched().current_term;
-        let mut wished = self.wished.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wished = self.wished.lock();
         *wished = Some((term, Instant::now()));
     }
 
     /// Whether an operator recently chose this node as the leader. A new term ends the choice.
     pub(crate) fn is_wished(&self) -> bool {
-        let wished = *self.wished.lock().unwrap_or_else(PoisonError::into_inner);
+        let wished = *self.wished.lock();
         let term = self.raft.metrics().borrow_watched().current_term;
         wished.is_some_and(|(since, at)| since == term && at.elapsed() < WISHED_FOR)
     }

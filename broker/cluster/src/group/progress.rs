@@ -3,10 +3,10 @@
 //! The measure is time, since a count of entries says nothing about their size. The replica takes a
 //! commit index that its leader announces as a goal, and the next one when it has applied that.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::admin::health::ReplicaProblem;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// A replica has caught up if it applies an announced commit index within this time.
@@ -73,7 +73,7 @@ impl Progress {
 
     /// Notes an append or a heartbeat, and its commit index if that is from the leader's own term.
     pub(crate) fn note_append(&self, committed: Option<u64>, applied: u64, now: Instant) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.update(applied, now);
         state.heard_at = now;
         state.announced = state.announced.max(committed);
@@ -86,19 +86,19 @@ impl Progress {
 
     /// Notes that the leader's log no longer reaches back to this replica.
     pub(crate) fn note_snapshot(&self) {
-        self.lock().is_current = false;
+        self.0.lock().is_current = false;
     }
 
     /// Notes that the group has no leader, so that neither silence nor a stall is this replica's.
     pub(crate) fn note_leaderless(&self, now: Instant) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.heard_at = now;
         state.goal = None;
     }
 
     /// Notes that the replica leads, or is a learner, which votes only when it has caught up.
     pub(crate) fn note_exempt(&self, now: Instant) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.heard_at = now;
         state.goal = None;
         state.is_current = true;
@@ -106,7 +106,7 @@ impl Progress {
 
     /// What is wrong with a follower that has applied the entry `applied`.
     pub(crate) fn problem(&self, applied: u64, now: Instant) -> Option<ReplicaProblem> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.update(applied, now);
         if state.is_silent(now) {
             return Some(ReplicaProblem::NoAppends);
@@ -119,11 +119,6 @@ impl Progress {
             .announced
             .and_then(|announced| announced.checked_sub(applied));
         Some(ReplicaProblem::Behind(lag.filter(|entries| *entries > 0)))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // Poisoning is harmless: any combination of the fields is valid.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

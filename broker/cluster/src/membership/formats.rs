@@ -1,13 +1,13 @@
 //! The format versions that each node supports, and the version that the cluster uses.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use millrace_model::ports::{ChangeError, NodeFormats};
 use millrace_model::{Fault, FormatVersion, base::version};
+use parking_lot::Mutex;
 
 use super::handshake::FormatRange;
-use super::lock;
 use super::own::OwnIdentity;
 
 /// The format versions of this node, its peers and the cluster.
@@ -40,7 +40,7 @@ impl Formats {
             min: FormatVersion::MIN,
             max: self.max,
             recorded: self.own.recorded(),
-            cluster: *lock(&self.applied),
+            cluster: *self.applied.lock(),
         }
     }
 
@@ -62,18 +62,18 @@ impl Formats {
     /// As [`Formats::record`].
     pub(crate) fn apply(&self, version: FormatVersion) -> Result<(), Fault> {
         self.record(version)?;
-        *lock(&self.applied) = version;
+        *self.applied.lock() = version;
         Ok(())
     }
 
     /// Records the versions that a peer reported.
     pub(crate) fn see(&self, node: u64, versions: FormatRange) {
-        lock(&self.seen).insert(node, versions);
+        self.seen.lock().insert(node, versions);
     }
 
     /// The versions that a peer last reported.
     pub(crate) fn seen(&self, node: u64) -> Option<FormatRange> {
-        lock(&self.seen).get(&node).copied()
+        self.seen.lock().get(&node).copied()
     }
 
     /// The formats that each of `members` supports, where known.

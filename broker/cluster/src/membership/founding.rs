@@ -1,13 +1,13 @@
 //! The initial members of a new cluster, and which of them have contacted this node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::handshake::Hello;
-use super::lock;
 use super::own::OwnIdentity;
 use crate::raft::types::{Incarnation, Member};
 
@@ -35,7 +35,7 @@ impl Founding {
 
     /// Records a listed node's incarnation. Returns false if another one was seen recently.
     pub(super) fn hear(&self, node: u64, incarnation: Incarnation) -> bool {
-        let mut heard = lock(&self.heard);
+        let mut heard = self.heard.lock();
         match heard.get(&node) {
             Some((other, at)) if *other != incarnation && at.elapsed() < HEARD_FOR => false,
             _ => {
@@ -47,7 +47,7 @@ impl Founding {
 
     /// The listed nodes without recent contact.
     pub(super) fn unheard(&self) -> impl Iterator<Item = u64> {
-        let heard = lock(&self.heard);
+        let heard = self.heard.lock();
         let others = self.list.keys().filter(|node| **node != self.own.node);
         others.copied().filter(move |node| {
             let heard = heard.get(node);
@@ -57,7 +57,7 @@ impl Founding {
 
     /// The initial members, if all had recent contact. An older incarnation may be out of date.
     pub(crate) fn all_heard(&self) -> Option<BTreeMap<u64, Member>> {
-        let heard = lock(&self.heard);
+        let heard = self.heard.lock();
         let member = |(node, address): (&u64, &String)| {
             let incarnation = if *node == self.own.node {
                 self.own.incarnation

@@ -1,10 +1,11 @@
 //! The current members of the cluster, as known to this node.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 
 use crate::raft::types::Member;
 
@@ -37,11 +38,11 @@ impl Members {
     }
 
     pub(crate) fn doubt(&self) -> Option<UnconfirmedLeader> {
-        *self.doubt.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.doubt.lock()
     }
 
     pub(crate) fn set_doubt(&self, doubt: Option<UnconfirmedLeader>) {
-        *self.doubt.lock().unwrap_or_else(PoisonError::into_inner) = doubt;
+        *self.doubt.lock() = doubt;
     }
 
     /// Whether this node was removed.

@@ -13,7 +13,7 @@ mod objections;
 mod own;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::Fault;
 use millrace_transport::Encryption;
@@ -43,11 +43,6 @@ pub(crate) struct MembershipView {
     pub(crate) encryption: Encryption,
     /// The reasons for which other nodes refused this one.
     objections: PeerRejections,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is harmless: each value is consistent after every statement.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl MembershipView {

@@ -1,12 +1,10 @@
 //! Records why peer connections were rejected, in either direction.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use super::lock;
 
 /// How long a repeated log message is suppressed.
 const SAY_AGAIN: Duration = Duration::from_secs(60);
@@ -24,21 +22,21 @@ pub(super) struct PeerRejections {
 
 impl PeerRejections {
     pub(super) fn note(&self, reason: &str) {
-        *lock(&self.last) = Some(reason.to_owned());
+        *self.last.lock() = Some(reason.to_owned());
     }
 
     pub(super) fn last(&self) -> Option<String> {
-        lock(&self.last).clone()
+        self.last.lock().clone()
     }
 
     /// Clears the last reason.
     pub(super) fn settle(&self) {
-        lock(&self.last).take();
+        self.last.lock().take();
     }
 
     /// Whether `sentence` was not logged recently. If so, it counts as logged from now on.
     pub(super) fn should_log(&self, sentence: &str) -> bool {
-        let mut said = lock(&self.said);
+        let mut said = self.said.lock();
         said.retain(|_, at| at.elapsed() < SAY_AGAIN);
         if said.contains_key(sentence) || said.len() >= SAID_MAX {
             return false;

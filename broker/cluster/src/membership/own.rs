@@ -1,13 +1,12 @@
 //! This node's identity and cluster id.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use millrace_model::{Fault, FormatVersion};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::lock;
 use crate::membership::identity::{Identity, IdentityFile};
 use crate::platform;
 use crate::raft::types::{ClusterId, Incarnation, Member};
@@ -42,7 +41,7 @@ impl OwnIdentity {
 
     /// The newest format that this node's data may have.
     pub(super) fn recorded(&self) -> FormatVersion {
-        *lock(&self.recorded)
+        *self.recorded.lock()
     }
 
     /// Records durably that data in this format may arrive.
@@ -59,10 +58,10 @@ impl OwnIdentity {
         change: impl FnOnce(&mut IdentityFile) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         let recorded = platform::waiting(|| {
-            let mut identity = lock(&self.identity);
+            let mut identity = self.identity.lock();
             change(&mut identity).map(|()| identity.recorded())
         })?;
-        let mut known = lock(&self.recorded);
+        let mut known = self.recorded.lock();
         *known = recorded.max(*known);
         Ok(())
     }
@@ -79,7 +78,7 @@ impl OwnIdentity {
 
     /// The initial members, if this node is one of them.
     pub(crate) fn founders(&self) -> BTreeMap<u64, Member> {
-        lock(&self.identity).get().founders.clone()
+        self.identity.lock().get().founders.clone()
     }
 
     /// Whether the node has forgotten entries and votes, and so must stay out of its groups.
@@ -95,7 +94,7 @@ impl OwnIdentity {
 
     /// A copy of the stored identity.
     pub(crate) fn stored(&self) -> Identity {
-        lock(&self.identity).get().clone()
+        self.identity.lock().get().clone()
     }
 
     /// Changes the identity durably.

@@ -86,7 +86,7 @@ fn persisting_the_identity_blocks_no_reader() {
         .worker_threads(1)
         .build()
         .expect("a runtime");
-    let identity = lock(&membership.own.identity);
+    let identity = membership.own.identity.lock();
 
     let (tell, told) = mpsc::channel();
     let (writer, begun) = (Arc::clone(&membership), tell.clone());

@@ -1,13 +1,14 @@
 //! Collects this node's vitals, and passes all known facts to the health model.
 
+use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 
 use millrace_model::GroupId;
 use millrace_model::admin::health::{
     self, GroupFacts, Health, Phase, ReplicaProblem, ReplicaVitals, Shortfall, Vitals,
 };
 use millrace_model::ports::GroupStatus;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Node;
@@ -30,12 +31,6 @@ pub(crate) struct Readings {
 struct DiskReadings {
     syncs: SyncTimes,
     shortfall: Shortfall,
-}
-
-impl Readings {
-    fn disk(&self) -> MutexGuard<'_, DiskReadings> {
-        self.disk.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Node {
@@ -95,7 +90,7 @@ impl Node {
             writing_for = std::time::Duration::ZERO;
         }
 
-        let mut disk = self.readings.disk();
+        let mut disk = self.readings.disk.lock();
         disk.shortfall = shortfall;
         disk.syncs.sample(metrics.syncs().spent(), writing_for);
         let is_suspect = disk.syncs.is_suspect();
@@ -122,7 +117,7 @@ impl Node {
         let now = Instant::now();
         let records = &self.peers.records;
         let plugins = self.options.plugins.get().and_then(Weak::upgrade);
-        let disk = self.readings.disk();
+        let disk = self.readings.disk.lock();
         let mut vitals = Vitals {
             phase: self.phase(),
             is_full: self.is_full(),

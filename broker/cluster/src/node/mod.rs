@@ -38,6 +38,7 @@ use millrace_model::{
 use millrace_store::log::Log;
 use millrace_store::spill::{SpillCounters, Spiller};
 use millrace_store::tables::{SpilledTotals, TableStore};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -83,8 +84,8 @@ pub(crate) struct Node {
     /// The remaining capacity of the other members whose disks are full.
     short_peers: ArcSwap<BTreeMap<u64, Remainder>>,
     /// The time after which a leaderless data group no longer blocks this node's readiness.
-    start_ends: std::sync::Mutex<Option<Instant>>,
-    pulse: std::sync::Mutex<monitor::StallDetector>,
+    start_ends: Mutex<Option<Instant>>,
+    pulse: Mutex<monitor::StallDetector>,
     pub(crate) readings: health::Readings,
     pub(crate) postponement: postponement::Postponement,
 }
@@ -148,7 +149,7 @@ impl Node {
             awaits_balancing: AtomicBool::new(options.balance),
             short_peers: ArcSwap::default(),
             awaits_hold: AtomicBool::new(options.hold),
-            start_ends: std::sync::Mutex::default(),
+            start_ends: Mutex::default(),
             pulse: monitor::StallDetector::new(Instant::now()).into(),
             readings: health::Readings::default(),
             postponement: postponement::Postponement::default(),
@@ -164,7 +165,7 @@ impl Node {
             relay: CommandForwarder::new(Arc::clone(&peers)),
             peers,
             moved: spiller.moved(),
-            spiller: Arc::new(std::sync::Mutex::new(spiller)),
+            spiller: Arc::new(Mutex::new(spiller)),
             started_at: Timestamp(platform::time_of_day_ms()),
         };
         Ok((node, lanes))

@@ -1,7 +1,7 @@
 //! Keeps the facts current on which readiness and the choice of leaders depend.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -103,11 +103,7 @@ impl Node {
     /// Waits until a node that was frozen has reconnected. It would report the others as down.
     pub(crate) async fn thawed(&self) {
         let now = Instant::now();
-        let at = self
-            .pulse
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .beat(now);
+        let at = self.pulse.lock().beat(now);
         if at > now {
             self.peers.records.forget_contacts();
             sleep_until(at).await;

@@ -3,10 +3,10 @@
 //! Each change invalidates the plans in progress, so a series of changes would starve any publish
 //! that takes longer than the gap between two of them.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::Feature;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use super::Node;
@@ -23,13 +23,13 @@ pub(crate) struct Postponement(Mutex<Option<Instant>>);
 
 impl Postponement {
     pub(crate) fn extend(&self, time: Duration) {
-        let mut end = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut end = self.0.lock();
         *end = (*end).max(Some(Instant::now() + time.min(WAIT_MAX)));
     }
 
     /// Returns the deadline, unless it has passed.
     pub(super) fn end(&self) -> Option<Instant> {
-        let end = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let end = *self.0.lock();
         end.filter(|end| *end > Instant::now())
     }
 

@@ -1,6 +1,5 @@
 //! Decides whether this node is ready: it can serve requests, and another node may be stopped.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -88,10 +87,7 @@ impl Node {
     /// earlier at a call that has no group left to wait for.
     fn finish_startup_if_due(&self, unavailable: &[GroupId]) -> bool {
         let now = Instant::now();
-        let mut startup_end = self
-            .start_ends
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut startup_end = self.start_ends.lock();
         let startup_end = startup_end.get_or_insert(now + START_MAX);
 
         // Waiting does not help a group that has halted.

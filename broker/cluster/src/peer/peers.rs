@@ -1,11 +1,12 @@
 //! The connections to all peers: one for each purpose, opened eagerly and reopened when lost.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millrace_model::Unavailable;
 use millrace_transport::{ConnectError, GreetedStream, Link};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::records::HealthRecords;
@@ -78,7 +79,7 @@ impl Peers {
     /// The connections to `node`. Opens them if there are none, or its address or incarnation has
     /// changed.
     pub(crate) fn to(&self, node: u64, member: &Member) -> Arc<Links> {
-        let mut links = self.lock();
+        let mut links = self.links.lock();
         if let Some(links) = links.get(&node).filter(|links| links.member == *member) {
             return Arc::clone(links);
         }
@@ -95,31 +96,28 @@ impl Peers {
 
     /// Closes the connections to nodes that are no longer members.
     pub(crate) fn keep(&self, members: &BTreeMap<u64, Member>) {
-        self.lock().retain(|node, _| members.contains_key(node));
+        self.links
+            .lock()
+            .retain(|node, _| members.contains_key(node));
     }
 
     /// Closes all connections.
     pub(crate) fn close(&self) {
-        self.lock().clear();
+        self.links.lock().clear();
     }
 
     /// Whether requests can be sent to `node` now.
     pub(crate) fn reaches(&self, node: u64) -> bool {
-        let links = self.lock();
+        let links = self.links.lock();
         let links = links.get(&node);
         links.is_some_and(|links| links.requests.connection().is_some())
     }
 
     /// The number of peers with an open control connection.
     pub(crate) fn connected(&self) -> usize {
-        let links = self.lock();
+        let links = self.links.lock();
         let connected = |links: &&Arc<Links>| links.control.connection().is_some();
         links.values().filter(connected).count()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Links>>> {
-        // Poisoning is harmless: the map is consistent after every statement.
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

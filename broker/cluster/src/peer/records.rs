@@ -2,12 +2,12 @@
 //! ([`millrace_model::admin::health`]), which alone judges it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::Timestamp;
 use millrace_model::admin::health::{NodeFacts, Vitals};
 use millrace_store::log::LogOffset;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -86,7 +86,7 @@ impl Record {
 impl HealthRecords {
     /// Keeps a record for each of `members`, and for no other node.
     pub(crate) fn set_members(&self, members: &BTreeMap<u64, Member>) {
-        let mut records = self.lock();
+        let mut records = self.0.lock();
         records.retain(|node, _| members.contains_key(node));
         for (node, member) in members {
             records
@@ -139,7 +139,7 @@ impl HealthRecords {
 
     /// After a freeze, this node knows nothing of how long its connections have lasted.
     pub(crate) fn forget_contacts(&self) {
-        for record in self.lock().values_mut() {
+        for record in self.0.lock().values_mut() {
             record.contact = None;
         }
     }
@@ -177,7 +177,7 @@ impl HealthRecords {
 
     /// The nodes that are offered no group for now, because a transfer to them has failed.
     pub(crate) fn failed_transfers(&self, now: Instant) -> BTreeSet<u64> {
-        let records = self.lock();
+        let records = self.0.lock();
         let paused = records
             .iter()
             .filter(|(_, record)| record.pauses_transfers(now));
@@ -185,15 +185,15 @@ impl HealthRecords {
     }
 
     pub(crate) fn vitals(&self, node: u64) -> Option<Vitals> {
-        self.lock().get(&node)?.vitals.clone()
+        self.0.lock().get(&node)?.vitals.clone()
     }
 
     pub(crate) fn mark(&self, node: u64) -> Option<LogMark> {
-        self.lock().get(&node)?.mark
+        self.0.lock().get(&node)?.mark
     }
 
     pub(crate) fn facts(&self, now: Instant) -> BTreeMap<u64, NodeFacts> {
-        let records = self.lock();
+        let records = self.0.lock();
         records
             .iter()
             .map(|(node, record)| (*node, record.facts(now)))
@@ -202,12 +202,7 @@ impl HealthRecords {
 
     /// Ignores a node that is not a member.
     fn update<T: Default>(&self, node: u64, change: impl FnOnce(&mut Record) -> T) -> T {
-        self.lock().get_mut(&node).map(change).unwrap_or_default()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Record>> {
-        // Poisoning is harmless: any combination of a record's fields is valid.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().get_mut(&node).map(change).unwrap_or_default()
     }
 }
 

@@ -3,11 +3,12 @@
 //! openraft updates about 15 channels for each commit, and nobody waits on most of them. Tokio's
 //! channel notifies eight lists each time, which pays off only with very many receivers.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use openraft::rt::watch::{self, RecvError, SendError};
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 use tokio::task::coop::cooperative;
 
@@ -31,11 +32,6 @@ pub(crate) struct Receiver<T> {
 }
 
 impl<T> Shared<T> {
-    /// As in Tokio's channel, a panic of a sender does not make the value unreadable.
-    fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn receiver(self: &Arc<Self>, seen: u64) -> Receiver<T> {
         self.receivers.fetch_add(1, SeqCst);
         let shared = Arc::clone(self);
@@ -74,7 +70,7 @@ impl<T: Send + Sync> watch::WatchSender<Watch, T> for Sender<T> {
     }
 
     fn send_if_modified<F: FnOnce(&mut T) -> bool>(&self, modify: F) -> bool {
-        let mut value = self.0.value.write().unwrap_or_else(PoisonError::into_inner);
+        let mut value = self.0.value.write();
         if !modify(&mut value) {
             return false;
         }
@@ -85,7 +81,7 @@ impl<T: Send + Sync> watch::WatchSender<Watch, T> for Sender<T> {
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.0.read()
+        self.0.value.read()
     }
 
     fn subscribe(&self) -> Receiver<T> {
@@ -115,11 +111,11 @@ impl<T: Send + Sync> watch::WatchReceiver<Watch, T> for Receiver<T> {
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.shared.read()
+        self.shared.value.read()
     }
 
     fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
-        let value = self.shared.read();
+        let value = self.shared.value.read();
         self.seen = self.shared.version.load(SeqCst);
         value
     }

@@ -6,10 +6,11 @@
 //! lease at most 0.6 s early. If the previous leader's clock was ahead, time continues from the
 //! group's last timestamp instead of waiting for the local clock.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_model::Timestamp;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::platform;
@@ -54,7 +55,7 @@ impl Clock {
     pub(crate) fn now(&self) -> Timestamp {
         let group = Timestamp(self.view.at.load(Ordering::Relaxed));
         let earliest = self.floor.map_or(group, |floor| group.max(floor()));
-        let mut hand = self.hand.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hand = self.hand.lock();
         hand.turn(time_of_day(), earliest, Instant::now())
     }
 }

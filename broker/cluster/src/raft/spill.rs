@@ -1,11 +1,12 @@
 //! Moves payloads out of sparse log segments in the background.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::{Fault, GroupId};
 use millrace_store::spill::{GoodCopies, Repair, Spiller};
 use millrace_store::tables::TableHandle;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::platform;
@@ -42,7 +43,7 @@ pub(crate) async fn run(spiller: Shared, pause: Duration) {
 }
 
 fn round(spiller: &Shared) -> Result<(), Fault> {
-    let mut spiller = lock(spiller);
+    let mut spiller = spiller.lock();
     spiller.round()?;
     spiller.compact(TIDY_SLACK_BYTES)
 }
@@ -54,34 +55,29 @@ pub(crate) async fn repair(
     copies: GoodCopies,
 ) -> Result<Repair, Fault> {
     let spiller = Arc::clone(spiller);
-    let repaired = platform::blocking(move || lock(&spiller).repair(&tables, &copies)).await;
+    let repaired = platform::blocking(move || spiller.lock().repair(&tables, &copies)).await;
     repaired.map_err(|panic| Fault::new("repair a group", panic))?
 }
 
 /// Adds the tables of a group, after the current round.
 pub(crate) async fn add(spiller: &Shared, tables: TableHandle) -> Result<(), Fault> {
     let spiller = Arc::clone(spiller);
-    let added = platform::blocking(move || lock(&spiller).add(tables)).await;
+    let added = platform::blocking(move || spiller.lock().add(tables)).await;
     added.map_err(|panic| Fault::new("open a group", panic))
 }
 
 /// Removes the tables of a group, after the current round.
 pub(crate) async fn remove(spiller: &Shared, group: GroupId) -> Result<(), Fault> {
     let spiller = Arc::clone(spiller);
-    let removed = platform::blocking(move || lock(&spiller).remove(group)).await;
+    let removed = platform::blocking(move || spiller.lock().remove(group)).await;
     removed.map_err(|panic| Fault::new("stop a group", panic))
 }
 
 /// Waits for the end of a round. With the tables closed there will be no further one.
 pub(crate) async fn settled(spiller: &Shared) {
     let spiller = Arc::clone(spiller);
-    let waited = platform::blocking(move || drop(lock(&spiller))).await;
+    let waited = platform::blocking(move || drop(spiller.lock())).await;
     if let Err(panic) = waited {
         tracing::warn!(%panic, "did not wait for a move out of the log to finish");
     }
-}
-
-fn lock(spiller: &Shared) -> MutexGuard<'_, Spiller> {
-    // A round that panicked has changed nothing that the next one relies on.
-    spiller.lock().unwrap_or_else(PoisonError::into_inner)
 }

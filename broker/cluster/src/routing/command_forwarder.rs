@@ -2,10 +2,11 @@
 //! into one message.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::{Command, GroupId, Outcome, Proposal, Revision, Unavailable, limit};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
@@ -113,12 +114,7 @@ impl CommandForwarder {
 
     /// Runs `change` on the queue for a leader.
     fn with_queue<T>(&self, leader: Leader, change: impl FnOnce(&mut LeaderQueue) -> T) -> T {
-        change(self.lock().entry(leader).or_default())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Leader, LeaderQueue>> {
-        // Poisoning is harmless: the queues are consistent after every statement.
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        change(self.queues.lock().entry(leader).or_default())
     }
 
     /// Sends the waiting commands, if another message is due.

@@ -1,14 +1,15 @@
 //! The route from this node to a group, with or without a local replica.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use millrace_model::observe::board::StatsRegistry;
 use millrace_model::ports::{GroupStatus, MemberStatus};
 use millrace_model::{Fault, GroupId, Revision};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -81,8 +82,8 @@ impl Route {
     pub(crate) fn set_claim(&self, node: u64, claim: Option<Claim>) {
         if let Some(claim) = claim {
             self.note_adopted(claim.revision);
-            self.claims().insert(node, claim);
-        } else if self.claims().remove(&node).is_none() {
+            self.claims.lock().insert(node, claim);
+        } else if self.claims.lock().remove(&node).is_none() {
             return;
         }
         self.refresh();
@@ -90,19 +91,19 @@ impl Route {
 
     /// The status that the remote leader of the newest term has sent.
     pub(crate) fn claimed(&self) -> Option<GroupStatus> {
-        newest(&self.claims()).map(|(_, claim)| claim.status.clone())
+        newest(&self.claims.lock()).map(|(_, claim)| claim.status.clone())
     }
 
     /// Bytes of events that the group's topics retain.
     pub(crate) fn kept_bytes(&self) -> u64 {
         let local = self.view.kept_bytes.load(Ordering::Relaxed);
-        newest(&self.claims()).map_or(local, |(_, claim)| claim.kept_bytes)
+        newest(&self.claims.lock()).map_or(local, |(_, claim)| claim.kept_bytes)
     }
 
     /// Recomputes the leader. A claim takes precedence over a local follower, which gets no updates
     /// once it is removed.
     pub(crate) fn refresh(&self) {
-        let claims = self.claims();
+        let claims = self.claims.lock();
         let local = self
             .replica()
             .map_or(Leader::Unknown, |replica| replica.leader());
@@ -194,10 +195,6 @@ impl Route {
             applied: 0,
             members: nodes.map(member).collect(),
         }
-    }
-
-    fn claims(&self) -> MutexGuard<'_, BTreeMap<u64, Claim>> {
-        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,13 +5,14 @@ mod sleepers;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use millrace_machine::Receivable;
 use millrace_model::log::command::Receive;
 use millrace_model::observe::metric::ReceiverStats;
 use millrace_model::ports::LeasedEvent;
 use millrace_model::{GroupId, QueueId, Refusal, limit};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -264,7 +265,7 @@ pub(crate) struct WaitersByQueue {
 impl WaitersByQueue {
     /// The receivers of `queue` in `group`; `None` when no such queue was applied there.
     pub(crate) fn get(&self, group: GroupId, queue: QueueId) -> Option<Arc<Waiters>> {
-        let mut queues = self.lock();
+        let mut queues = self.queues.lock();
         let waiters = queues.get_mut(&(group, queue))?;
         let waiters = Arc::clone(waiters.get_or_insert_default());
         drop(queues);
@@ -277,7 +278,7 @@ impl WaitersByQueue {
     /// Includes a queue's receivers in this node's reports, unless the list is full.
     fn list(&self, queue: QueueId, waiters: &Arc<Waiters>) {
         waiters.calls.is_listed.store(true, Ordering::Relaxed);
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used.lock();
         if used.len() < limit::REPORT_COUNTS_MAX {
             used.insert(queue, Arc::clone(waiters));
         }
@@ -285,7 +286,7 @@ impl WaitersByQueue {
 
     /// The receiver stats of each queue in use.
     pub(crate) fn stats(&self) -> BTreeMap<QueueId, ReceiverStats> {
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used.lock();
         used.retain(|_, waiters| !waiters.is_gone());
         let stats = |waiters: &Waiters| waiters.calls.stats(waiters.waiting(), waiters.free());
         used.iter()
@@ -302,7 +303,7 @@ impl WaitersByQueue {
         most: usize,
     ) -> Vec<Sleeper> {
         let mut taken = Vec::new();
-        let queues = self.lock();
+        let queues = self.queues.lock();
         for (queue, entries) in arrivals {
             if let Some(Some(waiters)) = queues.get(&(group, *queue)) {
                 let capacity = most - taken.len();
@@ -315,7 +316,7 @@ impl WaitersByQueue {
     /// Updates the receivable count of `queue` after a batch of `group`. `None` means that the
     /// queue is no longer in that group.
     pub(crate) fn update(&self, group: GroupId, queue: QueueId, receivable: Option<Receivable>) {
-        let mut queues = self.lock();
+        let mut queues = self.queues.lock();
         match receivable {
             Some(receivable) => {
                 let waiters = queues.entry((group, queue)).or_default();
@@ -336,7 +337,7 @@ impl WaitersByQueue {
     /// Ends all current and future waits, because the node stops.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
-        let queues = std::mem::take(&mut *self.lock());
+        let queues = std::mem::take(&mut *self.queues.lock());
         let waiters = queues.into_values().flatten();
         waiters.for_each(|waiters| waiters.close());
     }
@@ -348,7 +349,7 @@ impl WaitersByQueue {
 
     /// Wakes all receivers to check their conditions again, for example after a leader change.
     pub(crate) fn wake_all(&self) {
-        let queues = self.lock();
+        let queues = self.queues.lock();
         let waiters = queues.values().flatten();
         waiters.for_each(|waiters| waiters.wake_all());
     }
@@ -363,11 +364,6 @@ impl WaitersByQueue {
     /// The number of waiting long polls.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<QueueAt, Option<Arc<Waiters>>>> {
-        // Poisoning is harmless: the map is consistent after every statement.
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads request bodies, with limits on size, on time, and on the memory of all bodies together.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use http_body_util::BodyExt as _;
 use http_body_util::combinators::BoxBody;
 use hyper::body::Body as _;
 use millrace_service::Permit;
+use parking_lot::Mutex;
 
 use crate::http::encoding::{self, too_large};
 use crate::problem::Failure;
@@ -79,16 +80,19 @@ impl PendingBody {
     }
 
     fn take(&self) -> BodyState {
-        std::mem::replace(&mut *self.lock(), BodyState::Consumed)
+        std::mem::replace(&mut *self.state.lock(), BodyState::Consumed)
     }
 
     fn set_state(&self, state: BodyState) {
-        *self.lock() = state;
+        *self.state.lock() = state;
     }
 
     /// Whether nothing is left to be read.
     pub(crate) fn is_read(&self) -> bool {
-        matches!(*self.lock(), BodyState::Consumed | BodyState::Whole(_))
+        matches!(
+            *self.state.lock(),
+            BodyState::Consumed | BodyState::Whole(_)
+        )
     }
 
     /// Discards the rest of the body, within limits. Returns whether the connection can be reused.
@@ -103,11 +107,6 @@ impl PendingBody {
                 may_be_read && Box::pin(discard(body, pause)).await
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BodyState> {
-        // The value is valid after every statement under the lock, so poisoning is harmless.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use http::header::{
@@ -10,6 +9,7 @@ use http::header::{
     IF_NONE_MATCH, LOCATION, REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, HeaderValue, StatusCode};
+use parking_lot::Mutex;
 
 use crate::http::{encoding, json};
 use crate::response::Response;
@@ -85,7 +85,7 @@ async fn full_response(file: File, accepts_gzip: bool) -> Response {
 /// Returns the compressed file. Each file is compressed at its first request, and then cached.
 async fn gzipped(file: &File) -> Option<Bytes> {
     static ENCODED: Mutex<BTreeMap<String, Bytes>> = Mutex::new(BTreeMap::new());
-    let files = || ENCODED.lock().unwrap_or_else(PoisonError::into_inner);
+    let files = || ENCODED.lock();
     let cached = files().get(&file.digest).cloned();
     if cached.is_some() {
         return cached;

@@ -1,11 +1,11 @@
 //! [`Logins`]: a cache of verified tokens. Verifying one costs as much as ten requests.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millrace_model::Timestamp;
 use millrace_model::base::digest::Digest;
 use millrace_service::{LoggedIn, LoginId};
+use parking_lot::Mutex;
 
 /// Maximum number of cached tokens. An evicted token's running requests end, and the token is
 /// verified again at its next use.
@@ -38,7 +38,7 @@ impl Cache {
 
 impl Logins {
     pub(super) fn get(&self, token: Digest) -> Option<LoginId> {
-        self.lock().by_token.get(&token).map(LoggedIn::id)
+        self.0.lock().by_token.get(&token).map(LoggedIn::id)
     }
 
     /// Caches a login. A token that is already cached keeps its first login, because dropping that
@@ -51,7 +51,7 @@ impl Logins {
         now: Timestamp,
     ) -> LoginId {
         let id = login.id();
-        let mut logins = self.lock();
+        let mut logins = self.0.lock();
         if let Some(first) = logins.by_token.get(&token) {
             return first.id();
         }
@@ -59,12 +59,6 @@ impl Logins {
         logins.by_token.insert(token, login);
         logins.order.push_back((token, ends_at));
         id
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Cache> {
-        // Poisoning is harmless: a token that is in only one of the two collections is verified
-        // again, or evicted early.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

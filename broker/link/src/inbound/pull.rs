@@ -2,14 +2,15 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::config::link::{Cause, ClusterTag, Path};
 use millrace_model::config::subscription::Destination;
 use millrace_model::{Event, base::digest, limit};
 use millrace_service::{BatchResult, ServiceError, Stopped};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::failure::{Backoff, Failure};
@@ -107,7 +108,7 @@ impl Puller {
     /// Whether a rejected message will be delivered again. The link must then receive one message
     /// at a time, or its successors would come with it, and use up their attempts too.
     pub(super) fn must_receive_singly(&self) -> bool {
-        !self.can_keep.load(Relaxed) && self.failed_at().is_some()
+        !self.can_keep.load(Relaxed) && self.message_failed_at.lock().is_some()
     }
 
     /// Receives one batch, stores what the destination accepts, and releases or holds the rest.
@@ -365,10 +366,7 @@ impl Puller {
 
     /// Receipts expire after a pause, so only a second refusal for one message is an error.
     fn note_deletion(&self, messages: &[SourceMessage], are_valid: bool) {
-        let mut refused = self
-            .refused_deletions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut refused = self.refused_deletions.lock();
         if are_valid {
             return refused.clear();
         }
@@ -386,24 +384,19 @@ impl Puller {
         }
     }
 
-    fn failed_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        let failed_at = self.message_failed_at.lock();
-        failed_at.unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn note_message_error(&self, cause: &Cause) {
-        *self.failed_at() = Some(Instant::now());
+        *self.message_failed_at.lock() = Some(Instant::now());
         self.worker.status.set(LinkComponent::Message, Some(cause));
     }
 
     pub(super) fn clear_message_error(&self) {
-        if self.failed_at().take().is_some() {
+        if self.message_failed_at.lock().take().is_some() {
             self.worker.status.set(LinkComponent::Message, None);
         }
     }
 
     pub(super) fn expire_message_error(&self) {
-        let failed_at = *self.failed_at();
+        let failed_at = *self.message_failed_at.lock();
         if failed_at.is_some_and(|time| time.elapsed() >= MESSAGE_ERROR_MAX) {
             self.clear_message_error();
         }

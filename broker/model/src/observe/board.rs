@@ -8,8 +8,10 @@ mod block;
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::base::digest;
 use crate::base::id::{GroupId, QueueId, SubscriptionId, TopicId};
@@ -107,7 +109,7 @@ impl StatsRegistry {
     /// The stats of a resource, if this group has it.
     #[must_use]
     pub fn get(&self, resource: StatsKey) -> Option<Vec<u64>> {
-        let cells = self.lock().get(&resource).cloned()?;
+        let cells = self.cells.lock().get(&resource).cloned()?;
         Some(cells.map_or_else(|| vec![0; resource.count()], |cells| read(&cells).collect()))
     }
 
@@ -131,7 +133,8 @@ impl StatsRegistry {
     /// The blocks that have queues.
     #[must_use]
     pub fn blocks(&self) -> Vec<(Block, BlockVersion)> {
-        self.changes()
+        self.changes
+            .lock()
             .iter()
             .map(|(block, changes)| (*block, BlockVersion::of(changes)))
             .collect()
@@ -153,7 +156,7 @@ impl StatsRegistry {
         mut look: impl FnMut(StatsKey, &[u64]),
     ) -> Option<StatsKey> {
         // Copied, because the visitor may be slow and new queues must not wait for the lock.
-        let some: Vec<_> = (self.lock().range(range))
+        let some: Vec<_> = (self.cells.lock().range(range))
             .take(SOME)
             .map(|(resource, cells)| (*resource, cells.clone()))
             .collect();
@@ -168,15 +171,6 @@ impl StatsRegistry {
             look(*resource, &values);
         }
         some.last().map(|(last, _)| *last)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<StatsKey, Option<Cells>>> {
-        // The map is consistent between any two statements, so a panic elsewhere leaves it usable.
-        self.cells.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn changes(&self) -> MutexGuard<'_, Changes> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -226,20 +220,27 @@ impl StatsWriter {
     /// Removes a resource from the registry.
     pub fn remove(&mut self, resource: StatsKey) {
         self.known.remove(&resource);
-        if self.registry.lock().remove(&resource).is_some()
+        if self.registry.cells.lock().remove(&resource).is_some()
             && let Some(block) = Block::of(resource)
         {
             self.count_change(resource);
-            if self.registry.lock().range(block.queues()).next().is_none() {
+            if self
+                .registry
+                .cells
+                .lock()
+                .range(block.queues())
+                .next()
+                .is_none()
+            {
                 self.changes.remove(&block);
-                self.registry.changes().remove(&block);
+                self.registry.changes.lock().remove(&block);
             }
         }
     }
 
     fn count_change(&mut self, resource: StatsKey) {
         if let Some(block) = Block::of(resource) {
-            let shared = || Arc::clone(self.registry.changes().entry(block).or_default());
+            let shared = || Arc::clone(self.registry.changes.lock().entry(block).or_default());
             self.changes
                 .entry(block)
                 .or_insert_with(shared)
@@ -261,7 +262,7 @@ impl StatsWriter {
 
         let cells: Option<Cells> = (!is_blank(values))
             .then(|| values.iter().map(|value| AtomicU64::new(*value)).collect());
-        let before = self.registry.lock().insert(resource, cells.clone());
+        let before = self.registry.cells.lock().insert(resource, cells.clone());
         if cells.is_some() || !matches!(before, Some(None)) {
             self.count_change(resource);
         }
@@ -271,9 +272,9 @@ impl StatsWriter {
     /// Clears the registry, before it is rewritten.
     pub fn clear(&mut self) {
         self.known.clear();
-        self.registry.lock().clear();
+        self.registry.cells.lock().clear();
         self.changes.clear();
-        self.registry.changes().clear();
+        self.registry.changes.lock().clear();
     }
 }
 

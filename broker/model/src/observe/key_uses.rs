@@ -2,7 +2,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{PoisonError, RwLock};
+
+use parking_lot::RwLock;
 
 use crate::auth::user::Key;
 use crate::base::id::KeyId;
@@ -40,14 +41,14 @@ impl KeyUses {
     }
 
     fn is_recorded(&self, key: KeyId, now: Timestamp) -> bool {
-        let uses = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let uses = self.0.read();
         uses.get(&key)
             .is_some_and(|used_at| now < used_at.plus_ms(RESOLUTION_MS))
     }
 
     /// Adds uses, and keeps the later one of each key.
     pub fn merge(&self, others: impl IntoIterator<Item = (KeyId, Timestamp)>) {
-        let mut uses = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut uses = self.0.write();
         for (key, used_at) in others {
             let last = uses.entry(key).or_insert(used_at);
             *last = used_at.max(*last);
@@ -56,14 +57,14 @@ impl KeyUses {
 
     /// Forgets the keys that were deleted or are no longer in use.
     pub fn prune(&self, now: Timestamp, exists: impl Fn(KeyId) -> bool) {
-        let mut uses = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut uses = self.0.write();
         uses.retain(|key, used_at| now < used_at.plus_ms(IN_USE_MS) && exists(*key));
     }
 
     /// All uses, in the order of their keys.
     #[must_use]
     pub fn all(&self) -> LastUses {
-        let uses = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let uses = self.0.read();
         uses.iter().map(|(key, used_at)| (*key, *used_at)).collect()
     }
 

@@ -1,8 +1,9 @@
 //! The status of the endpoints that a node pushes to. Kept in memory, and not replicated.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Weak;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::config::link::Activities;
@@ -126,12 +127,12 @@ pub struct PushStatus {
 impl PushStatus {
     /// Records the task that now pushes a queue.
     pub fn register(&self, queue: QueueId, task: Weak<dyn ResumePush>) {
-        lock(&self.tasks).insert(queue, task);
+        self.tasks.lock().insert(queue, task);
     }
 
     /// Forgets the task of a queue, unless a newer one has replaced it.
     pub fn unregister(&self, queue: QueueId, task: &Weak<dyn ResumePush>) {
-        let mut tasks = lock(&self.tasks);
+        let mut tasks = self.tasks.lock();
         if tasks
             .get(&queue)
             .is_some_and(|registered| registered.ptr_eq(task))
@@ -142,7 +143,7 @@ impl PushStatus {
 
     /// Ends the pauses of a queue, if this node pushes it.
     pub fn resume(&self, queue: QueueId) {
-        let task = lock(&self.tasks).get(&queue).and_then(Weak::upgrade);
+        let task = self.tasks.lock().get(&queue).and_then(Weak::upgrade);
         if let Some(task) = task {
             task.resume();
         }
@@ -151,21 +152,21 @@ impl PushStatus {
     /// Records whether the endpoint of a queue is considered down.
     pub fn set_failing(&self, queue: QueueId, is_failing: bool) {
         if is_failing {
-            lock(&self.failing).insert(queue);
+            self.failing.lock().insert(queue);
         } else {
-            lock(&self.failing).remove(&queue);
+            self.failing.lock().remove(&queue);
         }
     }
 
     /// The queues whose endpoints are considered down.
     #[must_use]
     pub fn failing(&self) -> BTreeSet<QueueId> {
-        lock(&self.failing).clone()
+        self.failing.lock().clone()
     }
 
     /// Records an attempt. At the limit of queues, the less recently active half is evicted.
     pub fn record(&self, queue: QueueId, attempt: PushAttempt) {
-        let mut histories = lock(&self.histories);
+        let mut histories = self.histories.lock();
         histories.entry(queue).or_default().add(attempt);
 
         if histories.len() > limit::PUSH_HISTORIES_MAX {
@@ -182,15 +183,12 @@ impl PushStatus {
     /// The attempts that this node has made for a queue.
     #[must_use]
     pub fn history(&self, queue: QueueId) -> PushHistory {
-        lock(&self.histories)
+        self.histories
+            .lock()
             .get(&queue)
             .cloned()
             .unwrap_or_default()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

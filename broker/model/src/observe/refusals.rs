@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::base::id::TopicId;
@@ -78,7 +78,7 @@ impl RecentRefusals {
     }
 
     fn recent(&self, now: Timestamp) -> MutexGuard<'_, Hours> {
-        let mut hours = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hours = self.0.lock();
         hours.retain(|hour, _| hour + HOURS_KEPT >= now.0 / HOUR_MS);
         hours
     }

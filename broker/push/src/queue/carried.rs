@@ -1,9 +1,8 @@
 //! Acknowledgements that go with the next receive, which saves a commit.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use millrace_model::Receipt;
 use millrace_service::SettleAction;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 use crate::settler::Done;
@@ -28,7 +27,7 @@ impl Collector {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Vec<Receipt>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -228,7 +228,7 @@ impl PushQueue {
             return None;
         }
 
-        self.rotation().posted(
+        self.rotation.lock().posted(
             attempt == Attempt::Retry,
             verdict == PushResult::Taken,
             took,
@@ -399,7 +399,7 @@ impl PushQueue {
 
         let settling = match verdict {
             None => {
-                self.rotation().returned(receipt);
+                self.rotation.lock().returned(receipt);
                 SettleAction::Return
             }
             // A batch can keep its request slot for further posts.

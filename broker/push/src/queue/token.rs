@@ -3,11 +3,12 @@
 
 mod issuer;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
 use millrace_model::config::push::oauth::{NO_TOKEN, PushOAuth};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::answer::shortened;
@@ -80,7 +81,7 @@ impl Tokens {
         self: &Arc<Self>,
         secret: Option<&[u8]>,
     ) -> Result<HeaderValue, String> {
-        let valid = self.lock().valid_header();
+        let valid = self.state.lock().valid_header();
         if let Some(header) = valid {
             self.renew_in_background(secret);
             return Ok(header);
@@ -90,7 +91,7 @@ impl Tokens {
         if let Some(header) = self.renew_if_due(secret).await {
             return Ok(header);
         }
-        let state = self.lock();
+        let state = self.state.lock();
         state.valid_header().ok_or_else(|| {
             let reason = state
                 .failure
@@ -103,7 +104,7 @@ impl Tokens {
     /// Drops a token that the endpoint has refused, unless renewals are backing off. Returns
     /// whether the next header is another one.
     pub(super) fn discard(&self, refused: &HeaderValue) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let is_current = state
             .token
             .as_ref()
@@ -121,18 +122,18 @@ impl Tokens {
 
     /// Notes that a request was refused with a fresh token as well.
     pub(super) fn note_futile_renewal(&self) {
-        self.lock().discards.note_futile();
+        self.state.lock().discards.note_futile();
     }
 
     /// Lets the next refused token be replaced at once, and the issuer be asked again.
     pub(super) fn end_backoff(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.discards = Discards::default();
         state.failure = None;
     }
 
     fn renew_in_background(self: &Arc<Self>, secret: Option<&[u8]>) {
-        if !self.lock().is_renewal_due() {
+        if !self.state.lock().is_renewal_due() {
             return;
         }
         let Ok(renewing) = Arc::clone(&self.renewal).try_lock_owned() else {
@@ -149,12 +150,12 @@ impl Tokens {
 
     /// Returns the header of the new token, if one was issued. The caller must hold `renewal`.
     async fn renew_if_due(&self, secret: Option<&[u8]>) -> Option<HeaderValue> {
-        if !self.lock().is_renewal_due() {
+        if !self.state.lock().is_renewal_due() {
             return None;
         }
 
         let issued = self.issuer.issue(secret).await;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         match issued {
             Ok(token) => {
                 state.failure = None;
@@ -166,10 +167,6 @@ impl Tokens {
                 None
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

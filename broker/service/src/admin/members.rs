@@ -1,7 +1,5 @@
 //! Readiness of the node, cluster status and membership changes.
 
-use std::sync::PoisonError;
-
 use millrace_model::admin::health::StopObstacle;
 use millrace_model::admin::layout::{BalancingUpdate, ClusterPlan, LayoutChange};
 use millrace_model::log::command::CatalogCommand;
@@ -23,8 +21,7 @@ impl Admin<'_> {
     #[must_use]
     pub fn unready(self) -> Vec<String> {
         let mut reasons = self.context.log().status().reasons;
-        let reason = self.state.unready_reason.lock();
-        let reason = *reason.unwrap_or_else(PoisonError::into_inner);
+        let reason = *self.state.unready_reason.lock();
         reasons.extend(reason.map(str::to_owned));
         if reasons.is_empty() {
             // The catalog is whole now.
@@ -171,8 +168,7 @@ impl Admin<'_> {
     /// Makes the node report that it is not ready for this reason, or ends that with `None`.
     /// Requests are still served.
     pub fn set_unready(self, reason: Option<&'static str>) {
-        let current = self.state.unready_reason.lock();
-        *current.unwrap_or_else(PoisonError::into_inner) = reason;
+        *self.state.unready_reason.lock() = reason;
     }
 }
 

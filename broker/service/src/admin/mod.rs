@@ -3,9 +3,10 @@
 pub(crate) mod backup;
 pub(crate) mod members;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use millrace_model::ClusterAdmin;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::auth::AuthState;

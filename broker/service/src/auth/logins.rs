@@ -4,11 +4,12 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use millrace_model::auth::access::{AccessRequest, Requester};
 use millrace_model::{Catalog, Name, Timestamp};
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use crate::auth::access::{OwnerConsent, enabled, may_user, policies_allow};
@@ -77,7 +78,7 @@ impl LoggedIn {
 
 impl Drop for LoggedIn {
     fn drop(&mut self) {
-        self.logins.write().remove(&self.id);
+        self.logins.all.write().remove(&self.id);
     }
 }
 
@@ -89,19 +90,14 @@ impl fmt::Debug for LoggedIn {
 
 impl Logins {
     fn get(&self, id: LoginId) -> Option<Arc<Login>> {
-        let all = self.all.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.all.read();
         all.get(&id).map(|entry| Arc::clone(&entry.login))
     }
 
     /// A channel that closes when the login ends; `None` if it has ended.
     pub(crate) fn watch(&self, id: LoginId) -> Option<watch::Receiver<()>> {
-        let all = self.all.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.all.read();
         all.get(&id).map(|entry| entry.alive.subscribe())
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, HashMap<LoginId, Entry>> {
-        // An entry is added or removed as a whole.
-        self.all.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -113,7 +109,7 @@ impl Auth<'_> {
         let id = LoginId(logins.count.fetch_add(1, Ordering::Relaxed));
         let login = Arc::new(login);
         let alive = watch::Sender::new(());
-        logins.write().insert(id, Entry { login, alive });
+        logins.all.write().insert(id, Entry { login, alive });
         LoggedIn { id, logins }
     }
 
@@ -122,6 +118,7 @@ impl Auth<'_> {
         let is_valid = |login: &Login| !login.certificate.as_deref().is_some_and(&is_revoked);
         self.state
             .logins
+            .all
             .write()
             .retain(|_, entry| is_valid(&entry.login));
     }

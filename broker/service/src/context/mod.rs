@@ -19,7 +19,7 @@ mod vacancies;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use millrace_model::catalog::{ProjectRecord, Topic};
 use millrace_model::config::link::ClusterTag;
@@ -28,6 +28,7 @@ use millrace_model::ports::ByNode;
 use millrace_model::{
     Account, Catalog, FormatVersion, NodeReports, ReplicatedLog, Revision, Router, Unavailable,
 };
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use crate::limits::memory::admission::{Payer, RequestBudgets};
@@ -384,7 +385,7 @@ impl Context {
 
 impl Node {
     fn scope_of(&self, account: Account) -> Arc<AccountScope> {
-        let scopes = self.scopes.read().unwrap_or_else(PoisonError::into_inner);
+        let scopes = self.scopes.read();
         if let Some(scope) = scopes.get(&account) {
             return Arc::clone(scope);
         }
@@ -397,7 +398,7 @@ impl Node {
         let catalog = self.log.catalog();
         // Requests for accounts that do not exist must not use up memory.
         if catalog.account(account).is_some() {
-            let mut scopes = self.scopes.write().unwrap_or_else(PoisonError::into_inner);
+            let mut scopes = self.scopes.write();
             scopes.retain(|account, _| catalog.account(*account).is_some());
             scopes.insert(account, Arc::clone(&scope));
         }

@@ -5,7 +5,7 @@
 //! an operation cannot find those of another account.
 
 use std::future::ready;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,6 +29,7 @@ use millrace_model::{
     PlanRequest, PluginVersion, Proposal, Query, QueryResponse, QueueId, Refusal, ReplicatedLog,
     Revision, Router, TopicId, Unavailable,
 };
+use parking_lot::Mutex;
 
 /// The replicated log and the router, restricted to one account.
 pub(crate) struct AccountScope {
@@ -283,7 +284,7 @@ impl ReplicatedLog for AccountScope {
         }
 
         // Rebuild the account's view only if the whole catalog has changed since.
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         let source = seen.whole.as_ref();
         let is_current = source.is_some_and(|source| Arc::ptr_eq(&source.catalog, &whole));
         if !is_current {

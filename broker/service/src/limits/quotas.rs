@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::auth::user::{CollaboratorConfig, RequestLimits};
 use millrace_model::{Account, Catalog, Name, Problem};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -122,14 +123,14 @@ impl Quotas {
         connection: &ClientConnection,
     ) -> Result<InFlightRequest, ServiceError> {
         // The connection counts once for each holder, at that holder's first request.
-        let mut counted = lock(&connection.counted);
+        let mut counted = connection.counted.lock();
         let is_new = |holder: &Holder| counted.iter().all(|(_, other)| other != holder);
         let new_holders: Vec<_> = limited
             .iter()
             .filter(|(holder, _)| is_new(holder))
             .collect();
 
-        let mut used = lock(&self.0);
+        let mut used = self.0.lock();
         for (holder, limits) in &new_holders {
             let open = used.of(holder).connections;
             let checked = check_quota(holder, "connections", open, limits.connections);
@@ -158,7 +159,7 @@ impl Quotas {
         let limited = Vec::from_iter(limits.map(|limits| (Holder::Account(account), limits)));
 
         for (holder, _) in &limited {
-            lock(&self.0).of(holder).in_flight += 1;
+            self.0.lock().of(holder).in_flight += 1;
         }
         let quotas = Arc::clone(self);
         InFlightRequest { quotas, limited }
@@ -257,7 +258,7 @@ impl InFlightRequest {
     /// # Errors
     /// `rate_limited`.
     pub(crate) fn take_bytes(&self, bytes: usize) -> Result<(), ServiceError> {
-        let mut used = lock(&self.quotas.0);
+        let mut used = self.quotas.0.lock();
         for (holder, limits) in &self.limited {
             let rate = &mut used.of(holder).bytes;
             rate.check(holder, "bytes_per_second", limits.bytes_per_second)?;
@@ -273,7 +274,7 @@ impl InFlightRequest {
 
 impl Drop for InFlightRequest {
     fn drop(&mut self) {
-        let mut used = lock(&self.quotas.0);
+        let mut used = self.quotas.0.lock();
         for (holder, _) in &self.limited {
             used.release(holder, |usage| &mut usage.in_flight);
         }
@@ -300,15 +301,13 @@ impl ClientConnection {
 
 impl Drop for ClientConnection {
     fn drop(&mut self) {
-        for (quotas, holder) in lock(&self.counted).drain(..) {
-            lock(&quotas.0).release(&holder, |usage| &mut usage.connections);
+        for (quotas, holder) in self.counted.lock().drain(..) {
+            quotas
+                .0
+                .lock()
+                .release(&holder, |usage| &mut usage.connections);
         }
     }
-}
-
-/// Each count under these locks changes in one step, so a panic leaves nothing half done.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -352,7 +351,7 @@ mod tests {
             let admitted = quotas.admit(limited, &ClientConnection::default());
             admitted.expect("the first request");
         }
-        assert!(lock(&quotas.0).0.len() <= SWEEP_EVERY);
+        assert!(quotas.0.lock().0.len() <= SWEEP_EVERY);
         assert_eq!(busy().expect_err("in use").code(), "quota_exceeded");
         drop(flight);
         busy().expect("free again");

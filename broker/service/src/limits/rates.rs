@@ -3,10 +3,11 @@
 mod receives;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::catalog::Queue;
 use millrace_model::{Problem, QueueId, TopicId};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{Pace, ServiceError};
@@ -47,7 +48,7 @@ impl Rates {
             return Ok(());
         };
 
-        let mut paces = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paces = self.arrivals.lock();
         if paces.len() >= PACES_MAX {
             let now = Instant::now();
             paces.retain(|_, (_, pace)| pace.next() > now);
@@ -77,7 +78,7 @@ impl Rates {
         if events == 0 {
             return;
         }
-        let mut paces = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paces = self.arrivals.lock();
         if let Some((_, pace)) = paces.get_mut(&limited) {
             pace.refund(u32::try_from(events).unwrap_or(u32::MAX));
         }
@@ -93,7 +94,7 @@ impl Rates {
     }
 
     fn receive_limit(&self, queue: QueueId, per_second: u32) -> Arc<ReceiveLimit> {
-        let mut limits = self.receives.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limits = self.receives.lock();
         if limits.len() >= PACES_MAX {
             limits.retain(|_, limit| Arc::strong_count(limit) > 1 || limit.is_exhausted());
         }

@@ -1,11 +1,12 @@
 //! Chooses among the partitions of a queue.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use millrace_model::catalog::Queue;
 use millrace_model::{Catalog, GroupId, Plan, QueueId, QueueKind};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Messaging;
@@ -25,29 +26,23 @@ pub(super) struct Partitions {
 
 impl Partitions {
     pub(super) fn note_failure(&self, group: GroupId) {
-        self.failed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(group, Instant::now());
+        self.failed.lock().insert(group, Instant::now());
     }
 
     pub(super) fn note_success(&self, group: GroupId) {
-        self.failed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&group);
+        self.failed.lock().remove(&group);
     }
 
     pub(super) fn has_failed(&self, group: GroupId) -> bool {
-        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
-        failed
+        self.failed
+            .lock()
             .get(&group)
             .is_some_and(|failed_at| failed_at.elapsed() < AVOID_FOR)
     }
 
     /// Returns the lock that this node's receivers of `queue` share. It lives while one holds it.
     pub(super) fn turn(&self, queue: &Queue) -> Arc<Turn> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         let key = (queue.id, queue.partition_count());
         if let Some(turn) = turns.get(&key).and_then(Weak::upgrade) {
             return turn;

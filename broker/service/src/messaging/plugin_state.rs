@@ -6,7 +6,7 @@ pub(crate) mod timers;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use millrace_model::catalog::Catalog;
 use millrace_model::config::pipeline::{PluginBinding, label};
@@ -20,6 +20,7 @@ use millrace_model::messaging::timer::Timer;
 use millrace_model::{
     BoxFuture, GroupId, Query, QueryResponse, SubscriptionConfig, SubscriptionId, Timestamp, limit,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::base::lookup::ResolvedSubscription;
 use crate::context::commit::GroupResult;
@@ -186,13 +187,13 @@ impl StepMemory {
     pub(crate) fn resume_canary(&self, changed: Changes) {
         let are_few = changed.keys() <= COPY_KEYS_MAX && changed.bytes() <= COPY_BYTES_MAX / 2;
         if are_few && let Some(copy) = &self.copy {
-            *copy.changes() = changed;
+            *copy.changes.lock() = changed;
         }
     }
 
     /// Returns the writes to the copy, if there is one.
     pub(crate) fn copy_changes(&self) -> Option<MutexGuard<'_, Changes>> {
-        self.copy.as_ref().map(|copy| copy.changes())
+        self.copy.as_ref().map(|copy| copy.changes.lock())
     }
 
     /// Takes the copy's writes for the events and timers before the position `next`. Later writes
@@ -207,7 +208,7 @@ impl StepMemory {
     /// Frees the deleted and expired values of a state that is never stored, and measures the rest.
     pub(crate) fn compact(&self) -> StateSizes {
         debug_assert!(self.committed.is_none(), "deletions hide committed values");
-        let mut changes = self.changes();
+        let mut changes = self.changes.lock();
         StateSizes {
             values: changes.values.compact(),
             timers: changes.timers.compact(),
@@ -224,10 +225,6 @@ impl StepMemory {
         self.committed
             .as_ref()
             .map_or(0, |committed| committed.step)
-    }
-
-    fn changes(&self) -> MutexGuard<'_, Changes> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads committed values from this node's replica.
@@ -255,7 +252,7 @@ impl StepMemory {
     /// Returns the live value of each key: the step's own write, or else the committed value.
     async fn find(&self, keys: Vec<String>) -> Result<Vec<Option<Value>>, StateConflict> {
         let (at, written): (_, Vec<_>) = {
-            let changes = &self.changes().values;
+            let changes = &self.changes.lock().values;
             let written = keys.iter().map(|key| changes.written.get(key).cloned());
             (changes.at, written.collect())
         };
@@ -287,7 +284,7 @@ impl StepMemory {
         limit: u32,
     ) -> Result<Scanned, StateConflict> {
         let limit = limit.clamp(1, limit::PAGE_ITEMS_MAX);
-        let at = self.changes().values.at;
+        let at = self.changes.lock().values.at;
         let mut page_size = limit;
         loop {
             // Read the committed values and the writes for the same range of keys.
@@ -295,7 +292,7 @@ impl StepMemory {
                 .read_page(&prefix, after.clone(), page_size, at)
                 .await?;
             let page_end = page.last().map(|(key, _)| key.clone());
-            let (writes, writes_end) = self.changes().values.scan_writes(
+            let (writes, writes_end) = self.changes.lock().values.scan_writes(
                 &prefix,
                 after.as_deref(),
                 page_end.as_deref(),
@@ -339,7 +336,7 @@ impl StepMemory {
         limit: u32,
         at: Timestamp,
     ) -> Result<Vec<Entry>, StateConflict> {
-        let expired = || self.expired.lock().unwrap_or_else(PoisonError::into_inner);
+        let expired = || self.expired.lock();
         let cached = expired().get(prefix).cloned();
         let expired_up_to = cached.and_then(|(since, key)| (since <= at).then_some(key));
         let starts_at_front = after <= expired_up_to;
@@ -364,7 +361,7 @@ impl StepMemory {
     /// Returns whether this value fits within the limits of the state.
     async fn has_capacity(&self, key: &str, value: &Value) -> Result<bool, StateConflict> {
         if self.is_copy {
-            return Ok(self.changes().bytes() < COPY_BYTES_MAX);
+            return Ok(self.changes.lock().bytes() < COPY_BYTES_MAX);
         }
 
         let size = self
@@ -372,7 +369,7 @@ impl StepMemory {
             .as_ref()
             .map(|committed| committed.size)
             .unwrap_or_default();
-        if self.changes().values.has_capacity(size, key, value) {
+        if self.changes.lock().values.has_capacity(size, key, value) {
             return Ok(true);
         }
 
@@ -395,7 +392,7 @@ impl StepMemory {
         {
             return Ok(Err(StateWriteError::Full));
         }
-        Ok(self.changes().values.write(write))
+        Ok(self.changes.lock().values.write(write))
     }
 }
 
@@ -405,25 +402,25 @@ impl PluginStateAccess for StepMemory {
     }
 
     fn keep(&self) {
-        self.changes().keep();
+        self.changes.lock().keep();
     }
 
     fn save(&self) {
-        let mut changes = self.changes();
+        let mut changes = self.changes.lock();
         changes.release_savepoints();
         changes.save(0);
     }
 
     fn undo(&self) {
-        self.changes().roll_back(0);
+        self.changes.lock().roll_back(0);
     }
 
     fn begin(&self, at: Timestamp) {
-        self.changes().begin(at);
+        self.changes.lock().begin(at);
     }
 
     fn end(&self, succeeded: bool) -> Writes {
-        self.changes().end(succeeded)
+        self.changes.lock().end(succeeded)
     }
 
     fn get(&self, keys: Vec<String>) -> BoxFuture<'_, Result<Vec<Option<Value>>, StateConflict>> {
@@ -458,11 +455,11 @@ impl PluginStateAccess for StepMemory {
     }
 
     fn next_timer(&self) -> Option<Timer> {
-        self.changes().timers.next_timer()
+        self.changes.lock().timers.next_timer()
     }
 
     fn remove_timer(&self, key: &str) {
-        self.changes().timers.remove(key);
+        self.changes.lock().timers.remove(key);
     }
 }
 

@@ -4,13 +4,13 @@
 //! one second's worth of events can exceed the limit.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::observe::board::StatsKey;
 use millrace_model::observe::metric::{QueueStats, Stats, TopicStats};
 use millrace_model::{Account, Name};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{Messaging, ServiceError};
@@ -85,8 +85,7 @@ impl Messaging<'_> {
 
     fn cached_usage(self, account: Account) -> Usage {
         let counts = &self.state.storage.0;
-        // Each update is a single insertion or removal, so a poisoned lock is harmless.
-        let mut counts = counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = counts.lock();
         counts.retain(|_, (counted_at, _)| counted_at.elapsed() < COUNT_INTERVAL);
 
         let count = || {

@@ -1,8 +1,9 @@
 //! Counts and limits open stats and task streams, each of which costs the node continuous work.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::limit;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{Observe, Principal, ServiceError};
 
@@ -22,8 +23,7 @@ pub struct LiveStreamPermit {
 
 impl LiveStreams {
     fn lock(&self) -> MutexGuard<'_, Vec<Option<String>>> {
-        // A name is added or removed as a whole.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

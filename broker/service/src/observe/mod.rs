@@ -15,9 +15,10 @@ pub(crate) mod reports;
 mod survey;
 pub(crate) mod webhook_refusals;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use millrace_model::{ClusterAdmin, NodeReports, Revision, Watch};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::auth::AuthState;

@@ -5,12 +5,13 @@ pub(super) mod sides;
 
 use std::collections::BTreeMap;
 use std::slice;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::messaging::timer::Timer;
 use millrace_model::router::{Admitted, Plan, PlanRequest, PlanScope, PlanSide, Rejection};
 use millrace_model::{Account, Catalog, Event, Router, SubscriptionId, Timestamp, limit};
+use parking_lot::Mutex;
 
 use super::backtest::scratch::{KEY_OVERHEAD_BYTES, STATE_BYTES_MAX};
 use crate::messaging::plugin_state::{StepMemory, is_stateful};
@@ -27,7 +28,7 @@ pub(super) struct Slots(Mutex<Vec<Arc<Account>>>);
 impl Slots {
     /// Takes a slot, which is free again once the result is dropped.
     pub(super) fn take(&self, account: Account) -> Result<Arc<Account>, ServiceError> {
-        let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.0.lock();
         taken.retain(|slot| Arc::strong_count(slot) > 1);
 
         // An account's first request may exceed the usual limit, so that others cannot starve it.

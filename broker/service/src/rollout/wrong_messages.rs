@@ -16,7 +16,7 @@ mod index;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::log::command::MessageLocation;
@@ -27,6 +27,7 @@ use millrace_model::messaging::output::{self, Original, UNTOUCHED};
 use millrace_model::{
     Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, limit, messaging::partition,
 };
+use parking_lot::Mutex;
 
 use self::index::Indexes;
 use crate::limits::memory::{response_bytes, truncate_to_response_limit};
@@ -83,7 +84,7 @@ impl PausedSearches {
 
     /// Takes the search that has stopped at a position, or else a new one.
     pub(super) fn resume(&self, position: &str) -> Search {
-        let mut searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut searches = self.0.lock();
         let index = searches
             .iter()
             .position(|(paused_at, _)| paused_at == position);
@@ -93,12 +94,12 @@ impl PausedSearches {
     }
 
     pub(super) fn has(&self, position: &str) -> bool {
-        let searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let searches = self.0.lock();
         searches.iter().any(|(paused_at, _)| paused_at == position)
     }
 
     pub(super) fn pause(&self, position: String, search: Search) {
-        let mut searches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut searches = self.0.lock();
         searches.insert(0, (position, search));
         searches.truncate(Self::MAX);
     }

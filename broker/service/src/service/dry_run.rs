@@ -2,7 +2,7 @@
 //! exactly the code that would make it.
 
 use std::future::ready;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use millrace_model::{
     BoxFuture, Catalog, ClusterAdmin, Command, Feature, GroupId, Outcome, PayloadRef, Proposal,
     Query, QueryResponse, QueueId, Refusal, ReplicatedLog, Unavailable,
 };
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -137,12 +138,6 @@ struct DryRunLog {
     _turn: OwnedSemaphorePermit,
 }
 
-impl DryRunLog {
-    fn copy(&self) -> MutexGuard<'_, Box<dyn CatalogCopy>> {
-        self.catalog.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 fn refuse<T: Send + 'static>() -> BoxFuture<'static, Result<T, Unavailable>> {
     Box::pin(ready(Err(Unavailable::NotReady(CATALOG_ONLY.to_owned()))))
 }
@@ -156,7 +151,7 @@ impl ReplicatedLog for DryRunLog {
         let Command::Catalog(command) = proposal.command else {
             return refuse();
         };
-        let outcome = self.copy().change(*command, self.clock.now());
+        let outcome = self.catalog.lock().change(*command, self.clock.now());
         Box::pin(ready(outcome.map_err(Unavailable::from)))
     }
 
@@ -203,7 +198,7 @@ impl ReplicatedLog for DryRunLog {
     }
 
     fn catalog(&self) -> Arc<Catalog> {
-        self.copy().current()
+        self.catalog.lock().current()
     }
 
     fn copy_catalog(&self) -> Box<dyn CatalogCopy> {

@@ -14,11 +14,12 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use millrace_model::GroupId;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -49,7 +50,7 @@ impl Supervisor {
         let context = context.unscoped();
         let shared = Mutex::new(None::<(Instant, BTreeSet<GroupId>, bool)>);
         let leadership = move || {
-            let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut shared = shared.lock();
             shared.take_if(|(at, ..)| at.elapsed() >= SHARED_FOR);
             let (_, groups, awaits_hold) = shared.get_or_insert_with(|| {
                 let now = context.leadership();

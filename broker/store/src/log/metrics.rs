@@ -1,10 +1,10 @@
 //! The metrics of the log.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::observe::histogram::Histogram;
+use parking_lot::Mutex;
 
 use crate::clock::Instant;
 
@@ -58,14 +58,12 @@ impl LogMetrics {
 
     /// Returns how long the current write has taken so far, or zero if the writer is idle.
     pub fn writing_for(&self) -> Duration {
-        let since = self.writing_since.lock();
-        let since = *since.unwrap_or_else(PoisonError::into_inner);
+        let since = *self.writing_since.lock();
         since.map(|since| since.elapsed()).unwrap_or_default()
     }
 
     pub(crate) fn set_writing(&self, is_writing: bool) {
-        let since = self.writing_since.lock();
-        *since.unwrap_or_else(PoisonError::into_inner) = is_writing.then(Instant::now);
+        *self.writing_since.lock() = is_writing.then(Instant::now);
     }
 
     /// Reads all metrics. Each value is read atomically, but they may be from different moments.

@@ -37,7 +37,7 @@ impl LogPin {
 
     /// Releases all segments except `segments`, and stops pinning new ones.
     pub fn narrow(&mut self, segments: &BTreeSet<SegmentId>) {
-        let mut files = self.pinned.files();
+        let mut files = self.pinned.files.lock();
         files.held.retain(|id, _| segments.contains(id));
         files.grows = false;
         drop(files);
@@ -47,7 +47,7 @@ impl LogPin {
 
 impl Drop for LogPin {
     fn drop(&mut self) {
-        *self.pinned.files() = PinnedFiles::default();
+        *self.pinned.files.lock() = PinnedFiles::default();
         self.shared.check_recyclable();
     }
 }
@@ -55,7 +55,7 @@ impl Drop for LogPin {
 impl fmt::Debug for LogPin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set()
-            .entries(self.pinned.files().held.keys())
+            .entries(self.pinned.files.lock().held.keys())
             .finish()
     }
 }

@@ -1,8 +1,10 @@
 //! The segment files that a pin holds, shared between the pin and the state of the log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::clock::Instant;
 use crate::log::SegmentId;
@@ -12,7 +14,7 @@ use crate::log::segment::SegmentFile;
 /// `State::take_recyclable`.
 pub(crate) struct PinnedSegments {
     created_at: Instant,
-    files: Mutex<PinnedFiles>,
+    pub(crate) files: Mutex<PinnedFiles>,
 }
 
 #[derive(Default)]
@@ -31,13 +33,9 @@ impl PinnedSegments {
         }
     }
 
-    pub(crate) fn files(&self) -> MutexGuard<'_, PinnedFiles> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Pins a new segment, unless the pin was narrowed.
     pub(crate) fn add_segment(&self, file: &Arc<SegmentFile>) {
-        let mut files = self.files();
+        let mut files = self.files.lock();
         if files.grows {
             files.held.insert(file.id, Arc::clone(file));
         }
@@ -48,7 +46,7 @@ impl PinnedSegments {
         if self.created_at.elapsed() <= age {
             return false;
         }
-        let released_files = std::mem::take(&mut *self.files());
+        let released_files = std::mem::take(&mut *self.files.lock());
         !released_files.held.is_empty()
     }
 }

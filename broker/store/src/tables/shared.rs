@@ -25,7 +25,7 @@ pub(crate) struct SharedState {
     /// lock.
     floor: Arc<AtomicU64>,
     /// Why a spilled payload could not be read, until it is repaired.
-    payload_damage: Mutex<Option<Fault>>,
+    payload_damage: parking_lot::Mutex<Option<Fault>>,
 }
 
 /// How long an owner waits for the flusher before it treats fjall as stuck. fjall's workers can die
@@ -39,14 +39,12 @@ impl SharedState {
             floor: Arc::new(AtomicU64::new(state.spilled.floor)),
             state: Mutex::new(state),
             changed: ChangeSignal::default(),
-            payload_damage: Mutex::default(),
+            payload_damage: parking_lot::Mutex::default(),
         }
     }
 
-    pub(crate) fn payload_damage(&self) -> MutexGuard<'_, Option<Fault>> {
-        self.payload_damage
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn payload_damage(&self) -> parking_lot::MutexGuard<'_, Option<Fault>> {
+        self.payload_damage.lock()
     }
 
     /// Returns the index up to which payloads must not be read from the log.

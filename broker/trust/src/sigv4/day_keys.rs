@@ -1,9 +1,10 @@
 //! The keys of those who sign, which are good for a day.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use aws_lc_rs::hmac::Key;
+use parking_lot::RwLock;
 
 /// Most keys that are remembered. When one more comes, all others are forgotten.
 const KEYS_MAX: usize = 1_024;
@@ -19,7 +20,7 @@ pub struct DayKeys(RwLock<HashMap<String, (String, Arc<Key>)>>);
 impl DayKeys {
     /// The key that was made of `secret` for a credential: id, day, region and service.
     pub(super) fn get(&self, credential: &str, secret: &str) -> Option<Arc<Key>> {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.read();
         let (own, key) = known.get(credential)?;
         (own == secret).then(|| Arc::clone(key))
     }
@@ -30,7 +31,7 @@ impl DayKeys {
         if credential.len() > CREDENTIAL_BYTES_MAX {
             return;
         }
-        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.write();
         if known.len() >= KEYS_MAX {
             known.clear();
         }
@@ -40,7 +41,7 @@ impl DayKeys {
     /// How many keys are remembered.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).len()
+        self.0.read().len()
     }
 }
 

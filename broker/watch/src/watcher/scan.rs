@@ -144,9 +144,8 @@ impl ResourceSet {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
     use millrace_model::observe::board::StatsWriter;
+    use parking_lot::Mutex;
 
     use super::super::Partitions;
     use super::*;
@@ -165,7 +164,7 @@ mod tests {
                 move || groups.clone(),
                 Arc::clone(&registries[0]),
             )
-            .with_partitions(move || partitions.lock().unwrap().clone())
+            .with_partitions(move || partitions.lock().clone())
         });
         let (ids, mut at) = (
             [1, 1_023, 1_024, 1_025, 9_000, u32::MAX].map(QueueId),
@@ -183,16 +182,20 @@ mod tests {
                 0 => writer.clear(),
                 1 => at -= 200,
                 2 => at += 700,
-                3 => drop(partitions.lock().unwrap().insert(ids[0], vec![ids[2]])),
-                4 => partitions.lock().unwrap().clear(),
+                3 => drop(partitions.lock().insert(ids[0], vec![ids[2]])),
+                4 => partitions.lock().clear(),
                 5..15 => writer.remove(queue),
                 _ => writer.write_values(queue, &vec![random[3] as u64 % 3; queue.count()]),
             }
             at += 10;
-            complete.sampled.lock().unwrap().clear();
+            complete.sampled.lock().clear();
             complete.sample(at);
             cached.sample(at);
-            assert_eq!(*cached.lock(), *complete.lock(), "step {step}");
+            assert_eq!(
+                *cached.history.lock(),
+                *complete.history.lock(),
+                "step {step}"
+            );
         }
     }
 

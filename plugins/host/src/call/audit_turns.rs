@@ -1,10 +1,10 @@
 //! [`AuditTurns`]: limits the audits of plugins, each of which starts an instance.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use millrace_lane::{Tenant, Turn, Turns};
+use parking_lot::Mutex;
 
 /// The maximum number of concurrent audits. Each account runs at most one.
 const CONCURRENT_MAX: usize = 4;
@@ -32,10 +32,7 @@ impl AuditTurns {
     /// A turn to audit `plugin` (`name@version`), if it can have one now.
     pub(crate) fn try_take(&self, tenant: Tenant, plugin: &str) -> Option<Turn> {
         let now = Instant::now();
-        let mut versions = self
-            .refilled_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut versions = self.refilled_at.lock();
         let refilled_at = versions.get(plugin).map_or(now, |at| now.max(*at)) + INTERVAL;
         if refilled_at > now + INTERVAL * BURST {
             return None;

@@ -1,10 +1,11 @@
 //! [`SideLane`]: queues events for the other version of a deployment.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_lane::{Background, Tenant};
 use millrace_model::Event;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -98,7 +99,7 @@ impl Backlog {
         let tenant = self.tenant;
         let order = Arc::clone(&self.order);
 
-        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.tasks.lock();
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let _first = if is_urgent {

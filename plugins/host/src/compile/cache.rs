@@ -9,9 +9,9 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
@@ -157,10 +157,7 @@ impl Cache {
 
     /// Sets the components whose files are evicted last.
     pub(crate) fn bind(&self, digests: &BTreeSet<String>) {
-        self.bound
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone_from(digests);
+        self.bound.lock().clone_from(digests);
     }
 
     /// Deletes files until the rest fit: unbound ones first, and of those the oldest.
@@ -182,7 +179,6 @@ impl Cache {
         let bound: BTreeSet<String> = self
             .bound
             .lock()
-            .unwrap_or_else(PoisonError::into_inner)
             .iter()
             .map(|digest| self.name(digest))
             .collect();

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// Why there is no compiled component.
@@ -61,7 +62,7 @@ impl Jobs {
     where
         W: Future<Output = Outcome> + Send + 'static,
     {
-        let mut jobs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut jobs = self.0.lock();
         jobs.retain(|_, job| job.counts());
         if let Some(job) = jobs.get(digest) {
             return job.outcome.clone();
@@ -88,7 +89,7 @@ impl Jobs {
 
 /// Caches the failure of an invalid component. After any other failure the next caller may retry.
 fn end(jobs: &Mutex<HashMap<String, Job>>, digest: &str, outcome: &Outcome) {
-    let mut jobs = jobs.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut jobs = jobs.lock();
     let has_capacity = jobs.len() <= FAILURES_MAX;
     match jobs.get_mut(digest) {
         Some(job) if has_capacity && matches!(outcome, Err(CompileError::Invalid(_))) => {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use lru::LruCache;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::compile::jobs::CompileError;
@@ -64,7 +65,7 @@ impl Loaded {
 
     /// Whether the component is loaded.
     pub(crate) fn has(&self, digest: &str) -> bool {
-        let places = self.lock();
+        let places = self.places.lock();
         places
             .of
             .peek(digest)
@@ -73,21 +74,24 @@ impl Loaded {
 
     /// Sets the components that are never evicted.
     pub(crate) fn bind(&self, digests: BTreeSet<String>) {
-        self.lock().bound = digests;
+        self.places.lock().bound = digests;
     }
 
     /// Drops all but these components.
     pub(crate) fn retain(&self, digests: &BTreeSet<String>) {
-        self.lock().of.retain(|digest, _| digests.contains(digest));
+        self.places
+            .lock()
+            .of
+            .retain(|digest, _| digests.contains(digest));
     }
 
     /// Drops a component.
     pub(crate) fn remove(&self, digest: &str) {
-        self.lock().of.pop(digest);
+        self.places.lock().of.pop(digest);
     }
 
     fn place(&self, digest: &str) -> Place {
-        let mut places = self.lock();
+        let mut places = self.places.lock();
         if let Some(place) = places.of.get(digest) {
             return Arc::clone(place);
         }
@@ -95,10 +99,6 @@ impl Loaded {
         places.of.put(digest.to_owned(), Arc::clone(&place));
         places.evict(self.max);
         place
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Places> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

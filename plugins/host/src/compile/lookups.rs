@@ -1,12 +1,13 @@
 //! [`LoadedLookups`]: the lookups in memory, of which all instances share one copy.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use millrace_model::config::lookup::{LookupTable, LookupVersion, Pins, sealing_key_of};
 use millrace_model::router::PlanError;
 use millrace_model::{Account, Catalog, limit};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::compile::compiler::digest;
@@ -86,7 +87,7 @@ impl LoadedLookups {
     /// Loads all pinned versions, and releases the others. Returns whether one is still missing.
     pub(crate) async fn prepare(&self, catalog: &Catalog) -> bool {
         let pinned = BTreeSet::from_iter(catalog.pinned_lookups().map(|lookup| &lookup.digest));
-        for (digest, slot) in self.slots().iter_mut() {
+        for (digest, slot) in self.slots.lock().iter_mut() {
             slot.is_pinned = pinned.contains(digest);
         }
 
@@ -100,7 +101,7 @@ impl LoadedLookups {
     /// Names the pinned versions for which readiness waits. It does not wait for one that cannot be
     /// loaded, since the request that repairs it needs a ready node.
     pub(crate) fn loading(&self, catalog: &Catalog) -> Vec<String> {
-        let slots = self.slots();
+        let slots = self.slots.lock();
         let is_settled = |slot: &Slot| slot.table.initialized() || slot.has_failed;
         catalog
             .pinned_lookups()
@@ -111,7 +112,8 @@ impl LoadedLookups {
 
     /// Drops the unpinned versions that have not been used for a while.
     pub(crate) fn expire(&self) {
-        self.slots()
+        self.slots
+            .lock()
             .retain(|_, slot| !slot.is_unused() || slot.used_at.elapsed() < UNPINNED_IDLE_MAX);
     }
 
@@ -122,7 +124,7 @@ impl LoadedLookups {
 
     /// The bytes in memory.
     pub(crate) fn bytes(&self) -> u64 {
-        let slots = self.slots();
+        let slots = self.slots.lock();
         let loaded = slots.values().filter(|slot| slot.table.initialized());
         loaded.map(|slot| slot.bytes).sum()
     }
@@ -138,7 +140,7 @@ impl LoadedLookups {
             Err(why) => why,
         };
 
-        if let Some(slot) = self.slots().get_mut(&lookup.digest)
+        if let Some(slot) = self.slots.lock().get_mut(&lookup.digest)
             && !std::mem::replace(&mut slot.has_failed, true)
         {
             tracing::warn!(lookup = %lookup.label(), %why, "cannot load a lookup");
@@ -152,7 +154,7 @@ impl LoadedLookups {
 
     /// Finds or makes the slot of a version. The catalog limits the size of the pinned ones.
     fn reserve(&self, lookup: &LookupVersion, is_pinned: bool) -> Result<TableCell, PlanError> {
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         if let Some(slot) = slots.get_mut(&lookup.digest) {
             slot.is_pinned |= is_pinned;
             slot.used_at = Instant::now();
@@ -196,10 +198,6 @@ impl LoadedLookups {
         let opened = tokio::task::spawn_blocking(|| LookupTable::open(bytes)).await;
         let table = opened.ok().flatten().ok_or("its format is unknown")?;
         Ok(Arc::new(table))
-    }
-
-    fn slots(&self) -> MutexGuard<'_, HashMap<String, Slot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

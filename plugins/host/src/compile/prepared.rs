@@ -1,11 +1,12 @@
 //! [`Prepared`]: keeps all plugin versions of the catalog compiled, and the bound ones in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use millrace_model::catalog::Catalog;
 use millrace_model::config::plugin::PluginVersion;
+use parking_lot::Mutex;
 
 use crate::compile::compiler::Compiler;
 use crate::compile::jobs::CompileError;
@@ -68,7 +69,7 @@ impl Prepared {
         if self.was_ready.load(Ordering::Relaxed) {
             return Vec::new();
         }
-        let known = self.known();
+        let known = self.known.lock();
         let loading: Vec<String> = bound(catalog)
             .values()
             .filter(|version| !known.failed.contains(&version.digest))
@@ -88,14 +89,14 @@ impl Prepared {
 
     /// Whether a component has neither been compiled here nor failed to compile.
     pub(crate) fn lacks(&self, compiler: &Compiler, digest: &str) -> bool {
-        let known = self.known();
+        let known = self.known.lock();
         let is_done = known.failed.contains(digest) || known.precompiled.contains(digest);
         !is_done && !compiler.has(digest) && !compiler.is_on_disk(digest)
     }
 
     /// Whether a component with this digest is in the catalog.
     pub(crate) fn is_stored(&self, digest: &str) -> bool {
-        let known = self.known();
+        let known = self.known.lock();
         known
             .stored
             .as_ref()
@@ -120,7 +121,7 @@ impl Prepared {
             return false;
         };
         if self.bring(compiler, version, false).await {
-            self.known().precompiled.insert(version.digest.clone());
+            self.known.lock().precompiled.insert(version.digest.clone());
         }
         true
     }
@@ -128,7 +129,7 @@ impl Prepared {
     /// Whether a version that is not bound is still to be compiled. Notes a version that is on
     /// disk.
     fn is_missing(&self, compiler: &Compiler, digest: &str) -> bool {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if known.failed.contains(digest) || known.precompiled.contains(digest) {
             return false;
         }
@@ -149,11 +150,11 @@ impl Prepared {
         let digest = &version.digest;
         match compiler.prepare(digest, version.bytes, is_bound).await {
             Ok(()) => {
-                self.known().failed.remove(digest);
+                self.known.lock().failed.remove(digest);
                 true
             }
             Err(CompileError::Invalid(_)) => {
-                self.known().failed.insert(digest.clone());
+                self.known.lock().failed.insert(digest.clone());
                 true
             }
             Err(CompileError::Overloaded | CompileError::Unavailable(_)) => false,
@@ -167,7 +168,7 @@ impl Prepared {
             .map(|version| version.digest.clone())
             .collect();
         let before = {
-            let mut known = self.known();
+            let mut known = self.known.lock();
             known.failed.retain(|digest| stored.contains(digest));
             known.precompiled.retain(|digest| stored.contains(digest));
             known.stored.replace(stored.clone())
@@ -179,10 +180,6 @@ impl Prepared {
                 .difference(&stored)
                 .for_each(|digest| compiler.forget(digest)),
         }
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

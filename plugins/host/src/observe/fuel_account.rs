@@ -3,8 +3,9 @@
 //! A plugin that uses many instructions runs in the slow lane, however short its calls are, so it
 //! does not slow down light plugins. A subscription may also have a limit of its own.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Instructions a second that a plugin may use before its calls start in the slow lane: about a
 /// quarter of one core.
@@ -50,7 +51,7 @@ impl FuelAccount {
 
     /// Charges the instructions that a call has used.
     pub(crate) fn charge(&self, fuel: u64) {
-        let mut books = self.books();
+        let mut books = self.books.lock();
         let now = Instant::now();
         books.light.take(fuel, now);
         if let Some(limited) = &mut books.limited {
@@ -60,7 +61,7 @@ impl FuelAccount {
 
     /// Whether the next call starts in the slow lane.
     pub(crate) fn is_heavy(&self) -> bool {
-        !self.books().light.debt(Instant::now()).is_zero()
+        !self.books.lock().light.debt(Instant::now()).is_zero()
     }
 
     /// Waits up to `wait_max` for the debt to be paid off. Returns whether it is.
@@ -75,13 +76,9 @@ impl FuelAccount {
 
     /// The time until the subscription's debt is paid off.
     fn debt(&self) -> Duration {
-        let mut books = self.books();
+        let mut books = self.books.lock();
         let limited = books.limited.as_mut();
         limited.map_or(Duration::ZERO, |limited| limited.debt(Instant::now()))
-    }
-
-    fn books(&self) -> MutexGuard<'_, Balances> {
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,11 +4,12 @@ use std::collections::hash_map::{DefaultHasher, Entry};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
 use std::hash::{Hash as _, Hasher as _};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use millrace_model::Event;
 use millrace_model::observe::plugin_log::{Level, LogLine, LogQuery, NodeLog, PluginLog};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::piece_id::{SubscriptionPath, origin_id};
 
@@ -153,7 +154,7 @@ impl LogRing {
     }
 
     fn lock(&self) -> MutexGuard<'_, Ring> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! [`LogWriter`]: writes and rate-limits the log lines of a plugin for one subscription.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use millrace_model::Event;
 use millrace_model::observe::plugin_log::Level;
+use parking_lot::Mutex;
 
 use crate::observe::log_ring::{CallEvents, LogRing, Source};
 use crate::observe::stats::Stats;
@@ -69,8 +70,7 @@ impl LogWriter {
         let called = Arc::new(CallEvents::with(events, &self.source));
         let wanted = lines.len();
         let (taken, lost_before, loses) = {
-            let allowance = self.allowance.lock();
-            let mut allowance = allowance.unwrap_or_else(PoisonError::into_inner);
+            let mut allowance = self.allowance.lock();
             allowance.take(Instant::now(), wanted, lost.into())
         };
 

@@ -2,12 +2,13 @@
 //! compare the versions of each deployment.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use millrace_model::config::guard::Guard;
 use millrace_model::observe::report::Counts;
 use millrace_model::rollout::score::{DeploymentId, Score, Scores};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::observe::stats::AllStats;
 use crate::observe::tally::Tallies;
@@ -64,7 +65,7 @@ impl SharedScore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Counter> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -133,7 +134,7 @@ pub struct ScoreBoard {
 impl ScoreBoard {
     /// The score of a deployment, shared with any current users.
     pub(crate) fn of(&self, deployment: DeploymentId, guard: &Guard) -> SharedScore {
-        let mut all = self.scores.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.scores.lock();
         all.retain(|_, score| score.strong_count() > 0);
         let known = all.get(&deployment).and_then(Weak::upgrade);
         let counted = SharedScore(known.unwrap_or_default());
@@ -145,7 +146,7 @@ impl ScoreBoard {
 
 impl Scores for ScoreBoard {
     fn score(&self, deployment: DeploymentId) -> Score {
-        let all = self.scores.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.scores.lock();
         let counter = all.get(&deployment).and_then(Weak::upgrade);
         drop(all);
         counter.map_or_else(Score::default, |counter| {

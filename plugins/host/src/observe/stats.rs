@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::metric::{PluginStats, Stats as _};
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeCounterValue, NoLabelSet};
 use prometheus_client::metrics::counter::Counter;
@@ -92,7 +93,7 @@ impl Stats {
 
     /// Counts a failed event.
     pub(crate) fn failed(&self, code: &str) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         let has_own_label = failures.contains_key(code) || failures.len() < CODES_MAX;
         let label = if has_own_label { code } else { OTHER };
         *failures.entry(label.to_owned()).or_default() += 1;
@@ -165,7 +166,7 @@ impl AllStats {
     /// The counters of `plugin` (`name@version`) for its owner.
     pub(crate) fn of(&self, plugin: &str, owner: &Owner) -> Arc<Stats> {
         let labels = [plugin, &owner.topic, &owner.subscription].map(str::to_owned);
-        let mut by_labels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_labels = self.0.lock();
         if by_labels.len() >= SETS_MAX && !by_labels.contains_key(&labels) {
             by_labels.retain(|_, stats| Arc::strong_count(stats) > 1);
         }
@@ -181,7 +182,7 @@ impl AllStats {
 
     /// The stats of each plugin version over all subscriptions.
     pub(crate) fn snapshot(&self) -> BTreeMap<String, PluginStats> {
-        let by_labels = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_labels = self.0.lock();
         let mut sums = BTreeMap::<_, PluginStats>::new();
         for ([plugin, ..], stats) in by_labels.iter() {
             let sum = sums.entry(plugin.clone()).or_default();
@@ -231,7 +232,7 @@ const PLAIN_COUNTERS: [(&str, &str, Select); 7] = [
 
 impl Collector for AllStats {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let stats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let stats = self.0.lock();
         let page = &mut encoder;
 
         for (name, help, select) in PLAIN_COUNTERS {
@@ -295,8 +296,8 @@ impl Stats {
     }
 
     fn failures(&self) -> Vec<(String, u64)> {
-        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        failures
+        self.failures
+            .lock()
             .iter()
             .map(|(code, count)| (code.clone(), *count))
             .collect()

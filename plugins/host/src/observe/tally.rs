@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use millrace_model::limit::REPORT_COUNTS_MAX;
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::metric::{ArrivalStats, SubscriptionStats};
 use millrace_model::rollout::change::Trace;
 use millrace_model::{SubscriptionId, TopicId};
+use parking_lot::Mutex;
 
 /// The number of events that arrived at a topic.
 pub(crate) type EventCount = Arc<AtomicU64>;
@@ -97,7 +98,7 @@ struct Counters<K, C>(Mutex<BTreeMap<K, Arc<C>>>);
 impl<K: Copy + Ord, C> Counters<K, C> {
     /// The counters of `id`, which are created on first use.
     fn get_or_create(&self, id: K, create: impl FnOnce() -> C) -> Arc<C> {
-        let mut by_id = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_id = self.0.lock();
         if let Some(counters) = by_id.get(&id) {
             return Arc::clone(counters);
         }
@@ -115,8 +116,8 @@ impl<K: Copy + Ord, C> Counters<K, C> {
     }
 
     fn snapshot<F>(&self, snapshot: fn(&C) -> F) -> BTreeMap<K, F> {
-        let by_id = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        by_id
+        self.0
+            .lock()
             .iter()
             .map(|(id, counters)| (*id, snapshot(counters)))
             .collect()
@@ -137,10 +138,7 @@ pub(crate) struct Tallies {
 impl Tallies {
     /// The event counter of a topic. It starts again at 0 once nothing uses it.
     pub(crate) fn topic_events(&self, id: TopicId) -> EventCount {
-        let mut by_topic = self
-            .topic_events
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut by_topic = self.topic_events.lock();
         if let Some(counter) = by_topic.get(&id).and_then(Weak::upgrade) {
             return counter;
         }
@@ -195,8 +193,7 @@ impl Tallies {
 
     /// Removes the counters of a subscription that no longer runs during publishes.
     pub(crate) fn remove_synchronous(&self, id: SubscriptionId) {
-        let by_id = self.synchronous.0.lock();
-        by_id.unwrap_or_else(PoisonError::into_inner).remove(&id);
+        self.synchronous.0.lock().remove(&id);
     }
 
     /// The stats of all subscriptions.

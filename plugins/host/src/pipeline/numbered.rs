@@ -1,12 +1,13 @@
 //! [`VersionedState`]: the state as one version sees it. Each timer that it sets gets its number.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::catalog::Subscription;
 use millrace_model::messaging::memory::{PluginStateAccess, Scanned, StateConflict};
 use millrace_model::messaging::state::{StateWriteError, Value, Write, Writes};
 use millrace_model::messaging::timer::Timer;
 use millrace_model::{BoxFuture, Name, Timestamp};
+use parking_lot::Mutex;
 
 /// A subscription's state, for one run of a version with timers.
 #[derive(Debug)]
@@ -60,16 +61,12 @@ impl VersionedState {
     /// counts if it `has_outputs`, which may be the content of that timer's window.
     pub(crate) fn touched_origins(&self, has_outputs: bool) -> Vec<u64> {
         let mut origins = self.inherited.clone();
-        let touched = self.touched();
+        let touched = self.touched.lock();
         merge(&mut origins, &touched.set);
         if has_outputs {
             merge(&mut origins, &touched.cancelled);
         }
         origins
-    }
-
-    fn touched(&self) -> MutexGuard<'_, Touched> {
-        self.touched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The origin versions of the timer that is pending under `key`, if any can be another version.
@@ -91,11 +88,11 @@ impl VersionedState {
     ) -> Result<Result<(), StateWriteError>, StateConflict> {
         let mut origins = self.pending_origins(&key).await?;
         let Some(value) = value else {
-            merge(&mut self.touched().cancelled, &origins);
+            merge(&mut self.touched.lock().cancelled, &origins);
             return self.memory.write_timer(Write { key, value: None }).await;
         };
 
-        merge(&mut self.touched().set, &origins);
+        merge(&mut self.touched.lock().set, &origins);
         origins.push(self.number);
         merge(&mut origins, &self.inherited);
         let timer = Timer::from_entry((key, value)).set_by(&origins);

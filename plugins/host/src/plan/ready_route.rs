@@ -3,7 +3,7 @@
 mod edited;
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use millrace_lane::Lane;
 use millrace_model::base::id::{Revision, TopicId};
@@ -11,6 +11,7 @@ use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::filter::PropertyPaths;
 use millrace_model::router::{PlanError, PlanSide};
 use millrace_model::{FormatVersion, Name};
+use parking_lot::Mutex;
 
 use crate::call::shared::Shared;
 use crate::observe::tally::{Arrivals, EventCount};
@@ -115,7 +116,7 @@ impl Routes {
     fn outdated(&self, catalog: &Catalog) -> Vec<Arc<TopicRoute>> {
         let mut changed = Vec::new();
         let mut deleted = Vec::new();
-        let mut routes = self.by_topic.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut routes = self.by_topic.lock();
         routes.retain(|id, cached| {
             if cached.revision >= catalog.revision || !cached.binds_plugins() {
                 return true;
@@ -138,7 +139,7 @@ impl Routes {
     }
 
     fn cached(&self, topic: TopicId) -> Option<Arc<ReadyRoute>> {
-        let routes = self.by_topic.lock().unwrap_or_else(PoisonError::into_inner);
+        let routes = self.by_topic.lock();
         routes.get(&topic).cloned()
     }
 
@@ -169,7 +170,7 @@ impl Routes {
     }
 
     fn keep(&self, topic: TopicId, fresh: &Arc<ReadyRoute>, catalog: &Catalog) {
-        let mut routes = self.by_topic.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut routes = self.by_topic.lock();
         // Removes deleted topics once they are the majority.
         if routes.len() > 2 * catalog.topics.len() + 16 {
             let live: std::collections::BTreeSet<TopicId> = catalog

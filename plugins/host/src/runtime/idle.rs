@@ -5,11 +5,11 @@
 //! the one that is needed next. So most new instances are evicted first, until they are reused.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use lru::LruCache;
 use millrace_model::Account;
+use parking_lot::Mutex;
 
 use crate::runtime::configured::Configured;
 
@@ -56,19 +56,19 @@ struct Kept {
 impl Idle {
     /// The number of idle instances.
     pub(crate) fn count(&self) -> usize {
-        let lists = self.lock();
+        let lists = self.0.lock();
         let bindings = lists.accounts.values().flat_map(|list| &list.bindings);
         bindings.map(|(_, instances)| instances.len()).sum()
     }
 
     /// How many instances a minute are dropped for lack of memory.
     pub(crate) fn evictions_per_minute(&self) -> u64 {
-        self.lock().evictions.per_minute(Instant::now())
+        self.0.lock().evictions.per_minute(Instant::now())
     }
 
     /// Takes the most recently returned instance of `binding`, whose memory is the warmest.
     pub(crate) fn take(&self, binding: BindingKey) -> Option<Configured> {
-        let mut lists = self.lock();
+        let mut lists = self.0.lock();
         let list = lists.accounts.get_mut(&binding.account)?;
         let kept = list.bindings.peek_mut(&binding.number)?.pop()?;
         list.bytes -= kept.bytes;
@@ -77,7 +77,7 @@ impl Idle {
 
     /// Keeps an instance.
     pub(crate) fn put(&self, binding: BindingKey, mut instance: Configured) {
-        let mut lists = self.lock();
+        let mut lists = self.0.lock();
         let since = Instant::now();
         let goes_first = !instance.is_reused() && !lists.admits_new_instance(since);
 
@@ -105,7 +105,7 @@ impl Idle {
 
     /// Drops all instances of a binding.
     pub(crate) fn forget(&self, binding: BindingKey) {
-        let mut lists = self.lock();
+        let mut lists = self.0.lock();
         let Some(list) = lists.accounts.get_mut(&binding.account) else {
             return;
         };
@@ -127,7 +127,7 @@ impl Idle {
         };
 
         let mut expired = Vec::new();
-        self.lock().accounts.retain(|_, list| {
+        self.0.lock().accounts.retain(|_, list| {
             list.bindings.retain(|_, instances| {
                 for kept in instances.extract_if(.., has_expired) {
                     list.bytes -= kept.bytes;
@@ -141,12 +141,8 @@ impl Idle {
 
     /// Drops one idle instance to free its memory and pool slot. Returns whether there was one.
     pub(crate) fn evict_one(&self) -> bool {
-        let evicted = self.lock().evict();
+        let evicted = self.0.lock().evict();
         evicted.is_some()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Lists> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

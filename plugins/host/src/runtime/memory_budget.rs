@@ -5,12 +5,13 @@
 //! reserved enough beforehand.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_lane::{Tenant, Turns};
 use millrace_model::Account;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::limits::Limits;
@@ -96,7 +97,7 @@ impl MemoryBudget {
 
     /// The bytes of running and of idle instances.
     pub(crate) fn held(&self) -> (usize, usize) {
-        let usage = self.usage();
+        let usage = self.usage.lock();
         (usage.running, usage.idle)
     }
 
@@ -124,7 +125,7 @@ impl MemoryBudget {
     /// Takes memory that is free or idle, within the account's share.
     fn take(&self, account: Account, bytes: usize, claim: Claim) -> bool {
         loop {
-            let mut usage = self.usage();
+            let mut usage = self.usage.lock();
             if !self.allows(&usage, account, bytes, claim) {
                 return false;
             }
@@ -149,10 +150,6 @@ impl MemoryBudget {
         };
         let held = usage.accounts.get(&account).copied().unwrap_or(0);
         held == 0 || held + bytes <= free.saturating_mul(times_free)
-    }
-
-    fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -191,7 +188,7 @@ impl Lease {
     /// Counts the instance as idle with `bytes` of memory, and releases the rest of its
     /// reservation. Returns what it keeps.
     pub(crate) fn suspend(&mut self, bytes: usize) -> usize {
-        let mut usage = self.budget.usage();
+        let mut usage = self.budget.usage.lock();
         usage.remove(self.tenant.account, self.bytes);
         self.bytes = self.bytes.min(bytes.max(self.budget.instance_bytes_min));
         usage.idle += self.bytes;
@@ -204,7 +201,7 @@ impl Lease {
     /// Counts the idle instance as running again with `bytes`, if its account's share allows that.
     pub(crate) fn resume(&mut self, bytes: usize, claim: Claim) -> bool {
         let account = self.tenant.account;
-        let mut usage = self.budget.usage();
+        let mut usage = self.budget.usage.lock();
         if !self
             .budget
             .allows(&usage, account, bytes.max(self.bytes), claim)
@@ -222,7 +219,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let mut usage = self.budget.usage();
+        let mut usage = self.budget.usage.lock();
         if self.is_idle {
             usage.idle -= self.bytes;
         } else {
@@ -256,7 +253,7 @@ mod tests {
         };
         let idle = Arc::new(Mutex::new(Vec::new()));
         let evicted = Arc::clone(&idle);
-        let evict = move || evicted.lock().expect("no panic").pop().is_some();
+        let evict = move || evicted.lock().pop().is_some();
         (Arc::new(MemoryBudget::new(&limits, evict)), idle)
     }
 
@@ -289,7 +286,7 @@ mod tests {
             let lease = budget.reserve(tenant(1), 40, Claim::First).await;
             let mut lease = lease.expect("memory");
             lease.suspend(30);
-            idle.lock().expect("no panic").push(lease);
+            idle.lock().push(lease);
         }
         assert_eq!(budget.held(), (0, 90));
         let lease = budget.reserve(tenant(2), 0, Claim::First).await;

@@ -1,9 +1,10 @@
 //! [`SlowLane`]: keeps long-running plugins from taking every core.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_lane::{Tenant, Turn, Turns};
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
 /// A call that has used up its first slice continues only in the slow lane, one slice at a time.
@@ -63,7 +64,7 @@ impl Place {
     }
 
     fn set(&self, taken: Option<SlowPermit>) -> Option<SlowPermit> {
-        let mut place = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut place = self.0.lock();
         std::mem::replace(&mut *place, taken)
     }
 }

@@ -1,8 +1,8 @@
 //! Surveys the nodes, and derives the policy's input from their responses over time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -450,7 +450,7 @@ async fn stored_bytes(node: &Node, route: &Arc<Route>) -> u64 {
     let log = Arc::clone(node.log());
     let route = Arc::clone(route);
     let counted = platform::blocking(move || {
-        let mut cached = route.size.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = route.size.lock();
         if let Some((bytes, _)) = cached.filter(|(_, until)| Instant::now() < *until) {
             return bytes;
         }

@@ -1,10 +1,10 @@
 //! Counts the receives of a queue, and detects stuck receivers.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_model::observe::metric::ReceiverStats;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// A receiver is woken within milliseconds when messages are ready. One that waits this long is
@@ -60,7 +60,7 @@ impl Calls {
 
     /// Whether receivers have waited for [`STUCK_MIN`] while messages were ready, and none got any.
     fn is_stuck(&self, waits_despite_messages: bool, served: u64) -> bool {
-        let mut in_vain = self.in_vain.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_vain = self.in_vain.lock();
         *in_vain = in_vain.filter(|(_, before)| waits_despite_messages && *before == served);
         if waits_despite_messages {
             let (since, _) = in_vain.get_or_insert_with(|| (Instant::now(), served));

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::log::command::Receive;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -53,7 +53,7 @@ pub(super) struct Place<'a> {
 impl Sleepers {
     pub(super) fn enlist(&self, receive: Receive, returns: &BatcherSender) -> Place<'_> {
         let (reply, answer) = oneshot::channel();
-        let mut list = self.lock();
+        let mut list = self.list.lock();
         let number = list.next;
         list.next += 1;
         list.sleepers.insert(number, Sleeper { receive, reply });
@@ -71,7 +71,7 @@ impl Sleepers {
         if self.count() == 0 {
             return;
         }
-        let mut list = self.lock();
+        let mut list = self.list.lock();
         if list.rests_until.is_some_and(|until| Instant::now() < until) {
             return;
         }
@@ -90,12 +90,13 @@ impl Sleepers {
 
     /// Makes `take` return no sleepers for a while.
     pub(super) fn rest(&self) {
-        self.lock().rests_until = Some(Instant::now() + REST);
+        self.list.lock().rests_until = Some(Instant::now() + REST);
     }
 
     /// The number of messages that the first thousand sleepers request.
     pub(super) fn demand(&self) -> u32 {
-        self.lock()
+        self.list
+            .lock()
             .sleepers
             .values()
             .take(1_000)
@@ -112,17 +113,12 @@ impl Sleepers {
         let count = list.sleepers.len() as u64;
         self.count.store(count, Ordering::SeqCst);
     }
-
-    fn lock(&self) -> MutexGuard<'_, List> {
-        // Poisoning is harmless: the list is consistent after every statement.
-        self.list.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Place<'_> {
     /// Leaves the list. Returns false if the batcher took this sleeper, so that a result follows.
     pub(super) fn withdraw(&mut self) -> bool {
-        let mut list = self.sleepers.lock();
+        let mut list = self.sleepers.list.lock();
         let was_there = list.sleepers.remove(&self.number).is_some();
         self.sleepers.recount(&list);
         was_there

@@ -5,8 +5,9 @@
 //! and so stay within the budget.
 
 use std::num::NonZero;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Compression may use `1 / CPU_SHARE_DIVISOR` of each core.
 const CPU_SHARE_DIVISOR: u32 = 40;
@@ -32,19 +33,17 @@ impl Budget {
     }
 
     pub(super) fn is_spent(&self, now: Instant) -> bool {
-        self.lock().is_some_and(|paid_at| paid_at > now + BURST)
+        self.paid_at
+            .lock()
+            .is_some_and(|paid_at| paid_at > now + BURST)
     }
 
     pub(super) fn spend(&self, now: Instant, time: Duration) {
         // A long measurement means that the thread stalled. The cap keeps a stall from disabling
         // compression for long.
         let cost = (time * CPU_SHARE_DIVISOR / self.cores).min(BURST);
-        let mut paid_at = self.lock();
+        let mut paid_at = self.paid_at.lock();
         *paid_at = Some(paid_at.map_or(now, |previous| previous.max(now)) + cost);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.paid_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

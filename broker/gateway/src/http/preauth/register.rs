@@ -1,8 +1,8 @@
 //! [`Register`]: limits the number of unauthenticated connections by evicting the oldest.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 use super::network::Network;
@@ -43,7 +43,7 @@ impl Register {
     /// Registers a connection, and returns its id. If the network is at its limit, its oldest
     /// connection is closed. Otherwise, if the node is at its limit, the oldest of all is closed.
     pub(super) fn add(&self, network: Network) -> u64 {
-        let mut connections = self.lock();
+        let mut connections = self.connections.lock();
         let same_network = connections.by_network.get(&network);
         let full_network = same_network.filter(|ids| ids.len() >= PER_NETWORK_MAX);
         let mut oldest = full_network.and_then(|ids| ids.first().copied());
@@ -61,21 +61,14 @@ impl Register {
 
     /// Records the task that serves a connection, if the connection is still registered.
     pub(super) fn set_task(&self, id: u64, task: AbortHandle) {
-        if let Some(connection) = self.lock().by_id.get_mut(&id) {
+        if let Some(connection) = self.connections.lock().by_id.get_mut(&id) {
             connection.task = Some(task);
         }
     }
 
     /// Removes a connection that has closed or authenticated.
     pub(super) fn remove(&self, id: u64) {
-        self.lock().remove(id);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Connections> {
-        // No operation under the lock can panic halfway, so poisoning is harmless.
-        self.connections
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.connections.lock().remove(id);
     }
 }
 
@@ -141,7 +134,7 @@ mod tests {
         for _ in 0..3 * PER_NETWORK_MAX {
             register.add(network(2));
         }
-        let connections = register.lock();
+        let connections = register.connections.lock();
         assert_eq!(connections.by_id.len(), 1 + PER_NETWORK_MAX);
         assert!(connections.by_id.contains_key(&other));
     }

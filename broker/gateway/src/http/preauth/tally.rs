@@ -1,9 +1,9 @@
 //! [`Tally`]: unauthenticated requests and failed logins per network in the current minute.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::network::Network;
@@ -74,8 +74,7 @@ impl Tally {
     }
 
     fn window(&self) -> MutexGuard<'_, Window> {
-        // The value is valid after every statement under the lock, so poisoning is harmless.
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.0.lock();
         if window.began.elapsed() >= WINDOW {
             window.began = Instant::now();
             window.networks.clear();

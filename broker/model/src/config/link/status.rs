@@ -1,8 +1,8 @@
 //! The state of links, as nodes report it and users see it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -145,6 +145,6 @@ pub struct Activities(Mutex<BTreeMap<u64, Activity>>);
 impl Activities {
     /// Locks them.
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Activity>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,8 +1,8 @@
 //! What the guard of a change knows: the traces of events, and their sums.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::Hazards;
@@ -128,21 +128,17 @@ pub struct ChangeScores(Mutex<BTreeMap<Revision, ChangeScore>>);
 impl ChangeScores {
     /// Adds to the score of a step.
     pub fn add(&self, step: Revision, score: &ChangeScore) {
-        self.lock().entry(step).or_default().add(score);
+        self.0.lock().entry(step).or_default().add(score);
     }
 
     /// The score of a step; an empty one if nothing was compared here.
     #[must_use]
     pub fn get(&self, step: Revision) -> ChangeScore {
-        self.lock().get(&step).cloned().unwrap_or_default()
+        self.0.lock().get(&step).cloned().unwrap_or_default()
     }
 
     /// Drops the scores of the steps that have ended.
     pub fn retain(&self, is_running: impl Fn(Revision) -> bool) {
-        self.lock().retain(|step, _| is_running(*step));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Revision, ChangeScore>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().retain(|step, _| is_running(*step));
     }
 }

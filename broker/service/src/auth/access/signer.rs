@@ -4,10 +4,11 @@
 //! from the key's id and a secret that all nodes share. The catalog stores its digest, which
 //! identifies the shared secret if there are several.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use millrace_model::auth::user::{AccessKeyId, AccessSalt};
 use millrace_model::base::digest;
+use parking_lot::RwLock;
 
 use super::PrincipalId;
 use crate::{Auth, ServiceError};
@@ -51,13 +52,13 @@ pub struct Signer {
 
 impl SharedSecrets {
     fn all(&self) -> Arc<[[u8; 32]]> {
-        let secrets = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let secrets = self.0.read();
         Arc::clone(&secrets.current)
     }
 
     /// All secrets that stored data may depend on.
     fn with_fallbacks(&self) -> Vec<[u8; 32]> {
-        let secrets = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let secrets = self.0.read();
         [&secrets.current[..], &secrets.fallbacks[..]].concat()
     }
 
@@ -111,7 +112,7 @@ impl Auth<'_> {
             fallbacks: fallbacks.iter().map(String::as_str).map(key).collect(),
         };
         let shared = &self.state.shared_secrets;
-        *shared.0.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        *shared.0.write() = keys;
     }
 
     /// Keys that only the nodes of the cluster have, for what is stored encrypted: the first one

@@ -4,10 +4,11 @@
 //! queues each ends up with about one part in `n + 1`, and one part stays free.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::catalog::{Link, Queue};
 use millrace_model::{Account, QueueId, limit};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The most that queues compete for. The rest of a larger budget is reserved for queues that hold
@@ -132,16 +133,12 @@ impl Shares {
             || of_holder <= free_of(self.total.min(CONTENDED_BYTES));
         held.all == 0 || (holder_fits && of_account <= ACCOUNT_TIMES_FREE * free_of(self.total))
     }
-
-    fn lock(&self) -> MutexGuard<'_, Usage> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Share {
     /// Takes `bytes` more if the holder may.
     pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
-        let mut held = self.shares.lock();
+        let mut held = self.shares.held.lock();
         let admits = self.shares.admits(&held, self.holder, bytes);
         if admits {
             held.add(self.holder, bytes);
@@ -152,7 +149,7 @@ impl Share {
 
     /// Takes `bytes` more, even beyond the holder's part.
     pub(crate) fn grow(&mut self, bytes: usize) {
-        self.shares.lock().add(self.holder, bytes);
+        self.shares.held.lock().add(self.holder, bytes);
         self.bytes += bytes;
     }
 }
@@ -172,7 +169,7 @@ impl Drop for Share {
         if self.bytes == 0 {
             return;
         }
-        let mut held = self.shares.lock();
+        let mut held = self.shares.held.lock();
         held.all -= self.bytes;
         subtract(&mut held.by_holder, &self.holder, self.bytes);
         subtract(&mut held.by_account, &self.holder.account, self.bytes);
@@ -216,11 +213,11 @@ mod tests {
         assert_eq!(slow[0].bytes, 64 * MIB);
         assert!(slow.iter().all(|share| share.bytes >= MIB));
         slow.extend((150..1_000).map(take));
-        assert!(shares.lock().all <= 384 * MIB * 4 / 5);
+        assert!(shares.held.lock().all <= 384 * MIB * 4 / 5);
         let other = greedy(&shares, holder(1_000, "100000000002"));
         assert_eq!(other.bytes, MIB);
         drop((slow, other));
-        let held = shares.lock();
+        let held = shares.held.lock();
         assert!(held.all == 0 && held.by_holder.is_empty() && held.by_account.is_empty());
     }
 }

@@ -3,8 +3,9 @@
 //! A receive reserves its messages before it waits for them. Otherwise every long poll would see
 //! the same unused allowance, and all of them would take it when messages arrive.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -52,7 +53,7 @@ impl ReceiveLimit {
 
     /// Whether the next receive would have to wait.
     pub(super) fn is_exhausted(&self) -> bool {
-        self.allowance().pace.next() > Instant::now()
+        self.allowance.lock().pace.next() > Instant::now()
     }
 
     /// Reserves up to `max` messages. Waits for the first one, but not past `until`.
@@ -80,7 +81,7 @@ impl ReceiveLimit {
             }
 
             let (reserved, next) = {
-                let allowance = self.allowance();
+                let allowance = self.allowance.lock();
                 (allowance.reserved, allowance.pace.next())
             };
             if reserved > 0 {
@@ -93,17 +94,12 @@ impl ReceiveLimit {
     }
 
     fn try_reserve(&self, max: u32) -> u32 {
-        let mut allowance = self.allowance();
+        let mut allowance = self.allowance.lock();
         // `allowance` counts one more, which a sender may take in advance.
         let unused = allowance.pace.allowance() - 1;
         let count = max.min(unused.saturating_sub(allowance.reserved));
         allowance.reserved += count;
         count
-    }
-
-    fn allowance(&self) -> MutexGuard<'_, Allowance> {
-        let allowance = self.allowance.lock();
-        allowance.unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -123,7 +119,7 @@ impl Reservation {
             && let Some(limit) = &self.limit
         {
             let messages = u32::try_from(messages).unwrap_or(u32::MAX);
-            limit.allowance().pace.spend(messages);
+            limit.allowance.lock().pace.spend(messages);
         }
     }
 }
@@ -133,7 +129,7 @@ impl Drop for Reservation {
         if self.count > 0
             && let Some(limit) = &self.limit
         {
-            limit.allowance().reserved -= self.count;
+            limit.allowance.lock().reserved -= self.count;
             limit.released.notify_waiters();
         }
     }

@@ -67,7 +67,7 @@ async fn a_trial_version_keeps_its_own_changes() {
     let first = tried();
     let copy = first.copy.as_ref().expect("a copy");
     for (sequence, key) in [(1, "a"), (2, "b")] {
-        copy.changes().save(sequence);
+        copy.changes.lock().save(sequence);
         put(copy, key, Some(value("x", None))).await;
         assert_eq!(copy.end(true).values.len(), 1);
     }

@@ -38,7 +38,7 @@ impl DueTimers<'_> {
     pub(crate) fn next(&mut self, until: Timestamp) -> NextItem {
         // A committed timer that the step has replaced or deleted no longer counts.
         {
-            let changed = &self.memory.changes().timers.written;
+            let changed = &self.memory.changes.lock().timers.written;
             let is_changed = |timer: &mut Timer| changed.contains_key(&timer.id.key);
             while self.committed.pop_front_if(is_changed).is_some() {}
         }
@@ -148,7 +148,7 @@ impl StepMemory {
     }
 
     pub(super) async fn find_timer(&self, key: String) -> Result<Option<Timer>, StateConflict> {
-        let changed = self.changes().timers.written.get(&key).cloned();
+        let changed = self.changes.lock().timers.written.get(&key).cloned();
         if let Some(value) = changed {
             return Ok(value.map(|value| Timer::from_entry((key, value))));
         }
@@ -166,12 +166,12 @@ impl StepMemory {
         {
             return Ok(Err(StateWriteError::Full));
         }
-        Ok(self.changes().timers.write(write))
+        Ok(self.changes.lock().timers.write(write))
     }
 
     async fn has_timer_capacity(&self, key: &str, value: &Value) -> Result<bool, StateConflict> {
         if self.is_copy {
-            return Ok(self.changes().bytes() < COPY_BYTES_MAX);
+            return Ok(self.changes.lock().bytes() < COPY_BYTES_MAX);
         }
 
         let size_only = TimerSelection::ByKey(StateSelection::Keys(Vec::new()));
@@ -179,7 +179,7 @@ impl StepMemory {
             Some(size) => *size,
             None => self.read_timers(size_only).await?.size,
         };
-        if self.changes().timers.has_capacity(size, key, value) {
+        if self.changes.lock().timers.has_capacity(size, key, value) {
             return Ok(true);
         }
 

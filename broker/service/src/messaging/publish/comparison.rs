@@ -1,7 +1,7 @@
 //! Runs the other side of a change on published events, in the background, and keeps score.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millrace_lane::{Background, Tenant};
 use millrace_model::catalog::RoutingChange;
@@ -9,6 +9,7 @@ use millrace_model::rollout::change::{ChangeScore, Side};
 use millrace_model::rollout::score::Both;
 use millrace_model::router::AdmissionBacktest;
 use millrace_model::{Account, Revision, SubscriptionId};
+use parking_lot::Mutex;
 
 use super::outcome::{EventOutcome, Routed};
 use super::trial::{Pass, Trial};
@@ -34,10 +35,7 @@ pub(crate) struct Comparisons {
 impl Comparisons {
     /// Charges waiting events to a step. One batch may always wait, so that no guard starves.
     fn reserve(&self, step: (Account, Revision), bytes: usize) -> bool {
-        let mut waiting = self
-            .waiting_bytes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting_bytes.lock();
         let of_account = waiting
             .iter()
             .filter(|((account, _), _)| *account == step.0);
@@ -54,10 +52,7 @@ impl Comparisons {
     }
 
     fn release(&self, step: (Account, Revision), bytes: usize) {
-        let mut waiting = self
-            .waiting_bytes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting_bytes.lock();
         if let Some(held) = waiting.remove(&step).filter(|held| *held > bytes) {
             waiting.insert(step, held - bytes);
         }

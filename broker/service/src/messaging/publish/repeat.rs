@@ -1,11 +1,12 @@
 //! Finds the results of an earlier publish with the same idempotency key.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::catalog::{Catalog, Queue, Topic, TopicRoute};
 use millrace_model::config::subscription::DestinationRef;
 use millrace_model::{DeduplicationKey, GroupId, KeyScope, QueueKind, Revision, TopicId};
+use parking_lot::Mutex;
 
 use crate::messaging::retries::to_outcome_unknown;
 use crate::{EventResult, Messaging, ServiceError};
@@ -22,7 +23,7 @@ struct LookupCache {
 
 impl EarlyLookups {
     fn get(&self, revision: Revision, topic: TopicId, compute: impl FnOnce() -> bool) -> bool {
-        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.0.lock();
         if cache.revision != revision {
             cache.revision = revision;
             cache.topics.clear();

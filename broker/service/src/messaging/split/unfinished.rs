@@ -5,9 +5,9 @@
 //! repeat then stores its records, and the total is still right.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millrace_model::KeyScope;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{REPEAT_WINDOW_MS, SplitSeed};
 use crate::Context;
@@ -58,7 +58,7 @@ impl UnfinishedSplits {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<(Request, SplitSeed)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Limits how many objects each alarm evaluates, so that evaluation takes bounded time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use millrace_model::{Account, Catalog, Name, Revision, limit};
 
@@ -114,8 +114,7 @@ impl Observe<'_> {
     /// How many objects each alarm may evaluate. Cached for each revision of the catalog.
     pub(crate) fn alarm_shares(self) -> Arc<Shares> {
         let whole = self.context.full_catalog();
-        let cached = self.state.alarm_shares.lock();
-        let mut cached = cached.unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.state.alarm_shares.lock();
         if cached.0 != Some(whole.revision) {
             *cached = (Some(whole.revision), Arc::new(Shares::new(&whole)));
         }

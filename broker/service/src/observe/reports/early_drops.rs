@@ -2,12 +2,12 @@
 //! the audit log, so every node knows them, also after a restart.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_model::admin::early_drop::EarlyDrop;
 use millrace_model::auth::audit::AuditEntry;
 use millrace_model::{GroupId, Name, Query, QueryResponse, Timestamp, limit};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::Observe;
 
@@ -61,7 +61,7 @@ impl EarlyDrops {
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

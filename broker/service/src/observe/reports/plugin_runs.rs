@@ -2,10 +2,10 @@
 //! sample from before a plugin's first run.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, PoisonError};
 
 use millrace_model::SubscriptionId;
 use millrace_model::observe::metric::PluginStats;
+use parking_lot::Mutex;
 
 use crate::observe::survey::RECENT;
 
@@ -39,14 +39,14 @@ impl RecentRuns {
             .map(|(name, stats)| (name.clone(), (stats.events, stats.failures)))
             .collect();
 
-        let mut rounds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rounds = self.0.lock();
         rounds.retain(|(then, _)| then + RECENT > at);
         rounds.push_back((at, Runs { plugins, losing }));
     }
 
     pub(in crate::observe) fn sum(&self) -> Runs {
         let mut sum = Runs::default();
-        for (_, round) in &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        for (_, round) in &*self.0.lock() {
             sum.losing.extend(&round.losing);
             for (name, (events, failures)) in &round.plugins {
                 let (total_events, total_failures) = sum.plugins.entry(name.clone()).or_default();

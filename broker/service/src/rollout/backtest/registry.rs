@@ -1,7 +1,6 @@
 //! The in-memory registry of this node's running and recent backtests.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::jobs::job::JobState;
@@ -9,6 +8,7 @@ use millrace_model::rollout::backtest::{
     BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests,
 };
 use millrace_model::{Account, SubscriptionId, Timestamp, limit};
+use parking_lot::Mutex;
 
 /// The hard limit on running backtests, including the one that each account may start beyond the
 /// usual limit.
@@ -38,8 +38,8 @@ impl Backtests {
         /// An id ends with the node's number, so that ids of the same millisecond differ.
         const NODES: u64 = 1_000;
 
-        let mut tasks = self.lock();
-        let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.tasks.lock();
+        let mut accounts = self.accounts.lock();
         accounts.retain(|id, _| tasks.iter().any(|task| task.id == *id && task.is_running()));
 
         // An account that already runs a backtest has another limit than one that starts its first.
@@ -71,7 +71,7 @@ impl Backtests {
 
     /// Records the progress and findings of a backtest. Returns whether it should continue.
     pub(crate) fn note(&self, id: u64, processed: u64, report: &BacktestReport) -> bool {
-        let mut tasks = self.lock();
+        let mut tasks = self.tasks.lock();
         let mut running = tasks.iter_mut().filter(|task| task.is_running());
         let Some(task) = running.find(|task| task.id == id) else {
             return false;
@@ -84,7 +84,7 @@ impl Backtests {
 
     /// Notes why a running backtest waits, until its next progress.
     pub(crate) fn note_wait(&self, id: u64, block_reason: BlockReason) {
-        let mut tasks = self.lock();
+        let mut tasks = self.tasks.lock();
         let mut running = tasks.iter_mut().filter(|task| task.is_running());
         if let Some(task) = running.find(|task| task.id == id) {
             task.obstacle = Some(block_reason);
@@ -93,7 +93,7 @@ impl Backtests {
 
     /// Ends a backtest, unless it was cancelled. With a `block_reason`, it has failed.
     pub(crate) fn end(&self, id: u64, at: Timestamp, block_reason: Option<BlockReason>) {
-        let mut tasks = self.lock();
+        let mut tasks = self.tasks.lock();
         let mut running = tasks.iter_mut().filter(|task| task.is_running());
         if let Some(task) = running.find(|task| task.id == id) {
             let has_failed = block_reason.is_some();
@@ -109,16 +109,11 @@ impl Backtests {
         }
         prune(&mut tasks);
     }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<BacktestTask>> {
-        // The list is consistent between any two statements, so a poisoned lock is harmless.
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl LocalBacktests for Backtests {
     fn query(&self, wanted: &BacktestsWanted) -> Vec<BacktestTask> {
-        let mut tasks = self.lock();
+        let mut tasks = self.tasks.lock();
         let is_wanted = |task: &&mut BacktestTask| {
             task.subscription == wanted.subscription && wanted.id.is_none_or(|id| id == task.id)
         };
