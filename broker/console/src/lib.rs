@@ -4,8 +4,8 @@
 //! the broker needs Rust alone. This crate knows nothing of HTTP: the gateway serves the files.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 
+use data_encoding::HEXLOWER;
 use rust_embed::RustEmbed;
 
 #[derive(RustEmbed)]
@@ -42,11 +42,7 @@ pub fn file(name: &str) -> Option<File> {
     let at = ["html", "js", "css", "svg"]
         .iter()
         .position(|it| *it == ending)?;
-    let mut digest = String::new();
-    for byte in &found.metadata.sha256_hash()[..16] {
-        // Writing to a string cannot fail.
-        let _ = write!(digest, "{byte:02x}");
-    }
+    let digest = HEXLOWER.encode(&found.metadata.sha256_hash()[..16]);
     Some(File {
         bytes: found.data,
         media_type: MEDIA_TYPES[at],

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::rand;
+use data_encoding::HEXLOWER;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
@@ -41,8 +42,7 @@ impl Authority {
     pub fn certificate(key: &str, until: SystemTime) -> Result<String, String> {
         let serial = random()?;
         let mut certificate = basic(serial, until);
-        let number = serial.iter().take(4).map(|byte| format!("{byte:02x}"));
-        let name = format!("millrace cluster {}", number.collect::<String>());
+        let name = format!("millrace cluster {}", HEXLOWER.encode(&serial[..4]));
         certificate
             .distinguished_name
             .push(DnType::CommonName, name);

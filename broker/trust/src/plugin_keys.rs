@@ -4,6 +4,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use data_encoding::HEXLOWER;
 use x509_parser::error::PEMError;
 use x509_parser::pem::Pem;
 
@@ -65,9 +66,8 @@ fn read_public(pem: Result<Pem, PEMError>) -> Result<UnparsedPublicKey<Vec<u8>>,
 
 /// What is signed: `NAME@VERSION sha256:HEX`.
 fn signed_text(plugin: &str, component: &[u8]) -> String {
-    let digest = digest(&SHA256, component);
-    let hex = digest.as_ref().iter().map(|byte| format!("{byte:02x}"));
-    format!("{plugin} sha256:{}", hex.collect::<String>())
+    let hex = HEXLOWER.encode(digest(&SHA256, component).as_ref());
+    format!("{plugin} sha256:{hex}")
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, Tag, sign};
+use data_encoding::HEXLOWER;
 
 pub use day_keys::DayKeys;
 pub(crate) use names::names;
@@ -142,7 +143,7 @@ impl<'a> Authorization<'a> {
         let old = known.get(self.credential, secret);
         let make = || Arc::new(self.key_of_the_day(secret));
         let key = old.clone().unwrap_or_else(make);
-        let body = hex(digest(&SHA256, request.body).as_ref());
+        let body = HEXLOWER.encode(digest(&SHA256, request.body).as_ref());
         let encoded = encode(request.path.as_bytes(), b"/");
         // A path with encoded letters is encoded once more; some clients do not do so.
         let paths = [encoded.as_str(), request.path];
@@ -164,10 +165,10 @@ impl<'a> Authorization<'a> {
     fn sign(&self, key: &Key, path: &str, request: Request<'_>, body: &str) -> String {
         let date = request.header("x-amz-date").unwrap_or_default();
         let canonical = self.canonical(path, request, body);
-        let hash = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
+        let hash = HEXLOWER.encode(digest(&SHA256, canonical.as_bytes()).as_ref());
         let scope = self.credential.get(self.key.len() + 1..);
         let text = [SCHEME, &date, scope.unwrap_or_default(), &hash].join("\n");
-        hex(sign(key, text.as_bytes()).as_ref())
+        HEXLOWER.encode(sign(key, text.as_bytes()).as_ref())
     }
 
     /// The host and everything of AWS must be signed: else a part of one request could be taken for
@@ -241,7 +242,7 @@ pub fn authorization(
         signature: "",
     };
 
-    let body = hex(digest(&SHA256, request.body).as_ref());
+    let body = HEXLOWER.encode(digest(&SHA256, request.body).as_ref());
     let day_key = unsigned.key_of_the_day(secret);
     let signature = unsigned.sign(&day_key, request.path, request, &body);
     format!("{SCHEME} Credential={credential}, SignedHeaders={signed}, Signature={signature}")
@@ -311,16 +312,6 @@ fn decode(text: &str) -> Vec<u8> {
         }
     }
     bytes
-}
-
-/// Bytes as small hex digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        text.extend([digit(byte >> 4), digit(byte & 15)]);
-    }
-    text
 }
 
 #[cfg(test)]

@@ -7,8 +7,9 @@
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
+use data_encoding::HEXLOWER;
 
-use crate::sigv4::{Request, Wrong, hex, names};
+use crate::sigv4::{Request, Wrong, names};
 
 /// What the `Authorization` header begins with.
 const SCHEME: &str = "TC3-HMAC-SHA256";
@@ -71,7 +72,7 @@ impl<'a> Authorization<'a> {
             return Err(Wrong::Incomplete(why));
         }
         let key = self.key_of_the_day(secret);
-        let body = hex(digest(&SHA256, request.body).as_ref());
+        let body = HEXLOWER.encode(digest(&SHA256, request.body).as_ref());
         let is_good = |canonical: &str| {
             let own = self.signature_of(&key, request, canonical);
             verify_slices_are_equal(own.as_bytes(), self.signature.as_bytes()).is_ok()
@@ -85,10 +86,10 @@ impl<'a> Authorization<'a> {
 
     fn signature_of(&self, key: &Key, request: Request<'_>, canonical: &str) -> String {
         let time = request.header("x-tc-timestamp").unwrap_or_default();
-        let hash = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
+        let hash = HEXLOWER.encode(digest(&SHA256, canonical.as_bytes()).as_ref());
         let scope = [self.day, self.service, END].join("/");
         let text = format!("{SCHEME}\n{time}\n{scope}\n{hash}");
-        hex(sign(key, text.as_bytes()).as_ref())
+        HEXLOWER.encode(sign(key, text.as_bytes()).as_ref())
     }
 
     fn key_of_the_day(&self, secret: &str) -> Key {
@@ -133,7 +134,7 @@ pub fn authorization(
         signed,
         signature: "",
     };
-    let body = hex(digest(&SHA256, request.body).as_ref());
+    let body = HEXLOWER.encode(digest(&SHA256, request.body).as_ref());
     let canonical = unsigned.canonical(request, &body, str::to_ascii_lowercase);
     let signature = unsigned.signature_of(&unsigned.key_of_the_day(secret), request, &canonical);
     let credential = [key, day, service, END].join("/");

@@ -11,11 +11,11 @@ mod rows;
 mod tests;
 
 use std::cmp::Ordering;
-use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use serde::Serialize;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -132,11 +132,7 @@ impl Table {
     /// Returns the first 64 bits of the SHA-256 of the lines, in hex. Never use it for a secret,
     /// since it would confirm a guess.
     pub(crate) fn version(&self) -> String {
-        let mut hex = String::new();
-        for byte in &Sha256::digest(self.to_lines())[..8] {
-            let _ = write!(hex, "{byte:02x}");
-        }
-        hex
+        HEXLOWER.encode(&Sha256::digest(self.to_lines())[..8])
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -18,7 +18,7 @@ use millrace_model::{Data, Event, Feature, FormatVersion, Timestamp, limit};
 use serde::Serialize;
 
 pub(crate) use attribute::{Attribute, Attributes};
-pub(crate) use digest::{attributes_md5, hex, md5};
+pub(crate) use digest::{attributes_md5, md5};
 pub(crate) use millrace_model::event::message::data;
 
 /// The longest `MessageGroupId` and `MessageDeduplicationId`, in bytes.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use data_encoding::HEXLOWER;
 use millrace_model::catalog::Topic;
 use millrace_model::event::message::{SEQUENCE, TEXTS};
 use millrace_model::problem::excerpt;
@@ -134,7 +135,7 @@ impl Message {
             by_protocol: None,
         });
 
-        let content_digest = || message::hex(&Sha256::digest(texts.default.as_bytes()));
+        let content_digest = || HEXLOWER.encode(&Sha256::digest(texts.default.as_bytes()));
         let is_fifo = config.key_required;
         let deduplication_id = match self.message_deduplication_id {
             None if is_fifo => Some(content_digest()),

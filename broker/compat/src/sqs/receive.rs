@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use data_encoding::HEXLOWER;
 use millrace_model::event::message::{IGNORED_ID, SEQUENCE, SQS_ID, SQS_SOURCE};
 use millrace_model::ports::LeasedEvent;
 use millrace_model::{Event, Feature, QueueId, Receipt, Stamp, Timestamp};
@@ -264,7 +265,7 @@ impl AttributeSelection {
                 .any(|requested| requested == name || requested == "All")
         };
         let attribute = |name: &str| event.attribute(name).map(std::borrow::Cow::into_owned);
-        let content_digest = || message::hex(&Sha256::digest(body.as_bytes()));
+        let content_digest = || HEXLOWER.encode(&Sha256::digest(body.as_bytes()));
 
         // The digest is computed only on request, because it costs more than all other attributes.
         let needs_deduplication_id = self.is_fifo && is_requested("MessageDeduplicationId");

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 /// A BLAKE3 digest. Shown as hex.
@@ -10,9 +11,8 @@ pub struct Digest(pub [u8; 32]);
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let half = |at: usize| usize::from((self.0[at / 2] >> (4 * (1 - at % 2))) & 15);
-        let digits: [u8; 64] = std::array::from_fn(|at| b"0123456789abcdef"[half(at)]);
-        f.write_str(std::str::from_utf8(&digits).expect("hex digits"))
+        let mut digits = [0; 64];
+        f.write_str(HEXLOWER.encode_mut_str(&self.0, &mut digits))
     }
 }
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use millrace_cli::output::Output;
 use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord};
 use millrace_model::base::digest::Digest;
@@ -85,9 +86,7 @@ impl Saved {
 
 /// Reads 64 hex digits.
 fn digest(text: &str) -> Option<Digest> {
-    let mut bytes = [0; 32];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
-    }
-    Some(Digest(bytes))
+    let digits = text.as_bytes().get(..64)?;
+    let bytes = HEXLOWER_PERMISSIVE.decode(digits).ok()?;
+    bytes.try_into().ok().map(Digest)
 }

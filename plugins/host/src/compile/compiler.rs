@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use millrace_model::base::condition::STILL_COMPILING;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -382,8 +383,7 @@ fn outcome(done: Result<(), ProcessError>, time: Duration) -> Outcome {
 /// `sha256:` and the hex digest of a component. Hashing a large one would stall other requests.
 pub(crate) async fn digest(component: Bytes) -> Result<String, CompileError> {
     let digest = run_blocking(move || Sha256::digest(component)).await?;
-    let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(format!("sha256:{hex}"))
+    Ok(format!("sha256:{}", HEXLOWER.encode(&digest)))
 }
 
 /// Runs blocking work on a thread of the blocking pool.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use data_encoding::HEXLOWER;
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -56,11 +57,7 @@ pub(super) fn digest(value: &Value) -> String {
 
 /// Returns the first 64 bits of the SHA-256, in hex.
 pub(super) fn digest_of_bytes(bytes: &[u8]) -> String {
-    let mut hex = String::new();
-    for byte in &Sha256::digest(bytes)[..8] {
-        let _ = write!(hex, "{byte:02x}");
-    }
-    hex
+    HEXLOWER.encode(&Sha256::digest(bytes)[..8])
 }
 
 pub(super) fn digests(fields: &Fields) -> Digests {

@@ -1,12 +1,13 @@
 //! The MD5 digests that AWS SDKs check.
 
+use data_encoding::HEXLOWER;
 use md5::{Digest as _, Md5};
 
 use super::Attributes;
 
 /// Returns the MD5 digest in hex.
 pub(crate) fn md5(bytes: &[u8]) -> String {
-    hex(&Md5::digest(bytes))
+    HEXLOWER.encode(&Md5::digest(bytes))
 }
 
 /// Returns the MD5 digest of attributes, or `None` if there are none. Each attribute adds its name,
@@ -26,23 +27,13 @@ pub(crate) fn attributes_md5(attributes: &Attributes) -> Option<String> {
         digest.update([if is_binary { 2 } else { 1 }]);
         update_with_length(&mut digest, &value);
     }
-    Some(hex(&digest.finalize()))
+    Some(HEXLOWER.encode(&digest.finalize()))
 }
 
 fn update_with_length(digest: &mut Md5, part: &[u8]) {
     let length = u32::try_from(part.len()).unwrap_or(u32::MAX);
     digest.update(length.to_be_bytes());
     digest.update(part);
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.push(digit(byte >> 4));
-        text.push(digit(byte & 15));
-    }
-    text
 }
 
 #[cfg(test)]

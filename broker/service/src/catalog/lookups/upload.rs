@@ -1,6 +1,7 @@
 //! Stores a version of a lookup.
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use millrace_model::config::lookup::{
     LookupTable, LookupVersion, check_value, find_sealing_key, sealed_digest,
 };
@@ -125,8 +126,7 @@ impl CatalogApi<'_> {
             let row_count = table.row_count() as u64;
             let bytes = table.into_bytes();
 
-            let hash = Sha256::digest(&bytes);
-            let hex = String::from_iter(hash.iter().map(|byte| format!("{byte:02x}")));
+            let hex = HEXLOWER.encode(&Sha256::digest(&bytes));
             Ok(Encoded {
                 bytes,
                 digest: format!("sha256:{hex}"),

@@ -1,9 +1,9 @@
 //! Converts a verified delivery to a CloudEvent, or to the response to its challenge.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use http::HeaderMap;
 use millrace_model::base::digest::{self, Digester};
 use millrace_model::catalog::Topic;
@@ -182,11 +182,8 @@ impl Delivery<'_> {
         Ok(match challenge.reply {
             Reply::Echo => json!({ "challenge": token }),
             Reply::Signed => {
-                let mut hex = String::new();
-                for byte in hmac(Hash::Sha256, &verified.key, &[token.as_bytes()]) {
-                    let _ = write!(hex, "{byte:02x}");
-                }
-                json!({"plainToken": token, "encryptedToken": hex})
+                let signature = hmac(Hash::Sha256, &verified.key, &[token.as_bytes()]);
+                json!({"plainToken": token, "encryptedToken": HEXLOWER.encode(&signature)})
             }
         })
     }
