@@ -50,7 +50,7 @@ mod recent;
 mod references;
 pub(crate) mod rows;
 pub(crate) mod shared;
-#[cfg_attr(simulation, path = "signal_simulated.rs")]
+#[cfg_attr(simulation, path = "tables/signal_simulated.rs")]
 mod signal;
 mod snapshot;
 pub(crate) mod spilled;
@@ -59,7 +59,7 @@ pub(crate) mod state;
 pub(crate) mod store;
 #[cfg(test)]
 mod tests;
-#[cfg_attr(simulation, path = "threads_simulated.rs")]
+#[cfg_attr(simulation, path = "tables/threads_simulated.rs")]
 mod threads;
 mod write;
 

@@ -57,13 +57,13 @@ mod scan;
 mod sealed;
 mod segment;
 mod shared;
-#[cfg_attr(simulation, path = "signal_simulated.rs")]
+#[cfg_attr(simulation, path = "log/signal_simulated.rs")]
 mod signal;
 #[cfg_attr(simulation, allow(dead_code, reason = "its thread does not run"))]
 mod spares;
 mod state;
 mod tail;
-#[cfg_attr(simulation, path = "threads_simulated.rs")]
+#[cfg_attr(simulation, path = "log/threads_simulated.rs")]
 mod threads;
 mod verify;
 mod watermark;
