@@ -116,7 +116,7 @@ impl Jobs<'_> {
             to: request.to,
             has_new_ids: request.has_new_ids,
         };
-        if timers::fires(&catalog, &subscription.settings.config) {
+        if timers::fires(&catalog, subscription) {
             self.check_timer_replay(group, &replay).await?;
         }
         self.check_skip_options(group, &replay).await?;

@@ -277,7 +277,7 @@ impl Observe<'_> {
     ) -> Option<TimerPage> {
         let catalog = self.context.log().catalog();
         let (_, subscription) = lookup::subscription(&catalog, names.topic, names.name).ok()?;
-        if timers::fires(&catalog, &subscription.settings.config) {
+        if timers::fires(&catalog, subscription) {
             return None;
         }
 

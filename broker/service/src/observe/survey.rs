@@ -160,7 +160,7 @@ impl Survey {
             row.parked += stats.parked_events;
 
             let config = &subscription.settings.config;
-            let holds_timers = stats.timers > 0 && !timers::fires(catalog, config);
+            let holds_timers = stats.timers > 0 && !timers::fires(catalog, subscription);
             if config.paused || stats.parked_events > 0 || stats.lag > 0 || holds_timers {
                 self.subscriptions.push(SubscriptionRow {
                     topic: topic.clone(),

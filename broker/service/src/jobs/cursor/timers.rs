@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::catalog::Subscription;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::messaging::memory::{PluginStateAccess as _, StateConflict};
 use millrace_model::messaging::timer::Timer;
 use millrace_model::router::{PlanError, PlanScope};
-use millrace_model::{Catalog, Query, QueryResponse, SubscriptionConfig, Timestamp};
+use millrace_model::{Catalog, Query, QueryResponse, Timestamp};
 
 use super::draft::{Attempts, PlannedItem, Step, StepInputs};
+use crate::catalog::phase::Phase;
 use crate::messaging::plugin_state::timers::{DueTimers, NEXT_TIMER, NextItem};
 use crate::messaging::plugin_state::{StepMemory, has_timers};
 use crate::messaging::replan::{SLICE_EVENTS, Slice, delay_until, has_failed, to_replanned};
@@ -29,14 +31,16 @@ pub(super) struct StepTimers<'s> {
     max: u32,
 }
 
-/// Returns whether the subscription's main version has timers. Otherwise pending timers are held
-/// back. A canary with all of the traffic counts as the main version.
-pub(crate) fn fires(catalog: &Catalog, config: &SubscriptionConfig) -> bool {
-    let stages = match &config.canary {
-        Some(canary) if canary.share_percent == 100 => canary.stages(),
-        _ => config.stages(),
-    };
-    has_timers(catalog, stages)
+/// Returns whether the subscription's active version has timers. Otherwise pending timers are held
+/// back.
+pub(crate) fn fires(catalog: &Catalog, subscription: &Subscription) -> bool {
+    // Without a plugin there are no stored versions, and deriving them would cost each step a copy.
+    let config = &subscription.settings.config;
+    if config.stages().is_empty() && config.canary.is_none() {
+        return false;
+    }
+
+    has_timers(catalog, &Phase::of(catalog, subscription).active().stages)
 }
 
 /// The error of a step whose plugin state has changed since the step began.
@@ -58,7 +62,7 @@ impl<'s> Jobs<'s> {
             cursor,
             ..
         } = inputs;
-        if !fires(catalog, &subscription.settings.config) || !follows_clock(catalog, cursor) {
+        if !fires(catalog, subscription) || !follows_clock(catalog, cursor) {
             return Ok(None);
         }
 
@@ -97,7 +101,7 @@ impl<'s> Jobs<'s> {
         let (Some(memory), Some(until)) = (inputs.memory, until) else {
             return Ok(None);
         };
-        if !fires(inputs.catalog, &inputs.subscription.settings.config) {
+        if !fires(inputs.catalog, inputs.subscription) {
             return Ok(None);
         }
 
