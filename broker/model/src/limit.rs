@@ -312,7 +312,7 @@ pub fn plugin_call_units(bytes: usize) -> u32 {
     u32::try_from(units).unwrap_or(u32::MAX)
 }
 
-/// Size of a trial run: the largest event with its expected output, and a configuration.
+/// Size of a test run: the largest event with its expected output, and a configuration.
 pub const TRIAL_BYTES_MAX: usize = 3 * EVENT_BYTES_MAX;
 
 /// Bytes that one call of a plugin may return.

@@ -155,8 +155,8 @@ impl Jobs<'_> {
             let detail = "the plugin has timers, which later events may cancel: omit `to`";
             ("/to", detail)
         } else if goes_back && has_state {
-            let detail = "the plugin has timers, so old events must not meet its present state: \
-                          pause the subscription, reset its state, replay from before its \
+            let detail = "the plugin has timers, so a replay would mix old events with its current \
+                          state: pause the subscription, reset its state, replay from before its \
                           pending timers were set, and resume";
             ("/from", detail)
         } else {

@@ -1,4 +1,4 @@
-//! Alarms: their configuration, and trial runs against the history.
+//! Alarms: their configuration, and test runs against the history.
 
 mod changes;
 mod evaluate;

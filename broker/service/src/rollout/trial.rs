@@ -38,7 +38,7 @@ pub struct TrialResult {
     pub is_expected: Option<bool>,
 }
 
-/// The events that a trial runs on.
+/// The events of a test run.
 struct TrialInput {
     accepted_at: Timestamp,
     /// Each event with its case. Retained events have none.

@@ -91,8 +91,8 @@ fn a_pause_is_a_note_but_does_not_hide_earlier_failures() {
         firing["items"][0] != Value::Null
     });
     let texts = [
-        "info  t/inline: The subscription is paused. Events that wait: 1.",
-        "info  t/cursor: The subscription is paused. Events that wait: 1.",
+        "info  t/inline: The subscription is paused. 1 event is waiting.",
+        "info  t/cursor: The subscription is paused. 1 event is waiting.",
         "info  link l is paused, and events wait: 1",
     ];
     await_verdict(|| broker.cli("doctor"), 0, &texts);

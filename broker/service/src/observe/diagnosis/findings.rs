@@ -362,7 +362,7 @@ impl Facts<'_> {
         let cursor = CliCommand::new("subscription cursor")
             .account(self.account)
             .separated_operands(&names);
-        let fix = Advice::new("{} shows the backlog and the obstacle.", [cursor]);
+        let fix = Advice::new("{} shows the backlog and what blocks it.", [cursor]);
         Some(stalled.with(fix))
     }
 

@@ -165,9 +165,16 @@ impl Observe<'_> {
     }
 }
 
+fn waiting_events(count: u64) -> String {
+    match count {
+        1 => "1 event is waiting.".to_owned(),
+        _ => format!("{count} events are waiting."),
+    }
+}
+
 /// A pause is deliberate, so it is only a note.
 fn paused(waiting: u64, resume: CliCommand) -> Finding {
-    let text = format!("The subscription is paused. Events that wait: {waiting}.");
+    let text = format!("The subscription is paused. {}", waiting_events(waiting));
     let note = finding(
         Cause::SubscriptionPaused,
         Severity::Info,
@@ -189,7 +196,8 @@ fn slowed_or_blocked(reason: &BlockReason, lag: u64) -> Finding {
         (Cause::SubscriptionBlocked, Severity::Bad, "blocked")
     };
 
-    let text = format!("The subscription is {state} ({code}): {detail}. Events that wait: {lag}.");
+    let backlog = waiting_events(lag);
+    let text = format!("The subscription is {state} ({code}): {detail}. {backlog}");
     let evidence = Evidence {
         cause: Some(detail.clone()),
         names: Vec::from_iter(plugin.clone()),

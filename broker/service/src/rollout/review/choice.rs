@@ -132,9 +132,8 @@ fn switch(subject: &Subject<'_>, reason: RolloutReason) -> ChosenRollout {
         RolloutReason::Revert => ", because it restores the previous version",
         RolloutReason::Paused => ", because a guard gets no events during the pause",
         RolloutReason::Quiet => &format!(
-            ", because a guard needs {TRIAL_EVENTS_MIN} matching events an hour, and the last had \
-             {}",
-            subject.traffic
+            ", because only {} matched in the last hour; a canary needs {TRIAL_EVENTS_MIN}",
+            count(subject.traffic, "event")
         ),
         _ => "",
     };
