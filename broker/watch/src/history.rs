@@ -1,8 +1,7 @@
 //! The metric history of all resources, within a memory limit.
 //!
 //! Samples come from *registries*, in which the groups publish their current stats. Each resource
-//! has a
-//! *series* with three *tiers* of resolution. A *tick* is one step of a tier.
+//! has a *series* with three *tiers* of resolution. A *tick* is one step of a tier.
 
 use std::collections::{BTreeMap, VecDeque};
 

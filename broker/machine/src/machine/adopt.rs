@@ -58,7 +58,7 @@ impl Machine<dyn Tables> {
                 self.await_queue(id, &settings, from, revision);
             }
             CatalogUpdate::QueueLeaves { id, to, revision } => {
-                self.freeze_queue(id, to, revision)?
+                self.freeze_queue(id, to, revision)?;
             }
             CatalogUpdate::QueueStays { id } => self.cancel_awaited(id),
             CatalogUpdate::QueueLeft { id, revision } => self.finish_departure(id, revision),
@@ -90,7 +90,7 @@ impl Machine<dyn Tables> {
             }
             CatalogUpdate::SubscriptionForgets { id } => self.reset_state(id)?,
             CatalogUpdate::SubscriptionMigrates { id, revision } => {
-                self.begin_migration(id, revision)?
+                self.begin_migration(id, revision)?;
             }
             CatalogUpdate::SubscriptionMigrated { id, takes_over } => {
                 self.end_migration(id, takes_over)?;

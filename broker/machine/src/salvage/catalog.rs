@@ -36,13 +36,13 @@ impl MissedMoves {
         match change {
             CatalogUpdate::QueueLeaves { id, .. } => _ = self.queues_left.insert(*id),
             CatalogUpdate::QueueAwaited { id, .. } => {
-                self.has_return |= self.queues_left.contains(id)
+                self.has_return |= self.queues_left.contains(id);
             }
             CatalogUpdate::TopicLeaves { id, to, .. } if *to != group => {
-                _ = self.topics_left.insert(*id)
+                _ = self.topics_left.insert(*id);
             }
             CatalogUpdate::TopicLeaves { id, .. } => {
-                self.has_return |= self.topics_left.contains(id)
+                self.has_return |= self.topics_left.contains(id);
             }
             _ => {}
         }

@@ -361,7 +361,7 @@ impl PushQueue {
                 self.failed(*blame, attempt, status, *retry_after);
             }
             PushResult::Silent(reason) => {
-                self.failed(FailureCause::Endpoint, attempt, reason, None)
+                self.failed(FailureCause::Endpoint, attempt, reason, None);
             }
             PushResult::Gone => {
                 // The task of a paused queue ends a moment later: nothing may go out until then.

@@ -130,7 +130,9 @@ impl Messaging<'_> {
         // The events of a link's subscription are needed again after planning.
         let is_link = matches!(
             &scope,
-            PlanScope::Follow(subscription) | PlanScope::Repeat(subscription) | PlanScope::Redrive(subscription)
+            PlanScope::Follow(subscription)
+                | PlanScope::Repeat(subscription)
+                | PlanScope::Redrive(subscription)
                 if subscription.owner.is_some()
         );
         let link_inputs = is_link.then(|| Arc::clone(&events));

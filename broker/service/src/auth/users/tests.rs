@@ -119,6 +119,8 @@ proptest! {
         let access = AccessRequest::new(action, thing);
         let (whole, part) = (key(None), key(Some(restriction.clone())));
         let alone = millrace_model::auth::access::allows([&restriction], &access);
-        prop_assert_eq!(key_is_allowed(&catalog, &part, &access, OwnerConsent::Evaluate), key_is_allowed(&catalog, &whole, &access, OwnerConsent::Evaluate) && alone);
+        let part_is_allowed = key_is_allowed(&catalog, &part, &access, OwnerConsent::Evaluate);
+        let whole_is_allowed = key_is_allowed(&catalog, &whole, &access, OwnerConsent::Evaluate);
+        prop_assert_eq!(part_is_allowed, whole_is_allowed && alone);
     }
 }

@@ -177,7 +177,7 @@ impl Difference {
         for (author, message) in std::mem::take(&mut self.wrong) {
             match message.detail.status {
                 RecordedStatus::Superseded | RecordedStatus::Retracting => {
-                    self.keep(author, message)
+                    self.keep(author, message);
                 }
                 RecordedStatus::Replayed
                     if wanted.iter().any(|other| is_equal(&message, other)) =>
@@ -185,7 +185,7 @@ impl Difference {
                     self.keep(author, message);
                 }
                 RecordedStatus::Current | RecordedStatus::Replayed => {
-                    self.wrong.push((author, message))
+                    self.wrong.push((author, message));
                 }
             }
         }
