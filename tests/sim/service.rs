@@ -243,7 +243,7 @@ fn marked(request: &PlanRequest, mut plan: Plan) -> Plan {
     plan
 }
 
-/// The plugin's output for queue two, if it changes the event.
+/// The plugin's output for the queue `TWO`, if it changes the event.
 fn changed(published: &Published) -> Option<Bytes> {
     let changed = published.changed.clone()?;
     if published.attempts == 1 && scene().is_planted(Plant::Body) {

@@ -1,4 +1,4 @@
-//! Background tasks that a request starts: who may cancel them, and how a bug affects them.
+//! Background tasks that a request starts: the permission to cancel them, and panics.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// What to do with a lease.
+/// The action to take on a lease.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Verdict {
     Ack,

@@ -88,7 +88,7 @@ impl Node {
             .filter(|voter| is_up(voter) && !lacks_space(voter));
         let has_majority = usable.count() * 2 > voters.len();
 
-        // Without any full disk, a missing majority is reported as a lack of quorum instead.
+        // If no disk is full, a missing majority is reported as a lost quorum.
         voters.iter().any(lacks_space) && !has_majority
     }
 }

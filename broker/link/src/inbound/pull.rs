@@ -58,9 +58,9 @@ pub(super) struct Pull {
 /// Messages on their way to the destination.
 #[derive(Default)]
 pub(super) struct Batch {
-    /// Those that have yet to be stored, in order.
+    /// The messages that have yet to be stored, in order.
     pub(super) open: Vec<SourceMessage>,
-    /// Those that the destination has rejected, and the later ones with the same keys.
+    /// The messages that the destination has rejected, and later ones with the same keys.
     pub(super) rejected: Vec<SourceMessage>,
     pub(super) moved: u32,
     /// The first failure to delete stored messages at their source.

@@ -98,7 +98,7 @@ fn has_visited(event: &Bytes, cluster: ClusterTag) -> bool {
     Event::from_json(event.clone()).is_ok_and(|parsed| Path::of(&parsed).visits(cluster) > 0)
 }
 
-/// What has happened to the target since the link last reached it.
+/// The change of the target since the link last reached it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TargetChange {
     /// It has the same tag, or this is the first contact.
@@ -153,8 +153,8 @@ pub(super) async fn reconcile(
     let change = TargetChange::detect(record, receipt);
     update_target_tags(record, receipt, change);
 
-    // Adopt the target's count. A lower one means that it has lost events which it had confirmed.
-    // A higher one, from the same target, means that only its confirmations were lost.
+    // Adopt the target's count. If it is lower, the target has lost confirmed events.
+    // If it is higher and the target is the same, only confirmations were lost.
     let shortfall = record.progress.count.saturating_sub(receipt.count);
     if has_tally {
         if change == TargetChange::Unchanged {

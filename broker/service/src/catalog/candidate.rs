@@ -142,7 +142,7 @@ impl CatalogApi<'_> {
     }
 
     /// Returns the permissions of all stages of `wanted` together, or `None` if it has no stages.
-    /// Those that new plugin versions add to the permissions of `current` need consent. `to` is
+    /// Permissions that new plugin versions add to those of `current` need consent. `to` is
     /// `None` for an admission plugin.
     pub(crate) async fn compare_permissions(
         self,

@@ -251,7 +251,7 @@ impl Observe<'_> {
         })
     }
 
-    /// What blocks a subscription's cursor, provided that events or overdue timers are waiting.
+    /// Returns why a subscription's cursor is blocked, if events or overdue timers are waiting.
     async fn block_reason(
         self,
         principal: Principal,

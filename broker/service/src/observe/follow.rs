@@ -39,7 +39,7 @@ struct WantedMessage {
     /// Whether the message has the event's own data: no plugin, envelope or earlier topic changed
     /// it.
     is_unedited: bool,
-    /// What the topic recorded of the delivery, and of its copies from before a replay.
+    /// The topic's records of the delivery, and of its copies from before a replay.
     records: Vec<RecordedDelivery>,
     /// The messages that were found for other deliveries of the event, which look the same.
     claimed: Vec<(Name, u64)>,

@@ -91,7 +91,7 @@ struct Aggregator {
     last_reports: BTreeMap<u64, Report>,
     subscriptions: BTreeMap<SubscriptionId, SubscriptionStats>,
     plugins: BTreeMap<String, PluginStats>,
-    /// What plugins did between the last two polls.
+    /// Plugin activity between the last two polls.
     recent: BTreeMap<String, PluginStats>,
     /// The subscriptions that dropped or rejected events meanwhile.
     losing: BTreeSet<SubscriptionId>,

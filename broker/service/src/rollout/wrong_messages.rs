@@ -109,7 +109,7 @@ impl PausedSearches {
 pub(super) struct Comparison<'c> {
     pub(super) kept: &'c RetainedEventRef,
     pub(super) event: &'c Event,
-    /// What the topic has recorded about the event's deliveries.
+    /// The topic's records of the event's deliveries.
     pub(super) made: &'c EventOutputs,
     /// The messages that were delivered.
     pub(super) record: Vec<RecordedDelivery>,

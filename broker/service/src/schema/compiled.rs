@@ -108,7 +108,7 @@ impl Budget {
     }
 }
 
-/// What the keywords of a schema reveal about the cost of a check.
+/// The properties of a schema's keywords that determine the cost of a check.
 #[derive(Default)]
 struct KeywordStats {
     /// Whether a few bytes of data can take long.

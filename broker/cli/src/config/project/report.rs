@@ -251,7 +251,7 @@ fn foreign_trial(item: &Item) -> Option<String> {
 
 /// Returns the lines that are printed below an item.
 fn lines(item: &Item) -> Vec<String> {
-    // What the apply writes, and how the broker differs from the file otherwise.
+    // List the fields that will be written, and the manual changes on the broker.
     let mut lines = Vec::from_iter(item.differences.iter().flat_map(Difference::lines));
     lines.extend(manual_change_lines(
         item,
@@ -265,7 +265,7 @@ fn lines(item: &Item) -> Vec<String> {
     ));
     lines.extend(version_state(item));
 
-    // What the new version does to events, and how it gets into force.
+    // Describe the new version's effect on events, and its rollout.
     if let Some(impact) = &item.impact {
         let (heading, effects) = impact.lines(item.key.kind == TOPICS);
         lines.push(heading);
@@ -280,7 +280,7 @@ fn lines(item: &Item) -> Vec<String> {
         lines.push(format!("waits for {}", abridged(&awaited)));
     }
 
-    // What needs the reader's attention.
+    // Add the points that need the reader's attention.
     for warning in &item.warnings {
         lines.push(format!("warning: {}", one_line(&warning.detail)));
     }

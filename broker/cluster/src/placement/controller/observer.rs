@@ -44,7 +44,7 @@ const TRAFFIC_SECONDS: f64 = 60.0;
 /// Cache lifetime of a group's byte count, per queue in the group.
 const COUNT_REST: Duration = Duration::from_micros(50);
 
-/// What the controller remembers from one survey to the next.
+/// The state that the controller keeps between surveys.
 #[derive(Default)]
 pub(super) struct Observer {
     surveyed_at: Option<Instant>,

@@ -10,7 +10,7 @@ use millrace_model::messaging::state::{Size, StateWriteError, Value, Write};
 use millrace_model::messaging::timer::{Timer, TimerId};
 use millrace_model::{Timestamp, limit};
 
-/// What [`Layer::written`] has for a key: `None` if the key was not written, `Some(None)` if it was
+/// A key's entry in [`Layer::written`]: `None` if the key was not written, `Some(None)` if it was
 /// deleted, and otherwise its new value.
 type LayerEntry = Option<Option<Value>>;
 

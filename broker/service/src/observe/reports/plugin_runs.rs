@@ -1,4 +1,4 @@
-//! What plugins did in the last minute, for the diagnosis. The history cannot serve: it has no
+//! Plugin activity in the last minute, for the diagnosis. The history cannot serve: it has no
 //! sample from before a plugin's first run.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -44,7 +44,7 @@ const EVENTS_MAX: u32 = 256;
 /// An event that the subscription's filter matched.
 struct MatchedEvent {
     retained: RetainedEventRef,
-    /// What the subscription delivered for it.
+    /// The subscription's deliveries for it.
     outputs: EventOutputs,
     text: Bytes,
 }

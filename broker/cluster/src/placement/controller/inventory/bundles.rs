@@ -66,7 +66,7 @@ impl Inventory {
         }
     }
 
-    /// What keeps a bundle in its group, apart from a cooldown.
+    /// The reason why a bundle cannot move, apart from a cooldown.
     fn lasting_pin(&self, catalog: &Catalog, bundle: &Bundle) -> Option<Pin> {
         if let Some(hub) = &bundle.hub
             && catalog.family(hub.clone()).len() > limit::MOVE_QUEUES_MAX
@@ -79,7 +79,7 @@ impl Inventory {
             .find_map(|member| self.member_pin(catalog, member))
     }
 
-    /// What keeps one resource in its group, apart from a cooldown.
+    /// The reason why a resource cannot move, apart from a cooldown.
     fn member_pin(&self, catalog: &Catalog, member: &Movable) -> Option<Pin> {
         let sample = self.samples.get(member).copied().unwrap_or_default();
         if !catalog.colocation_constraints(member).is_empty() {
