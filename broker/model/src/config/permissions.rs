@@ -5,6 +5,10 @@ use utoipa::ToSchema;
 
 use crate::config::plugin::{Description, PluginLimits, Wishes, World};
 
+/// The permission that stands for all interfaces of WASI. A language's runtime imports about twenty
+/// of them, whatever the plugin does.
+const ALL_WASI: &str = "import:wasi";
+
 /// The permissions of a plugin version in a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct Permissions {
@@ -118,6 +122,23 @@ impl Permissions {
         self
     }
 
+    /// Returns the added permissions that `is_accepted` does not cover. Several interfaces of WASI
+    /// are returned as one permission, `import:wasi`.
+    #[must_use]
+    pub fn unaccepted(&self, is_accepted: impl Fn(&str) -> bool) -> Vec<String> {
+        let mut missing = self.added.clone();
+        missing.retain(|permission| !is_accepted(permission));
+
+        let is_wasi = |permission: &String| permission.starts_with(&format!("{ALL_WASI}:"));
+        if is_accepted(ALL_WASI) {
+            missing.retain(|permission| !is_wasi(permission));
+        } else if missing.iter().filter(|name| is_wasi(name)).count() > 1 {
+            missing.retain(|permission| !is_wasi(permission));
+            missing.push(ALL_WASI.to_owned());
+        }
+        missing
+    }
+
     /// The names of the imported interfaces, without their versions.
     fn interfaces(&self) -> Vec<String> {
         self.imports
@@ -155,6 +176,23 @@ mod tests {
             limits: PluginLimits::default(),
             added: Vec::new(),
         }
+    }
+
+    #[test]
+    fn one_word_accepts_all_of_wasi_and_nothing_else() {
+        let imports = ["wasi:io/poll", "millrace:plugin/lookups", "wasi:cli/exit"];
+        let old = permissions(World::Router, [&[], &[], &[]], false);
+        let new = permissions(World::Router, [&imports, &[], &[]], false).compared_with(&old);
+        let unaccepted = |accepted: &str| new.unaccepted(|word| word == accepted).join(" ");
+
+        let lookups = "import:millrace:plugin/lookups";
+        assert_eq!(unaccepted("data"), format!("{lookups} import:wasi"));
+        assert_eq!(unaccepted("import:wasi"), lookups);
+        assert_eq!(unaccepted(lookups), "import:wasi");
+        assert_eq!(
+            unaccepted("import:wasi:io/poll"),
+            format!("{lookups} import:wasi:cli/exit")
+        );
     }
 
     #[test]

@@ -213,11 +213,11 @@ impl CatalogApi<'_> {
     ) -> Result<Option<Permissions>, ServiceError> {
         check_accepted(accepted)?;
         let permissions = self.compare_permissions(current, to, wanted).await?;
-        let mut added: Vec<_> = permissions
-            .iter()
-            .flat_map(|permissions| permissions.added.clone())
-            .collect();
-        added.retain(|permission| !accepted.contains(permission));
+        let is_accepted = |permission: &str| accepted.iter().any(|word| word == permission);
+        let added = permissions
+            .as_ref()
+            .map(|permissions| permissions.unaccepted(is_accepted))
+            .unwrap_or_default();
 
         if added.is_empty() {
             return Ok(permissions);

@@ -226,10 +226,14 @@ impl Rollout<'_> {
                 .catalog()
                 .compare_permissions(&old.stages, old.to.as_ref(), &proposed)
                 .await?;
-            let mut added = permissions
-                .map(|permissions| permissions.added)
+            let is_accepted = |permission: &str| {
+                let in_file = &member.wish.rollout.accept;
+                let mut accepted = subject.request.accept.iter().chain(in_file);
+                accepted.any(|word| word == permission)
+            };
+            let added = permissions
+                .map(|permissions| permissions.unaccepted(is_accepted))
                 .unwrap_or_default();
-            added.retain(|permission| !member.wish.rollout.accept.contains(permission));
             if !added.is_empty() {
                 remarks.objections.push(Remark {
                     code: RemarkCode::ConsentNeeded,

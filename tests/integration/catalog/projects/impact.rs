@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 
 use millrace_tests::{assert_contains, assert_contains_all, cli, eventually, scene::shipped};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Checkout, publish_orders, shop, totals, writes};
 use crate::scene::counter;
@@ -142,6 +142,12 @@ fn a_component_is_backtested_once_it_is_stored_and_new_permissions_need_consent(
         .split('`')
         .find(|it| it.starts_with("rollout: {accept"))
         .unwrap();
+    let permissions: Value = serde_json::from_str(&accept[18..accept.len() - 1]).unwrap();
+    let flags = permissions.as_array().unwrap().iter();
+    let flags =
+        String::from_iter(flags.map(|word| format!(" --accept {}", word.as_str().unwrap())));
+    project.run(&format!("plan{flags}")).ok();
+
     project.edit(&(file(own) + accept));
     project.run("apply").ok();
     assert_eq!(client.read(super::BY_SIZE)["plugin"]["name"], "own");

@@ -68,8 +68,8 @@ struct RolloutArgs {
     /// Switch the routing at once, whatever rollout the file asks for
     #[arg(long)]
     now: bool,
-    /// Go on despite guard_exceeded, outage, mixed, stranded or shrunk, optionally with :NAME;
-    /// repeatable
+    /// Go on despite guard_exceeded, outage, mixed, stranded or shrunk, optionally with :NAME, or
+    /// allow a plugin's new permission; repeatable
     #[arg(long, value_name = "OBJECTION", value_parser = objection)]
     accept: Vec<String>,
 }
@@ -88,7 +88,11 @@ impl RolloutArgs {
 pub(super) fn objection(text: &str) -> Result<String, &'static str> {
     match text.split_once(':').map_or(text, |(code, _)| code) {
         "guard_exceeded" | "outage" | "mixed" | "stranded" | SHRUNK => Ok(text.to_owned()),
-        _ => Err("the objections are guard_exceeded, outage, mixed, stranded and shrunk"),
+        "world" | "import" | "destination" | "attribute" | "data" => Ok(text.to_owned()),
+        _ => Err(
+            "the objections are guard_exceeded, outage, mixed, stranded and shrunk, or a plugin's \
+             new permission, such as import:wasi",
+        ),
     }
 }
 
@@ -165,7 +169,7 @@ resources are deleted, once all rollouts are promoted.
 The command can be interrupted, and a repeat finishes it.
 
 Exit codes: 0 done, 1 an error or a refusal, 2 the file is invalid, 3 a conflict, an objection,
-an unconfirmed deletion or a rollback, 4 a rollout is still running.
+an unconfirmed deletion or a rollback, 4 a change is still open, or a write is postponed.
 
 Examples:
   millrace apply
