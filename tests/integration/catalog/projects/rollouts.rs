@@ -236,3 +236,19 @@ subscriptions: {{orders/on: {{jq: '{jq}', to: {{topic: all}}}}, {reader}}}"
     ];
     assert_eq!(project.json("apply --wait 0", 0)["done"], json!(done));
 }
+
+#[test]
+fn a_shadow_of_one_subscription_is_ended_as_a_change_and_needs_no_redo() {
+    let (_broker, project) = Checkout::applied(&shop("1000"));
+    project.edit(&(shop("100") + "rollout: {mode: shadow}\n"));
+
+    let started = project.run("apply --wait 0").exits(4).text();
+    let hint = started.split('`').find(|text| text.contains("promote"));
+    let hint = hint.expect("a hint");
+    assert!(hint.starts_with("millrace promote"), "{started}");
+
+    let number = hint.split(' ').find(|word| word.parse::<u64>().is_ok());
+    let rolled_back = project.run(&format!("rollback {}", number.unwrap())).ok();
+    assert_contains(&rolled_back, "rolled back");
+    assert!(!rolled_back.contains("redo"), "{rolled_back}");
+}

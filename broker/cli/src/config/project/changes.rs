@@ -120,7 +120,8 @@ impl EndChangeArgs {
             note_restored_lookups(&mut client, out, account.as_ref(), number).await?;
         }
 
-        if decode::<ChangeStatus>(&response)?.pushed().is_none() {
+        let change: ChangeStatus = decode(&response)?;
+        if change.pushed().is_none() {
             failure::note(match goal {
                 ChangeState::Promoted => {
                     "`millrace apply` makes any writes and deletions that waited for this"
@@ -132,7 +133,7 @@ impl EndChangeArgs {
                 "if links use the lookup, repeat `millrace lookup push` to move them too",
             );
         }
-        if goal == ChangeState::RolledBack && !out.is_json() {
+        if goal == ChangeState::RolledBack && change.has_routed() && !out.is_json() {
             output::write((redo_advice(&client, account.as_ref(), number) + "\n").as_bytes())?;
         }
         Ok(())

@@ -181,13 +181,18 @@ impl<'i> TrackedRollout<'i> {
             if ends_by_itself {
                 return Ok((State::Running, name));
             }
-            let promote = self.command(client, "plugin promote", &[&self.target.to_string()]);
+            let promote = match self.recorded_change(client).await {
+                Some(change) if change.state == ChangeState::Running => {
+                    self.command(client, "promote", &[&change.number.to_string()])
+                }
+                _ => self.command(client, "plugin promote", &[&self.target.to_string()]),
+            };
             let status = format!("{name}; `{promote}` ends it");
             return Ok((State::AwaitsPromotion, status));
         }
 
         if is_file_version(fields.version()) {
-            let number = self.recorded_change(client).await;
+            let number = self.change_to_redo(client).await;
             return Ok((State::Promoted, self.promoted_status(client, number)));
         }
 
@@ -200,22 +205,27 @@ impl<'i> TrackedRollout<'i> {
         let mut status = "rolled back".to_owned();
         status.extend(by.map(|author| format!(" by {}", one_line(&author))));
         status.extend(reason.map(|reason| format!(": {}", one_line(&reason))));
-        let number = self.recorded_change(client).await;
+        let number = self.change_to_redo(client).await;
         Ok((
             State::RolledBack,
             status + &self.redo_advice(client, number),
         ))
     }
 
-    /// Finds the number under which the broker has recorded a deployment, if it can be redone.
-    async fn recorded_change(&self, client: &mut Client) -> Option<u64> {
+    /// Finds the change under which the broker has recorded a deployment.
+    async fn recorded_change(&self, client: &mut Client) -> Option<ChangeStatus> {
         let listed = changes::list(client, Some(&self.item.record.project))
             .await
             .ok()?;
         let mut statuses = listed
             .iter()
             .filter_map(|change| decode::<ChangeStatus>(change).ok());
-        let recorded = statuses.find(|change| change.member_names() == self.item.key.name)?;
+        statuses.find(|change| change.member_names() == self.item.key.name)
+    }
+
+    /// Returns the number of the recorded change, if it can be redone.
+    async fn change_to_redo(&self, client: &mut Client) -> Option<u64> {
+        let recorded = self.recorded_change(client).await?;
         recorded.has_routed().then_some(recorded.number)
     }
 

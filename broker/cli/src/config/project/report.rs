@@ -355,8 +355,8 @@ fn version_state(item: &Item) -> Option<String> {
         }
         VersionState::RolledBack => format!(
             "the file's version was rolled back, and is not deployed again: see why with \
-             `millrace plugin history {}`, then change it or retry with `millrace apply \
-             --overwrite {}`",
+             `millrace changes` or `millrace plugin history {}`, then change it or retry with \
+             `millrace apply --overwrite {}`",
             item.key.deployable()?,
             item.key.id()
         ),

@@ -142,6 +142,11 @@ impl RedoArgs {
                     .as_bytes(),
             )?;
         }
+        if results.repeated > 0 {
+            failure::note(
+                "a correction keeps its event's id, so a consumer that deduplicates by id may drop it",
+            );
+        }
         outcome
     }
 }
