@@ -50,7 +50,7 @@ use crate::{failure, start};
 /// The `config` commands that talk to a running broker.
 #[derive(Debug, Subcommand)]
 pub enum ConfigVerb {
-    /// Print topics, queues, schedules, alarms, users and policies as JSON
+    /// Print topics, queues, schedules, alarms, users and policies as JSON or a project file
     ///
     /// Exports every account that you can read, or only the one given with --account. Plugins,
     /// lookups, messages, user keys, and webhook secrets and headers are not exported; the affected

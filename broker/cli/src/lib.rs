@@ -74,7 +74,7 @@ pub enum Command {
     Promote(config::EndChangeArgs),
     /// Restore the routing from before a change, on trial or promoted
     Rollback(config::EndChangeArgs),
-    /// Correct the events that a rolled-back or replaced routing handled
+    /// Correct the events that a bad or replaced routing handled
     Redo(config::RedoArgs),
     /// Manage topics, which events are published to
     Topic(ResourceArgs<topic::TopicConfig, topic::TopicVerb>),

@@ -65,7 +65,7 @@ pub(crate) enum PluginVerb {
     Promote(deployment::EndArgs),
     /// Roll a subscription or admission plugin back to its previous version
     Rollback(deployment::RollbackArgs),
-    /// Reprocess retained events with another plugin version
+    /// Reprocess the retained events of one subscription; `millrace redo` corrects a whole change
     Redo(redo::RedoArgs),
     /// Follow a deployment until it ends
     Progress(deployment::ProgressArgs),

@@ -19,7 +19,7 @@ Requests with a key of the account do not need --account.";
 const DELETE: &str = "\
 Delete an account and its users, teams, policies and alarms.
 
-The account must have no topics, queues, schedules or plugins.";
+The account must have no topics, queues, schedules, plugins or lookups.";
 
 const UNSET: &str = "Reset a setting to its default: display_name, disabled or limits; repeatable";
 

@@ -74,7 +74,7 @@ pub const CODES: &[Code] = &[
         .fix("Use at most 256 letters, digits, `.`, `_` and `-`, and do not start with a dot."),
     code(400, "invalid_node", "The node id in the path is not a positive whole number.")
         .fix("`millrace cluster status` shows the node ids."),
-    code(400, "invalid_object", "An object is not `queue:NAME`, `topic:NAME`, `queues` or `topics`.")
+    code(400, "invalid_object", "An object is not `KIND:NAME`, `queues` or `topics`.")
         .fix("Put the kind before the name, as in `queue:orders`."),
     code(400, "invalid_parameter", "A query parameter has a value that is not allowed.")
         .fix("`pointer` names the parameter, and `detail` the allowed values."),
@@ -84,7 +84,7 @@ pub const CODES: &[Code] = &[
         .fix("`millrace topic events TOPIC` and `millrace queue peek QUEUE` show the sequences."),
     code(400, "invalid_value", "A field of the body has a value of the wrong type or form.")
         .fix("`pointer` names the field, and `detail` the allowed values."),
-    code(400, "invalid_version", "The plugin version in the path is not allowed.")
+    code(400, "invalid_version", "The version of the plugin or lookup in the path is not allowed.")
         .fix("A version has 1 to 64 letters, digits, `.`, `_`, `+` and `-`, as in `1.0.0`."),
     code(400, "malformed_encoding", "The body does not match its `Content-Encoding`.")
         .fix("Encode the body with gzip or zstd, or remove `Content-Encoding`."),
@@ -333,7 +333,7 @@ pub const CODES: &[Code] = &[
     code(429, "plugin_overloaded", "The plugin of a subscription uses more instructions than `fuel_per_second` allows.")
         .fix("Publish more slowly, raise `fuel_per_second` of the subscription, or make the plugin cheaper."),
     code(429, "queue_full", "The queue has reached its `max_entries` or `max_bytes` limit.")
-        .fix("Receive from the queue, empty it with `millrace queue purge NAME`, or raise its limit with `millrace queue update NAME --max-entries N`."),
+        .fix("Receive from the queue, raise its `max_entries` or `max_bytes`, set `overflow: dead_letter`, or empty it with `millrace queue purge NAME`."),
     code(429, "quota_exceeded", "The user or account has reached its limit on connections or concurrent requests.")
         .fix("Close unused connections and streams, or raise the limit: `millrace user update NAME --connections N`, or the same for an `account`."),
     code(429, "rate_limited", "The rate limit of the topic, queue, user or account was exceeded.")

@@ -5,36 +5,51 @@ use std::fmt::Write as _;
 use clap::Command;
 use clap::builder::StyledStr;
 
-/// The commands in the order in which a newcomer needs them: the title of a group, the commands
-/// that are explained, and the rarer ones, which are only named. The first group also names every
-/// command that is not listed here, such as that of a new resource.
-const GROUPS: [(&str, &str, &str); 4] = [
-    (
-        "Run and configure a broker",
-        "serve plan apply test queue topic subscription plugin cluster",
-        "changes promote rollback redo lookup",
-    ),
-    (
-        "Events",
-        "publish send receive ack find explain parked",
-        "nack reject extend release schedule",
-    ),
-    (
-        "Access",
-        "login user key policy account",
-        "logout whoami team collaborator audit cert",
-    ),
-    (
-        "Tools",
-        "top doctor config backup",
-        "alarm bench restore import check error console completions",
-    ),
+/// A section of the help.
+struct Group {
+    title: &'static str,
+    /// The everyday commands, which get a line each.
+    explained: &'static str,
+    /// The rarer commands, which are only named.
+    named: &'static str,
+}
+
+/// The group that also names every command that is in no group, such as that of a new resource.
+const RESOURCES: &str = "Single resources";
+
+/// The commands in the order in which a newcomer needs them.
+const GROUPS: [Group; 5] = [
+    Group {
+        title: "Run a broker, and change it with a project file",
+        explained: "serve test plan apply changes rollback redo",
+        named: "promote console",
+    },
+    Group {
+        title: "Events",
+        explained: "publish receive find explain parked",
+        named: "send ack nack reject extend release",
+    },
+    Group {
+        title: RESOURCES,
+        explained: "queue topic subscription plugin",
+        named: "lookup schedule alarm",
+    },
+    Group {
+        title: "Operate",
+        explained: "doctor top cluster backup",
+        named: "restore check import config bench error completions",
+    },
+    Group {
+        title: "Access",
+        explained: "login user",
+        named: "key policy account team collaborator audit cert whoami logout",
+    },
 ];
 
-/// What a newcomer types first.
+/// What a newcomer does first.
 const FIRST_STEPS: &str = "\
-Start with `millrace serve`; then, in another terminal:
-  millrace queue create q && millrace send q hello && millrace receive q --ack
+Start with `millrace serve`, and follow the quick start at
+http://127.0.0.1:7440/docs to write and apply a millrace.yaml.
 ";
 
 /// The same command with a help text that shows its subcommands in groups, which clap cannot do by
@@ -48,7 +63,7 @@ pub(super) fn grouped(command: Command) -> Command {
         .to_owned();
 
     let listed = GROUPS
-        .map(|(_, explained, named)| format!("{explained} {named}"))
+        .map(|group| format!("{} {}", group.explained, group.named))
         .join(" ");
     let shown = command
         .get_subcommands()
@@ -56,17 +71,18 @@ pub(super) fn grouped(command: Command) -> Command {
     let mut unlisted = Vec::from_iter(shown.map(Command::get_name));
     unlisted.retain(|name| !listed.split(' ').any(|listed_name| listed_name == *name));
 
-    for (group, explained, named) in GROUPS {
-        let _ = write!(template, "\n{header}{group}:{header:#}\n");
-        for name in explained.split(' ') {
+    for group in GROUPS {
+        let _ = write!(template, "\n{header}{}:{header:#}\n", group.title);
+        for name in group.explained.split(' ') {
             let about = about(&command, name);
             let _ = writeln!(template, "  {literal}{name:13}{literal:#} {about}");
         }
-        // The first group takes all unlisted commands.
-        let named = named
-            .split_whitespace()
-            .chain(std::mem::take(&mut unlisted));
-        let named = Vec::from_iter(named).join(", ");
+
+        let mut named = Vec::from_iter(group.named.split(' '));
+        if group.title == RESOURCES {
+            named.extend(&unlisted);
+        }
+        let named = named.join(", ");
         let _ = writeln!(template, "  also: {literal}{named}{literal:#}");
     }
 
@@ -112,6 +128,15 @@ mod tests {
             let named = listed.iter().filter(|it| **it == name.get_name()).count();
             assert_eq!(named, 1, "{}\n{help}", name.get_name());
         }
+    }
+
+    #[test]
+    fn the_help_begins_with_the_commands_of_a_project_file() {
+        let help = definition().render_help().to_string();
+        let commands = help.lines().filter_map(|line| line.strip_prefix("  "));
+        let names = commands.filter_map(|line| line.split(' ').next());
+        let expected = "serve test plan apply changes rollback redo";
+        assert_eq!(Vec::from_iter(names.take(7)).join(" "), expected);
     }
 
     #[test]

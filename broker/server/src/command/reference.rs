@@ -112,7 +112,10 @@ fn section(made: &mut String, command: &Command, level: usize) {
     let usage = command.clone().render_usage().to_string();
     let usage = usage.trim_start_matches("Usage: ");
     let name = command.get_bin_name().unwrap_or_default();
-    let about = prose(&about.replacen("\n\n", ". ", 1));
+    let about = match about.split_once("\n\n") {
+        Some((summary, details)) => prose(&format!("{}. {details}", summary.trim_end_matches('.'))),
+        None => prose(&about),
+    };
     let about = about.trim_end_matches('.');
     let _ = write!(made, "{} {name}\n\n{about}.\n\n", "#".repeat(level));
     if shown(command).next().is_none() {

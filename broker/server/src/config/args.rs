@@ -284,7 +284,7 @@ pub(crate) struct ServeArgs {
 
     /// Failure domain of this node, such as a rack or an availability zone [default: none]
     ///
-    /// After `millrace cluster balance`, the replicas of each group are spread over the zones.
+    /// With balancing on, the replicas of each group are spread over the zones.
     #[arg(long, value_name = "NAME", setting(), help_heading = CLUSTER)]
     pub(crate) zone: Option<String>,
 
