@@ -237,25 +237,29 @@ impl Catalog {
     /// Needs the whole catalog.
     #[must_use]
     pub fn later_change(&self, change: &RoutingChange) -> Option<String> {
-        let names = BTreeSet::from_iter(change.members.values().map(|member| &member.name));
-        let downstream = self.downstream(names.iter().copied());
+        let later = self.changes.of(change.account).find(|other| {
+            other.number > change.number
+                && other.state != ChangeState::RolledBack
+                && self.share_a_path(change, other)
+        })?;
 
-        for later in self.changes.of(change.account) {
-            if later.number <= change.number || later.state == ChangeState::RolledBack {
-                continue;
-            }
-            let mut later_names = later.members.values().map(|member| &member.name);
-            let after_later = self.downstream(later_names.clone());
-            if later_names.any(|name| names.contains(name) || downstream.contains(&name.topic))
-                || names.iter().any(|name| after_later.contains(&name.topic))
-            {
-                let number = later.number;
-                return Some(format!(
-                    "change {number} has changed one of its paths since"
-                ));
-            }
-        }
-        None
+        let number = later.number;
+        Some(format!(
+            "change {number} has changed one of its paths since"
+        ))
+    }
+
+    /// Returns whether two changes have a member in common, or one has a member behind a member of
+    /// the other. Needs the whole catalog.
+    #[must_use]
+    pub fn share_a_path(&self, one: &RoutingChange, other: &RoutingChange) -> bool {
+        let leads_to = |first: &RoutingChange, second: &RoutingChange| {
+            let names = BTreeSet::from_iter(first.members.values().map(|member| &member.name));
+            let downstream = self.downstream(names.iter().copied());
+            let mut later_names = second.members.values().map(|member| &member.name);
+            later_names.any(|name| names.contains(name) || downstream.contains(&name.topic))
+        };
+        leads_to(one, other) || leads_to(other, one)
     }
 
     /// Says why undoing a promoted change would give a routing that nobody wrote, if it would.

@@ -5,6 +5,7 @@
 
 mod commit;
 mod difference;
+mod inherited;
 mod page;
 mod parts;
 mod record;
@@ -18,7 +19,7 @@ use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::{RoutingChange, Topic, TopicRoute};
 use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::change::{ChangeRedo, ChangeRedoStep, ChangeState};
-use millrace_model::{Refusal, TopicId};
+use millrace_model::{Refusal, Timestamp, TopicId};
 use tokio::time::Instant;
 
 use self::page::TopicRedo;
@@ -67,8 +68,12 @@ impl Rollout<'_> {
             .transpose()?;
 
         let account = change.account;
-        let scope = Scope::new(self.context.full_catalog(), change, request);
+        let mut scope = Scope::new(self.context.full_catalog(), change, request, None);
         self.authorize_redo(principal, &scope).await?;
+        if let Some(since) = self.requested_since(&scope).await? {
+            scope = Scope::new(scope.catalog, scope.change, scope.request, Some(since));
+            self.authorize_redo(principal, &scope).await?;
+        }
         scope.check(|text| self.auth().redact_names(principal, text, None))?;
         let slot = self.state.rehearsals.take(account)?;
         if !scope.request.dry_run {
@@ -94,6 +99,20 @@ impl Rollout<'_> {
             Box::pin(owned.part().redo_step(&scope, position)).await
         };
         self.messaging().in_scan_lane(work).await
+    }
+
+    /// Returns when the first event was accepted, if the request names it.
+    async fn requested_since(self, scope: &Scope) -> Result<Option<Timestamp>, ServiceError> {
+        let Some(from) = scope.request.from else {
+            return Ok(None);
+        };
+
+        let mut times = Vec::new();
+        for route in scope.entries() {
+            let first = self.messaging().resolve_start(route, from).await?.first;
+            times.extend(self.accepted_at(&route.topic, first).await?);
+        }
+        Ok(times.into_iter().min())
     }
 
     /// Requires the rights of a redo of each affected subscription.

@@ -42,7 +42,7 @@ impl Rollout<'_> {
     }
 
     /// When the first retained event from `sequence` on was accepted.
-    async fn accepted_at(
+    pub(super) async fn accepted_at(
         self,
         topic: &Topic,
         sequence: u64,

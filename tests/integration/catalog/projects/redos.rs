@@ -150,6 +150,72 @@ fn a_fix_also_repairs_the_attempt_that_was_rolled_back_before_it() {
     audit(&mut broker);
 }
 
+/// Events of one type pass `next` on their way to a queue, and all others go to `c`.
+fn two_hops(kind: &str, queue: &str) -> String {
+    routed(&[
+        &format!("orders/on: {{filter: {{match: {{type: [{kind}]}}}}, to: {{topic: next}}}}"),
+        "orders/other: {unmatched: true, to: {queue: c}}",
+        &format!("next/s: {{to: {{queue: {queue}}}}}"),
+    ])
+}
+
+#[test]
+fn a_redo_covers_what_a_rolled_back_change_did_outside_of_the_fix() {
+    // The bad change also has the wanted edit, or only the typo.
+    for queue_of_bad_change in ["b", "a"] {
+        let (mut broker, project) = Checkout::applied(&two_hops("order", "a"));
+        let client = broker.client();
+        publish_kind(&client, "order", 2);
+        force(&project, &two_hops("ordr", queue_of_bad_change));
+        publish_kind(&client, "order", 5);
+        project.run("rollback").ok();
+        force(&project, &two_hops("order", "b"));
+        await_ready(&client, [2, 0, 5]);
+
+        let results = redo(&project, "");
+        assert_eq!(results["changed"], 7, "{results}");
+        await_ready(&client, [0, 7, 0]);
+        audit(&mut broker);
+    }
+}
+
+#[test]
+fn a_redo_from_an_earlier_event_covers_the_fix_that_its_change_superseded() {
+    let (broker, project) = Checkout::applied(&two_hops("ordr", "a"));
+    let client = broker.client();
+    publish_kind(&client, "order", 5);
+    force(&project, &two_hops("order", "a"));
+    force(&project, &two_hops("order", "b"));
+    assert_contains(&project.run("redo 2").exits(1).stderr, "redo the latest");
+
+    // Only the start says that the earlier promotion is meant too.
+    assert_unknown(&redo(&project, ""), "other_routing", 5);
+    assert_eq!(redo(&project, "--from 1")["changed"], 5);
+    await_ready(&client, [0, 5, 0]);
+}
+
+#[test]
+fn a_redo_leaves_the_events_from_before_an_edit_beside_the_rolled_back_change() {
+    let file = |rule: &str, queue: &str, other_queue: &str| {
+        routed(&[
+            &format!("orders/on: {{filter: {{match: {{type: [{rule}]}}}}, to: {{topic: next}}}}"),
+            &format!("next/s: {{to: {{queue: {queue}}}}}"),
+            &format!("next/beside: {{to: {{queue: {other_queue}}}}}"),
+        ])
+    };
+    let (broker, project) = Checkout::applied(&file("order", "a", "b"));
+    let client = broker.client();
+    publish_kind(&client, "order", 2);
+    force(&project, &file("order", "a", "c"));
+    force(&project, &file("ordr", "a", "c"));
+    publish_kind(&client, "order", 5);
+    project.run("rollback").ok();
+    force(&project, &file("order", "b", "c"));
+
+    assert_eq!(redo(&project, "")["earlier"], 2);
+    await_ready(&client, [2, 7, 5]);
+}
+
 #[test]
 fn one_half_of_a_move_in_two_changes_is_not_redone() {
     let (broker, project) = Checkout::applied(&by_type(&[("a", "x, order"), ("b", "y")]));

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_model::catalog::{RoutingChange, Subscription, TopicRoute};
+use millrace_model::catalog::{ChangeMember, RoutingChange, Subscription, TopicRoute};
 use millrace_model::config::routing::DestinationRef;
 use millrace_model::rollout::change::{ChangeRedo, ChangeState, MemberName, Rules};
 use millrace_model::rollout::deployment::Deployment;
 use millrace_model::{Catalog, Name, Revision, SubscriptionId, Timestamp, TopicId};
 
+use super::inherited;
 use crate::ServiceError;
 use crate::rollout::rehearsal::sides::Sides;
 
@@ -26,8 +27,10 @@ pub(super) struct Scope {
     joined_at: BTreeMap<SubscriptionId, Timestamp>,
     /// Removed subscriptions that were downstream of the change.
     departed: BTreeSet<SubscriptionId>,
-    /// The rolled-back changes of the same members within the period. A fix repairs them too.
+    /// The rolled-back changes on the same paths within the period. A fix repairs them too.
     attempts: Vec<Arc<RoutingChange>>,
+    /// The members that it takes over from superseded changes.
+    inherited: BTreeMap<SubscriptionId, ChangeMember>,
     /// The losing side began at this revision, and no earlier than this time.
     pub(super) began: Revision,
     pub(super) created_at: Timestamp,
@@ -36,10 +39,12 @@ pub(super) struct Scope {
 }
 
 impl Scope {
+    /// `requested_since` is when the first event was accepted, if the request names one.
     pub(super) fn new(
         catalog: Arc<Catalog>,
         change: Arc<RoutingChange>,
         request: ChangeRedo,
+        requested_since: Option<Timestamp>,
     ) -> Self {
         let mut scope = Self {
             sides: Sides::of_change(&catalog, &change),
@@ -50,6 +55,7 @@ impl Scope {
             joined_at: BTreeMap::new(),
             departed: BTreeSet::new(),
             attempts: Vec::new(),
+            inherited: BTreeMap::new(),
             is_revert: false,
             catalog,
             change,
@@ -57,6 +63,7 @@ impl Scope {
         };
         if scope.change.state == ChangeState::Promoted {
             scope.find_beginning();
+            scope.inherit(requested_since);
         }
         scope.find_affected();
         scope.find_departed();
@@ -89,25 +96,18 @@ impl Scope {
                     .values()
                     .filter_map(|other| Some((other, *members.get(&other.name)?))),
             );
-            if shared.is_empty() {
-                continue;
-            }
-            if earlier.state == ChangeState::Promoted {
+            if earlier.state != ChangeState::Promoted {
+                if self.catalog.share_a_path(earlier, &self.change) {
+                    self.attempts.push(Arc::clone(earlier));
+                }
+            } else if !shared.is_empty() {
                 self.began = earlier.opened.revision;
                 self.is_revert = shared.len() == members.len()
                     && shared.iter().all(|(other, own)| other.old == own.new);
                 break;
             }
-            self.attempts.push(Arc::clone(earlier));
         }
-
-        // Edits by hand, and those before format 6, are no changes.
-        let stored = self.sides.affected.iter().filter_map(|id| self.stored(*id));
-        let edits = stored
-            .filter_map(|stored| self.last_edit(&stored.deployments))
-            .max();
-        self.is_revert &= edits <= Some(self.began);
-        self.began = self.began.max(edits.unwrap_or_default());
+        self.begin_after_edits();
 
         let former = self
             .catalog
@@ -125,6 +125,51 @@ impl Scope {
             .map(|stored| stored.settings.created_at)
             .max()
             .unwrap_or_default();
+    }
+
+    /// Begins no earlier than the last edit of an affected subscription. Edits by hand, and those
+    /// before format 6, are no changes.
+    fn begin_after_edits(&mut self) {
+        let stored = self.sides.affected.iter().filter_map(|id| self.stored(*id));
+        let edits = stored
+            .filter_map(|stored| self.last_edit(&stored.deployments))
+            .max();
+        self.is_revert &= edits <= Some(self.began);
+        self.began = self.began.max(edits.unwrap_or_default());
+    }
+
+    /// Adds the members of the superseded changes that ended within the period. Unless the request
+    /// names that, these are only the rolled-back ones, whose results nobody wants.
+    fn inherit(&mut self, requested_since: Option<Timestamp>) {
+        let is_in_period = |earlier: &RoutingChange| match requested_since {
+            Some(since) => earlier.latest.at >= since,
+            None => {
+                earlier.state == ChangeState::RolledBack && earlier.latest.revision >= self.began
+            }
+        };
+        let changes = self.catalog.changes.of(self.change.account);
+        let superseded = Vec::from_iter(changes.map(Arc::as_ref).filter(|earlier| {
+            earlier.number < self.change.number
+                && is_in_period(earlier)
+                && self.catalog.share_a_path(earlier, &self.change)
+        }));
+        self.inherited = inherited::members(&self.catalog, &self.change, &superseded);
+        if self.inherited.is_empty() {
+            return;
+        }
+
+        let mut widened = RoutingChange::clone(&self.change);
+        Arc::make_mut(&mut widened.members).extend(self.inherited.clone());
+        self.sides = Sides::of_change(&self.catalog, &widened);
+
+        // Their earlier versions, and the time before they existed, are no matter of this redo.
+        self.begin_after_edits();
+        let present = self.inherited.keys().filter_map(|id| self.stored(*id));
+        let created_at = present
+            .filter(|stored| !stored.is_dormant())
+            .map(|stored| stored.settings.created_at)
+            .max();
+        self.created_at = self.created_at.max(created_at.unwrap_or_default());
     }
 
     /// Returns when a subscription's last version before the change began, its trial included.
@@ -158,8 +203,8 @@ impl Scope {
         }
 
         // A member that was deleted and created again has had other ids.
-        let mut names =
-            BTreeSet::from_iter(self.change.members.values().map(|member| &member.name));
+        let members = self.change.members.values().chain(self.inherited.values());
+        let mut names = BTreeSet::from_iter(members.map(|member| &member.name));
         for member in self
             .attempts
             .iter()
@@ -248,8 +293,13 @@ impl Scope {
 
     /// Returns the account's queues to which members have delivered, and their dead-letter queues.
     pub(super) fn member_queues(&self) -> Vec<&Name> {
-        let changes = self.attempts.iter().chain([&self.change]);
-        let members = changes.flat_map(|change| change.members.values());
+        let attempted = self
+            .attempts
+            .iter()
+            .flat_map(|attempt| attempt.members.values());
+        let members = attempted
+            .chain(self.change.members.values())
+            .chain(self.inherited.values());
 
         let rules = members.flat_map(|member| member.old.iter().chain(&member.new));
         let former = self
