@@ -7,7 +7,7 @@ use millrace_tests::{Broker, Client, assert_contains, assert_contains_all, event
 use serde_json::{Value, json};
 
 use super::handovers::{arrivals, by_type};
-use super::{Checkout, change_by_hand, publish_orders, totals, viewer};
+use super::{Checkout, change_by_hand, publish_orders, routed, totals, viewer};
 use crate::scene::{counter, receive_with};
 
 const HALF: &str = "\nrollout: {mode: canary, share_percent: 50}";
@@ -352,6 +352,20 @@ fn the_creation_of_a_project_is_rolled_back_only_by_its_number() {
 
     project.run("rollback 1").ok();
     assert_eq!(broker.client().read("/v1/topics")["items"], json!([]));
+}
+
+#[test]
+fn a_new_branch_of_an_existing_topic_is_rolled_back_without_its_number() {
+    let file = routed(&["orders/s: {to: {queue: a}}"]);
+    let (broker, project) = Checkout::applied(&file);
+    let branch = "orders/on: {to: {topic: third}}, third/s: {to: {queue: b}}, orders/s:";
+    let with_topic = file.replace("next: {}", "next: {}, third: {}");
+    project.edit(&with_topic.replace("orders/s:", branch));
+    project.run("apply").ok();
+    assert_eq!(arrivals(&broker.client()), [200, 200]);
+
+    project.run("rollback").ok();
+    assert_eq!(arrivals(&broker.client()), [200, 0]);
 }
 
 #[test]

@@ -144,10 +144,17 @@ impl ChangeStatus {
         format!("waiting for {names} to finish earlier events")
     }
 
-    /// Returns whether it creates topics and alters nothing, as a project's first apply does.
+    /// Returns whether it only creates topics and their subscriptions, as a project's first apply
+    /// does. A shortened list of members has each topic before its subscriptions.
     pub(super) fn is_creation(&self) -> bool {
-        self.members.iter().all(|member| member.effect == "added")
-            && self.members.iter().any(|member| member.kind == "topic")
+        let topics = self.members.iter().filter(|member| member.kind == "topic");
+        let topics = BTreeSet::from_iter(topics.map(|topic| topic.name.as_str()));
+
+        let is_created_with_topic = |member: &Member| {
+            let topic = member.name.split('/').next().unwrap_or_default();
+            member.effect == "added" && topics.contains(topic)
+        };
+        !topics.is_empty() && self.members.iter().all(is_created_with_topic)
     }
 
     /// Names the first members, and counts the rest.
