@@ -243,7 +243,7 @@ fn a_shadow_of_one_subscription_is_ended_as_a_change_and_needs_no_redo() {
     project.edit(&(shop("100") + "rollout: {mode: shadow}\n"));
 
     let started = project.run("apply --wait 0").exits(4).text();
-    let hint = started.split('`').find(|text| text.contains("promote"));
+    let hint = started.split('`').nth(1);
     let hint = hint.expect("a hint");
     assert!(hint.starts_with("millrace promote"), "{started}");
 
@@ -251,4 +251,15 @@ fn a_shadow_of_one_subscription_is_ended_as_a_change_and_needs_no_redo() {
     let rolled_back = project.run(&format!("rollback {}", number.unwrap())).ok();
     assert_contains(&rolled_back, "rolled back");
     assert!(!rolled_back.contains("redo"), "{rolled_back}");
+}
+
+#[test]
+fn an_accepted_objection_in_the_file_does_not_stop_the_deployment_of_one_subscription() {
+    let (_broker, project) = Checkout::applied(&shop("1000"));
+    project.edit(&(shop("100") + "rollout: {accept: [outage, 'mixed:orders/by-size']}\n"));
+    project.run("apply").ok();
+    project.assert_in_sync();
+
+    project.edit(&(shop("10") + "rollout: {accept: [outaeg]}\n"));
+    assert_contains(&project.run("apply").exits(2).stderr, "invalid_value");
 }

@@ -7,6 +7,7 @@ use millrace_model::rollout::change::{ChangeState, OUTAGE_EVENTS_MIN, Side};
 use millrace_model::rollout::deployment::Mode;
 use millrace_model::rollout::review::{ChosenRollout, RemarkCode, RolloutOptions, RolloutReason};
 
+use super::objections::names_objection;
 use super::subject::{Member, Remarks, Subject, count};
 
 /// With fewer events in the last hour, a guard would wait for days.
@@ -91,11 +92,15 @@ pub(super) fn for_deployment(subject: &Subject<'_>, member: &Member<'_>) -> Chos
     if subject.sides.is_stateful(member.id) {
         rollout.options.fallback = None;
     }
+
+    // The deployment checks new permissions again, and knows no objections.
+    let accepted = wish.accept.iter().chain(&subject.request.accept);
+    let permissions = accepted.filter(|word| !names_objection(word));
     rollout.options = RolloutOptions {
         step_seconds_max: None,
         state: wish.state,
         adopt_timers: wish.adopt_timers,
-        accept: wish.accept.clone(),
+        accept: permissions.cloned().collect(),
         ..rollout.options
     };
     rollout

@@ -27,6 +27,21 @@ pub(super) fn check(subject: &Subject<'_>, impact: &ChangeImpact, remarks: &mut 
     check_timers(subject, remarks);
 }
 
+/// Returns whether a word of `accept` is for an objection. `shrunk` and `unchecked` are those of
+/// clients.
+pub(super) fn names_objection(word: &str) -> bool {
+    let code = word.split_once(':').map_or(word, |(code, _)| code);
+    [
+        GUARD_EXCEEDED,
+        OUTAGE,
+        "mixed",
+        "stranded",
+        "shrunk",
+        "unchecked",
+    ]
+    .contains(&code)
+}
+
 /// Returns what the guard must let pass. On its few events, it would take a strong narrowing for an
 /// outage, so those that the comparison has seen are accepted.
 pub(super) fn for_guard(subject: &Subject<'_>) -> Vec<String> {
