@@ -100,6 +100,13 @@ impl Pair {
         self.members().iter().all(|id| !old.contains_key(id))
     }
 
+    /// Whether all edits are removals. `apply` then asks to destroy the backlog of a removed cursor
+    /// that a full queue blocks, and the operator of this test consents.
+    pub(crate) fn only_removes(&self) -> bool {
+        let new = self.new.resources();
+        self.members().iter().all(|id| !new.contains_key(id))
+    }
+
     /// Whether only one remaining cursor differs. That is a plain deployment, in which a backlog
     /// gets the version in force when it is processed.
     pub(crate) fn changes_only_a_cursor(&self) -> bool {

@@ -471,7 +471,8 @@ impl Run<'_> {
             .chain(self.pair.new.cursors())
             .count()
             > 0;
-        if has_cursor && !self.pair.changes_only_a_cursor() && self.random.u8(..3) > 0 {
+        let keeps_backlog = !self.pair.changes_only_a_cursor() && !self.pair.only_removes();
+        if has_cursor && keeps_backlog && self.random.u8(..3) > 0 {
             self.operator
                 .note("the cursors' queue is limited to one message");
             self.limit_queue(SLOW, Some(1));
