@@ -13,7 +13,7 @@ use super::{cycles, relative, sources};
 const EXTENSIONS: [&str; 9] = ["rs", "ts", "js", "mjs", "svelte", "py", "md", "wit", "toml"];
 
 /// The beginnings of references to other projects, and to files that users or builds create.
-const FOREIGN: [&str; 9] = [
+const FOREIGN: [&str; 11] = [
     "std::",
     "serde_json::",
     "SystemTime::",
@@ -23,6 +23,8 @@ const FOREIGN: [&str; 9] = [
     "tests/cases.json",
     "index.test.js",
     "test_plugin.py",
+    "size/index.js",
+    "payments.py",
 ];
 
 /// A path is checked up to one of these segments.
