@@ -172,6 +172,13 @@ fn a_redo_covers_what_a_rolled_back_change_did_outside_of_the_fix() {
         force(&project, &two_hops("order", "b"));
         await_ready(&client, [2, 0, 5]);
 
+        // The refusal names a start that leaves out the two events before the bad change.
+        let refusal = project.run("redo 2").exits(1).stderr;
+        let (_, advice) = refusal.split_once("paths, from ").expect("a start");
+        let start = advice.split(' ').next().unwrap();
+        let counted = project.json(&format!("redo --dry-run --from {start}"), 0);
+        assert_eq!(counted["changed"], 5, "{counted}");
+
         let results = redo(&project, "");
         assert_eq!(results["changed"], 7, "{results}");
         await_ready(&client, [0, 7, 0]);

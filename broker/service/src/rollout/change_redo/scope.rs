@@ -365,9 +365,13 @@ impl Scope {
             .later_change(change)
             .or_else(|| self.later_edit())
         {
+            let start = match change.state {
+                ChangeState::RolledBack => format!("from {}", change.opened.at),
+                _ => "from an earlier event if needed".to_owned(),
+            };
             let detail = format!(
                 "change {number} cannot be redone, because {}: redo the latest change of these \
-                 paths, from an earlier event if needed",
+                 paths, {start}",
                 redact(&obstacle)
             );
             return Err(ServiceError::problem("", "change_superseded", detail));
