@@ -1,5 +1,7 @@
 //! Lets the broker check changes on a copy of its catalog.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -69,11 +71,44 @@ struct Outcome {
     after: Value,
 }
 
+/// The trials that a dry run rolls back before its requests, by account and number.
+pub(super) type Rollbacks = BTreeSet<(Option<String>, u64)>;
+
+/// Lists the items of a dry run: first the rollbacks, and then the changes.
+fn items<'c>(
+    rollbacks: &Rollbacks,
+    changes: impl Iterator<Item = &'c PlannedRequest>,
+) -> Vec<Value> {
+    let mut items = Vec::new();
+    for (account, number) in rollbacks {
+        let path = format!("/v1/changes/{number}/rollback");
+        items.push(json!({"method": "POST", "path": path, "account": account}));
+    }
+    items.extend(changes.map(PlannedRequest::to_dry_run_item));
+    items
+}
+
+/// Removes the results of the rollbacks, and fails if one of them was refused.
+fn skip_rollbacks(results: &mut Vec<Outcome>, rollbacks: &Rollbacks) -> Result<()> {
+    ensure!(
+        results.len() >= rollbacks.len(),
+        "the dry run lacks results"
+    );
+    for (result, (_, number)) in results.drain(..rollbacks.len()).zip(rollbacks) {
+        if let Some(problem) = result.problem {
+            let context = format!("cannot replace change {number}, which is on trial");
+            return Err(anyhow::Error::from(problem).context(context));
+        }
+    }
+    Ok(())
+}
+
 /// Finds out what the changes would do. A change that is refused because it needs another one is
 /// retried in a later round. The broker keeps nothing of a dry run, so each round begins with the
 /// changes that earlier rounds have accepted.
 pub(super) async fn run(
     client: &mut Client,
+    rollbacks: &Rollbacks,
     changes: &[PlannedRequest],
     rights: Rights,
 ) -> Result<DryRun> {
@@ -84,7 +119,7 @@ pub(super) async fn run(
         let effective = accepted.iter().filter(|result| result.changed);
         let earlier = Vec::from_iter(effective.map(|result| result.index));
         let indexes = earlier.iter().chain(&rounds.pending);
-        let requests = Vec::from_iter(indexes.map(|index| changes[*index].to_dry_run_item()));
+        let requests = items(rollbacks, indexes.map(|index| &changes[*index]));
         let mut body = json!({ "requests": requests });
         if rights == Rights::Read {
             body["plan"] = json!(true);
@@ -97,6 +132,7 @@ pub(super) async fn run(
             response => response?,
         };
         let Results { mut results, .. } = decode(&response)?;
+        skip_rollbacks(&mut results, rollbacks)?;
         let is_complete = results.len() == earlier.len() + rounds.pending.len();
         ensure!(is_complete, "the dry run lacks results");
 
@@ -124,16 +160,20 @@ pub(super) async fn run(
 pub(super) async fn review(
     client: &mut Client,
     account: Option<&String>,
+    rollbacks: &Rollbacks,
     changes: &[PlannedRequest],
     review: &Value,
 ) -> Result<Result<Value, Refusals>> {
-    let requests = Vec::from_iter(changes.iter().map(PlannedRequest::to_dry_run_item));
+    let requests = items(rollbacks, changes.iter());
     let body = json!({"plan": true, "requests": requests, "review": review});
     let post =
         async |client: &mut Client| client.post(Endpoint::of(["v1", "dry-run"]), &body).await;
     let Results {
-        results, verdict, ..
+        mut results,
+        verdict,
+        ..
     } = decode(&in_account(client, account, post).await?)?;
+    skip_rollbacks(&mut results, rollbacks)?;
 
     let outcomes = results.into_iter().enumerate();
     let refused: Refusals = outcomes

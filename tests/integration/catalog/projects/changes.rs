@@ -355,6 +355,41 @@ fn the_creation_of_a_project_is_rolled_back_only_by_its_number() {
 }
 
 #[test]
+fn a_newer_file_replaces_a_trial_that_adds_a_topic() {
+    let through_third = |queue: &str, direct_queue: &str| {
+        let file = routed(&[
+            "orders/s: {to: {topic: third}}",
+            &format!("third/s: {{to: {{queue: {queue}}}}}"),
+            &format!("orders/direct: {{to: {{queue: {direct_queue}}}}}"),
+        ]);
+        file.replace("next: {}", "next: {}, third: {}") + HALF
+    };
+
+    // The newer file edits an added subscription, or only an existing one.
+    for (newer, expected) in [(("b", "c"), [0, 200]), (("a", "b"), [200, 200])] {
+        let first = [
+            "orders/s: {to: {queue: a}}",
+            "orders/direct: {to: {queue: c}}",
+        ];
+        let (broker, project) = Checkout::applied(&routed(&first));
+        let client = broker.client();
+        project.edit(&through_third("a", "c"));
+        project.run("apply --wait 0").exits(4);
+
+        project.edit(&through_third(newer.0, newer.1));
+        let plan = project.run("plan").ok();
+        assert_contains(&plan, "Change 2 is rolled back first");
+        assert_eq!(client.read("/v1/changes/2")["state"], "running");
+
+        project.run("apply --wait 0").exits(4);
+        assert_eq!(client.read("/v1/changes/2")["state"], "rolled_back");
+        project.run("promote").ok();
+        assert_eq!(arrivals(&client), expected);
+        project.assert_in_sync();
+    }
+}
+
+#[test]
 fn a_new_branch_of_an_existing_topic_is_rolled_back_without_its_number() {
     let file = routed(&["orders/s: {to: {queue: a}}"]);
     let (broker, project) = Checkout::applied(&file);

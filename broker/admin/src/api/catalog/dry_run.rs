@@ -52,7 +52,7 @@ pub(crate) struct DryRunBody<'a> {
     review: Option<ReviewRequest>,
 }
 
-/// A request that creates, changes or deletes a resource, or deploys a version.
+/// A request that creates, changes or deletes a resource, deploys a version, or undoes a change.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DryRunRequest<'a> {
@@ -268,7 +268,9 @@ fn resource(response: &Response) -> Option<Box<RawValue>> {
 
 /// Whether the route changes only the catalog.
 fn configures(route: &Route) -> bool {
-    route.has_version && (route.method != Method::POST || is_deployment(route))
+    let writes_resource =
+        route.has_version && (route.method != Method::POST || is_deployment(route));
+    writes_resource || route.path == "/v1/changes/{change}/rollback"
 }
 
 /// Whether the route deploys a version of a subscription or admission.

@@ -15,7 +15,7 @@ use crate::catalog::subscription::{BECOMES_STRICT, becomes_strict};
 use crate::client::Client;
 use crate::config::change::{ChangeDetails, PlannedRequest, SECRETS_CHANGE, Verb};
 use crate::config::difference;
-use crate::config::dry_run::{self, Checked, DryRun, Rights};
+use crate::config::dry_run::{self, Checked, DryRun, Rights, Rollbacks};
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
 use crate::config::listing::{self, PAUSABLE, Resources, SUBSCRIPTIONS, TOPICS, kinds};
@@ -39,7 +39,8 @@ pub(in crate::config) async fn prepare(
     let (candidates, current) = find_candidates(client, document, &read_only, prunes).await?;
     let kept_pauses = kept_pauses(client, document, &current);
 
-    let (changes, refused) = match dry_run::run(client, &candidates, Rights::Write).await? {
+    let dry_run = dry_run::run(client, &Rollbacks::new(), &candidates, Rights::Write).await?;
+    let (changes, refused) = match dry_run {
         DryRun::Checked(checked) => {
             let (changes, refused) = keep_effective(candidates, checked, &current, &read_only);
             (changes, Ok(refused))

@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::config::change::{PlannedRequest, Verb};
 use crate::config::difference::to_short_fields;
 use crate::config::document::{Document, SECTIONS};
-use crate::config::dry_run::{self, DryRun, Rights};
+use crate::config::dry_run::{self, DryRun, Rights, Rollbacks};
 use crate::config::fields::{Fields, VERSION, trial_field};
 use crate::config::key::Key;
 use crate::config::listing::{Resources, SUBSCRIPTIONS, TOPICS, kinds};
@@ -89,7 +89,7 @@ async fn defaults(client: &mut Client) -> Result<Defaults> {
     let changes = samples.map(|(kind, name, body)| {
         PlannedRequest::new(&Key::new(None, kind, &name), Verb::Create(body))
     });
-    let accepted = match dry_run::run(client, &changes, Rights::Read).await {
+    let accepted = match dry_run::run(client, &Rollbacks::new(), &changes, Rights::Read).await {
         Ok(DryRun::Checked(checked)) => checked.accepted,
         Err(error) if !error.is::<crate::failure::Problem>() => return Err(error),
         _ => Vec::new(),

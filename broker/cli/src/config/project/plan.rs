@@ -35,7 +35,7 @@ use super::pins;
 use super::upload::Content;
 use crate::client::Client;
 use crate::config::change::{PlannedRequest, Verb};
-use crate::config::dry_run::{self, Checked, DryRun, Rights};
+use crate::config::dry_run::{self, Checked, DryRun, Rights, Rollbacks};
 use crate::config::fields::{Fields, VERSION};
 use crate::config::key::Key;
 use crate::failure::{self, Problem};
@@ -137,10 +137,11 @@ fn waits_for_timers(error: &anyhow::Error) -> bool {
 /// Does a dry run, and fails if the broker cannot check the changes.
 async fn run_dry(
     client: &mut Client,
+    rollbacks: &Rollbacks,
     changes: &[PlannedRequest],
     rights: Rights,
 ) -> Result<Checked> {
-    match dry_run::run(client, changes, rights).await? {
+    match dry_run::run(client, rollbacks, changes, rights).await? {
         DryRun::Checked(checked) => Ok(checked),
         DryRun::Unchecked(why)
             if failure::has_code(&why, "limit_reached")
@@ -216,11 +217,28 @@ impl Planner<'_> {
         changes
     }
 
+    /// Returns the project's trials that add a resource of the file. The broker shows the defaults
+    /// of such a resource only once its trial has ended. `config apply` ends no such trial.
+    fn own_trials_with_additions(&self) -> Rollbacks {
+        if !self.state.has_changes {
+            return Rollbacks::new();
+        }
+
+        let own = self.project.resources.keys().filter_map(|key| {
+            let stored = self.state.resources.get(key)?;
+            self.record(stored)?;
+            Some((key, stored.membership.as_ref()?))
+        });
+        earlier::trials_with_additions(own)
+    }
+
     /// Builds an item for each resource that is not in sync, with the deletions last.
     async fn compare_all(&self, client: &mut Client) -> Result<Vec<Item>> {
         // The dry run returns each resource with its defaults, or the reason to refuse it.
         let changes = self.declared_changes();
-        let Checked { accepted, refused } = run_dry(client, &changes, Rights::Read).await?;
+        let rollbacks = self.own_trials_with_additions();
+        let Checked { accepted, refused } =
+            run_dry(client, &rollbacks, &changes, Rights::Read).await?;
         let accepted = accepted
             .into_iter()
             .map(|result| (result.index, Ok(result.after)));
@@ -443,7 +461,8 @@ impl Planner<'_> {
         } else {
             Rights::Read
         };
-        let Checked { accepted, refused } = run_dry(client, &changes, rights).await?;
+        let rollbacks = earlier::replaced_with_additions(items.iter());
+        let Checked { accepted, refused } = run_dry(client, &rollbacks, &changes, rights).await?;
 
         for (index, error) in refused {
             let (owner, phase) = owners[index];

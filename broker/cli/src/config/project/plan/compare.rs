@@ -25,7 +25,7 @@ const ENDPOINTS: [&str; 4] = ["push", "remote", "webhook", "email"];
 
 impl Planner<'_> {
     /// Returns the project's own record of a resource.
-    fn record<'p>(&self, current: &'p StoredResource) -> Option<&'p LastApplied> {
+    pub(super) fn record<'p>(&self, current: &'p StoredResource) -> Option<&'p LastApplied> {
         current.record_of(&self.project.name)
     }
 

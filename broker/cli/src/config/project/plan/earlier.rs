@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use crate::config::dry_run::Rollbacks;
 use crate::config::fields::trial_field;
+use crate::config::key::Key;
 use crate::config::project::item::{Action, Item, StoredResource};
 use crate::config::project::merge::VersionState;
 use crate::config::project::record::{LastApplied, digest};
@@ -19,6 +21,23 @@ fn unpromoted(membership: Option<&Membership>) -> Option<(&[String], VersionStat
         ChangeState::RolledBack => Some((&member.fields, VersionState::RolledBack)),
         ChangeState::Promoted => None,
     }
+}
+
+/// Returns the trials that add one of these members. The broker refuses to write such a member
+/// during its trial, so a dry run has to roll that back first.
+pub(super) fn trials_with_additions<'m>(
+    members: impl Iterator<Item = (&'m Key, &'m Membership)>,
+) -> Rollbacks {
+    members
+        .filter(|(_, member)| member.state == ChangeState::Running && member.is_dormant())
+        .map(|(key, member)| (key.account.clone(), member.number))
+        .collect()
+}
+
+/// Returns those of such trials that this apply replaces.
+pub(super) fn replaced_with_additions<'i>(items: impl Iterator<Item = &'i Item>) -> Rollbacks {
+    let replaced = items.filter(|item| item.is_replaced);
+    trials_with_additions(replaced.filter_map(|item| Some((&item.key, item.membership.as_ref()?))))
 }
 
 /// Returns the record as it would be without the unpromoted change.

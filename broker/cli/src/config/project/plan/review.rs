@@ -11,12 +11,12 @@ use super::effects::{
     BUSY_RETRY_INTERVAL, BUSY_WAIT_MAX, DESTINATIONS, LACKS_COMPONENT, add_caveats, planned_body,
     refuse_state_with,
 };
-use super::units;
 use super::upstream::destinations;
+use super::{earlier, units};
 use crate::client::Client;
 use crate::client::response::decode;
 use crate::config::change::{PlannedRequest, Verb};
-use crate::config::dry_run;
+use crate::config::dry_run::{self, Rollbacks};
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
@@ -190,10 +190,12 @@ impl Planner<'_> {
 
         // New destinations nearly always suffice. Otherwise, the members need some other write.
         let request = self.review_request(unit, items, members);
+        let rollbacks =
+            earlier::replaced_with_additions(members.iter().map(|index| &items[*index]));
         let mut refusals = Vec::new();
         for with_all_writes in [false, true] {
             let (owners, changes) = self.puts(unit, items, members, with_all_writes);
-            match send(client, unit, &changes, &request).await {
+            match send(client, unit, &rollbacks, &changes, &request).await {
                 Ok(Ok(verdict)) => {
                     for (index, member) in members.iter().enumerate() {
                         items[*member].report = verdict["members"][index]["report"].clone();
@@ -314,13 +316,15 @@ fn alters_routing(item: &Item) -> bool {
 async fn send(
     client: &mut Client,
     unit: &Unit,
+    rollbacks: &Rollbacks,
     changes: &[PlannedRequest],
     request: &Value,
 ) -> Result<Result<Value, Refusals>> {
     let began = Instant::now();
     let mut is_announced = false;
     loop {
-        let result = dry_run::review(client, unit.account.as_ref(), changes, request).await;
+        let result =
+            dry_run::review(client, unit.account.as_ref(), rollbacks, changes, request).await;
         let problem = result
             .as_ref()
             .err()
