@@ -224,6 +224,30 @@ fn a_redo_leaves_the_events_from_before_an_edit_beside_the_rolled_back_change() 
 }
 
 #[test]
+fn a_redo_does_not_repeat_an_edit_by_hand_from_before_the_rolled_back_change() {
+    let file = |kind: &str, queue: &str| {
+        routed(&[
+            &format!("orders/s: {{filter: {{match: {{type: [{kind}]}}}}, to: {{queue: a}}}}"),
+            &format!("orders/beside: {{to: {{queue: {queue}}}}}"),
+        ])
+    };
+    let (broker, project) = Checkout::applied(&file("x", "b"));
+    let client = broker.client();
+    publish_kind(&client, "order", 2);
+    let beside = "/v1/topics/orders/subscriptions/beside";
+    change_by_hand(&client, beside, &json!({"to": {"queue": "c"}}));
+    force(&project, &file("x", "c"));
+
+    force(&project, &file("y", "a"));
+    publish_kind(&client, "order", 5);
+    project.run("rollback").ok();
+    force(&project, &file("z", "c"));
+
+    assert_eq!(redo(&project, "")["changed"], 5);
+    await_ready(&client, [0, 2, 5]);
+}
+
+#[test]
 fn one_half_of_a_move_in_two_changes_is_not_redone() {
     let (broker, project) = Checkout::applied(&by_type(&[("a", "x, order"), ("b", "y")]));
     let client = broker.client();

@@ -30,7 +30,7 @@ pub(super) struct Comparer<'c> {
 
 impl Comparer<'_> {
     fn covers(self, id: SubscriptionId) -> bool {
-        self.scope.affected.contains_key(&id) && !self.stateful.contains(&id)
+        self.scope.covers(id, self.record.acceptance.revision) && !self.stateful.contains(&id)
     }
 
     /// Returns `None` if the event is right.

@@ -31,6 +31,10 @@ pub(super) struct Scope {
     attempts: Vec<Arc<RoutingChange>>,
     /// The members that it takes over from superseded changes.
     inherited: BTreeMap<SubscriptionId, ChangeMember>,
+    /// The subscriptions that are affected only through those members.
+    affected_by_inherited: BTreeSet<SubscriptionId>,
+    /// They are corrected only for events from this revision on.
+    inherited_since: Revision,
     /// The losing side began at this revision, and no earlier than this time.
     pub(super) began: Revision,
     pub(super) created_at: Timestamp,
@@ -56,6 +60,8 @@ impl Scope {
             departed: BTreeSet::new(),
             attempts: Vec::new(),
             inherited: BTreeMap::new(),
+            affected_by_inherited: BTreeSet::new(),
+            inherited_since: Revision(0),
             is_revert: false,
             catalog,
             change,
@@ -63,10 +69,12 @@ impl Scope {
         };
         if scope.change.state == ChangeState::Promoted {
             scope.find_beginning();
-            scope.inherit(requested_since);
         }
         scope.find_affected();
         scope.find_departed();
+        if scope.change.state == ChangeState::Promoted {
+            scope.inherit(requested_since);
+        }
 
         let topics = scope
             .catalog
@@ -158,18 +166,28 @@ impl Scope {
             return;
         }
 
+        // Earlier events may owe their outcome to an edit by hand, which has left no record.
+        if requested_since.is_none() {
+            let openings = superseded.iter().map(|earlier| earlier.opened.revision);
+            self.inherited_since = openings.min().unwrap_or_default();
+        }
+
         let mut widened = RoutingChange::clone(&self.change);
         Arc::make_mut(&mut widened.members).extend(self.inherited.clone());
         self.sides = Sides::of_change(&self.catalog, &widened);
-
-        // Their earlier versions, and the time before they existed, are no matter of this redo.
         self.begin_after_edits();
-        let present = self.inherited.keys().filter_map(|id| self.stored(*id));
-        let created_at = present
-            .filter(|stored| !stored.is_dormant())
-            .map(|stored| stored.settings.created_at)
-            .max();
-        self.created_at = self.created_at.max(created_at.unwrap_or_default());
+
+        let own = BTreeSet::from_iter(self.affected.keys().copied());
+        self.find_affected();
+        self.find_departed();
+        let added = self.affected.keys().filter(|id| !own.contains(id));
+        self.affected_by_inherited = added.copied().collect();
+    }
+
+    /// Returns whether a subscription is corrected for an event of this revision.
+    pub(super) fn covers(&self, id: SubscriptionId, accepted_in: Revision) -> bool {
+        self.affected.contains_key(&id)
+            && (accepted_in >= self.inherited_since || !self.affected_by_inherited.contains(&id))
     }
 
     /// Returns when a subscription's last version before the change began, its trial included.
