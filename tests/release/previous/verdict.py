@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 LANGUAGES = ("python", "typescript", "rust", "go", "java")
 SUITES = ("integration", *LANGUAGES)
-REASONS = ("wrong-result", "loss", "outage", "limit", "wording", "version", "format")
+REASONS = ("wrong-result", "loss", "outage", "limit", "wording", "version", "format", "addition")
 
 
 class Unchecked(Exception):
