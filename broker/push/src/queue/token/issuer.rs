@@ -177,10 +177,13 @@ impl Token {
         let lifetime =
             Duration::from_secs(seconds.unwrap_or(LIFETIME_DEFAULT).clamp(1, LIFETIME_MAX));
         let margin = (lifetime / 5).min(RENEWAL_MARGIN);
+        // Servers round the time of issue down, so a token can expire up to a second early.
+        let rounding = (margin / 2).min(Duration::from_secs(1));
+
         Some(Self {
             header: sensitive(format!("Bearer {token}"))?,
             renew_at: requested_at + lifetime.saturating_sub(margin),
-            expires_at: requested_at + lifetime,
+            expires_at: requested_at + lifetime.saturating_sub(rounding),
         })
     }
 }
