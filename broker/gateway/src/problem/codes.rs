@@ -333,7 +333,8 @@ pub const CODES: &[Code] = &[
     code(429, "plugin_overloaded", "The plugin of a subscription uses more instructions than `fuel_per_second` allows.")
         .fix("Publish more slowly, raise `fuel_per_second` of the subscription, or make the plugin cheaper."),
     code(429, "queue_full", "The queue has reached its `max_entries` or `max_bytes` limit.")
-        .fix("Receive from the queue, raise its `max_entries` or `max_bytes`, set `overflow: dead_letter`, or empty it with `millrace queue purge NAME`."),
+        .fix("Receive from the queue, raise its `max_entries` or `max_bytes`, set \
+              `overflow: dead_letter`, or empty it with `millrace queue purge NAME`."),
     code(429, "quota_exceeded", "The user or account has reached its limit on connections or concurrent requests.")
         .fix("Close unused connections and streams, or raise the limit: `millrace user update NAME --connections N`, or the same for an `account`."),
     code(429, "rate_limited", "The rate limit of the topic, queue, user or account was exceeded.")

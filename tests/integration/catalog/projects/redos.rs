@@ -172,7 +172,7 @@ fn a_redo_covers_what_a_rolled_back_change_did_outside_of_the_fix() {
         force(&project, &two_hops("order", "b"));
         await_ready(&client, [2, 0, 5]);
 
-        // The refusal names a start that leaves out the two events before the bad change.
+        // The error suggests a time for `--from` that excludes the two earlier events.
         let refusal = project.run("redo 2").exits(1).stderr;
         let (_, advice) = refusal.split_once("paths, from ").expect("a start");
         let start = advice.split(' ').next().unwrap();

@@ -144,7 +144,8 @@ impl RedoArgs {
         }
         if results.repeated > 0 {
             failure::note(
-                "a correction keeps its event's id, so a consumer that deduplicates by id may drop it",
+                "a correction keeps its event's id, so a consumer that deduplicates by id may \
+                 drop it",
             );
         }
         outcome
