@@ -5,12 +5,13 @@ use std::time::Duration;
 use millrace_model::Unavailable;
 use millrace_model::ports::{ChangeError, MemberChange};
 use millrace_model::{ClusterAdmin as _, GroupId, Query, QueryResponse, ReplicatedLog as _};
+use millrace_service::ServiceError;
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
 use crate::asynchronous::ASYNCHRONOUS;
-use crate::client::{Client, below, name, pause};
+use crate::client::{CLIENT, Client, below, name, pause};
 use crate::moves::list;
 use crate::planted_faults::Plant;
 use crate::resources::{JOBS, OTHERS, QUEUES};
@@ -51,7 +52,9 @@ impl Client {
         let Some(change) = self.scene.change.borrow().clone() else {
             return;
         };
-        let made = self.cluster.change_members(change.clone()).await;
+        // As for an operator, the service refuses to remove the last good copy of damaged data.
+        let admin = self.service.admin();
+        let made = admin.change_members(CLIENT, change.clone()).await;
         let mut wanted = self.scene.change.borrow_mut();
         if wanted.as_ref() != Some(&change) {
             return;
@@ -59,10 +62,7 @@ impl Client {
 
         let is_made = match (&change, &made) {
             (_, Ok(())) => true,
-            (MemberChange::Remove { node }, Err(ChangeError::NotFound(other))) => node == other,
-            (MemberChange::Add { .. }, Err(ChangeError::Conflict(reason))) => {
-                reason.contains("already a member of group")
-            }
+            (_, Err(ServiceError::Members(refusal))) => was_made_before(&change, refusal),
             _ => false,
         };
         self.scene
@@ -191,5 +191,16 @@ impl Client {
             Ok(QueryResponse::Parked(parked)) => Some(left + parked.len() as u64),
             _ => None,
         }
+    }
+}
+
+/// Whether a change was refused because an earlier attempt has made it.
+fn was_made_before(change: &MemberChange, refusal: &ChangeError) -> bool {
+    match (change, refusal) {
+        (MemberChange::Remove { node }, ChangeError::NotFound(other)) => node == other,
+        (MemberChange::Add { .. }, ChangeError::Conflict(reason)) => {
+            reason.contains("already a member of group")
+        }
+        _ => false,
     }
 }
