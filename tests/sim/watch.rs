@@ -52,7 +52,7 @@ impl Client {
         let Some(change) = self.scene.change.borrow().clone() else {
             return;
         };
-        // As for an operator, the service refuses to remove the last good copy of damaged data.
+        // Call the service, because only it refuses to remove a node with the last good copy.
         let admin = self.service.admin();
         let made = admin.change_members(CLIENT, change.clone()).await;
         let mut wanted = self.scene.change.borrow_mut();
@@ -194,7 +194,7 @@ impl Client {
     }
 }
 
-/// Whether a change was refused because an earlier attempt has made it.
+/// Returns true if `refusal` means that an earlier attempt already applied `change`.
 fn was_made_before(change: &MemberChange, refusal: &ChangeError) -> bool {
     match (change, refusal) {
         (MemberChange::Remove { node }, ChangeError::NotFound(other)) => node == other,
