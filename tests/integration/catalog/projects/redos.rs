@@ -202,6 +202,45 @@ fn a_redo_from_an_earlier_event_covers_the_fix_that_its_change_superseded() {
 }
 
 #[test]
+fn a_superseded_change_names_the_latest_change_of_each_path() {
+    let file = |left: &str, right: &str| {
+        format!(
+            "project: p
+topics: {{orders: {{}}, next: {{}}}}
+queues: {{a: {{}}, b: {{}}, c: {{}}, x: {{}}, y: {{}}, z: {{}}}}
+subscriptions:
+  orders/on: {{to: {{topic: next}}}}
+  orders/left: {{to: {{queue: {left}}}}}
+  next/right: {{to: {{queue: {right}}}}}
+"
+        )
+    };
+    let (mut broker, project) = Checkout::applied(&file("a", "x"));
+    let client = broker.client();
+    force(&project, &file("b", "y"));
+    publish_kind(&client, "order", 5);
+    project.run("rollback").ok();
+
+    // Changes 3 and 5 are on the same path.
+    for (left, right) in [("a", "y"), ("c", "y"), ("c", "z")] {
+        force(&project, &file(left, right));
+    }
+
+    let refusal = project.run("redo 2").exits(1).stderr;
+    assert_contains(&refusal, "redo each of the changes 4 and 5, the latest");
+    let (_, advice) = refusal.split_once("paths, from ").expect("a start");
+    let start = advice.split(' ').next().unwrap();
+    for number in [4, 5] {
+        let results = redo(&project, &format!("{number} --from {start}"));
+        assert_eq!(results["changed"], 5, "{results}");
+    }
+
+    let ready = ["a", "b", "c", "x", "y", "z"].map(|queue| counter(&client, queue, "ready"));
+    assert_eq!(ready, [0, 0, 5, 0, 0, 5]);
+    audit(&mut broker);
+}
+
+#[test]
 fn a_redo_leaves_the_events_from_before_an_edit_beside_the_rolled_back_change() {
     let file = |rule: &str, queue: &str, other_queue: &str| {
         routed(&[

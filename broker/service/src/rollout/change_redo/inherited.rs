@@ -37,6 +37,25 @@ pub(super) fn members(
     inherited
 }
 
+/// Returns the latest change of each path through `change`, oldest first. A redo inherits no member
+/// that another change has edited, so only the redos of all of them replace that of `change`.
+pub(super) fn successors(catalog: &Catalog, change: &RoutingChange) -> Vec<u64> {
+    let later = Vec::from_iter(catalog.changes.of(change.account).filter(|other| {
+        other.number > change.number
+            && other.state != ChangeState::RolledBack
+            && catalog.share_a_path(change, other)
+    }));
+
+    let mut numbers = Vec::new();
+    for (index, other) in later.iter().enumerate().rev() {
+        let mut newer = later[..index].iter();
+        if !newer.any(|newer| catalog.share_a_path(other, newer)) {
+            numbers.push(other.number);
+        }
+    }
+    numbers
+}
+
 /// Returns false for a member that was edited since, because nobody has asked to redo that edit.
 fn is_in_force(catalog: &Catalog, member: &ChangeMember) -> bool {
     match catalog.member(&member.name) {

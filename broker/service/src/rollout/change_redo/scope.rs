@@ -387,9 +387,16 @@ impl Scope {
                 ChangeState::RolledBack => format!("from {}", change.opened.at),
                 _ => "from an earlier event if needed".to_owned(),
             };
+            let successors = inherited::successors(&self.catalog, change);
+            let remedy = if successors.len() > 1 {
+                let numbers = Vec::from_iter(successors.iter().map(u64::to_string));
+                format!("each of the changes {}, the latest", numbers.join(" and "))
+            } else {
+                "the latest change".to_owned()
+            };
             let detail = format!(
-                "change {number} cannot be redone, because {}: redo the latest change of these \
-                 paths, {start}",
+                "change {number} cannot be redone, because {}: redo {remedy} of these paths, \
+                 {start}",
                 redact(&obstacle)
             );
             return Err(ServiceError::problem("", "change_superseded", detail));
