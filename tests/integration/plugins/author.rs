@@ -48,7 +48,7 @@ fn a_plugin_is_written_tested_built_and_run_without_the_source_of_millrace() {
             folder.path(),
             &format!("millrace plugin new my-{world} --kind {world}"),
         );
-        assert!(told.contains("millrace plugin test"), "{told}");
+        assert_contains_all(&told, &["millrace plugin test", "`millrace apply`"]);
         let manifest = fs::read_to_string(folder.path().join(format!("my-{world}/Cargo.toml")));
         let root = repository().display().to_string();
         assert!(

@@ -62,9 +62,8 @@ pub(crate) fn run(args: &NewArgs) -> Result<()> {
     if let Some(tools) = missing_tools(args.language) {
         text.push_str(&format!("  {tools}\n"));
     }
-    text.push_str(&format!(
-        "  millrace plugin test\n  millrace plugin push {name}@0.1.0\n"
-    ));
+    text.push_str("  millrace plugin test\n  millrace plugin build\n\n");
+    text.push_str("Give the built file as `wasm:` in millrace.yaml, and run `millrace apply`.\n");
     output::write(text.as_bytes())
 }
 
