@@ -1,7 +1,8 @@
-"""What can lie between a client and a broker: a forward proxy, and a slow link."""
+"""What can lie between a client and a broker: a forward proxy, a slow link, and a dead end."""
 
 import base64
 import socket
+import ssl
 import threading
 import time
 from collections.abc import Callable
@@ -65,6 +66,19 @@ def slow_link(stack: ExitStack, url: str, bytes_per_second: int) -> str:
             _join(client, reader, server, 1 / bytes_per_second)
 
     return _listen(stack, serve)
+
+
+def dead_end(stack: ExitStack, tls: ssl.SSLContext | None = None) -> str:
+    """Returns an https URL that closes during the handshake, or with `tls` during the request."""
+
+    def serve(client: socket.socket, reader: BufferedReader) -> None:
+        if tls is None:
+            reader.read1(PIECE_BYTES)
+            return
+        with tls.wrap_socket(client.dup(), server_side=True) as secured:
+            secured.recv(PIECE_BYTES)
+
+    return _listen(stack, serve).replace("http", "https")
 
 
 def _listen(stack: ExitStack, serve: Callable[[socket.socket, BufferedReader], None]) -> str:

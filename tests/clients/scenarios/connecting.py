@@ -2,10 +2,12 @@
 
 import math
 import secrets
+import ssl
 import subprocess
 
 from harness.brokers import ENVIRONMENT, Node, data_folder
 from harness.driver import Call
+from harness.network import dead_end
 from harness.proxy import Answer, problem
 from harness.scene import Scene, equal, scenario
 from harness.waiting import eventually
@@ -91,6 +93,20 @@ def a_wrong_address_is_named(scene: Scene):
         client.publish(to, "a1").error("BadAddress")
         scene.work(client, "any").error("BadAddress")
         other.release()
+
+
+@scenario
+def a_cut_connection_leaves_doubt_only_after_the_handshake(scene: Scene):
+    purge = {"method": "POST", "path": "/v1/queues/any/purge"}
+    client = scene.client(urls=[dead_end(scene.stack)], timeout=3)
+    client.publish({"queue": "any"}, "a1").error("Unavailable", "unreachable")
+    client.ask("request", **purge).error("Unavailable", "unreachable")
+
+    (node,) = scene.start_brokers(1, "--tls-self-signed")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(node.ca, node.ca.with_name("key.pem"))
+    scene.connect(client, urls=[dead_end(scene.stack, tls)], ca=str(node.ca)).ok()
+    client.ask("request", **purge).error("OutcomeUnknown")
 
 
 @scenario

@@ -13,6 +13,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.TimeoutException;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLHandshakeException;
 import millrace.MillraceException.BadAddress;
 import millrace.MillraceException.CertificateError;
 import millrace.MillraceException.Closed;
@@ -135,7 +136,25 @@ final class Exchange {
         deadline = Time.now() + seconds;
     }
 
+    /** The JDK may start a request although its handshake has failed. No byte of it leaves then. */
+    static boolean isHandshakeFailure(Throwable failure) {
+        for (Throwable cause = failure; cause != null; cause = cause.getCause()) {
+            if (cause instanceof SSLHandshakeException || isNotTls(cause)) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    /** The JDK reports this only for the first bytes of a connection. */
+    private static boolean isNotTls(Throwable cause) {
+        return cause instanceof SSLException
+            && String.valueOf(cause.getMessage()).contains("nrecognized SSL message");
+    }
+
     private MillraceException classify(Throwable failure) {
+        boolean mayHaveArrived = isSent && !isHandshakeFailure(failure);
+
         String reason = null;
         boolean isTls = false;
         for (Throwable cause = failure; cause != null; cause = cause.getCause()) {
@@ -147,7 +166,7 @@ final class Exchange {
             } else if (isTls && text.matches(".*fatal alert: .*(certificate|_ca|decrypt).*")) {
                 return new CertificateError(
                     node + " refused the client's certificate: " + text + "; check `cert`");
-            } else if (isTls && !isSent && text.contains("nrecognized SSL message")) {
+            } else if (isNotTls(cause)) {
                 return contact.foreignResponse(
                     node + " does not speak TLS", "check the scheme and the port", false);
             } else if (isSent && text.matches(NOT_HTTP)) {
@@ -161,9 +180,10 @@ final class Exchange {
         // The JDK loses the text of a refusal.
         reason = Objects.requireNonNullElse(reason,
             failure instanceof ConnectException ? "the connection failed" : failure.toString());
-        var error = new Unavailable("unreachable", (isSent ? "no response from " : "cannot reach ")
-            + node + (proxy == null ? "" : " through " + proxy) + ": " + reason);
-        error.inDoubt = isSent;
+        String problem = mayHaveArrived ? "no response from " : "cannot reach ";
+        var error = new Unavailable("unreachable",
+            problem + node + (proxy == null ? "" : " through " + proxy) + ": " + reason);
+        error.inDoubt = mayHaveArrived;
         error.initCause(failure);
         return error;
     }

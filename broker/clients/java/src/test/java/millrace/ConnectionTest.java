@@ -1,11 +1,13 @@
 package millrace;
 
 import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertFalse;
 import static org.junit.Assert.assertNotNull;
 import static org.junit.Assert.assertNull;
 import static org.junit.Assert.assertThrows;
 import static org.junit.Assert.assertTrue;
 
+import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.net.ProxySelector;
 import java.net.URI;
@@ -17,6 +19,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.FutureTask;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLException;
 import millrace.MillraceException.BadAddress;
 import millrace.MillraceException.OutcomeUnknown;
 import org.junit.Test;
@@ -45,6 +48,17 @@ public class ConnectionTest extends ScriptedServer {
             assertEquals(MillraceException.Unavailable.class, assertThrows(
                 CompletionException.class, client.request(POST)::join).getCause().getClass());
         }
+    }
+
+    /** A race in the JDK gives this form to about one in a thousand requests to a plain port. */
+    @Test
+    public void aPlainPortIsAFailedHandshakeAlsoInsideAReadError() {
+        String readError = "HTTP/1.1 header parser received no bytes";
+        var plainPort = new SSLException("Unrecognized SSL message, plaintext connection?");
+        var damagedResponse = new SSLException("Tag mismatch!");
+
+        assertTrue(Exchange.isHandshakeFailure(new IOException(readError, plainPort)));
+        assertFalse(Exchange.isHandshakeFailure(new IOException(readError, damagedResponse)));
     }
 
     @Test
