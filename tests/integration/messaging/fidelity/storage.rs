@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use millrace_tests::{Broker, Cli, LoopDisk, assert_contains, millrace};
+use millrace_tests::{Broker, Cli, Client, LoopDisk, assert_contains, millrace};
 use serde_json::json;
 
 use crate::scene::{drain, queue, receive, send, settle};
@@ -65,8 +65,9 @@ fn a_public_data_directory_keeps_working_with_a_warning() {
     assert_eq!(drain(&broker.client(), "q"), [json!(1)]);
 }
 
-/// Fills the disk, and then consumes the events of `q` one at a time.
-fn consume_on_a_full_disk(broker: &Broker, disk: &LoopDisk) {
+/// The broker is frozen meanwhile, since it stops if `dd` takes the space of a write in progress.
+fn fill(disk: &LoopDisk, broker: &Broker) {
+    broker.signal("STOP");
     // btrfs returns reserved space at each sync, so one round does not fill it.
     for size in ["bs=1M", "bs=4k", "bs=4k"] {
         let ballast = format!("of={}", disk.path().join(size).display());
@@ -74,12 +75,14 @@ fn consume_on_a_full_disk(broker: &Broker, disk: &LoopDisk) {
         fill.line("oflag=append conv=notrunc").run().failed();
         Cli::program("sync").arg("-f").arg(disk.path()).ok();
     }
-    let client = broker.client();
-    for number in 0..EVENTS {
-        let received = receive(&client, "q", 1);
-        assert_eq!(received[0]["event"]["data"], number);
-        settle(&client, "q", "ack", &received, json!({})).expect(200);
-    }
+    broker.signal("CONT");
+}
+
+/// Receives and acknowledges the next event of `q`, which must be this one.
+fn consume(client: &Client, number: u32) {
+    let received = receive(client, "q", 1);
+    assert_eq!(received[0]["event"]["data"], number);
+    settle(client, "q", "ack", &received, json!({})).expect(200);
 }
 
 fn send_events(broker: &Broker) {
@@ -96,7 +99,13 @@ fn receives_and_acks_go_on_when_btrfs_is_full() {
     let disk = LoopDisk::make_btrfs(BTRFS_MEBIBYTES);
     let broker = Broker::start_in(&disk.path().join("data"));
     send_events(&broker);
-    consume_on_a_full_disk(&broker, &disk);
+
+    fill(&disk, &broker);
+    let client = broker.client();
+    for number in 0..EVENTS {
+        consume(&client, number);
+    }
+
     let log = broker.log();
     assert!(
         !log.contains("removing a spare"),
@@ -117,6 +126,15 @@ fn receives_and_acks_go_on_when_the_log_is_copied_on_write() {
     copy.args([broker.data(), &data]).ok();
     broker.keep_data_in(data);
     broker.restart();
-    consume_on_a_full_disk(&broker, &disk);
+
+    let client = broker.client();
+    for number in 0..EVENTS {
+        // A flush of the tables can release their reserve, and so make room before the log writes.
+        if !broker.log().contains("removing a spare") {
+            fill(&disk, &broker);
+        }
+        consume(&client, number);
+    }
+
     assert_contains(&broker.log(), "removing a spare");
 }
