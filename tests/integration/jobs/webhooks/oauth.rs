@@ -124,10 +124,13 @@ fn a_valid_token_is_used_while_its_renewal_hangs() {
         let gate = Arc::clone(&gate);
         move |number| {
             let _open = (number > 1).then(|| gate.read());
-            token(number, 10)
+            // It stays valid for 5 s after its renewal is due, which outlasts a stall.
+            token(number, 30)
         }
     });
-    let (broker, endpoint) = (broker(), Endpoint::answering(200));
+    let (mut broker, endpoint) = (broker(), Endpoint::answering(200));
+    // A moved queue starts without a token.
+    broker.stop_shuffling();
     let client = broker.client();
     put_oauth_hook(&client, &endpoint, &issuer, json!({}));
 
