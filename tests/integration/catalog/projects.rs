@@ -155,10 +155,15 @@ fn change_by_hand(client: &Client, path: &str, fields: &Value) {
     client.update(path, &config);
 }
 
-/// The number of changes that the broker has recorded.
+/// The number of the last change that the broker has recorded. Moves do not count, since the
+/// harness can start them during any publish.
 fn writes(client: &Client) -> u64 {
-    let newest = client.read("/v1/audit?limit=1");
-    newest["items"][0]["sequence"].as_u64().unwrap_or(0)
+    let audit = client.read("/v1/audit?limit=1000");
+    let is_move = |record: &Value| record["action"].as_str().unwrap().contains(":move_");
+
+    let records = audit["items"].as_array().unwrap();
+    let newest = records.iter().find(|record| !is_move(record));
+    newest.map_or(0, |record| record["sequence"].as_u64().unwrap())
 }
 
 /// The token of a new user with these statements, beside the policy `viewer`.
