@@ -69,7 +69,10 @@ def slow_link(stack: ExitStack, url: str, bytes_per_second: int) -> str:
 
 
 def dead_end(stack: ExitStack, tls: ssl.SSLContext | None = None) -> str:
-    """Returns an https URL that closes during the handshake, or with `tls` during the request."""
+    """Returns the https URL of a server that closes each connection during the TLS handshake.
+
+    With `tls`, the server completes the handshake and closes once the request starts to arrive.
+    """
 
     def serve(client: socket.socket, reader: BufferedReader) -> None:
         if tls is None:

@@ -155,11 +155,12 @@ fn change_by_hand(client: &Client, path: &str, fields: &Value) {
     client.update(path, &config);
 }
 
-/// The number of the last change that the broker has recorded. Moves do not count, since the
-/// harness can start them during any publish.
+/// Returns the sequence number of the latest audit record. Moves are ignored, because the harness
+/// can start one during any publish.
 fn writes(client: &Client) -> u64 {
     let audit = client.read("/v1/audit?limit=1000");
-    let is_move = |record: &Value| record["action"].as_str().unwrap().contains(":move_");
+    let move_actions = ["queue:move_queue", "topic:move_queue"];
+    let is_move = |record: &Value| move_actions.contains(&record["action"].as_str().unwrap());
 
     let records = audit["items"].as_array().unwrap();
     let newest = records.iter().find(|record| !is_move(record));

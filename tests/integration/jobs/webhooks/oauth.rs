@@ -124,12 +124,12 @@ fn a_valid_token_is_used_while_its_renewal_hangs() {
         let gate = Arc::clone(&gate);
         move |number| {
             let _open = (number > 1).then(|| gate.read());
-            // It stays valid for 5 s after its renewal is due, which outlasts a stall.
+            // Renewal starts 5 s before this token expires. A push must happen in that time.
             token(number, 30)
         }
     });
     let (mut broker, endpoint) = (broker(), Endpoint::answering(200));
-    // A moved queue starts without a token.
+    // Moving the queue would discard its cached token.
     broker.stop_shuffling();
     let client = broker.client();
     put_oauth_hook(&client, &endpoint, &issuer, json!({}));

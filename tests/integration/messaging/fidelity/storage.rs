@@ -65,7 +65,8 @@ fn a_public_data_directory_keeps_working_with_a_warning() {
     assert_eq!(drain(&broker.client(), "q"), [json!(1)]);
 }
 
-/// The broker is frozen meanwhile, since it stops if `dd` takes the space of a write in progress.
+/// Fills the disk while the broker is paused. A running broker would shut down if `dd` took the
+/// last free space during a table write.
 fn fill(disk: &LoopDisk, broker: &Broker) {
     broker.signal("STOP");
     // btrfs returns reserved space at each sync, so one round does not fill it.
@@ -129,7 +130,7 @@ fn receives_and_acks_go_on_when_the_log_is_copied_on_write() {
 
     let client = broker.client();
     for number in 0..EVENTS {
-        // A flush of the tables can release their reserve, and so make room before the log writes.
+        // A table flush can free reserved disk space. Refill until a log write runs out of space.
         if !broker.log().contains("removing a spare") {
             fill(&disk, &broker);
         }

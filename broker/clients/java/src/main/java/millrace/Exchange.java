@@ -136,7 +136,7 @@ final class Exchange {
         deadline = Time.now() + seconds;
     }
 
-    /** The JDK may start a request although its handshake has failed. No byte of it leaves then. */
+    /** The JDK can call {@link #start} after a failed TLS handshake, although it sends nothing. */
     static boolean isHandshakeFailure(Throwable failure) {
         for (Throwable cause = failure; cause != null; cause = cause.getCause()) {
             if (cause instanceof SSLHandshakeException || isNotTls(cause)) {
@@ -146,7 +146,7 @@ final class Exchange {
         return false;
     }
 
-    /** The JDK reports this only for the first bytes of a connection. */
+    /** The JDK throws this only during the handshake, if the server's first bytes are not TLS. */
     private static boolean isNotTls(Throwable cause) {
         return cause instanceof SSLException
             && String.valueOf(cause.getMessage()).contains("nrecognized SSL message");

@@ -50,9 +50,9 @@ public class ConnectionTest extends ScriptedServer {
         }
     }
 
-    /** A race in the JDK gives this form to about one in a thousand requests to a plain port. */
+    /** Because of a race, the JDK sometimes wraps the handshake error in a read error. */
     @Test
-    public void aPlainPortIsAFailedHandshakeAlsoInsideAReadError() {
+    public void aHandshakeFailureIsFoundInsideAReadError() {
         String readError = "HTTP/1.1 header parser received no bytes";
         var plainPort = new SSLException("Unrecognized SSL message, plaintext connection?");
         var damagedResponse = new SSLException("Tag mismatch!");
