@@ -16,7 +16,7 @@ impl FormatVersion {
     pub const MIN: Self = Self(1);
     /// The newest that this broker reads and writes. There is no format 4: that number means "the
     /// newest" in the settings of release 0.1.0.
-    pub const MAX: Self = Self(6);
+    pub const MAX: Self = Self(7);
     /// The number after the newest. It changes no format and enables only [`Feature::Rehearsal`].
     /// Nodes configured to support it go through a whole upgrade, so that tests can exercise the
     /// feature gate.
@@ -192,6 +192,10 @@ pub enum Feature {
     /// be sent now, and pushes have `reject_statuses` and further OAuth fields. A queue records since
     /// when it has had its dead-letter queue. Nodes report refused publishes and pushed events.
     Pressure,
+    /// A message names its event, and a topic records an event's delay. The catalog keeps former
+    /// subscriptions whole. A redo records the revision of each decision and its counts, and keeps
+    /// the order of FIFO keys.
+    Repairs,
 }
 
 impl Feature {
@@ -200,6 +204,8 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
+            Self::Repairs => FormatVersion(7),
+            // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health
             | Self::PostponedChanges
