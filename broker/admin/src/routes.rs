@@ -158,6 +158,7 @@ fn subscribing() -> Vec<Route> {
         post("/v1/topics/{topic}/subscriptions/{subscription}/redo", "redo", redo::start).keyed().takes::<RedoBody>(true).returns::<RedoView<'_>>(202).errors(WRITE_ERRORS),
         get("/v1/topics/{topic}/subscriptions/{subscription}/redo", "get_redo", redo::show).returns::<RedoView<'_>>(200).errors(READ_ERRORS),
         get("/v1/topics/{topic}/subscriptions/{subscription}/redo/consumed", "list_redo_consumed", redo::consumed).query(redo::CONSUMED).returns::<Page<ConsumedView<'_>>>(200).errors(READ_ERRORS),
+        post("/v1/topics/{topic}/subscriptions/{subscription}/redo/steps", "redo_subscription", change::redo_subscription).takes::<ChangeRedo>(true).returns::<ChangeRedoStep>(200).errors(CHANGE),
         delete("/v1/topics/{topic}/subscriptions/{subscription}/redo", "stop_redo", redo::stop).returns::<RedoView<'_>>(200).errors(READ_ERRORS),
     ]
 }

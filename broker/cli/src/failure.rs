@@ -1,5 +1,6 @@
 //! The errors of commands, how they are printed, and their exit codes.
 
+use std::borrow::Cow;
 use std::process::ExitCode;
 
 use serde::Deserialize;
@@ -51,7 +52,7 @@ pub struct Problem {
     pub errors: Vec<Cause>,
     /// Advice for the user that depends on the command, and not only on the error code.
     #[serde(skip)]
-    pub advice: Option<&'static str>,
+    pub advice: Option<Cow<'static, str>>,
 }
 
 /// One of several causes of a problem.
@@ -136,7 +137,7 @@ impl std::fmt::Display for Problem {
             let pointer = output::one_line(cause.pointer.as_deref().unwrap_or(""));
             write!(f, "\n  {pointer}: {}", indented(&cause.detail))?;
         }
-        match self.advice {
+        match &self.advice {
             Some(advice) => write!(f, "\n  {advice}"),
             None => Ok(()),
         }
@@ -144,10 +145,14 @@ impl std::fmt::Display for Problem {
 }
 
 /// Adds `advice` to the error if it is a problem with this `code`.
-pub(crate) fn with_advice(error: anyhow::Error, code: &str, advice: &'static str) -> anyhow::Error {
+pub(crate) fn with_advice(
+    error: anyhow::Error,
+    code: &str,
+    advice: impl Into<Cow<'static, str>>,
+) -> anyhow::Error {
     match error.downcast::<Problem>() {
         Ok(mut problem) => {
-            problem.advice = (problem.code == code).then_some(advice);
+            problem.advice = (problem.code == code).then(|| advice.into());
             problem.into()
         }
         Err(other) => other,

@@ -156,7 +156,7 @@ async fn export(client: &mut Client, pin: &Pin) -> Result<()> {
         Ok(lookup) if lookup.is_secret => {
             let detail = format!("{name} is a secret lookup, which cannot be exported");
             bail!(Problem {
-                advice: Some("Stages can use its keys only through `hmac`."),
+                advice: Some("Stages can use its keys only through `hmac`.".into()),
                 ..Problem::local("forbidden", detail)
             });
         }

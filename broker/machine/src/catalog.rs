@@ -5,6 +5,7 @@
 
 mod account;
 mod alarm;
+mod archive;
 mod audit;
 mod audit_log;
 mod changes;
@@ -333,6 +334,10 @@ impl CatalogEdit<'_> {
                 resource,
             } => {
                 self.append_audit_record(actor, action, resource)?;
+                Ok(Outcome::Adopted(self.state.revision))
+            }
+            C::NoteRedo(note) => {
+                self.note_redo(*note)?;
                 Ok(Outcome::Adopted(self.state.revision))
             }
         })

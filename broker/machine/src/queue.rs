@@ -16,6 +16,7 @@ mod append;
 mod audit;
 mod close;
 pub(crate) mod collection;
+mod corrections;
 mod delays;
 mod entry;
 mod expire;

@@ -25,7 +25,8 @@ use millrace_model::log::command::Routed;
 use millrace_model::messaging::totals::TopicTotals;
 use millrace_model::observe::metric::{TopicState, TopicStats};
 use millrace_model::{
-    Decisions, Fault, PayloadRef, SubscriptionId, Tables, Timestamp, TopicId, limit,
+    Decisions, Fault, Feature, FormatVersion, PayloadRef, SubscriptionId, Tables, Timestamp,
+    TopicId, limit,
 };
 use serde::{Deserialize, Serialize};
 
@@ -209,15 +210,21 @@ impl Topics {
         payload: PayloadRef,
         event: &Routed,
         decisions: Decisions,
+        format: FormatVersion,
     ) -> u64 {
         let topic = self.topics.touch(id);
         if topic.accept(at, payload.len) {
             let rows = self.pending.entry(id).or_default();
             if rows.last().is_none_or(EventRow::is_full) {
-                rows.push(EventRow::new(payload.index, at));
+                let mut row = EventRow::new(payload.index, at);
+                row.delays = format.has(Feature::Repairs).then(Vec::new);
+                rows.push(row);
             }
             let row = rows.last_mut().expect("a row was just ensured");
             row.push(payload, event.id_crc, event.is_tried, decisions);
+            if let Some(delay_ms) = event.options.delay_ms {
+                row.note_delay(delay_ms);
+            }
         }
         topic.last
     }

@@ -3,6 +3,7 @@
 //!
 //! It may use every folder except `log`, `scope` and `ports`.
 
+mod archive;
 mod changes;
 mod links;
 mod lookups;
@@ -18,7 +19,8 @@ mod ties;
 mod uses;
 mod versions;
 
-pub use changes::{ChangeCursor, ChangeMember, Changes, RoutingChange};
+pub use archive::{ArchiveUse, FormerSubscription, WholeEntry};
+pub use changes::{ChangeCursor, ChangeMember, Changes, RedoTotals, RoutingChange};
 pub use lookups::{LookupUse, PinRole};
 pub use movable::Movable;
 pub use moves::{MoveCause, MoveRequest};
@@ -51,10 +53,9 @@ use crate::config::lookup::LookupVersion;
 use crate::config::plugin::PluginVersion;
 use crate::config::subscription::SubscriptionConfig;
 use crate::config::topic::TopicConfig;
-use crate::document::JsonDocument;
 use crate::filter::{Absence, FilterConfig};
 use crate::observe::alarm::{self};
-use crate::rollout::change::{Membership, OtherSide};
+use crate::rollout::change::Membership;
 use crate::rollout::deployment::{Deployment, OldState};
 use crate::rollout::version::Versions;
 use crate::time::Timestamp;
@@ -282,49 +283,6 @@ impl TopicRoute {
     }
 }
 
-/// A subscription as it was before a change or deletion, kept to explain its past decisions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FormerSubscription {
-    /// The topic.
-    pub topic: TopicId,
-    /// The revision that changed or deleted it.
-    pub until: Revision,
-    /// The subscription, without owner, deployments, versions and the configuration of its plugin.
-    pub subscription: Subscription,
-}
-
-impl FormerSubscription {
-    /// A subscription of `topic` as it was until the revision `until`.
-    #[must_use]
-    pub fn new(topic: TopicId, until: Revision, before: &Subscription) -> Self {
-        let mut subscription = before.clone();
-        subscription.deployments.clear();
-        subscription.settings.project = None;
-        subscription.owner = None;
-        subscription.versions = Versions::default();
-        let other_plugins = match subscription.membership.as_mut().map(Arc::make_mut) {
-            Some(Membership {
-                other: OtherSide::Present(rules),
-                ..
-            }) => &mut rules.version.stages[..],
-            _ => &mut [],
-        };
-        for plugin in subscription
-            .settings
-            .config
-            .all_plugins_mut()
-            .chain(other_plugins)
-        {
-            plugin.config = JsonDocument(serde_json::json!({}));
-        }
-        Self {
-            topic,
-            until,
-            subscription,
-        }
-    }
-}
-
 /// The catalog at one revision. It is immutable: a change creates a new catalog that shares the
 /// unchanged parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -381,8 +339,11 @@ pub struct Catalog {
     pub uses: Uses,
     /// The resource counts of each account.
     pub sizes: Sizes,
-    /// The last [`crate::limit::FORMER_SUBSCRIPTIONS_MAX`] former subscriptions, in order.
+    /// The former subscriptions, in order: the last [`crate::limit::FORMER_SUBSCRIPTIONS_MAX`], and
+    /// the whole ones for as long as events of their time can be retained.
     pub archived_subscriptions: SharedMap<u64, Arc<FormerSubscription>>,
+    /// The whole ones among them, by account. Not part of an account's view.
+    pub archive_use: ArchiveUse,
     /// The changes of routing, of all accounts even in the view of one.
     pub changes: Changes,
 }

@@ -65,6 +65,7 @@ pub use log::query::{Query, QueryResponse};
 pub use messaging::decision::{Decision, Decisions};
 pub use messaging::kind::{EntryMetadata, QueueKind};
 pub use messaging::notification::Notification;
+pub use messaging::origin::Origin;
 pub use messaging::receipt::Receipt;
 pub use messaging::stamp::Stamp;
 pub use millrace_event::json::{decimal, depth, document, exact, whole};

@@ -430,7 +430,7 @@ pub const STATE_IMPORT_SECONDS_MAX: u64 = 3_600;
 /// The longest reason of a deployment, in bytes.
 pub const DEPLOYMENT_REASON_BYTES_MAX: usize = 1_024;
 
-/// Most former subscription configurations that the catalog keeps to explain their decisions.
+/// The former subscriptions that the catalog keeps even if no retained event needs them.
 pub const FORMER_SUBSCRIPTIONS_MAX: u64 = 1_000;
 
 /// Most data groups of one cluster. Each has its own batches and elections, so a node should lead

@@ -8,6 +8,7 @@ pub mod intake;
 pub mod kind;
 pub mod memory;
 pub mod notification;
+pub(crate) mod origin;
 pub mod output;
 pub mod partition;
 pub mod receipt;

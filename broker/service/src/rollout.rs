@@ -5,13 +5,13 @@
 //! survives a change of leader.
 
 pub(crate) mod backtest;
-mod change_redo;
 pub(crate) mod changes;
 pub(crate) mod deployments;
 mod impact;
 mod lookup_changes;
 pub(crate) mod redo;
 mod rehearsal;
+mod repair;
 mod review;
 mod terms;
 pub(crate) mod trial;
@@ -41,7 +41,7 @@ pub struct RolloutState {
     /// Schedules the pages of all backtests fairly.
     backtest_turns: Background,
     rehearsals: rehearsal::Slots,
-    searches: wrong_messages::PausedSearches,
+    paused_redos: repair::PausedRedos,
 }
 
 impl RolloutState {
@@ -62,7 +62,7 @@ impl RolloutState {
             backtest_turns: Background::default(),
             watch: Arc::clone(watch),
             rehearsals: rehearsal::Slots::default(),
-            searches: wrong_messages::PausedSearches::default(),
+            paused_redos: repair::PausedRedos::default(),
         })
     }
 }

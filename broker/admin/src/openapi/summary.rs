@@ -32,6 +32,7 @@ const SUMMARIES: &[(&str, &str)] = &[
     ("ready", "Check that the node can serve requests"),
     ("receive", "Lease messages"),
     ("redo", "Reprocess retained events with another plugin version"),
+    ("redo_subscription", "Give retained events the version in force, one step at a time"),
     ("redrive", "Move dead letters back"),
     ("reject", "Dead-letter leased messages"),
     ("release", "Return leased messages that were not tried"),

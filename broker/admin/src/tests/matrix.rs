@@ -63,6 +63,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("redo", &["subscription:redrive subscription/orders/all", "topic:peek topic/orders", "subscription:put subscription/orders/all", "plugin:use plugin/p"]),
     ("get_redo", &["subscription:get subscription/orders/all"]),
     ("list_redo_consumed", &["subscription:get subscription/orders/all", "topic:peek topic/orders"]),
+    ("redo_subscription", &["subscription:redrive subscription/orders/all", "topic:peek topic/orders"]),
     ("stop_redo", &["subscription:redrive subscription/orders/all"]),
     ("list_admission_deployments", &["topic:get topic/orders"]),
     ("list_admission_versions", &["topic:get topic/orders"]),

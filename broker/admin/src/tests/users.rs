@@ -60,6 +60,7 @@ const BODIES: &[(&str, &str)] = &[
         "preview_admission",
         r#"{"plugin": {"name": "p", "version": "1"}}"#,
     ),
+    ("redo_subscription", r#"{"from": {"sequence": 1}}"#),
     ("replay", r#"{"from": {"sequence": 1}}"#),
     (
         "redo",

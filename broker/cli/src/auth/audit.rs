@@ -1,5 +1,6 @@
 //! `millrace audit`: lists the audit log, or appends it to a file.
 
+use std::fmt;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -35,6 +36,37 @@ pub struct AuditArgs {
 struct Record {
     operator: bool,
     subject: Option<String>,
+    redo: Option<Redo>,
+}
+
+#[derive(Deserialize)]
+struct Redo {
+    change: Option<u64>,
+    queues: Vec<RedoneQueue>,
+}
+
+#[derive(Deserialize)]
+struct RedoneQueue {
+    queue: String,
+    sent: u64,
+    retracted: u64,
+}
+
+impl fmt::Display for Redo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.change {
+            Some(number) => write!(f, "redo of change {number}")?,
+            None => write!(f, "redo")?,
+        }
+        for row in &self.queues {
+            write!(
+                f,
+                "; {}: {} sent, {} retracted",
+                row.queue, row.sent, row.retracted
+            )?;
+        }
+        Ok(())
+    }
 }
 
 #[derive(Deserialize)]
@@ -61,6 +93,10 @@ pub(crate) async fn run(args: AuditArgs) -> Result<()> {
             row["user"] = "(operator)".into();
         } else if let Some(subject) = record.subject {
             row["user"] = subject.into();
+        }
+        if let Some(redo) = record.redo {
+            let resource = row["resource"].as_str().unwrap_or_default();
+            row["resource"] = format!("{resource} ({redo})").into();
         }
     }
     out.items(&response, &COLUMNS, "the audit log is empty")

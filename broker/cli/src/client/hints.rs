@@ -19,6 +19,12 @@ impl Hints {
         line
     }
 
+    /// As [`Self::command`], with `arguments` that can be options.
+    pub(crate) fn command_with(&self, command: &str, arguments: &[String]) -> String {
+        let words = arguments.iter().map(|word| format!(" {}", quoted(word)));
+        self.command(command, &[]) + &String::from_iter(words)
+    }
+
     /// Adds the flags to a command line from the broker.
     pub(crate) fn complete(&self, command: &str) -> String {
         let (head, operands) = command.split_at(command.find(" -- ").unwrap_or(command.len()));

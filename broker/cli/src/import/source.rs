@@ -334,7 +334,8 @@ fn source_error(error: anyhow::Error) -> anyhow::Error {
         Ok(mut problem) => {
             problem.advice = matches!(problem.status, 401 | 403).then_some(
                 "Provide credentials with list, get and peek permissions: --from-token-file, \
-                 MILLRACE_FROM_TOKEN, --from-cert or --from-profile.",
+                 MILLRACE_FROM_TOKEN, --from-cert or --from-profile."
+                    .into(),
             );
             anyhow::Error::new(problem).context("cannot read the source")
         }

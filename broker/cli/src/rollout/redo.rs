@@ -264,7 +264,10 @@ fn summary(task: &Task, redo: &Redo) -> String {
     for (number, outcome) in [
         (redo.unparked, "removed from the parked list"),
         (redo.failed, &format!("failed and left unchanged: {why}")),
-        (redo.passed_over, "skipped because they go to a topic"),
+        (
+            redo.passed_over,
+            "skipped because they go to a topic, or their record is cut",
+        ),
         (redo.gone, "no longer retained"),
     ] {
         if number > 0 {

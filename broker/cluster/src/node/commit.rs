@@ -23,7 +23,10 @@ impl Node {
     ) -> impl Future<Output = Result<Outcome, Unavailable>> + '_ {
         // An audit record precedes operations on one group, which must not wait for the others.
         let changes_catalog = match &proposal.command {
-            Command::Catalog(command) => !matches!(**command, CatalogCommand::Note { .. }),
+            Command::Catalog(command) => !matches!(
+                **command,
+                CatalogCommand::Note { .. } | CatalogCommand::NoteRedo(_)
+            ),
             _ => false,
         };
         let revision_before = changes_catalog.then(|| self.catalog.load().revision);

@@ -310,6 +310,7 @@ pub(crate) enum WireQueryResponse {
     Time(Timestamp),
     Acceptances(Vec<Acceptance>),
     Records(Vec<EventRecord>),
+    Delays(Vec<(u64, Option<u64>)>),
 }
 
 /// The wire form of `Unavailable`.
@@ -383,6 +384,7 @@ impl WireQueryResponse {
             QueryResponse::Footprint(footprint) => Self::Footprint(footprint),
             QueryResponse::Timers(page) => Self::Timers(page),
             QueryResponse::Records(events) => Self::Records(events),
+            QueryResponse::Delays(delays) => Self::Delays(delays),
             QueryResponse::Acceptances(events) => Self::Acceptances(events),
             QueryResponse::Time(at) => Self::Time(at),
             QueryResponse::Catalog(_) | QueryResponse::Audit(_) => return None,
@@ -416,6 +418,7 @@ impl From<WireQueryResponse> for QueryResponse {
             WireQueryResponse::Footprint(footprint) => Self::Footprint(footprint),
             WireQueryResponse::Timers(page) => Self::Timers(page),
             WireQueryResponse::Records(events) => Self::Records(events),
+            WireQueryResponse::Delays(delays) => Self::Delays(delays),
             WireQueryResponse::Acceptances(events) => Self::Acceptances(events),
             WireQueryResponse::Time(at) => Self::Time(at),
         }

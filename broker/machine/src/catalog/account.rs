@@ -147,6 +147,7 @@ impl CatalogEdit<'_> {
         self.remove_alarm_state(name);
         if let Ok(account) = name.as_str().parse() {
             self.drop_changes_of(account);
+            self.shrink_archive(account, 0);
         }
         self.delete_named::<AccountConfig>(name, Expect::Any)
     }

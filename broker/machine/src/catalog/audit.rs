@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_model::catalog::{Subscription, Topic};
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
-use millrace_model::{Catalog, Fault, Name, Tables, limit};
+use millrace_model::{Catalog, Fault, Feature, Name, Tables, limit};
 
 use super::{
     CatalogState, account, alarm, audit_log, check_exists, component, cursor, deployment,
@@ -95,14 +95,15 @@ fn audit_moves(catalog: &Catalog, violations: &mut Vec<String>) {
 
 /// Checks the archive of replaced and deleted subscriptions, whose newest row is `last_number`.
 fn audit_archive(catalog: &Catalog, last_number: u64, violations: &mut Vec<String>) {
-    // The archive has exactly the newest rows, without a gap.
+    // Up to format 6 the archive has exactly the newest rows. Later, age and size decide.
     let first_number = 1 + last_number.saturating_sub(limit::FORMER_SUBSCRIPTIONS_MAX);
-    if !catalog
-        .archived_subscriptions
-        .keys()
-        .copied()
-        .eq(first_number..=last_number)
-    {
+    let mut numbers = catalog.archived_subscriptions.keys().copied();
+    let is_complete = if catalog.has(Feature::Repairs) {
+        numbers.all(|number| number <= last_number)
+    } else {
+        numbers.eq(first_number..=last_number)
+    };
+    if !is_complete {
         violations.push("the archive of subscriptions has missing or extra rows".to_owned());
     }
 

@@ -1,7 +1,7 @@
 //! The audit log: a hash chain with a record of each catalog change, written in the same log entry
 //! as the change.
 
-use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord};
+use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord, RedoCounts};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::row;
 use millrace_model::log::command::CatalogCommand;
@@ -60,6 +60,16 @@ impl CatalogEdit<'_> {
         action: String,
         resource: String,
     ) -> Result<(), Fault> {
+        self.append_audit_record_with(actor, action, resource, None)
+    }
+
+    pub(super) fn append_audit_record_with(
+        &mut self,
+        actor: Actor,
+        action: String,
+        resource: String,
+        redo: Option<RedoCounts>,
+    ) -> Result<(), Fault> {
         let previous_hash = read_hash(self.tables, self.state.audit_sequence)?;
         self.state.audit_sequence += 1;
         let record = AuditEntry {
@@ -69,6 +79,7 @@ impl CatalogEdit<'_> {
             action,
             resource,
             revision: self.state.revision,
+            redo,
         };
         let key = keys::audit_record(record.sequence);
         let chained = ChainedRecord::new(previous_hash, record);

@@ -114,6 +114,7 @@ impl CatalogEdit<'_> {
             opened,
             promoted: None,
             score: None,
+            redone: None,
             entries: BTreeSet::new(),
             cursors: BTreeMap::new(),
             bytes: 0,

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use millrace_model::auth::user::Key;
 use millrace_model::base::row;
 use millrace_model::catalog::{
-    FormerSubscription, Placement, Queue, SharedMap, Sizes, Stamp, Subscription, Topic, TopicRoute,
-    Uses,
+    ArchiveUse, Placement, Queue, SharedMap, Sizes, Stamp, Subscription, Topic, TopicRoute, Uses,
 };
 use millrace_model::config::lookup::LookupVersion;
 use millrace_model::observe::alarm::AlarmLogEntry;
@@ -60,10 +59,12 @@ impl CatalogState {
             whole: None,
             layout: Arc::new(super::layout::open(tables)?),
             recovery: crate::group::recovery::open(tables)?,
-            archived_subscriptions: load_archive(tables)?,
+            archived_subscriptions: SharedMap::new(),
+            archive_use: ArchiveUse::default(),
             changes: super::changes::records::load(tables)?,
         };
 
+        super::archive::load(tables, &mut catalog)?;
         each_tagged(tables, keys::CATALOG_QUEUE, |_, value| {
             let queue = row::decode_json("a queue of the catalog", value)?;
             add_queue(&mut catalog, queue);
@@ -187,16 +188,4 @@ fn load_last_changes(tables: &dyn Tables) -> Result<BTreeMap<TopicId, Revision>,
         Ok(())
     })?;
     Ok(topics)
-}
-
-/// Loads the replaced and deleted subscriptions, by their numbers in the archive.
-fn load_archive(tables: &dyn Tables) -> Result<SharedMap<u64, Arc<FormerSubscription>>, Fault> {
-    let mut archive = SharedMap::new();
-    each_tagged(tables, keys::FORMER, |key, value| {
-        let number = keys::sequence(key).ok_or_else(|| damaged("a former subscription"))?;
-        let former = row::decode_json("a former subscription", value)?;
-        archive.insert(number, Arc::new(former));
-        Ok(())
-    })?;
-    Ok(archive)
 }

@@ -6,14 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_model::base::row;
-use millrace_model::catalog::{FormerSubscription, SharedMap, Stamp, Subscription, TopicRoute};
+use millrace_model::catalog::{SharedMap, Stamp, Subscription, TopicRoute};
 use millrace_model::config::subscription::{DestinationRef, PluginBinding};
 use millrace_model::filter::FilterConfig;
 use millrace_model::log::command::{CatalogUpdate, Expect};
 use millrace_model::rollout::deployment::{Deployment, DeploymentDetails};
 use millrace_model::{
-    Catalog, Feature, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, TopicId,
-    Versioned, limit,
+    Catalog, Feature, Name, Outcome, Refusal, SubscriptionConfig, SubscriptionId, Versioned, limit,
 };
 
 use super::account::LimitedKind;
@@ -78,7 +77,7 @@ impl CatalogEdit<'_> {
         });
 
         if let Some(before) = &before {
-            self.archive_subscription(route.topic.id, before);
+            self.archive_subscription(&route.topic, before);
         }
         let group = route.topic.group;
         // Without this reference, the route can be changed in place instead of copied.
@@ -198,7 +197,7 @@ impl CatalogEdit<'_> {
         let uses = &mut Arc::make_mut(self.catalog).uses;
         uses.remove_subscription(topic, subscription);
         self.push_topic_update(&route.topic, CatalogUpdate::SubscriptionDeleted { id });
-        self.archive_subscription(route.topic.id, subscription);
+        self.archive_subscription(&route.topic, subscription);
         self.tables.remove(&keys::subscription(route.topic.id, id));
         drop(route);
         self.change_route(topic, |subscriptions| {
@@ -260,21 +259,6 @@ impl CatalogEdit<'_> {
             .collect();
         for topic in &topics {
             self.invalidate_plans(topic);
-        }
-    }
-
-    /// Archives a subscription as it was before this revision, and drops the oldest archived one.
-    pub(super) fn archive_subscription(&mut self, topic: TopicId, before: &Subscription) {
-        let former = FormerSubscription::new(topic, self.state.revision, before);
-        self.state.last_archive_number += 1;
-        let number = self.state.last_archive_number;
-        self.tables
-            .put(&keys::former(number), row::encode_json(&former));
-        let archive = &mut Arc::make_mut(self.catalog).archived_subscriptions;
-        archive.insert(number, Arc::new(former));
-        if let Some(oldest) = number.checked_sub(limit::FORMER_SUBSCRIPTIONS_MAX) {
-            archive.remove(&oldest);
-            self.tables.remove(&keys::former(oldest));
         }
     }
 

@@ -192,7 +192,7 @@ impl CatalogEdit<'_> {
             let id = subscription.id;
             self.tables.remove(&keys::subscription(topic.id, id));
             self.push_topic_update(topic, CatalogUpdate::SubscriptionDeleted { id });
-            self.archive_subscription(topic.id, subscription);
+            self.archive_subscription(topic, subscription);
         }
 
         self.tables

@@ -12,14 +12,13 @@ use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::state::Size;
 use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::{
-    Decision, Decisions, Fault, Feature, Outcome, PayloadRef, Refusal, SubscriptionId, Tables,
-    TopicId, limit,
+    Decision, Decisions, Fault, Feature, Origin, Outcome, PayloadRef, Refusal, SubscriptionId,
+    Tables, TopicId, limit,
 };
 
 use crate::Machine;
-use crate::messaging::parked::EventRef;
 use crate::messaging::payloads::take_payloads;
-use crate::messaging::plan::Plan;
+use crate::messaging::plan::{Plan, SplitPlan};
 use crate::plugin_state::values;
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
@@ -331,7 +330,7 @@ impl Machine<dyn Tables> {
             None => None,
         };
         let intake = self.intake_for_step(id, payloads);
-        let retained = EventRef {
+        let retained = Origin {
             topic,
             sequence: event.sequence,
         };
@@ -341,7 +340,10 @@ impl Machine<dyn Tables> {
             Some((sequence, parked)) => {
                 self.replan_parked(id, sequence, &parked, plan, payloads)?
             }
-            None => self.execute_if_fits(plan, payloads, Some(retained), intake)?,
+            None => {
+                let split = SplitPlan::new(plan, intake, None, Some(retained));
+                self.execute_if_fits(plan, &split, payloads)?
+            }
         };
 
         // An event that was parked without a plugin call comes without a decision. It gets one

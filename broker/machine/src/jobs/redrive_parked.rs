@@ -10,12 +10,14 @@ use millrace_model::log::command::{Park, RedriveParked, Replanned};
 use millrace_model::log::outcome::ParkedRedriven;
 use millrace_model::log::query::DeliveryRecordQuery;
 use millrace_model::messaging::decision::EventOutputs;
-use millrace_model::{Fault, Feature, Outcome, PayloadRef, Refusal, SubscriptionId, Tables};
+use millrace_model::{
+    Fault, Feature, Origin, Outcome, PayloadRef, Refusal, SubscriptionId, Tables,
+};
 
 use crate::Machine;
-use crate::messaging::parked::{EventRef, ParkedRow};
+use crate::messaging::parked::ParkedRow;
 use crate::messaging::payloads::{payload_at, take_payloads};
-use crate::messaging::plan::{Plan, PlanSequences};
+use crate::messaging::plan::{Plan, PlanSequences, SplitPlan};
 use crate::plugin_state::values::EXPIRE_NOTHING;
 use crate::storage::keys;
 
@@ -112,7 +114,9 @@ impl Machine<dyn Tables> {
         };
 
         let intake = self.intake_for_repair(payloads);
-        let result = self.execute_if_fits(remaining_plan, payloads, parked.retained, intake)?;
+        let mut split = SplitPlan::new(remaining_plan, intake, None, parked.retained);
+        split.retained_elsewhere = parked.retained_elsewhere;
+        let result = self.execute_if_fits(remaining_plan, &split, payloads)?;
         let Ok(mut sequences) = result else {
             return Ok(result);
         };
@@ -121,7 +125,8 @@ impl Machine<dyn Tables> {
             sequences.insert_kept_park(&plan.parked[..index], plan.elsewhere, sequence);
             let payload = payload_at(payloads, park.payload)?;
             self.tables.retain(payload, 1);
-            let new_row = ParkedRow::new(&park, payload, parked.parked_at, parked.retained);
+            let mut new_row = ParkedRow::new(&park, payload, parked.parked_at, parked.retained);
+            new_row.retained_elsewhere = parked.retained_elsewhere;
             let key = keys::parked(subscription, sequence);
             self.tables.put(&key, row::encode(&new_row));
         } else {
@@ -152,10 +157,10 @@ impl Machine<dyn Tables> {
         &mut self,
         redrive: &RedriveParked,
         event: &Replanned,
-        retained: Option<EventRef>,
+        retained: Option<Origin>,
         sequences: PlanSequences,
     ) -> Result<(), Fault> {
-        let Some(EventRef { topic, sequence }) = retained else {
+        let Some(Origin { topic, sequence }) = retained else {
             return Ok(());
         };
         if event.decisions.is_empty() {

@@ -138,6 +138,10 @@ impl Machine<dyn Tables> {
                 let records = self.topics.records(&self.tables, *topic, *from, *limit);
                 records.map(QueryResponse::Records)
             }
+            Query::Delays { topic, from, limit } => {
+                let delays = self.topics.delays(&self.tables, *topic, *from, *limit);
+                delays.map(QueryResponse::Delays)
+            }
             Query::Acceptances { topic, from, limit } => {
                 let events = self.topics.acceptances(&self.tables, *topic, *from, *limit);
                 events.map(QueryResponse::Acceptances)

@@ -3,9 +3,13 @@
 //! Each source numbers its deliveries, and the inbox stores the last number applied. So a batch
 //! that is sent again after a lost response or a change of leader has no effect.
 
-use millrace_model::log::command::{Deliver, OutboxItem, OutboxTarget, Park};
+use millrace_model::log::command::{
+    Deliver, OutboxItem, OutboxTarget, Park, Receiver, RestoreOrder,
+};
 use millrace_model::messaging::totals::Entrance;
-use millrace_model::{Fault, GroupId, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp};
+use millrace_model::{
+    Fault, GroupId, Origin, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp,
+};
 use serde::{Deserialize, Serialize};
 
 use super::parked::ParkedRow;
@@ -74,14 +78,10 @@ impl Machine<dyn Tables> {
     /// Whether a delivery must wait until its queue or topic has opened here. Only then is its
     /// sequence known.
     fn must_wait(&self, source: GroupId, to: &OutboxTarget) -> bool {
-        match to {
-            OutboxTarget::Queue { queue, .. }
-            | OutboxTarget::DeadLetter { queue, .. }
-            | OutboxTarget::Repaired { queue, .. } => {
-                self.moves.awaited_from(*queue) == Some(source)
-            }
-            OutboxTarget::Parked { subscription, .. } => {
-                let phase = self.topic_moves.phase_of(*subscription);
+        match to.receiver() {
+            Receiver::Queue(queue) => self.moves.awaited_from(queue) == Some(source),
+            Receiver::ParkedList(subscription) => {
+                let phase = self.topic_moves.phase_of(subscription);
                 // A moving topic without a forwarding target is arriving here.
                 phase.is_some_and(|phase| phase.forward_to().is_none() && !phase.accepts_events())
             }
@@ -113,7 +113,10 @@ impl Machine<dyn Tables> {
     ) -> Result<bool, Fault> {
         // The clock of the other leader may be ahead.
         let at = carried.accepted_at.min(self.state.time);
-        let is_repair = matches!(carried.to, OutboxTarget::Repaired { .. });
+        let is_repair = matches!(
+            carried.to,
+            OutboxTarget::Repaired { .. } | OutboxTarget::Replacement { .. }
+        );
         let arrival = |delay_ms, marks| Arrival {
             payload,
             delay_ms,
@@ -162,7 +165,20 @@ impl Machine<dyn Tables> {
                     plugin,
                     fuel,
                 };
-                self.apply_park(at, &park, payload)?
+                self.apply_park(at, &park, None, payload)?
+            }
+            OutboxTarget::ParkedFrom { origin, park } => {
+                self.apply_park(at, &park, Some(origin), payload)?
+            }
+            OutboxTarget::Replacement {
+                queue,
+                delay_ms,
+                marks,
+                replaces,
+            } => self.apply_replacement(queue, replaces, arrival(delay_ms, marks))?,
+            OutboxTarget::Order(order) => {
+                self.apply_order(order, payload)?;
+                return Ok(true);
             }
         };
 
@@ -184,22 +200,64 @@ impl Machine<dyn Tables> {
         Ok(true)
     }
 
+    /// Puts a correction in the place of a wrong message, or else appends or forwards it.
+    fn apply_replacement(
+        &mut self,
+        id: QueueId,
+        replaces: u64,
+        arrival: Arrival,
+    ) -> Result<bool, Fault> {
+        if let Some(queue) = self.queues.touch(id) {
+            if queue.replace(&mut self.tables, self.state.time, replaces, &arrival)? {
+                return Ok(true);
+            }
+        } else if let Some(group) = self.forwarding_target(id) {
+            let to = OutboxTarget::Replacement {
+                queue: id,
+                delay_ms: arrival.delay_ms,
+                marks: arrival.marks,
+                replaces,
+            };
+            let accepted_at = arrival.accepted_at.unwrap_or(self.state.time);
+            self.send_to_group(group, arrival.payload, accepted_at, to);
+            return Ok(true);
+        }
+        self.apply_entry(id, arrival)
+    }
+
+    /// Restores the order of a FIFO queue, or sends the order after the corrections.
+    fn apply_order(&mut self, order: Box<RestoreOrder>, payload: PayloadRef) -> Result<(), Fault> {
+        if let Some(queue) = self.queues.touch(order.queue) {
+            queue.restore_order(&mut self.tables, self.state.time, &order)?;
+        } else if let Some(group) = self.forwarding_target(order.queue) {
+            self.tables.retain(payload, 1);
+            self.send_to_group(group, payload, self.state.time, OutboxTarget::Order(order));
+        }
+        Ok(())
+    }
+
     /// Parks or forwards an event. Returns `false` if its subscription was deleted.
     fn apply_park(
         &mut self,
         at: Timestamp,
         park: &Park,
+        origin: Option<Origin>,
         payload: PayloadRef,
     ) -> Result<bool, Fault> {
         if let Some(group) = self.topic_moves.forward_to(park.subscription) {
-            self.send_to_group(group, payload, at, plan::remote_park(park));
+            let to = match origin {
+                Some(origin) => plan::remote_park(park).with_origin(origin),
+                None => plan::remote_park(park),
+            };
+            self.send_to_group(group, payload, at, to);
             return Ok(true);
         }
         let deleted_key = keys::numbered(keys::DELETED_SUBSCRIPTION, park.subscription.0);
         if self.tables.get(&deleted_key)?.is_some() {
             return Ok(false);
         }
-        let parked = ParkedRow::new(park, payload, at, None);
+        let mut parked = ParkedRow::new(park, payload, at, None);
+        parked.retained_elsewhere = origin;
         self.parked
             .park(&mut self.tables, park.subscription, &parked);
         Ok(true)

@@ -8,7 +8,7 @@ use millrace_model::base::row;
 use millrace_model::log::command::{Discard, Park};
 use millrace_model::log::query::ParkedEvent;
 use millrace_model::{
-    Fault, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, Timestamp, TopicId, limit,
+    Fault, Origin, Outcome, PayloadRef, Refusal, SubscriptionId, Tables, Timestamp, limit,
 };
 use serde::{Deserialize, Serialize};
 
@@ -16,13 +16,6 @@ use crate::Machine;
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 use crate::storage::scan::{damaged, each_row};
-
-/// Identifies a retained event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct EventRef {
-    pub(crate) topic: TopicId,
-    pub(crate) sequence: u64,
-}
 
 /// The row of a parked event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,8 +26,11 @@ pub(crate) struct ParkedRow {
     pub(crate) detail: String,
     pub(crate) plugin: Option<String>,
     /// The topic and sequence of the event, if this group retains it.
-    pub(crate) retained: Option<EventRef>,
+    pub(crate) retained: Option<Origin>,
     pub(crate) fuel: u64,
+    /// The same, if another group retains the event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) retained_elsewhere: Option<Origin>,
 }
 
 impl ParkedRow {
@@ -42,7 +38,7 @@ impl ParkedRow {
         park: &Park,
         payload: PayloadRef,
         parked_at: Timestamp,
-        retained: Option<EventRef>,
+        retained: Option<Origin>,
     ) -> Self {
         Self {
             payload,
@@ -52,6 +48,7 @@ impl ParkedRow {
             plugin: park.plugin.clone(),
             retained,
             fuel: park.fuel,
+            retained_elsewhere: None,
         }
     }
 

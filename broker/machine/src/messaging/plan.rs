@@ -11,11 +11,12 @@ use millrace_model::log::command::{Delivery, OutboxTarget, Park, RemoteTargets, 
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::{
-    Decision, Decisions, Fault, GroupId, PayloadRef, QueueId, Refusal, Revision, Tables, limit,
+    Decision, Decisions, Fault, Feature, GroupId, Origin, PayloadRef, QueueId, Refusal, Revision,
+    Tables, limit,
 };
 
 use super::outbox::OutboxRow;
-use super::parked::{EventRef, ParkedRow};
+use super::parked::ParkedRow;
 use super::payloads::payload_at;
 use crate::Machine;
 
@@ -61,8 +62,10 @@ pub(crate) struct SplitPlan<'a> {
     intake: EnqueueReason,
     /// The delay of the event, for deliveries without their own.
     delay_ms: Option<u64>,
-    /// The topic and sequence of the event, if it is retained.
-    retained: Option<EventRef>,
+    /// The topic and sequence of the event, if this group retains it.
+    retained: Option<Origin>,
+    /// The same, if another group does.
+    pub(crate) retained_elsewhere: Option<Origin>,
 }
 
 /// The sequences that the deliveries and parks of a plan got in this group, in order.
@@ -77,7 +80,7 @@ impl<'a> SplitPlan<'a> {
         plan: Plan<'a>,
         intake: EnqueueReason,
         delay_ms: Option<u64>,
-        retained: Option<EventRef>,
+        retained: Option<Origin>,
     ) -> Self {
         let mut split = Self {
             deliveries: Cow::Borrowed(plan.deliveries),
@@ -86,6 +89,7 @@ impl<'a> SplitPlan<'a> {
             intake,
             delay_ms,
             retained,
+            retained_elsewhere: None,
         };
         if !plan.elsewhere.is_empty() {
             split.move_remote(plan.elsewhere);
@@ -285,15 +289,13 @@ impl Machine<dyn Tables> {
     pub(crate) fn execute_if_fits(
         &mut self,
         plan: Plan<'_>,
+        split: &SplitPlan<'_>,
         payloads: &[PayloadRef],
-        retained: Option<EventRef>,
-        intake: EnqueueReason,
     ) -> Result<Result<PlanSequences, Refusal>, Fault> {
-        let split = SplitPlan::new(plan, intake, None, retained);
-        if let Err(refusal) = self.check_fits(&split) {
+        if let Err(refusal) = self.check_fits(split) {
             return Ok(Err(refusal));
         }
-        self.retain_and_execute(plan, &split, payloads).map(Ok)
+        self.retain_and_execute(plan, split, payloads).map(Ok)
     }
 
     /// Retains the payloads of `plan`, and executes it. `split` is the same plan, and must fit.
@@ -318,17 +320,24 @@ impl Machine<dyn Tables> {
         revision: Revision,
         payloads: &[PayloadRef],
     ) -> Result<PlanSequences, Fault> {
+        let mut origin = None;
+        if self.format.has(Feature::Repairs) {
+            origin = plan.retained.or(plan.retained_elsewhere);
+        }
+
         let mut sequences = PlanSequences::default();
         for delivery in plan.deliveries.iter() {
             let payload = payload_at(payloads, delivery.payload)?;
-            let delivery = with_event_delay(delivery, plan.delay_ms);
+            let mut delivery = with_event_delay(delivery, plan.delay_ms);
+            delivery.marks.origin = origin;
             let sequence = self.deliver(&delivery, payload, plan.intake)?;
             sequences.entries.push(sequence);
         }
 
         for park in plan.parked.iter() {
             let payload = payload_at(payloads, park.payload)?;
-            let parked = ParkedRow::new(park, payload, self.state.time, plan.retained);
+            let mut parked = ParkedRow::new(park, payload, self.state.time, plan.retained);
+            parked.retained_elsewhere = plan.retained_elsewhere;
             let sequence = self
                 .parked
                 .park(&mut self.tables, park.subscription, &parked);
@@ -340,7 +349,10 @@ impl Machine<dyn Tables> {
                 payload: payload_at(payloads, *payload)?,
                 revision,
                 accepted_at: self.state.time,
-                to: to.clone(),
+                to: match origin {
+                    Some(origin) => to.clone().with_origin(origin),
+                    None => to.clone(),
+                },
             };
             if let Some(queue) = to.queue() {
                 self.fill_vacancy(queue, outgoing.payload);

@@ -13,11 +13,11 @@ use millrace_model::messaging::intake::EnqueueReason;
 use millrace_model::messaging::partition;
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
-    Fault, KeyScope, Outcome, PayloadRef, QueueId, Refusal, Revision, Stamp, Tables, TopicId,
+    Fault, KeyScope, Origin, Outcome, PayloadRef, QueueId, Refusal, Revision, Stamp, Tables,
+    TopicId,
 };
 
 use super::close::refuse_closed;
-use super::parked::EventRef;
 use super::payloads::{payload_at, take_payloads};
 use super::plan::{self, Plan, SplitPlan};
 use crate::Machine;
@@ -243,7 +243,7 @@ impl Machine<dyn Tables> {
         let delay_ms = planned.event.options.delay_ms_at(self.state.time);
         let retained = planned.topic.and_then(|topic| {
             let sequence = self.topics.next_retained(topic)?;
-            Some(EventRef { topic, sequence })
+            Some(Origin { topic, sequence })
         });
         SplitPlan::new(planned.plan(), EnqueueReason::New, delay_ms, retained)
     }
@@ -265,8 +265,9 @@ impl Machine<dyn Tables> {
                 let decisions =
                     sequences.into_decisions(&event.decisions, planned.plan(), self.state.revision);
                 let payload = payload_at(payloads, 0)?;
+                let at = self.state.time;
                 self.topics
-                    .accept(topic, self.state.time, payload, event, decisions)
+                    .accept(topic, at, payload, event, decisions, self.format)
             }
             None => sequences.first_entry(),
         };

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::values;
 use crate::Machine;
-use crate::messaging::plan::Plan;
+use crate::messaging::plan::{Plan, SplitPlan};
 use crate::storage::keys;
 use crate::storage::records::{Record, Records};
 
@@ -84,7 +84,8 @@ impl Machine<dyn Tables> {
         payloads: &[PayloadRef],
     ) -> Result<Result<(), Refusal>, Fault> {
         let plan = Plan::new(event, advance.revision, &advance.elsewhere);
-        if let Err(refusal) = self.execute_if_fits(plan, payloads, None, intake)? {
+        let split = SplitPlan::new(plan, intake, None, None);
+        if let Err(refusal) = self.execute_if_fits(plan, &split, payloads)? {
             return Ok(Err(refusal));
         }
         let id = advance.subscription;

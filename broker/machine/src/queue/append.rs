@@ -44,13 +44,27 @@ impl Queue {
             self.skip_to(self.rules.first_transaction);
         }
 
-        let sequence = self.row.tail;
+        let (entry, due) = self.entry_for(at, &arrival);
+        let entry = Entry {
+            letter: arrival.letter,
+            ..entry
+        };
+        self.row.totals.enter(arrival.entrance, entry.bytes());
+        self.push(tables, at, entry, due)
+    }
+
+    /// Returns the entry for an arrival, without its letter, and when it becomes ready.
+    #[inline]
+    pub(super) fn entry_for(&self, at: Timestamp, arrival: &Arrival) -> (Entry, Timestamp) {
         let delay_ms = arrival.delay_ms.unwrap_or(self.rules.delay_ms);
         let enqueued_at = arrival.accepted_at.unwrap_or(at);
         assert!(enqueued_at <= at, "nothing is accepted later than now");
-        let stamp = self.stamp(at, &arrival);
-        let mut entry = Entry::new(arrival.payload, enqueued_at, arrival.letter);
-        entry.stamp = stamp;
+
+        let mut entry = Entry::new(arrival.payload, enqueued_at, None);
+        entry.stamp = self.stamp(at, arrival);
+        if !entry.stamp.is_none() {
+            entry.origin = arrival.marks.origin;
+        }
         if self.rules.kind.has_lanes() {
             entry.lane = Some(arrival.marks.lane.unwrap_or_default());
         }
@@ -62,7 +76,19 @@ impl Queue {
             Some(expiry) if !arrival.is_repair || expiry > at => Some(expiry),
             _ => self.rules.ttl_ms.map(|ttl_ms| due.max(at).plus_ms(ttl_ms)),
         };
+        (entry, due)
+    }
 
+    /// Stores an entry that was never received at the end of the queue, and returns its sequence.
+    #[inline]
+    pub(super) fn push(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        mut entry: Entry,
+        due: Timestamp,
+    ) -> Result<u64, Fault> {
+        let sequence = self.row.tail;
         if due > at {
             self.delay(tables, sequence, &mut entry, due);
         }
@@ -83,7 +109,6 @@ impl Queue {
         self.row.tail += 1;
         self.row.entries += 1;
         self.row.bytes += entry.bytes();
-        self.row.totals.enter(arrival.entrance, entry.bytes());
         assert!(self.row.oldest <= at, "time does not go back");
         Ok(sequence)
     }

@@ -1,7 +1,7 @@
 //! The row of an entry: one event in one queue.
 
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
-use millrace_model::{EntryMetadata, Fault, Lane, PayloadRef, Stamp, Timestamp, base::row};
+use millrace_model::{EntryMetadata, Fault, Lane, Origin, PayloadRef, Stamp, Timestamp, base::row};
 use serde::{Deserialize, Serialize};
 
 /// The row of an entry.
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 /// - `due` is set while the entry is delayed, and may stay set once it is ready. The queue's delays
 ///   decide which it is.
 /// - `first_received_at` is set exactly when `receive_count` is not 0.
+/// - An entry with an origin has a stamp, since only the last fields of a row can be omitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) payload: PayloadRef,
@@ -31,6 +32,9 @@ pub(crate) struct Entry {
     /// Makes the message id unique. Omitted while unset, so that format 1 can read the row.
     #[serde(skip_serializing_if = "Stamp::is_none")]
     pub(crate) stamp: Stamp,
+    /// The event that it was made from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
 }
 
 /// The nonce and the end of a lease.
@@ -58,6 +62,7 @@ impl Entry {
             lane: None,
             expires_at: None,
             stamp: Stamp::None,
+            origin: None,
         }
     }
 
@@ -79,6 +84,7 @@ impl Entry {
             lane: self.lane,
             expires_at: self.expires_at,
             stamp: self.stamp,
+            origin: self.origin,
         }
     }
 

@@ -361,6 +361,7 @@ impl Queue {
             lane: moved.marks.lane,
             expires_at: moved.marks.expires_at,
             stamp: moved.marks.stamp,
+            origin: moved.marks.origin,
             is_late: moved.is_late,
             ..Entry::new(payload, moved.enqueued_at, moved.dead_letter.clone())
         };

@@ -89,6 +89,8 @@ impl Queue {
             dead_letter: entry.letter,
             payload: entry.payload,
             stamp: entry.stamp,
+            origin: entry.origin,
+            lane: entry.origin.and(entry.lane),
         }
     }
 

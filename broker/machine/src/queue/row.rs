@@ -32,7 +32,7 @@ pub(crate) struct QueueRow {
     /// The order in which the lanes (keys or priorities) are served.
     pub(crate) turns: Turns,
     pub(crate) acked: AckedRange,
-    /// Whether a rewind has appended entries behind others that were accepted later.
+    /// Whether a rewind or a redo has appended entries behind others that were accepted later.
     pub(crate) was_rewound: bool,
     /// The time of the last receive, in a queue with `idle_seconds`.
     pub(crate) used_at: Timestamp,

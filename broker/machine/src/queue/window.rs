@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
-use millrace_model::{PayloadRef, Stamp, Timestamp};
+use millrace_model::{Origin, PayloadRef, Stamp, Timestamp};
 
 use super::entry::Entry;
 
@@ -26,6 +26,7 @@ pub(crate) struct FreshEntry {
     pub(crate) is_late: bool,
     pub(crate) expires_at: Option<Timestamp>,
     pub(crate) stamp: Stamp,
+    pub(crate) origin: Option<Origin>,
 }
 
 /// The next fresh entries.
@@ -81,6 +82,7 @@ impl Window {
             is_late: entry.is_late,
             expires_at: entry.expires_at,
             stamp: entry.stamp,
+            origin: entry.origin,
         });
     }
 
@@ -135,6 +137,7 @@ impl From<FreshEntry> for Entry {
             is_late: fresh.is_late,
             expires_at: fresh.expires_at,
             stamp: fresh.stamp,
+            origin: fresh.origin,
             ..Self::new(fresh.payload, fresh.enqueued_at, fresh.letter)
         }
     }

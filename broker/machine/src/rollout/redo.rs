@@ -18,7 +18,8 @@ use millrace_model::log::query::DeliveryRecordQuery;
 use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::redo::{RedoCounts, RedoTask};
 use millrace_model::{
-    Decisions, Fault, Feature, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId, Tables, limit,
+    Decisions, Fault, Feature, Origin, Outcome, PayloadRef, QueueId, Refusal, SubscriptionId,
+    Tables, TopicId, limit,
 };
 
 use crate::Machine;
@@ -206,6 +207,12 @@ impl Machine<dyn Tables> {
             task.next = redo.next;
             task.found = counts_before;
         }
+        if self.format.has(Feature::Repairs) {
+            let passed = redo.next..task.next;
+            task.found.passed_over +=
+                self.topics
+                    .count_cut_off(&self.tables, task.topic, redo.subscription, passed)?;
+        }
 
         self.topics
             .add_decisions(&mut self.tables, task.topic, self.state.time, decided)?;
@@ -262,7 +269,7 @@ impl Machine<dyn Tables> {
 
         correction.count(&mut task.found);
         self.retract(&correction)?;
-        let sent_record = self.send_missing(&correction, &payloads)?;
+        let sent_record = self.send_missing(&correction, task.topic, &payloads)?;
 
         let details = redo.details.as_ref();
         let redone_by = match details.and_then(|details| details.config_digest.as_ref()) {
@@ -456,12 +463,15 @@ impl Machine<dyn Tables> {
     fn send_missing(
         &mut self,
         correction: &Correction<'_>,
+        topic: TopicId,
         payloads: &[PayloadRef],
     ) -> Result<Decisions, Fault> {
         let redo = correction.redo;
         let missing = correction.missing();
         let plan = build_plan(redo, &missing);
-        let split = SplitPlan::new(plan, self.intake_for_repair(payloads), None, None);
+        let sequence = correction.event.sequence;
+        let origin = Origin { topic, sequence };
+        let split = SplitPlan::new(plan, self.intake_for_repair(payloads), None, Some(origin));
         let sequences = self.retain_and_execute(plan, &split, payloads)?;
         Ok(sequences.into_decisions(&correction.event.decisions, plan, self.state.revision))
     }

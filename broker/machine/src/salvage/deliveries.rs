@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::log::command::{Delivered, OutboxTarget};
+use millrace_model::log::command::{Delivered, Receiver};
 use millrace_model::{Catalog, Fault, GroupId, Revision, SubscriptionId};
 
 use super::Salvage;
@@ -121,15 +121,9 @@ impl Salvage<'_> {
         let mut dropped = 0;
         let mut by_group = BTreeMap::<_, Vec<_>>::new();
         for item in batch.deliver.items {
-            let group = match &item.to {
-                OutboxTarget::Queue { queue, .. }
-                | OutboxTarget::DeadLetter { queue, .. }
-                | OutboxTarget::Repaired { queue, .. } => {
-                    catalog.queue(*queue).map(|queue| queue.group)
-                }
-                OutboxTarget::Parked { subscription, .. } => {
-                    subscription_groups.get(subscription).copied()
-                }
+            let group = match item.to.receiver() {
+                Receiver::Queue(queue) => catalog.queue(queue).map(|queue| queue.group),
+                Receiver::ParkedList(list) => subscription_groups.get(&list).copied(),
             };
             match group {
                 Some(group) => by_group.entry(group).or_default().push(item),

@@ -1,11 +1,13 @@
 //! Reads and searches the retained events of a topic.
 
+use std::ops::Range;
+
 use millrace_model::log::query::{
     DeliveryRecordQuery, DeliveryRecords, EventRecord, EventsWanted, RetainedEventRef,
     RetainedEvents,
 };
 use millrace_model::rollout::change::Acceptance;
-use millrace_model::{Decisions, Fault, Tables, TopicId, limit};
+use millrace_model::{Decisions, Fault, SubscriptionId, Tables, TopicId, limit};
 
 use super::row::{EVENTS_MAX, EventRow};
 use super::{Topic, Topics};
@@ -128,6 +130,61 @@ impl Topics {
             .filter(|event| event.sequence >= from)
             .take(limit)
             .collect())
+    }
+
+    /// Counts the events whose records were cut at their limit, and do not say whether a
+    /// subscription took them.
+    pub(crate) fn count_cut_off(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        subscription: SubscriptionId,
+        sequences: Range<u64>,
+    ) -> Result<u64, Fault> {
+        let topic = self.topics.get(id).cloned().unwrap_or_default();
+        let from = sequences.start.max(topic.first);
+        let length = sequences.end.saturating_sub(from) as usize;
+
+        let mut count = 0;
+        for numbered in topic.rows_from(tables, id, from, length)? {
+            let row = &numbered.row;
+            for sequence in from.max(numbered.first)..sequences.end.min(numbered.first + row.len())
+            {
+                let position = position(numbered.first, sequence);
+                if row.is_cut(position) && row.outputs_of(position, subscription).is_none() {
+                    count += 1;
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    /// Returns the publishers' delays of the events from `from` on whose rows record them.
+    pub(crate) fn delays(
+        &self,
+        tables: &dyn Tables,
+        id: TopicId,
+        from: u64,
+        limit: u32,
+    ) -> Result<Vec<(u64, Option<u64>)>, Fault> {
+        let topic = self.topics.get(id).cloned().unwrap_or_default();
+        let from = from.max(topic.first);
+        let limit = limit.min(limit::PAGE_ITEMS_MAX);
+        let wanted = from..from + u64::from(limit);
+
+        let mut events = Vec::new();
+        for numbered in topic.rows_from(tables, id, from, limit as usize)? {
+            let Some(delays) = &numbered.row.delays else {
+                continue;
+            };
+            let sequences = numbered.first..numbered.first + numbered.row.len();
+            for sequence in sequences.filter(|sequence| wanted.contains(sequence)) {
+                let position = position(numbered.first, sequence);
+                let delay = delays.iter().find(|(delayed, _)| *delayed == position);
+                events.push((sequence, delay.map(|(_, delay_ms)| *delay_ms)));
+            }
+        }
+        Ok(events)
     }
 
     /// Returns the records of up to `limit` retained events, from the sequence `from` on.

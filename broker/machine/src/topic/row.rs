@@ -4,7 +4,7 @@
 use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::rollout::change::Acceptance;
 use millrace_model::{
-    Decisions, Fault, PayloadRef, Revision, SubscriptionId, Timestamp, base::row,
+    Decisions, Fault, PayloadRef, Revision, SubscriptionId, Timestamp, base::row, limit,
 };
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,10 @@ pub(crate) struct EventRow {
     /// Later decisions from redrives, cursors and redos, each with the position of its event. The
     /// first decision of each belongs to the subscription that made it.
     later: Vec<(u32, Decisions)>,
+    /// The delays that publishers asked for, in milliseconds, each with the position of its event.
+    /// `None` before format 7, which did not record them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) delays: Option<Vec<(u32, u64)>>,
 }
 
 /// The location of an event's payload in the log entry's body, and the CRC-32C of its id.
@@ -51,6 +55,7 @@ impl EventRow {
             events: Vec::new(),
             runs: Vec::new(),
             later: Vec::new(),
+            delays: None,
         }
     }
 
@@ -84,6 +89,14 @@ impl EventRow {
             is_tried,
         });
         self.extend_runs(decisions);
+    }
+
+    /// Records the delay of the last event.
+    pub(super) fn note_delay(&mut self, delay_ms: u64) {
+        let position = u32::try_from(self.events.len() - 1).expect("a row has few events");
+        if let Some(delays) = &mut self.delays {
+            delays.push((position, delay_ms));
+        }
     }
 
     fn extend_runs(&mut self, decisions: Decisions) {
@@ -124,6 +137,12 @@ impl EventRow {
             let (run, offset) = self.find_run(position)?;
             run.outputs_of(offset, subscription)
         })
+    }
+
+    /// Whether more subscriptions may have taken the event at `position` than its record lists.
+    pub(super) fn is_cut(&self, position: u32) -> bool {
+        self.find_run(position)
+            .is_some_and(|(run, _)| run.first.decisions.len() >= limit::DECISIONS_KEPT_MAX)
     }
 
     /// Returns how each event was accepted. `first` is the sequence of the first.

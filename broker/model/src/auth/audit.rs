@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::base::digest::{self, Digest};
 use crate::base::id::{KeyId, Revision};
@@ -42,6 +43,31 @@ pub struct AuditEntry {
     pub resource: String,
     /// The revision of the catalog after the change.
     pub revision: Revision,
+    /// What a step of a redo has done.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redo: Option<RedoCounts>,
+}
+
+/// The messages that a step of a redo has sent and deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = AuditedRedo)]
+pub struct RedoCounts {
+    /// The number of the change; `null` for the redo of one subscription.
+    pub change: Option<u64>,
+    /// The counts by queue.
+    pub queues: Vec<QueueCounts>,
+}
+
+/// The messages that redos have sent to one queue, and deleted from it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = RedoneMessages)]
+pub struct QueueCounts {
+    /// The queue.
+    pub queue: String,
+    /// Missing messages that were sent.
+    pub sent: u64,
+    /// Wrong messages that were deleted.
+    pub retracted: u64,
 }
 
 /// A record with the hash that chains it to the previous one.

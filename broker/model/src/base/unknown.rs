@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// Why a part of a result is missing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UnknownReason {
     /// The events are outside of the sample.
@@ -43,6 +43,18 @@ pub enum UnknownReason {
     SearchIncomplete,
     /// The queue of a wrong message was deleted.
     QueueDeleted,
+    /// Nothing would replace a wrong message, and nobody has consented to its deletion.
+    Unreplaced,
+    /// Another version than that of the mistake has routed the events.
+    Edited,
+    /// The routing that handled the events can no longer be reproduced.
+    NoHistory,
+    /// The subscription did not exist when the events were published.
+    LaterSubscription,
+    /// A correction would follow later messages of its FIFO key.
+    OutOfOrder,
+    /// The right message would have expired by now.
+    Expired,
 }
 
 impl UnknownReason {
@@ -75,6 +87,15 @@ impl UnknownReason {
             Self::OtherRouting => "events that subscriptions outside of the change now route anew",
             Self::SearchIncomplete => "events whose wrong message was not found within the limits",
             Self::QueueDeleted => "events with a wrong message in a deleted queue",
+            Self::Unreplaced => "events with a wrong message that nothing would replace",
+            Self::Edited => {
+                "events that another version routed, with a result that neither side of the change \
+                 gives"
+            }
+            Self::NoHistory => "events whose recorded result no kept version reproduces",
+            Self::LaterSubscription => "events from before a subscription that would now take them",
+            Self::OutOfOrder => "events whose correction would follow later messages of its key",
+            Self::Expired => "events whose right message would have expired",
         }
     }
 }
@@ -98,13 +119,18 @@ pub struct Unknowns(Vec<Unknown>);
 impl Unknowns {
     /// Adds to the gap with this reason.
     pub fn add(&mut self, reason: UnknownReason, count: u64) {
+        self.add_described(reason, count, reason.detail());
+    }
+
+    /// As [`Self::add`], where the usual `detail` would not fit.
+    pub fn add_described(&mut self, reason: UnknownReason, count: u64, detail: &str) {
         if let Some(gap) = self.0.iter_mut().find(|gap| gap.reason == reason) {
             gap.count += count;
         } else if count > 0 {
             self.0.push(Unknown {
                 reason,
                 count,
-                detail: reason.detail().to_owned(),
+                detail: detail.to_owned(),
             });
         }
     }

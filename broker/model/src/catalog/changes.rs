@@ -6,14 +6,18 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ProjectRecord, SharedMap};
+use crate::auth::audit::{Actor, QueueCounts};
 use crate::base::account::Account;
 use crate::base::id::{Revision, SubscriptionId, TopicId};
 use crate::base::name::Name;
 use crate::base::refusal::Refusal;
+use crate::config::pipeline::PluginBinding;
+use crate::limit;
 use crate::rollout::change::{
     Acceptance, ChangeState, MemberConfig, MemberName, Rules, Side, Transition, TrialTerms,
 };
 use crate::rollout::score::Figures;
+use crate::time::Timestamp;
 
 /// A numbered change of routing. Its names are full names, also in an account's view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,9 +51,47 @@ pub struct RoutingChange {
     pub cursors: BTreeMap<SubscriptionId, ChangeCursor>,
     /// The stored size of the members, in bytes.
     pub bytes: usize,
+    /// What its redos have done, if they have done anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redone: Option<RedoTotals>,
     /// The members by id, which for a topic is its admission id. They have a row of their own.
     #[serde(skip)]
     pub members: Arc<BTreeMap<SubscriptionId, ChangeMember>>,
+}
+
+/// The sums over all redos of a change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedoTotals {
+    /// When the last correction was made.
+    pub at: Timestamp,
+    /// Who made it.
+    pub by: Actor,
+    /// The first [`limit::REDONE_QUEUES_MAX`] queues, sorted by the names that the account uses.
+    pub queues: Vec<QueueCounts>,
+}
+
+impl RedoTotals {
+    /// Adds the counts of a step.
+    pub fn add(&mut self, at: Timestamp, by: &Actor, queues: &[QueueCounts]) {
+        self.at = at;
+        self.by = by.clone();
+
+        for counts in queues {
+            let search = self
+                .queues
+                .binary_search_by(|total| total.queue.cmp(&counts.queue));
+            match search {
+                Ok(index) => {
+                    self.queues[index].sent += counts.sent;
+                    self.queues[index].retracted += counts.retracted;
+                }
+                Err(index) if self.queues.len() < limit::REDONE_QUEUES_MAX => {
+                    self.queues.insert(index, counts.clone());
+                }
+                Err(_) => {}
+            }
+        }
+    }
 }
 
 /// Both sides of one topic or subscription.
@@ -86,6 +128,14 @@ impl ChangeMember {
         }
     }
 
+    /// The old and the new admission, if it is a topic and they differ.
+    #[must_use]
+    pub fn admissions(&self) -> Option<[&[PluginBinding]; 2]> {
+        let old = &self.old.as_ref()?.version.stages[..];
+        let new = &self.new.as_ref()?.version.stages[..];
+        (self.name.subscription.is_none() && old != new).then_some([old, new])
+    }
+
     /// The fields in which its sides differ; none if it is added or removed.
     #[must_use]
     pub fn fields(&self) -> Vec<&'static str> {
@@ -110,6 +160,14 @@ impl RoutingChange {
             topic: member.name.topic.short(self.account),
             subscription: member.name.subscription.clone(),
         })
+    }
+
+    /// Whether another change has one of its members.
+    #[must_use]
+    pub fn shares_a_member(&self, other: &Self) -> bool {
+        let names = BTreeSet::from_iter(self.members.values().map(|member| &member.name));
+        let mut others = other.members.values();
+        others.any(|member| names.contains(&member.name))
     }
 
     /// The state that it had at a revision; `None` before it was opened.

@@ -262,6 +262,34 @@ impl Catalog {
         leads_to(one, other) || leads_to(other, one)
     }
 
+    /// The rolled-back changes that a promoted one tries again, newest first: those on its paths
+    /// since its members were last changed, if they have its project or one of its members. Needs
+    /// the whole catalog.
+    #[must_use]
+    pub fn attempts_before(&self, change: &RoutingChange) -> Vec<&Arc<RoutingChange>> {
+        let mut attempts = Vec::new();
+        if change.state != ChangeState::Promoted {
+            return attempts;
+        }
+
+        let changes = self.changes.of(change.account);
+        for earlier in changes.filter(|other| other.number < change.number) {
+            let shares_member = change.shares_a_member(earlier);
+            if earlier.state == ChangeState::Promoted && shares_member {
+                break;
+            }
+
+            let is_related = || {
+                shares_member
+                    || (earlier.project == change.project && self.share_a_path(earlier, change))
+            };
+            if earlier.state == ChangeState::RolledBack && is_related() {
+                attempts.push(earlier);
+            }
+        }
+        attempts
+    }
+
     /// Says why undoing a promoted change would give a routing that nobody wrote, if it would.
     /// Needs the whole catalog.
     #[must_use]

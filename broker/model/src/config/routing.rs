@@ -129,3 +129,14 @@ impl Destination {
         }
     }
 }
+
+impl<'a> DestinationRef<'a> {
+    /// The name, if it is a queue.
+    #[must_use]
+    pub fn queue(self) -> Option<&'a Name> {
+        match self {
+            Self::Queue(name) => Some(name),
+            Self::Topic(_) => None,
+        }
+    }
+}

@@ -22,3 +22,9 @@ pub const CHANGES_KEPT_MAX: usize = 100;
 
 /// Maximum total size of those, in bytes. The newest change is kept in any case.
 pub const CHANGES_KEPT_BYTES_MAX: usize = 32 << 20;
+
+/// Most closed changes of an account that are kept because their events may be retained.
+pub const CHANGES_NEEDED_MAX: usize = 5_000;
+
+/// Maximum total size of an account's whole former subscriptions, in bytes.
+pub const FORMER_SUBSCRIPTIONS_BYTES_MAX: usize = 32 << 20;

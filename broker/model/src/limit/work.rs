@@ -55,3 +55,13 @@ pub const PROJECT_DIGESTS_MAX: usize = 64;
 
 /// Longest field name or digest in a project record, in bytes.
 pub const PROJECT_WORD_BYTES_MAX: usize = 32;
+
+/// Most waiting messages of one FIFO key that a redo moves behind a correction.
+pub const REDO_KEY_MOVES_MAX: usize = 1_000;
+
+/// Most messages that can arrive in a FIFO queue between a redo's look at it and its corrections,
+/// if these are to be put in order. The state machine reads them in one command.
+pub const REDO_ARRIVALS_MAX: u64 = 50_000;
+
+/// Most queues for which a change, or one audit record, stores the counts of redos.
+pub const REDONE_QUEUES_MAX: usize = 1_000;

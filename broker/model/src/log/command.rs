@@ -32,13 +32,13 @@ use serde::{Deserialize, Serialize};
 use crate::base::encoding::json_text;
 use crate::base::id::QueueId;
 
-pub use across::{Deliver, Delivered, OutboxItem, OutboxTarget, RemoteTargets};
+pub use across::{Deliver, Delivered, OutboxItem, OutboxTarget, Receiver, RemoteTargets};
 pub use adopt::{Adopt, CatalogUpdate};
 pub use catalog::CatalogCommand;
 pub use change::{ChangeAction, MemberWrite, OpenChange, UpdateChange};
 pub use close::{Close, CloseIf};
 pub use conclude::{Concluded, EndTransaction};
-pub use correct::{CorrectEvents, EventCorrection, Withhold};
+pub use correct::{CorrectEvents, EventCorrection, RedoNote, RestoreOrder, Withhold};
 pub use cursor::{Advance, Migrate, Replay, SetState, StageState};
 pub use expect::Expect;
 pub use import::{CopiedMessage, CopiedPark, Import, ImportItem, ImportTarget};

@@ -133,6 +133,7 @@ impl Decision {
                 .map(|message| message.content_hash)
                 .collect(),
             details: Some(details),
+            provenance: self.edited.take().and_then(|edited| edited.provenance),
         });
     }
 }

@@ -1,5 +1,7 @@
 //! Read-only queries of a group, and their responses.
 
+mod peeked;
+
 use serde::{Deserialize, Serialize};
 
 use crate::auth::audit::ChainedRecord;
@@ -13,18 +15,18 @@ use crate::config::queue::QueueCounters;
 use crate::jobs::cursor::Cursor;
 use crate::jobs::redrive::RedriveTask;
 use crate::log::outcome::{Accepted, Lease};
-use crate::messaging::dead_letter::DeadLetterOrigin;
 use crate::messaging::decision::{Decisions, EventOutputs};
 use crate::messaging::intake::FreeCapacity;
 use crate::messaging::partition::Handover;
 use crate::messaging::receipt::Receipt;
-use crate::messaging::stamp::Stamp;
 use crate::messaging::state;
 use crate::messaging::timer::{TimerPage, TimerSelection};
 use crate::rollout::change::Acceptance;
 use crate::rollout::redo::RedoTask;
 use crate::time::Timestamp;
 use std::sync::Arc;
+
+pub use peeked::{EntryState, PeekedEntry};
 
 /// A query. It runs between two batches, against the applied state.
 ///
@@ -199,6 +201,15 @@ pub enum Query {
         /// The maximum number of events. Large records make a shorter page.
         limit: u32,
     },
+    /// The delays that publishers gave retained events. Needs [`crate::Feature::Repairs`].
+    Delays {
+        /// The topic.
+        topic: TopicId,
+        /// The first sequence.
+        from: u64,
+        /// The maximum number of events.
+        limit: u32,
+    },
 }
 
 /// All that a topic has recorded of an event.
@@ -332,6 +343,9 @@ pub enum QueryResponse {
     Acceptances(Vec<Acceptance>),
     /// The records of retained events, oldest first.
     Records(Vec<EventRecord>),
+    /// The sequence of each event, and its delay in milliseconds. Events from before format 7 are
+    /// missing.
+    Delays(Vec<(u64, Option<u64>)>),
 }
 
 /// The deliveries that a subscription made of a range of retained events.
@@ -365,58 +379,6 @@ pub struct RetainedEventRef {
     pub accepted_at: Timestamp,
     /// The stored event.
     pub payload: PayloadRef,
-}
-
-/// One entry as peek shows it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeekedEntry {
-    /// Its sequence.
-    pub sequence: u64,
-    /// Its state.
-    pub state: EntryState,
-    /// When it was enqueued.
-    pub enqueued_at: Timestamp,
-    /// Its receive count.
-    pub receive_count: u32,
-    /// When it was received first.
-    pub first_received_at: Option<Timestamp>,
-    /// When its lease or delay ends. For a ready entry, from format 5: when the last one ended.
-    pub visible_at: Option<Timestamp>,
-    /// Its origin, if it is a dead letter.
-    pub dead_letter: Option<Box<DeadLetterOrigin>>,
-    /// The stored event.
-    pub payload: PayloadRef,
-    /// Its stamp. It is not sent between nodes, so only a read at the leader has it.
-    #[serde(skip)]
-    pub stamp: Stamp,
-}
-
-impl PeekedEntry {
-    /// Since when a ready entry has been ready.
-    #[must_use]
-    pub fn ready_at(&self) -> Timestamp {
-        self.visible_at.unwrap_or(self.enqueued_at)
-    }
-
-    /// When it can be received, unless it is ready.
-    #[must_use]
-    pub fn hidden_until(&self) -> Option<Timestamp> {
-        if self.state == EntryState::Ready {
-            return None;
-        }
-        self.visible_at
-    }
-}
-
-/// The state of a queue entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum EntryState {
-    /// A receive may take it.
-    Ready,
-    /// Its delay has not ended.
-    Delayed,
-    /// It is under a lease.
-    Leased,
 }
 
 /// One parked event.

@@ -47,6 +47,31 @@ pub struct Edited {
     /// format 1.
     #[serde(skip)]
     pub details: Option<Vec<Detail>>,
+    /// Set in a record that a redo has rewritten, unless the publish made the whole decision. Needs
+    /// `details`, and [`Feature::Repairs`](crate::Feature).
+    #[serde(skip)]
+    pub provenance: Option<Box<Provenance>>,
+}
+
+/// When a decision was made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Decided {
+    /// With the event's acceptance.
+    #[default]
+    AtPublish,
+    /// By a cursor, a redrive or `plugin redo` at this revision. These continue an event's path.
+    Later(Revision),
+    /// By a redo at this revision, which planned the whole path again.
+    InRedo(Revision),
+}
+
+/// Which routing has made the messages of a decision.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provenance {
+    /// When it was made.
+    pub decided: Decided,
+    /// The queues that redos have corrected since, while they left others, with their revisions.
+    pub corrected: Vec<(QueueId, Revision)>,
 }
 
 /// The data that a topic records of a delivery besides its position and form.
@@ -84,27 +109,33 @@ impl RecordedStatus {
     }
 }
 
-/// A nested struct cannot grow, so the details are a third variant of the `Option` around it.
+/// A nested struct cannot grow, so later fields are further variants of the `Option` around it.
 mod detailed {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::{Detail, Edited};
+    use super::{Detail, Edited, Provenance};
 
     #[derive(Serialize, Deserialize)]
-    enum Encoded<E, D> {
+    enum Encoded<E, D, P> {
         None,
         Some(E),
         Detailed(E, D),
+        Rewritten(E, D, P),
     }
 
     pub(super) fn serialize<S: Serializer>(
         edited: &Option<Edited>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let encoded = match edited.as_ref().map(|edited| (edited, &edited.details)) {
+        let encoded = match edited {
             None => Encoded::None,
-            Some((edited, None)) => Encoded::Some(edited),
-            Some((edited, Some(details))) => Encoded::Detailed(edited, details),
+            Some(edited) => match (&edited.details, &edited.provenance) {
+                (None, _) => Encoded::Some(edited),
+                (Some(details), None) => Encoded::Detailed(edited, details),
+                (Some(details), Some(provenance)) => {
+                    Encoded::Rewritten(edited, details, provenance)
+                }
+            },
         };
         encoded.serialize(serializer)
     }
@@ -112,12 +143,17 @@ mod detailed {
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<Edited>, D::Error> {
-        let encoded = Encoded::<Edited, Vec<Detail>>::deserialize(deserializer)?;
+        let encoded = Encoded::<Edited, Vec<Detail>, Box<Provenance>>::deserialize(deserializer)?;
         Ok(match encoded {
             Encoded::None => None,
             Encoded::Some(edited) => Some(edited),
             Encoded::Detailed(edited, details) => Some(Edited {
                 details: Some(details),
+                ..edited
+            }),
+            Encoded::Rewritten(edited, details, provenance) => Some(Edited {
+                details: Some(details),
+                provenance: Some(provenance),
                 ..edited
             }),
         })
@@ -136,6 +172,12 @@ impl Decision {
             .as_ref()
             .map_or(&[][..], |edited| &edited.content_hashes);
         content_hashes.get(place).copied().unwrap_or(0)
+    }
+
+    /// Which routing has made its messages, if a redo has recorded that.
+    #[must_use]
+    pub fn provenance(&self) -> Option<&Provenance> {
+        self.edited.as_ref()?.provenance.as_deref()
     }
 
     /// A reason, cut to [`limit::DECISION_REASON_BYTES_MAX`].
@@ -362,6 +404,7 @@ mod tests {
             bytes: 9,
             content_hashes: vec![7],
             details,
+            provenance: None,
         };
         let detailed = Some(edited(Some(vec![Detail::default()])));
         for (edited, bytes) in [

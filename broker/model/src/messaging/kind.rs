@@ -6,7 +6,8 @@ use utoipa::ToSchema;
 use crate::base::id::Lane;
 use crate::event::Event;
 use crate::limit;
-use crate::messaging::stamp::{Stamp, Stamped};
+use crate::messaging::origin::Origin;
+use crate::messaging::stamp::Stamp;
 use crate::time::Timestamp;
 
 /// The metadata that a queue needs of an event, which is not read again after it was accepted.
@@ -19,24 +20,47 @@ pub struct EntryMetadata {
     pub expires_at: Option<Timestamp>,
     /// The stamp that its entry gets; without one, the queue chooses.
     pub stamp: Stamp,
+    /// The event that it was made from. Only the state machine sets it.
+    pub origin: Option<Origin>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct EncodedEntryMetadata(Option<Lane>, Stamped<Timestamp>);
+struct EncodedEntryMetadata(Option<Lane>, EncodedRest);
+
+/// A nested struct cannot grow, so later fields are further variants of the expiry's `Option`.
+#[derive(Serialize, Deserialize)]
+enum EncodedRest {
+    None,
+    Expiry(Timestamp),
+    Stamped(Option<Timestamp>, Stamp),
+    WithOrigin(Option<Timestamp>, Stamp, Origin),
+}
 
 impl From<EntryMetadata> for EncodedEntryMetadata {
     fn from(marks: EntryMetadata) -> Self {
-        Self(marks.lane, Stamped::new(marks.expires_at, marks.stamp))
+        let rest = match (marks.expires_at, marks.stamp, marks.origin) {
+            (None, Stamp::None, None) => EncodedRest::None,
+            (Some(expiry), Stamp::None, None) => EncodedRest::Expiry(expiry),
+            (expiry, stamp, None) => EncodedRest::Stamped(expiry, stamp),
+            (expiry, stamp, Some(origin)) => EncodedRest::WithOrigin(expiry, stamp, origin),
+        };
+        Self(marks.lane, rest)
     }
 }
 
 impl From<EncodedEntryMetadata> for EntryMetadata {
-    fn from(EncodedEntryMetadata(lane, expires_at): EncodedEntryMetadata) -> Self {
-        let (expires_at, stamp) = expires_at.split();
+    fn from(EncodedEntryMetadata(lane, rest): EncodedEntryMetadata) -> Self {
+        let (expires_at, stamp, origin) = match rest {
+            EncodedRest::None => (None, Stamp::None, None),
+            EncodedRest::Expiry(expiry) => (Some(expiry), Stamp::None, None),
+            EncodedRest::Stamped(expiry, stamp) => (expiry, stamp, None),
+            EncodedRest::WithOrigin(expiry, stamp, origin) => (expiry, stamp, Some(origin)),
+        };
         Self {
             lane,
             expires_at,
             stamp,
+            origin,
         }
     }
 }
@@ -82,6 +106,7 @@ impl QueueKind {
             lane: self.lane(event, key),
             expires_at: event.expires_at(),
             stamp: Stamp::None,
+            origin: None,
         }
     }
 

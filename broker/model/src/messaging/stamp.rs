@@ -107,7 +107,7 @@ mod tests {
             let mut marks = EntryMetadata {
                 lane,
                 expires_at,
-                stamp: Stamp::None,
+                ..EntryMetadata::default()
             };
             let mut accepted = Accepted {
                 sequence: 300,

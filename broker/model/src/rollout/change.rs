@@ -21,7 +21,7 @@ use crate::rollout::deployment::{Deploy, Mode};
 use crate::time::Timestamp;
 pub use hazard::{Hazards, OUTAGE_EVENTS_MIN, is_accepted};
 pub use member::{MemberConfig, MemberName, Membership, OtherSide, Rules};
-pub use redo::{ChangeRedo, ChangeRedoStep, RedoneQueue};
+pub use redo::{AdmissionChoice, ChangeRedo, ChangeRedoStep, ChangeRole, RedoneQueue};
 pub use score::{ChangeScore, ChangeScores, Failures, Trace, TracedDecision, TracedTopic};
 
 /// The routing before a change, or after it.
@@ -33,6 +33,17 @@ pub enum Side {
     Old,
     /// After the change.
     New,
+}
+
+impl Side {
+    /// The opposite side.
+    #[must_use]
+    pub fn other(self) -> Self {
+        match self {
+            Self::Old => Self::New,
+            Self::New => Self::Old,
+        }
+    }
 }
 
 /// The state of a change.

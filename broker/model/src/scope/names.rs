@@ -423,6 +423,7 @@ fn with_config(name: &mut Name, config: &mut impl Names, change: Change<'_>) {
 }
 
 impl Names for CatalogCommand {
+    #[expect(clippy::too_many_lines, reason = "a table: one arm for each command")]
     fn names(&mut self, change: Change<'_>) {
         use CatalogCommand as C;
         match self {
@@ -493,6 +494,7 @@ impl Names for CatalogCommand {
             | C::NoteAlarm(_)
             | C::UpdateChange(_)
             | C::PutPart { .. }
+            | C::NoteRedo(_)
             | C::Note { .. } => {}
         }
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use data_encoding::HEXLOWER_PERMISSIVE;
 use millrace_cli::output::Output;
-use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord};
+use millrace_model::auth::audit::{Actor, AuditEntry, ChainedRecord, RedoCounts};
 use millrace_model::base::digest::Digest;
 use millrace_model::base::id::{KeyId, Revision};
 use millrace_model::{Name, Timestamp};
@@ -29,6 +29,7 @@ struct Saved {
     resource: String,
     version: u64,
     hash: String,
+    redo: Option<RedoCounts>,
 }
 
 /// Checks that each record follows the one before it.
@@ -78,6 +79,7 @@ impl Saved {
             action: self.action,
             resource: self.resource,
             revision: Revision(self.version),
+            redo: self.redo,
         };
         let hash = digest(&self.hash)?;
         Some(ChainedRecord { record, hash })

@@ -9,6 +9,13 @@ use crate::auth::access::{Action, PrincipalId, Resource};
 use crate::base::lookup;
 use crate::{Auth, Principal, ServiceError};
 
+impl Principal {
+    /// Whether the audit log records the caller's operations in data groups.
+    pub(crate) fn is_audited(self) -> bool {
+        self.who.is_operator() || self.who.is_user()
+    }
+}
+
 impl Auth<'_> {
     /// The records of changes with a smaller number than `before`, the newest first.
     ///
@@ -49,10 +56,22 @@ impl Auth<'_> {
         action: Action,
         resource: Resource<'_>,
     ) -> Result<(), ServiceError> {
-        if !principal.who.is_operator() && !principal.who.is_user() {
+        if principal.is_audited() {
+            self.check_exists(resource).await?;
+        }
+        self.audit_former(principal, action, resource).await
+    }
+
+    /// As [`Self::audit`], for a resource that may have been deleted.
+    pub(crate) async fn audit_former(
+        self,
+        principal: Principal,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> Result<(), ServiceError> {
+        if !principal.is_audited() {
             return Ok(());
         }
-        self.check_exists(resource).await?;
         // All accounts share one audit log.
         let access = AccessRequest::new(action, resource).within(self.context.account());
         let access = access.read_by(Account::DEFAULT);

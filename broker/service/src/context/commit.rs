@@ -144,6 +144,7 @@ query_results! {
     Records => Vec<millrace_model::log::query::EventRecord>,
     Counters => QueueCounters,
     Decisions => Option<Vec<Decisions>>,
+    Delays => Vec<(u64, Option<u64>)>,
     Events => RetainedEvents,
     Handover => millrace_model::messaging::partition::Handover,
     LastUse => Timestamp,

@@ -1,5 +1,6 @@
 //! Finds the messages of an event that are no longer where its topic recorded them: dead letters,
-//! redriven ones, and those that another group has numbered.
+//! redriven ones, and those that another group has numbered. A message is recognized by its origin,
+//! or by its content if it is from before format 7.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +11,9 @@ use millrace_model::catalog::{Queue, Topic};
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::{PeekedEntry, RetainedEventRef};
 use millrace_model::messaging::output::{self, UNTOUCHED};
-use millrace_model::{Catalog, Event, GroupId, Name, PayloadRef, Timestamp};
+use millrace_model::{
+    Catalog, Event, Feature, GroupId, Name, Origin, PayloadRef, QueueKind, Timestamp,
+};
 use tokio::time::Instant;
 
 use super::Observe;
@@ -31,7 +34,10 @@ struct WantedMessage {
     /// The queue to search.
     queue: Arc<Queue>,
     /// In a dead-letter queue: the source queue, and the message's sequence there if known.
-    origin: Option<(Name, Option<u64>)>,
+    source: Option<(Name, Option<u64>)>,
+    origin: Origin,
+    /// Whether the event has no other message in the queue, so that the origin suffices.
+    is_only_one: bool,
     accepted_at: Timestamp,
     /// Its payload, which an unedited message shares with the topic within one group.
     payload: Option<(GroupId, PayloadRef)>,
@@ -58,17 +64,18 @@ impl Observe<'_> {
         event: &[(RetainedEventRef, Bytes)],
         decisions: &mut [SubscriptionDecision],
     ) {
-        // Only a topic that has never moved still shares payloads with the queues of its group.
-        let payload_group = topic.left.is_empty().then_some(topic.group);
-        self.search_deliveries(principal, payload_group, event, decisions)
+        self.search_deliveries(principal, topic, event, decisions)
             .await;
         decisions.iter_mut().for_each(drop_superseded);
 
-        // Without a recorded sequence, a match may be the message of an identical event.
+        // Without a recorded sequence or an origin, a match may be the message of an identical event.
         let matched_by_content: Vec<_> = decisions
             .iter_mut()
             .flat_map(|decision| &mut decision.to)
-            .filter(|delivery| delivery.found.is_some() && delivery.sequence.is_none())
+            .filter(|delivery| delivery.sequence.is_none())
+            .filter(
+                |delivery| matches!(&delivery.found, Some((_, entry)) if entry.origin.is_none()),
+            )
             .collect();
         if !matched_by_content.is_empty() && self.has_duplicate(principal, topic, event).await {
             for delivery in matched_by_content {
@@ -114,7 +121,7 @@ impl Observe<'_> {
     async fn search_deliveries(
         self,
         principal: Principal,
-        payload_group: Option<GroupId>,
+        topic: &Topic,
         event: &[(RetainedEventRef, Bytes)],
         decisions: &mut [SubscriptionDecision],
     ) {
@@ -133,6 +140,7 @@ impl Observe<'_> {
             deadline: Instant::now() + 4 * SCAN_TIME,
         };
         let mut claimed = Vec::new();
+        let shared_queues = queues_with_several_messages(decisions);
 
         for decision in decisions {
             let is_unedited = decision.edited_bytes == 0 && decision.topic.is_none();
@@ -150,25 +158,26 @@ impl Observe<'_> {
                     && !delivery.is_superseded
                     && (is_gone || is_carried);
 
-                // A message that is gone can reappear only as a dead letter, or by a rewind.
-                let config = &queue.settings.config;
-                let may_reappear =
-                    is_gone && (config.dead_letter.is_some() || config.rewind_seconds > 0);
+                let may_reappear = is_gone && can_renumber(&catalog, queue);
                 if !may_reappear && !is_carried {
                     continue;
                 }
 
-                // A shared payload identifies the message without reading any event.
-                let is_in_one_group = queue.left.is_empty() && !queue.is_partitioned();
-                let payload = if is_unedited && may_reappear && is_in_one_group {
-                    payload_group.map(|group| (group, retained.payload))
-                } else {
-                    None
-                };
+                // A shared payload identifies the message without reading any event. Only a topic
+                // that has never moved still shares payloads with the queues of its group.
+                let is_in_one_group =
+                    topic.left.is_empty() && queue.left.is_empty() && !queue.is_partitioned();
+                let is_shared = is_unedited && may_reappear && is_in_one_group;
+                let payload = is_shared.then_some((topic.group, retained.payload));
 
                 let wanted = WantedMessage {
                     queue: Arc::clone(queue),
-                    origin: None,
+                    source: None,
+                    origin: Origin {
+                        topic: topic.id,
+                        sequence: retained.sequence,
+                    },
+                    is_only_one: !shared_queues.contains(&queue.name),
                     accepted_at: retained.accepted_at,
                     payload,
                     event: Arc::clone(&event),
@@ -185,6 +194,25 @@ impl Observe<'_> {
             }
         }
     }
+}
+
+/// Whether a message that is gone can reappear: as a dead letter, by a rewind, or behind the
+/// correction of a redo.
+fn can_renumber(catalog: &Catalog, queue: &Queue) -> bool {
+    let config = &queue.settings.config;
+    config.dead_letter.is_some()
+        || config.rewind_seconds > 0
+        || (config.kind == QueueKind::Fifo && catalog.has(Feature::Repairs))
+}
+
+fn queues_with_several_messages(decisions: &[SubscriptionDecision]) -> BTreeSet<Name> {
+    let deliveries = decisions.iter().flat_map(|decision| &decision.to);
+    let mut seen = BTreeSet::new();
+    let queues = deliveries.filter_map(|delivery| delivery.queue.as_ref());
+    queues
+        .filter(|queue| !seen.insert(*queue))
+        .cloned()
+        .collect()
 }
 
 /// Parses the first event of a page, and returns it with its sequence.
@@ -300,7 +328,7 @@ impl WantedMessage {
         let dead_letter_queue = &self.queue.settings.config.dead_letter.as_ref()?.queue;
         Some(Self {
             queue: Arc::clone(catalog.queues.get(dead_letter_queue)?),
-            origin: Some((self.queue.name.clone(), sequence)),
+            source: Some((self.queue.name.clone(), sequence)),
             ..self.clone()
         })
     }
@@ -330,7 +358,8 @@ impl WantedMessage {
         let progress = messaging
             .scan_queue(&scan, &mut |entry, stored| {
                 let is_match = payload.is_some()
-                    || self.matches_origin_sequence(&entry)
+                    || (self.is_only_one && entry.origin.is_some())
+                    || self.matches_source_sequence(&entry)
                     || self.matches_content(&stored);
                 matched = is_match.then_some(entry);
                 stop_if(is_match)
@@ -349,8 +378,8 @@ impl WantedMessage {
             .dead_letter
             .as_ref()
             .map(|letter| letter.name.as_str());
-        let wanted_source = self.origin.as_ref().map(|(queue, _)| queue.as_str());
-        if source != wanted_source {
+        let wanted_source = self.source.as_ref().map(|(queue, _)| queue.as_str());
+        if source != wanted_source || entry.origin.is_some_and(|origin| origin != self.origin) {
             return false;
         }
 
@@ -364,13 +393,13 @@ impl WantedMessage {
             return false;
         }
 
-        self.matches_origin_sequence(entry)
+        self.matches_source_sequence(entry)
             || payload.is_none_or(|payload| payload == entry.payload)
     }
 
     /// Whether an entry is a dead letter that had this message's sequence in its source queue.
-    fn matches_origin_sequence(&self, entry: &PeekedEntry) -> bool {
-        match (&entry.dead_letter, &self.origin) {
+    fn matches_source_sequence(&self, entry: &PeekedEntry) -> bool {
+        match (&entry.dead_letter, &self.source) {
             (Some(letter), Some((_, sequence))) => *sequence == Some(letter.sequence),
             _ => false,
         }

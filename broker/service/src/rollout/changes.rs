@@ -47,6 +47,8 @@ pub struct ChangeStatus {
     pub score: Option<Score>,
     /// The readable cursors that keep it open after its end, if that was asked for.
     pub waits_for: Vec<MemberName>,
+    /// The rolled-back changes that its redo includes, newest first, if that was asked for.
+    pub attempts: Vec<Arc<RoutingChange>>,
 }
 
 impl Rollout<'_> {
@@ -73,6 +75,7 @@ impl Rollout<'_> {
             is_readable: true,
             score: None,
             waits_for: Vec::new(),
+            attempts: Vec::new(),
         };
         Ok(readable.take(limit).map(status).collect())
     }
@@ -175,7 +178,7 @@ impl Rollout<'_> {
         Ok(change)
     }
 
-    async fn find_change(self, number: u64) -> Result<Arc<RoutingChange>, ServiceError> {
+    pub(super) async fn find_change(self, number: u64) -> Result<Arc<RoutingChange>, ServiceError> {
         let catalog = self.context.fresh().await?;
         let change = catalog.changes.get(self.context.account(), number);
         change.cloned().ok_or_else(|| not_found(number))
@@ -206,7 +209,10 @@ impl Rollout<'_> {
             waits_for.retain(|name| self.auth().may_get(principal, name.resource()));
         }
 
+        let catalog = self.context.full_catalog();
+        let attempts = catalog.attempts_before(&change).into_iter();
         Ok(ChangeStatus {
+            attempts: attempts.cloned().collect(),
             is_readable: self.auth().may_read_change(principal, &change),
             change,
             score,
@@ -463,7 +469,7 @@ fn still_running(number: u64) -> ServiceError {
     ServiceError::problem("", "change_open", detail)
 }
 
-fn not_found(number: u64) -> ServiceError {
+pub(super) fn not_found(number: u64) -> ServiceError {
     let detail = format!("there is no change {number} whose members you may read");
     ServiceError::problem("", "change_not_found", detail)
 }

@@ -7,17 +7,20 @@
 //! 1. By the sequence in the record.
 //! 2. By its time (`window`), since the record has no sequence for a message in another group.
 //! 3. In an index of the queue and its dead-letter queue (`index`), since a message gets a new
-//!    sequence when it becomes a dead letter, is redriven or is rewound.
+//!    sequence when it becomes a dead letter, is redriven or rewound, or moves behind a correction.
 //!
-//! The last two recognize a message by its *search key*, a hash of its event's id and its content.
+//! The last two recognize a message by its origin (`claim`). One from before format 7 has none, and
+//! is recognized by its *search key*, a hash of its event's id and its content.
 //! Equal messages of one queue are interchangeable, but each entry is claimed for only one of them.
 
+mod claim;
 mod index;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::log::command::MessageLocation;
 use millrace_model::log::delivered::{Difference, RecordedDelivery};
@@ -25,9 +28,9 @@ use millrace_model::log::query::{EntryState, EventRecord, PeekedEntry, RetainedE
 use millrace_model::messaging::decision::EventOutputs;
 use millrace_model::messaging::output::{self, Original, UNTOUCHED};
 use millrace_model::{
-    Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, limit, messaging::partition,
+    Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, TopicId, limit,
+    messaging::partition,
 };
-use parking_lot::Mutex;
 
 use self::index::Indexes;
 use crate::limits::memory::{response_bytes, truncate_to_response_limit};
@@ -49,6 +52,12 @@ pub(super) struct WrongMessage {
     times: Vec<Timestamp>,
     /// `None` if it must not be searched for by content, because a correct message has the same.
     search_key: Option<u64>,
+    /// The hash of its content, never [`UNTOUCHED`].
+    content_hash: u64,
+    /// Whether its event is known to have no other message in the queue.
+    is_only_one: bool,
+    /// Its entry, if it was found waiting.
+    pub(super) entry: Option<PeekedEntry>,
     /// The queue and sequence at which the message was found waiting.
     pub(super) waits_at: Option<(QueueId, u64)>,
     /// Whether it was found, but a consumer has it.
@@ -72,37 +81,6 @@ pub(super) struct Search {
     /// The last message that was found by its time, in each queue.
     last_found: BTreeMap<QueueId, u64>,
     indexes: Indexes,
-}
-
-/// A cache of searches. The redo of a change takes one request for each page, and its search is
-/// kept here under the position of the next page. Losing a search only repeats work.
-#[derive(Default)]
-pub(super) struct PausedSearches(Mutex<Vec<(String, Search)>>);
-
-impl PausedSearches {
-    const MAX: usize = 4;
-
-    /// Takes the search that has stopped at a position, or else a new one.
-    pub(super) fn resume(&self, position: &str) -> Search {
-        let mut searches = self.0.lock();
-        let index = searches
-            .iter()
-            .position(|(paused_at, _)| paused_at == position);
-        index
-            .map(|index| searches.remove(index).1)
-            .unwrap_or_default()
-    }
-
-    pub(super) fn has(&self, position: &str) -> bool {
-        let searches = self.0.lock();
-        searches.iter().any(|(paused_at, _)| paused_at == position)
-    }
-
-    pub(super) fn pause(&self, position: String, search: Search) {
-        let mut searches = self.0.lock();
-        searches.insert(0, (position, search));
-        searches.truncate(Self::MAX);
-    }
 }
 
 /// The messages of an event, compared with those of a new plan.
@@ -147,6 +125,11 @@ impl WrongMessage {
     /// Returns whether it may still wait, although it was not found.
     pub(super) fn is_unknown(&self) -> bool {
         self.is_search_incomplete && self.needs_search()
+    }
+
+    fn set_found(&mut self, queue: QueueId, entry: &PeekedEntry) {
+        self.waits_at = Some((queue, entry.sequence));
+        self.entry = Some(entry.clone());
     }
 
     /// Returns whether it has not been found yet, and can be searched for by content.
@@ -201,6 +184,9 @@ impl WrongMessages {
                 message: *message,
                 times: [&[compared.kept.accepted_at], &compared.made.times[..]].concat(),
                 search_key: is_searchable.then_some(key),
+                content_hash: original.resolve(message.content_hash),
+                is_only_one: false,
+                entry: None,
                 waits_at: None,
                 is_leased: false,
                 is_search_incomplete: false,
@@ -222,20 +208,29 @@ impl WrongMessages {
 
         self.claimed
             .extend(record.decisions.iter().flat_map(|part| &part.entries));
-        self.all.extend(messages.map(|message| WrongMessage {
-            event: record.event.sequence,
-            event_id: event.id.as_str().into(),
-            message,
-            times: times.clone(),
-            search_key: Some(search_key(
-                None,
-                &event.id,
-                original.resolve(message.content_hash),
-            )),
-            waits_at: None,
-            is_leased: false,
-            is_search_incomplete: false,
-        }));
+
+        // A redrive in another group leaves no record of its messages.
+        let parts = &record.decisions;
+        let is_complete = parts.iter().all(|part| !part.parked.contains(&0));
+
+        for message in messages {
+            let content_hash = original.resolve(message.content_hash);
+            let recorded = parts.iter().flat_map(|part| &part.entries);
+            let in_queue = recorded.filter(|(queue, _)| *queue == message.queue);
+            self.all.push(WrongMessage {
+                event: record.event.sequence,
+                event_id: event.id.as_str().into(),
+                message,
+                times: times.clone(),
+                search_key: Some(search_key(None, &event.id, content_hash)),
+                content_hash,
+                is_only_one: is_complete && in_queue.count() == 1,
+                entry: None,
+                waits_at: None,
+                is_leased: false,
+                is_search_incomplete: false,
+            });
+        }
     }
 
     /// Returns the events with a message that [is unknown](WrongMessage::is_unknown).
@@ -264,6 +259,8 @@ impl WrongMessages {
 struct QueueSearch<'q> {
     /// The partition that is being searched, or the queue itself if it has no partitions.
     queue: &'q Queue,
+    /// The topic that retains the events.
+    topic: TopicId,
     /// The subscription that delivered the messages; `None` if there can be several.
     subscription: Option<&'q Name>,
     wrong: Vec<&'q mut WrongMessage>,
@@ -277,6 +274,7 @@ impl Rollout<'_> {
     pub(super) async fn find_waiting(
         self,
         catalog: &Catalog,
+        topic: TopicId,
         subscription: Option<&Name>,
         messages: &mut WrongMessages,
         search: &mut Search,
@@ -302,6 +300,7 @@ impl Rollout<'_> {
             };
             let mut in_queue = QueueSearch {
                 queue,
+                topic,
                 subscription,
                 wrong,
                 claimed: &mut messages.claimed,
@@ -339,13 +338,14 @@ impl Rollout<'_> {
             .filter_map(|wrong| wrong.waits_at)
             .filter(|(id, _)| *id == queue.id)
             .map(|(_, sequence)| sequence);
-        let states = self.entry_states(queue, sequences.collect()).await?;
+        let entries = self.entries_at(queue, sequences.collect()).await?;
 
         for wrong in messages {
             let Some((id, sequence)) = wrong.waits_at else {
                 continue;
             };
-            let is_taken = matches!(states.get(&sequence), None | Some(EntryState::Leased));
+            let entry = entries.get(&sequence);
+            let is_taken = entry.is_none_or(|entry| entry.state == EntryState::Leased);
             if id == queue.id && is_taken {
                 wrong.waits_at = None;
                 wrong.is_leased = true;
@@ -366,42 +366,44 @@ impl Rollout<'_> {
                 *sequence > 0 && partition::of_sequence(*sequence) == queue.partitioning.index
             })
             .collect();
-        let states = self.entry_states(queue, sequences).await?;
+        let entries = self.entries_at(queue, sequences).await?;
 
         for wrong in &mut search.wrong {
-            match states.get(&wrong.message.sequence) {
-                Some(EntryState::Leased) => wrong.is_leased = true,
-                Some(_) => wrong.waits_at = Some((queue.id, wrong.message.sequence)),
+            match entries.get(&wrong.message.sequence) {
+                Some(entry) if entry.state == EntryState::Leased => wrong.is_leased = true,
+                Some(entry) => wrong.set_found(queue.id, entry),
                 None => {}
             }
         }
         Ok(())
     }
 
-    /// Returns the state of each of these entries that the queue still has.
-    async fn entry_states(
+    /// Returns those of these entries that the queue still has.
+    pub(super) async fn entries_at(
         self,
         queue: &Queue,
         mut sequences: BTreeSet<u64>,
-    ) -> Result<BTreeMap<u64, EntryState>, ServiceError> {
-        let mut states = BTreeMap::new();
+    ) -> Result<BTreeMap<u64, PeekedEntry>, ServiceError> {
+        let mut found = BTreeMap::new();
         while let Some(first) = sequences.first() {
             // Read a page from the lowest remaining sequence on. It can have other entries too.
             let max = sequences.len().min(limit::PAGE_ITEMS_MAX as usize) as u32;
             let (_, entries) = self.entries(queue, States::ALL, first - 1, max).await?;
-            let Some(last) = entries.last() else { break };
+            let Some(last) = entries.last().map(|entry| entry.sequence) else {
+                break;
+            };
 
             let requested = entries
-                .iter()
+                .into_iter()
                 .filter(|entry| sequences.contains(&entry.sequence));
-            states.extend(requested.map(|entry| (entry.sequence, entry.state)));
-            sequences = sequences.split_off(&(last.sequence + 1));
+            found.extend(requested.map(|entry| (entry.sequence, entry)));
+            sequences = sequences.split_off(&(last + 1));
         }
-        Ok(states)
+        Ok(found)
     }
 
     /// Reads a page of a queue. Fails during a move, as entries in transit would look consumed.
-    async fn entries(
+    pub(super) async fn entries(
         self,
         queue: &Queue,
         states: States,
@@ -432,39 +434,35 @@ impl Rollout<'_> {
         Ok((group, entries))
     }
 
-    /// Removes a batch from the front of `entries`, and reads its messages. Returns the sequence of
-    /// each with the two keys that can match it: the hash of its bytes, for records of format 1,
-    /// and its [`search_key`]. Messages that cannot be parsed are left out.
-    async fn read_keys(
+    /// Reads the messages of some entries, and returns what `digest` makes of each, by sequence.
+    /// Messages that cannot be parsed are left out.
+    pub(super) async fn read_messages<T>(
         self,
         group: GroupId,
-        subscription: Option<&Name>,
-        entries: &mut Vec<PeekedEntry>,
-    ) -> Result<Vec<(u64, [u64; 2])>, ServiceError> {
-        let mut payloads: Vec<_> = entries
-            .iter()
-            .take(READ_AT_ONCE)
-            .map(|entry| entry.payload)
-            .collect();
-        truncate_to_response_limit(&mut payloads, |payload| *payload);
-        let batch: Vec<_> = entries.drain(..payloads.len()).collect();
+        entries: &[&PeekedEntry],
+        digest: impl Fn(&Bytes, &Event) -> T,
+    ) -> Result<BTreeMap<u64, T>, ServiceError> {
+        let mut digests = BTreeMap::new();
+        let mut unread = entries;
+        while !unread.is_empty() {
+            let mut batch = Vec::from_iter(unread.iter().take(READ_AT_ONCE));
+            truncate_to_response_limit(&mut batch, |entry| entry.payload);
+            unread = &unread[batch.len()..];
 
-        let bytes = response_bytes(payloads.iter().copied());
-        let _reservation = self.context.charge(bytes).await?;
-        let texts = self.context.log().payloads(group, payloads).await?;
-
-        let mut keys = Vec::new();
-        for (entry, text) in batch.iter().zip(texts) {
-            let byte_hash = output::byte_hash(&text);
-            if let Ok(event) = Event::from_stored(text) {
-                let key = search_key(subscription, &event.id, output::content(&event));
-                keys.push((entry.sequence, [byte_hash, key]));
+            let payloads = Vec::from_iter(batch.iter().map(|entry| entry.payload));
+            let bytes = response_bytes(payloads.iter().copied());
+            let _reservation = self.context.charge(bytes).await?;
+            let texts = self.context.log().payloads(group, payloads).await?;
+            for (entry, text) in batch.iter().zip(texts) {
+                if let Ok(event) = Event::from_stored(text.clone()) {
+                    digests.insert(entry.sequence, digest(&text, &event));
+                }
             }
-        }
 
-        // Parsing a batch takes a while, so let other tasks run.
-        tokio::task::yield_now().await;
-        Ok(keys)
+            // Parsing a batch takes a while, so let other tasks run.
+            tokio::task::yield_now().await;
+        }
+        Ok(digests)
     }
 }
 
@@ -483,7 +481,7 @@ fn subscription_in_suffix(suffix: &str) -> Option<&str> {
 /// Returns the id of the event behind a message. Splitting, a replay and a redo each append
 /// `#TOPIC/SUBSCRIPTION/PART` to an id. This removes the trailing suffixes of `subscription`, or
 /// those of any subscription if it is `None`.
-fn event_id<'i>(subscription: Option<&str>, mut id: &'i str) -> &'i str {
+pub(super) fn event_id<'i>(subscription: Option<&str>, mut id: &'i str) -> &'i str {
     while let Some((rest, suffix)) = id.rsplit_once('#')
         && let Some(appended_by) = subscription_in_suffix(suffix)
         && subscription.is_none_or(|name| name == appended_by)

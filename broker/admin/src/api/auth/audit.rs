@@ -6,7 +6,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::page::Page;
 use millrace_gateway::http::query::{LIMIT, Param};
 use millrace_gateway::http::rfc3339;
-use millrace_model::auth::audit::ChainedRecord;
+use millrace_model::auth::audit::{ChainedRecord, RedoCounts};
 use millrace_model::{Name, Revision};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -54,6 +54,10 @@ pub(crate) struct RecordView<'a> {
     /// Chains the record to the previous one, so `millrace check` can detect altered or missing
     /// records.
     hash: String,
+    /// What a step of a redo has done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    redo: Option<&'a RedoCounts>,
 }
 
 impl<'a> From<&'a ChainedRecord> for RecordView<'a> {
@@ -71,6 +75,7 @@ impl<'a> From<&'a ChainedRecord> for RecordView<'a> {
             resource: &record.resource,
             version: record.revision,
             hash: hash.to_string(),
+            redo: record.redo.as_ref(),
         }
     }
 }

@@ -109,6 +109,14 @@ pub(crate) async fn redo(mut call: Call) -> Reply {
         .await?))
 }
 
+pub(crate) async fn redo_subscription(mut call: Call) -> Reply {
+    let request: ChangeRedo = json::body(&mut call).await?;
+    let rollout = call.service().rollout();
+    Ok(ok(&rollout
+        .redo_subscription(call.principal, call.subscription(), request)
+        .await?))
+}
+
 async fn update(call: &Call, action: ChangeAction, reason: Option<String>) -> Reply {
     let rollout = call.service().rollout();
     let status = rollout

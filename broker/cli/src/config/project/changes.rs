@@ -20,6 +20,7 @@ use crate::config::key::in_account;
 use crate::failure::{self, Usage};
 use crate::output::{self, Output};
 pub(crate) use redo::RedoArgs;
+pub(super) use redo::advice::redo_advice;
 use status::ChangeStatus;
 
 const MISSING_RESOURCES: [&str; 3] = ["topic_not_found", "queue_not_found", "plugin_not_found"];
@@ -98,7 +99,10 @@ impl EndChangeArgs {
         let (mut client, out) = self.client.open()?;
         let (account, number) = match self.number {
             Some(number) => (None, number),
-            None => find_latest(&mut client, self.project, Some(goal)).await?,
+            None => {
+                let changes = candidates(&mut client, self.project).await?;
+                find_latest(&changes, Some(goal))?
+            }
         };
 
         let body = json!({"reason": self.reason});
@@ -133,8 +137,11 @@ impl EndChangeArgs {
                 "if links use the lookup, repeat `millrace lookup push` to move them too",
             );
         }
-        if goal == ChangeState::RolledBack && change.has_routed() && !out.is_json() {
-            output::write((redo_advice(&client, account.as_ref(), number) + "\n").as_bytes())?;
+        if goal == ChangeState::RolledBack
+            && !out.is_json()
+            && let Some(advice) = redo_advice(&client, account.as_ref(), &change, true)
+        {
+            output::write((advice + "\n").as_bytes())?;
         }
         Ok(())
     }
@@ -163,16 +170,6 @@ async fn note_restored_lookups(
         }
     }
     Ok(())
-}
-
-/// Returns two lines that suggest the redo of a change.
-pub(super) fn redo_advice(client: &Client, account: Option<&String>, number: u64) -> String {
-    let words = account.map_or_else(
-        || "redo".to_owned(),
-        |account| format!("redo --account {account}"),
-    );
-    let command = client.hints.command(&words, &[&number.to_string()]);
-    format!("To give earlier events the routing in force (--dry-run only counts):\n    {command}")
 }
 
 /// Lists the changes of a project, with their accounts. Unless the project is `given`, they include
@@ -212,13 +209,12 @@ async fn candidates(
 }
 
 /// Finds the account and number of a project's latest change. A promotion prefers one on trial.
-/// A redo has no `goal`.
-async fn find_latest(
-    client: &mut Client,
-    given: Option<String>,
+/// A redo has no `goal`, and says by itself what it takes.
+fn find_latest(
+    changes: &[(Option<String>, ChangeStatus)],
     goal: Option<ChangeState>,
 ) -> Result<(Option<String>, u64)> {
-    let mut changes = candidates(client, given).await?;
+    let mut changes = Vec::from_iter(changes);
     changes.sort_by_cached_key(|(_, change)| {
         let is_preferred =
             goal == Some(ChangeState::Promoted) && change.state == ChangeState::Running;
@@ -247,10 +243,10 @@ async fn find_latest(
     } else {
         String::new()
     };
-    failure::note(&format!(
-        "taking {}{done}",
-        name(account.as_ref(), latest.number)
-    ));
+    if goal.is_some() {
+        let taken = name(account.as_ref(), latest.number);
+        failure::note(&format!("taking {taken}{done}"));
+    }
 
     // One apply can make several changes, so a rollback also names the one before.
     for (age, (account, other)) in changes.iter().rev().enumerate() {
@@ -267,7 +263,7 @@ async fn find_latest(
             other.opened.at
         ));
     }
-    Ok((account, latest.number))
+    Ok((account.clone(), latest.number))
 }
 
 pub(super) async fn list(client: &mut Client, project: Option<&str>) -> Result<Vec<Value>> {

@@ -107,9 +107,9 @@ impl<'i> TrackedRollout<'i> {
         self.status = match change.state {
             ChangeState::RolledBack => format!(
                 "rolled back, which gives the file's routing{}",
-                self.redo_advice(client, Some(change.number))
+                self.redo_advice(client, Some(change), true)
             ),
-            _ => self.promoted_status(client, Some(change.number)),
+            _ => self.promoted_status(client, Some(change)),
         };
     }
 
@@ -139,10 +139,10 @@ impl<'i> TrackedRollout<'i> {
     async fn poll_change(&self, client: &mut Client, number: u64) -> Result<(State, String)> {
         let change: ChangeStatus = client.get_as(unit::endpoint(number)).await?;
         Ok(match change.state {
-            ChangeState::Promoted => (State::Promoted, self.promoted_status(client, Some(number))),
+            ChangeState::Promoted => (State::Promoted, self.promoted_status(client, Some(&change))),
             ChangeState::RolledBack => (
                 State::RolledBack,
-                change.outcome() + &self.redo_advice(client, change.has_routed().then_some(number)),
+                change.outcome() + &self.redo_advice(client, Some(&change), true),
             ),
             ChangeState::Running if change.promotes_itself() => (State::Running, change.phase()),
             ChangeState::Running => {
@@ -192,8 +192,9 @@ impl<'i> TrackedRollout<'i> {
         }
 
         if is_file_version(fields.version()) {
-            let number = self.change_to_redo(client).await;
-            return Ok((State::Promoted, self.promoted_status(client, number)));
+            let change = self.change_to_redo(client).await;
+            let status = self.promoted_status(client, change.as_ref());
+            return Ok((State::Promoted, status));
         }
 
         let record = LastApplied::from_response(&response);
@@ -205,10 +206,10 @@ impl<'i> TrackedRollout<'i> {
         let mut status = "rolled back".to_owned();
         status.extend(by.map(|author| format!(" by {}", one_line(&author))));
         status.extend(reason.map(|reason| format!(": {}", one_line(&reason))));
-        let number = self.change_to_redo(client).await;
+        let change = self.change_to_redo(client).await;
         Ok((
             State::RolledBack,
-            status + &self.redo_advice(client, number),
+            status + &self.redo_advice(client, change.as_ref(), true),
         ))
     }
 
@@ -223,16 +224,22 @@ impl<'i> TrackedRollout<'i> {
         statuses.find(|change| change.member_names() == self.item.key.name)
     }
 
-    /// Returns the number of the recorded change, if it can be redone.
-    async fn change_to_redo(&self, client: &mut Client) -> Option<u64> {
+    /// Returns the recorded change, with the details that a list omits.
+    async fn change_to_redo(&self, client: &mut Client) -> Option<ChangeStatus> {
         let recorded = self.recorded_change(client).await?;
-        recorded.has_routed().then_some(recorded.number)
+        client.get_as(unit::endpoint(recorded.number)).await.ok()
     }
 
-    /// Suggests the redo of a change that has ended.
-    fn redo_advice(&self, client: &Client, number: Option<u64>) -> String {
-        let advice = number
-            .map(|number| changes::redo_advice(client, self.item.key.account.as_ref(), number));
+    /// Suggests the redo of a change that has ended. See [`changes::redo_advice`] for `is_worth_it`.
+    fn redo_advice(
+        &self,
+        client: &Client,
+        change: Option<&ChangeStatus>,
+        is_worth_it: bool,
+    ) -> String {
+        let account = self.item.key.account.as_ref();
+        let advice =
+            change.and_then(|change| changes::redo_advice(client, account, change, is_worth_it));
         advice.map_or_else(String::new, |advice| format!("\n  {advice}"))
     }
 
@@ -262,13 +269,11 @@ impl<'i> TrackedRollout<'i> {
     }
 
     /// Describes a promotion, and suggests a redo if the plan has found a safe one.
-    fn promoted_status(&self, client: &Client, number: Option<u64>) -> String {
+    fn promoted_status(&self, client: &Client, change: Option<&ChangeStatus>) -> String {
         let Some(from) = &self.item.redo_from else {
-            let mut status = "the new version handles all events".to_owned();
-            if self.members.iter().all(|member| member.offers_redo) {
-                status += &self.redo_advice(client, number);
-            }
-            return status;
+            let is_worth_it = self.members.iter().all(|member| member.offers_redo);
+            let advice = self.redo_advice(client, change, is_worth_it);
+            return format!("the new version handles all events{advice}");
         };
 
         // Below format 6 there are no changes, so the redo names the subscription.

@@ -217,7 +217,7 @@ pub(super) async fn resolve(
 
         let Some(lookup) = lookups::show(client, name).await? else {
             bail!(Problem {
-                advice: Some("Upload it with `millrace lookup push NAME FILE`."),
+                advice: Some("Upload it with `millrace lookup push NAME FILE`.".into()),
                 ..Problem::local("lookup_not_found", format!("there is no lookup {name}"))
             });
         };

@@ -144,7 +144,7 @@ impl CatalogEdit<'_> {
                     membership,
                     ..Subscription::clone(before)
                 };
-                self.archive_subscription(route.topic.id, before);
+                self.archive_subscription(&route.topic, before);
                 self.store_subscription(&name.topic, Some(before), Arc::new(after));
             } else {
                 let after = Topic {

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_model::auth::audit::RedoCounts;
 use millrace_model::base::row;
 use millrace_model::catalog::{ChangeMember, Changes, RoutingChange};
-use millrace_model::{Account, Catalog, Fault, Tables, limit};
+use millrace_model::log::command::RedoNote;
+use millrace_model::{Account, Catalog, Fault, Feature, Tables, limit};
 
 use crate::catalog::CatalogEdit;
 use crate::storage::keys;
@@ -80,13 +82,45 @@ impl CatalogEdit<'_> {
         let mut bytes = 0;
         for (newer_count, old) in changes.of(account).filter(|old| !old.is_open).enumerate() {
             bytes += old.bytes;
-            let is_over_limit =
-                newer_count >= limit::CHANGES_KEPT_MAX || bytes > limit::CHANGES_KEPT_BYTES_MAX;
+            let is_too_old = newer_count >= limit::CHANGES_KEPT_MAX
+                && (newer_count >= limit::CHANGES_NEEDED_MAX || !self.may_be_redone(old));
+            let is_over_limit = is_too_old || bytes > limit::CHANGES_KEPT_BYTES_MAX;
             // The newest one gives the next number, and the caller still reads the stored one.
             if is_over_limit && newer_count > 0 && old.number != stored_number {
                 self.drop_change(old);
             }
         }
+    }
+
+    /// Whether events from before the end of a change can still be retained.
+    fn may_be_redone(&self, change: &RoutingChange) -> bool {
+        let topics = change.members.values().map(|member| &member.name.topic);
+        self.catalog.has(Feature::Repairs)
+            && self.catalog.retained_until(topics, change.latest.at) > self.at()
+    }
+
+    /// Adds what a step of a redo has done to its change and to the audit log.
+    pub(in crate::catalog) fn note_redo(&mut self, note: RedoNote) -> Result<(), Fault> {
+        let changes = &self.catalog.changes;
+        let change = note
+            .change
+            .and_then(|number| changes.get(note.account, number));
+        if let Some(change) = change {
+            let mut change = RoutingChange::clone(change);
+            let totals = change.redone.get_or_insert_default();
+            totals.add(self.at(), &note.actor, &note.queues);
+            self.store_change(change);
+        }
+
+        if let Some(resource) = note.audited {
+            let counts = RedoCounts {
+                change: note.change,
+                queues: note.queues,
+            };
+            let action = "subscription:redrive".to_owned();
+            self.append_audit_record_with(note.actor, action, resource, Some(counts))?;
+        }
+        Ok(())
     }
 
     /// Drops the changes of an account that is deleted.

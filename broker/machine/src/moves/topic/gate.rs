@@ -108,6 +108,7 @@ impl Machine<dyn Tables> {
             Query::Events { topic, .. }
             | Query::Decisions { topic, .. }
             | Query::Records { topic, .. }
+            | Query::Delays { topic, .. }
             | Query::Acceptances { topic, .. } => moves.phase(*topic).is_some(),
             Query::EventsSoFar { topic, .. } => moves.phase(*topic).is_some_and(|phase| {
                 !phase.accepts_events() && !matches!(phase, Phase::Leaving(_))

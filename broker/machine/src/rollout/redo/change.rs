@@ -1,15 +1,19 @@
 //! Corrects whole events for the redo of a change. The service finds the differences, and the
 //! machine checks that they still hold.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_model::log::command::{CorrectEvents, EventCorrection, Withhold};
+use millrace_model::log::command::{
+    CorrectEvents, Delivery, EventCorrection, OutboxItem, OutboxTarget, Withhold,
+};
 use millrace_model::log::outcome::CorrectionResult;
-use millrace_model::{Decisions, Fault, Outcome, PayloadRef, Refusal, Tables};
+use millrace_model::log::query::RetainedEventRef;
+use millrace_model::{Decisions, Fault, Origin, Outcome, PayloadRef, QueueId, Refusal, Tables};
 
 use super::correction::{MessageState, needing_capacity};
 use crate::Machine;
-use crate::messaging::payloads::take_payloads;
+use crate::messaging::outbox::OutboxRow;
+use crate::messaging::payloads::{payload_at, take_payloads};
 use crate::messaging::plan::{Plan, SplitPlan};
 
 impl Machine<dyn Tables> {
@@ -36,12 +40,14 @@ impl Machine<dyn Tables> {
 
         let mut results = Vec::new();
         let mut records = Vec::new();
+        let mut last_payload = None;
         for event in &command.events {
             let own_payloads = take_payloads(&mut payloads, event.payloads)?;
             match self.correct_event(command, event, own_payloads)? {
-                Ok(record) => {
+                Ok((record, payload)) => {
                     records.push((event.sequence, record));
                     results.push(CorrectionResult::Done);
+                    last_payload = Some(payload);
                 }
                 Err(result) => results.push(result),
             }
@@ -50,18 +56,97 @@ impl Machine<dyn Tables> {
             }
         }
 
+        // Each item of an outbox needs a payload, although an order ignores it.
+        if let Some(payload) = last_payload {
+            for order in command.orders.iter().flatten() {
+                let to = OutboxTarget::Order(Box::new(order.clone()));
+                self.apply_or_send(command, order.queue, to, payload)?;
+            }
+        }
+
         self.topics
             .replace_records(&mut self.tables, command.topic, self.state.time, records)?;
         Ok(Outcome::Corrected(results))
     }
 
-    /// Corrects one event and returns its new record, or changes nothing.
+    /// Corrects one event and returns its new record and its payload, or changes nothing.
     fn correct_event(
         &mut self,
         command: &CorrectEvents,
         event: &EventCorrection,
         own_payloads: &[PayloadRef],
-    ) -> Result<Result<Decisions, CorrectionResult>, Fault> {
+    ) -> Result<Result<(Decisions, PayloadRef), CorrectionResult>, Fault> {
+        let stored = match self.check_correction(command, event)? {
+            Ok(stored) => stored,
+            Err(result) => return Ok(Err(result)),
+        };
+        let payloads = [&[stored.payload], own_payloads].concat();
+        let intake = self.intake_for_repair(&payloads);
+
+        // Those that take the place of a wrong message are not appended, and need no capacity.
+        let in_place = BTreeMap::from_iter(event.in_place.iter().copied());
+        let mut replacements = Vec::new();
+        let mut appended = Vec::new();
+        let mut record_indexes: Vec<usize> = Vec::new();
+        for (index, mut delivery) in event.deliveries.iter().copied().enumerate() {
+            if command.orders.is_some() {
+                let due = delivery.delay_ms.map(|ms| stored.accepted_at.plus_ms(ms));
+                delivery.delay_ms = due.map(|due| due.since(self.state.time));
+            }
+            if let Some(sequence) = in_place.get(&index) {
+                replacements.push((delivery, *sequence));
+            } else {
+                appended.push(delivery);
+                record_indexes.extend(event.entries.get(index));
+            }
+        }
+
+        let plan = Plan {
+            deliveries: &appended,
+            parked: &[],
+            revision: command.revision,
+            elsewhere: &command.elsewhere,
+        };
+        let retracted = BTreeSet::from_iter(event.retracted.iter().copied());
+        let freed = retracted.iter().chain(&event.replaced).copied();
+        let growth = Plan {
+            deliveries: &needing_capacity(appended.clone(), freed),
+            ..plan
+        };
+        if let Err(refusal) = self.check_fits(&SplitPlan::new(growth, intake, None, None)) {
+            return Ok(Err(CorrectionResult::Blocked(refusal)));
+        }
+
+        self.retract_waiting(retracted.into_iter())?;
+        self.unpark_corrected(event)?;
+
+        let origin = Origin {
+            topic: command.topic,
+            sequence: event.sequence,
+        };
+        for (delivery, replaces) in replacements {
+            let to = replacement(&delivery, replaces).with_origin(origin);
+            let payload = payload_at(&payloads, delivery.payload)?;
+            self.apply_or_send(command, delivery.target(), to, payload)?;
+        }
+
+        let split = SplitPlan::new(plan, intake, None, Some(origin));
+        let sent = self.retain_and_execute(plan, &split, &payloads)?;
+        let mut record = event.record.clone();
+        for (index, entry) in record_indexes.into_iter().zip(sent.entries(plan)) {
+            if let Some(recorded) = record.entries.get_mut(index) {
+                *recorded = entry;
+            }
+        }
+        Ok(Ok((record, stored.payload)))
+    }
+
+    /// Returns the event, if its record and its wrong messages in this group are as expected.
+    fn check_correction(
+        &self,
+        command: &CorrectEvents,
+        event: &EventCorrection,
+    ) -> Result<Result<RetainedEventRef, CorrectionResult>, Fault> {
         let stale = CorrectionResult::Blocked(Refusal::StalePlan(self.state.revision));
         let mut stored = self
             .topics
@@ -72,8 +157,17 @@ impl Machine<dyn Tables> {
             return Ok(Err(stale));
         };
 
-        let retracted = BTreeSet::from_iter(event.retracted.iter().copied());
-        for &(queue, sequence) in &retracted {
+        let mut wrong = BTreeSet::from_iter(event.retracted.iter().copied());
+        for &(index, sequence) in &event.in_place {
+            let queue = event.deliveries.get(index).map(Delivery::target);
+            if let Some(queue) = queue
+                && command.elsewhere.queue(queue).is_none()
+            {
+                wrong.insert((queue, sequence));
+            }
+        }
+
+        for (queue, sequence) in wrong {
             match self.state_at(queue, sequence)? {
                 Ok(MessageState::Waiting(..)) => {}
                 Ok(MessageState::Leased | MessageState::Gone) => {
@@ -83,28 +177,10 @@ impl Machine<dyn Tables> {
                 Err(refusal) => return Ok(Err(CorrectionResult::Blocked(refusal))),
             }
         }
+        Ok(Ok(stored.event))
+    }
 
-        let payloads = [&[stored.event.payload], own_payloads].concat();
-        let intake = self.intake_for_repair(&payloads);
-        let plan = Plan {
-            deliveries: &event.deliveries,
-            parked: &[],
-            revision: command.revision,
-            elsewhere: &command.elsewhere,
-        };
-        let added = needing_capacity(
-            event.deliveries.clone(),
-            retracted.iter().chain(&event.replaced).copied(),
-        );
-        let growth = Plan {
-            deliveries: &added,
-            ..plan
-        };
-        if let Err(refusal) = self.check_fits(&SplitPlan::new(growth, intake, None, None)) {
-            return Ok(Err(CorrectionResult::Blocked(refusal)));
-        }
-
-        self.retract_waiting(retracted.into_iter())?;
+    fn unpark_corrected(&mut self, event: &EventCorrection) -> Result<(), Fault> {
         for &(list, sequence) in &event.unparked {
             if let Some(parked) = self.parked_event(list, sequence)? {
                 self.parked.unpark(&mut self.tables, list, sequence);
@@ -112,15 +188,44 @@ impl Machine<dyn Tables> {
                 self.parked.advance(&self.tables, list)?;
             }
         }
+        Ok(())
+    }
 
-        let split = SplitPlan::new(plan, intake, None, None);
-        let sent = self.retain_and_execute(plan, &split, &payloads)?;
-        let mut record = event.record.clone();
-        for (index, entry) in event.entries.iter().zip(sent.entries(plan)) {
-            if let Some(recorded) = record.entries.get_mut(*index) {
-                *recorded = entry;
-            }
-        }
-        Ok(Ok(record))
+    /// Applies an item to a queue of this group, or sends it to the group of the queue.
+    fn apply_or_send(
+        &mut self,
+        command: &CorrectEvents,
+        queue: QueueId,
+        to: OutboxTarget,
+        payload: PayloadRef,
+    ) -> Result<(), Fault> {
+        let accepted_at = self.state.time;
+        let Some(group) = command.elsewhere.queue(queue) else {
+            let item = OutboxItem {
+                payload: 0,
+                accepted_at,
+                to,
+            };
+            return self.apply_delivery(item, payload).map(drop);
+        };
+
+        self.tables.retain(payload, 1);
+        let outgoing = OutboxRow {
+            payload,
+            revision: command.revision,
+            accepted_at,
+            to,
+        };
+        self.outboxes.push(&mut self.tables, group, &outgoing);
+        Ok(())
+    }
+}
+
+fn replacement(delivery: &Delivery, replaces: u64) -> OutboxTarget {
+    OutboxTarget::Replacement {
+        queue: delivery.target(),
+        delay_ms: delivery.delay_ms,
+        marks: delivery.marks,
+        replaces,
     }
 }

@@ -303,5 +303,6 @@ fn describe_at_format_1(decision: &mut Decision, messages: &[RecordedDelivery]) 
         bytes,
         content_hashes,
         details: None,
+        provenance: None,
     });
 }

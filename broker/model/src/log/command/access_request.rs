@@ -7,6 +7,7 @@ impl CatalogCommand {
     /// The action and the resource; `None` for the broker's internal commands, and for those of a
     /// change, which has many resources.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "a table: one arm for each command")]
     pub fn access_request(&self) -> Option<AccessRequest<'_>> {
         use CatalogCommand as C;
         let (action, resource) = match self {
@@ -75,6 +76,7 @@ impl CatalogCommand {
             | C::OpenChange(_)
             | C::UpdateChange(_)
             | C::By { .. }
+            | C::NoteRedo(_)
             | C::Note { .. } => return None,
         };
         Some(AccessRequest::new(action, resource))

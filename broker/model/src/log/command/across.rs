@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Park, RestoreOrder};
 use crate::base::encoding;
 use crate::base::id::{GroupId, QueueId, Revision, SubscriptionId};
 use crate::messaging::kind::EntryMetadata;
+use crate::messaging::origin::Origin;
 use crate::time::Timestamp;
 
 /// The queues and subscriptions that plans name in other groups. All others are in the group that
@@ -118,6 +120,26 @@ pub enum OutboxTarget {
         /// The metadata that the queue needs.
         marks: EntryMetadata,
     },
+    /// Into a FIFO queue, in place of a wrong message. If that no longer waits, as `Repaired`.
+    Replacement {
+        /// The queue.
+        queue: QueueId,
+        /// See [`OutboxTarget::Queue`].
+        delay_ms: Option<u64>,
+        /// The metadata that the queue needs.
+        marks: EntryMetadata,
+        /// The sequence of the wrong message.
+        replaces: u64,
+    },
+    /// Not a message, but an order for those before it. Its payload is ignored.
+    Order(Box<RestoreOrder>),
+    /// As `Parked`, for an event that a topic retains.
+    ParkedFrom {
+        /// The event.
+        origin: Origin,
+        /// The park, whose `payload` is ignored.
+        park: Box<Park>,
+    },
 }
 
 impl OutboxTarget {
@@ -143,16 +165,67 @@ impl OutboxTarget {
         }
     }
 
-    /// The queue, unless it goes into a parked list.
+    /// The same destination for a message that was made from `origin`.
     #[must_use]
-    pub fn queue(&self) -> Option<QueueId> {
+    pub fn with_origin(mut self, origin: Origin) -> Self {
+        match self {
+            Self::Queue { ref mut marks, .. }
+            | Self::DeadLetter { ref mut marks, .. }
+            | Self::Repaired { ref mut marks, .. }
+            | Self::Replacement { ref mut marks, .. } => marks.origin = Some(origin),
+            Self::Parked {
+                subscription,
+                code,
+                detail,
+                plugin,
+                fuel,
+            } => {
+                let park = Box::new(Park {
+                    subscription,
+                    payload: 0,
+                    code,
+                    detail,
+                    plugin,
+                    fuel,
+                });
+                return Self::ParkedFrom { origin, park };
+            }
+            Self::Order(_) | Self::ParkedFrom { .. } => {}
+        }
+        self
+    }
+
+    /// The queue or the parked list that it goes to.
+    #[must_use]
+    pub fn receiver(&self) -> Receiver {
         match self {
             Self::Queue { queue, .. }
             | Self::DeadLetter { queue, .. }
-            | Self::Repaired { queue, .. } => Some(*queue),
-            Self::Parked { .. } => None,
+            | Self::Repaired { queue, .. }
+            | Self::Replacement { queue, .. } => Receiver::Queue(*queue),
+            Self::Order(order) => Receiver::Queue(order.queue),
+            Self::Parked { subscription, .. } => Receiver::ParkedList(*subscription),
+            Self::ParkedFrom { park, .. } => Receiver::ParkedList(park.subscription),
         }
     }
+
+    /// The queue, unless it goes into a parked list.
+    #[must_use]
+    pub fn queue(&self) -> Option<QueueId> {
+        match self.receiver() {
+            Receiver::Queue(queue) => Some(queue),
+            Receiver::ParkedList(_) => None,
+        }
+    }
+}
+
+/// What gets an item of an outbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Receiver {
+    /// A queue or partition.
+    Queue(QueueId),
+    /// The parked list of a subscription.
+    ParkedList(SubscriptionId),
 }
 
 /// Confirms how much of the outbox another group has stored.

@@ -322,6 +322,8 @@ pub enum CatalogCommand {
         /// The resource, as in `queue/orders`.
         resource: String,
     },
+    /// Records what a step of a redo has done. Needs [`crate::Feature::Repairs`].
+    NoteRedo(Box<super::RedoNote>),
     /// Creates or updates an account.
     PutAccount {
         /// Its number.

@@ -3,9 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Delivery, RemoteTargets};
+use crate::auth::audit::{Actor, QueueCounts};
+use crate::base::account::Account;
 use crate::base::encoding;
 use crate::base::id::{QueueId, Revision, SubscriptionId, TopicId};
 use crate::messaging::decision::Decisions;
+use crate::time::Timestamp;
 
 /// Corrects the deliveries of retained events, each atomically. The proposal's payloads are the
 /// changed forms, in event order.
@@ -22,6 +25,26 @@ pub struct CorrectEvents {
     /// The events, oldest first.
     #[serde(with = "encoding::list")]
     pub events: Vec<EventCorrection>,
+    /// Set from [`Feature::Repairs`](crate::Feature) on: delays then count from each event's
+    /// acceptance, and these FIFO queues are put in order at the end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub orders: Option<Vec<RestoreOrder>>,
+}
+
+/// Puts the corrections that were just appended to a FIFO queue before the later messages of their
+/// keys, by appending those again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreOrder {
+    /// The queue or partition.
+    pub queue: QueueId,
+    /// The topic that retains the corrected events.
+    pub topic: TopicId,
+    /// The sequence of each of them, and when it was accepted.
+    pub events: Vec<(u64, Timestamp)>,
+    /// The entries of their keys, from the first that must follow a correction.
+    pub later: Vec<u64>,
+    /// The first entry that `later` does not cover. The corrections are behind it.
+    pub unread_from: u64,
 }
 
 /// The correction of one event.
@@ -46,6 +69,10 @@ pub struct EventCorrection {
     pub replaced: Vec<(QueueId, u64)>,
     /// Its places in parked lists of this group.
     pub unparked: Vec<(SubscriptionId, u64)>,
+    /// The deliveries that take the place of a wrong message in a FIFO queue: the index of each, and
+    /// the sequence of that message. Needs [`Feature::Repairs`](crate::Feature).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub in_place: Vec<(usize, u64)>,
 }
 
 /// Keeps consumers from a queue for a moment, while a redo in another group replaces its messages.
@@ -55,4 +82,19 @@ pub struct Withhold {
     pub queue: QueueId,
     /// After this long, it ends by itself. 0 ends it now.
     pub ms: u64,
+}
+
+/// What a step of a redo has done, for its change and the audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedoNote {
+    /// The caller.
+    pub actor: Actor,
+    /// The account of the topics.
+    pub account: Account,
+    /// The number of the change, if the redo has one.
+    pub change: Option<u64>,
+    /// The resource of the audit record; `None` for a caller who is not recorded.
+    pub audited: Option<String>,
+    /// The counts, with the names that the account uses.
+    pub queues: Vec<QueueCounts>,
 }

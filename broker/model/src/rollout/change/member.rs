@@ -140,6 +140,12 @@ impl Rules {
         differing.map(|(name, _)| name).collect()
     }
 
+    /// Whether the subscription gets only the events that no other takes.
+    #[must_use]
+    pub fn is_unmatched(&self) -> bool {
+        self.unmatched
+    }
+
     /// The queues and topics that the version delivers to.
     pub fn destinations(&self) -> impl Iterator<Item = DestinationRef<'_>> {
         let named = self.version.to.iter().flat_map(Destinations::iter);

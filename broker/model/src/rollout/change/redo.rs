@@ -13,15 +13,54 @@ use crate::rollout::lookup_change::LookupChange;
 #[derive(Clone, Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ChangeRedo {
-    /// The first event. Default: where the side began that is no longer in force.
+    /// What the change was. Default: the mistake if it was rolled back, and the fix if it is in
+    /// force. A change that was edited since needs this, or `from`.
+    pub role: Option<ChangeRole>,
+    /// Gives every event from here on the present version of the members, whichever it had.
+    /// Default: only the events that the mistake routed.
     pub from: Option<Start>,
     /// Whether to only count what would change.
     pub dry_run: bool,
     /// Whether to also correct events whose wrong message no longer waits. Consumers may then
-    /// process an event a second time.
+    /// process an event a second time. It also sends messages that would have expired.
     pub include_consumed: bool,
+    /// The queues, each as `queue/NAME`, from which wrong messages may be deleted without a
+    /// replacement.
+    #[schema(max_items = 1000)]
+    pub destroy: Vec<String>,
+    /// Whether to append a correction that cannot be put before the later messages of its FIFO key.
+    pub append: bool,
+    /// What to do with a stored event that another admission has stored, and that the one in force
+    /// would alter. Default: leave and count it.
+    pub admission: Option<AdmissionChoice>,
+    /// Whether to correct what the caller has rights for and count the rest, instead of a 403.
+    pub partial: bool,
+    /// The most events that this step corrects.
+    #[serde(deserialize_with = "crate::whole::optional")]
+    #[schema(minimum = 1, maximum = 4_294_967_295_u32)]
+    pub limit: Option<u32>,
     /// `next` of the previous step. Send the other fields again with it.
     pub after: Option<String>,
+}
+
+/// What a change was, for its redo.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeRole {
+    /// Its new side was wrong.
+    Mistake,
+    /// Its old side was wrong.
+    Fix,
+}
+
+/// How a redo treats an event that another admission has stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AdmissionChoice {
+    /// Route what the admission in force makes of it. A pseudonym would be made twice.
+    Rerun,
+    /// Route it as it is stored. A redaction that was added since would be skipped.
+    Skip,
 }
 
 /// The results of one step. Those of a whole redo are the sums over its steps.
@@ -30,7 +69,8 @@ pub struct ChangeRedoStep {
     /// Where the next step begins; absent at the end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// The events that all steps will read. It is 0 after the first step.
+    /// The events that all steps will read. After the first step it is 0, unless the redo will
+    /// return to events for a full queue.
     pub total: u64,
     /// The events that this step has read.
     pub processed: u64,
@@ -48,6 +88,15 @@ pub struct ChangeRedoStep {
     pub repeated: u64,
     /// Events left unchanged, because the routing in force parks or refuses them, or fails on them.
     pub failed: u64,
+    /// Corrected events from before format 7 whose `Millrace-Delay-Seconds`, if they had one, is no
+    /// longer known. Their messages are due as if they had none.
+    pub unknown_delays: u64,
+    /// The events that wait for room in a queue at the end of this step. This is no sum.
+    pub waiting: u64,
+    /// When the first event was accepted that `from` would correct, and this step has left.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime)]
+    pub left_since: Option<String>,
     /// Retained events from before the replaced routing, which only `from` includes.
     pub earlier: u64,
     /// Events left, at least in some queue, because their right outcome or their messages are not
@@ -73,14 +122,19 @@ pub struct RedoneQueue {
     pub retracted: u64,
     /// Wrong messages that no longer wait.
     pub consumed: u64,
+    /// Wrong messages that stay, since nothing would replace them. `destroy` deletes them.
+    pub unreplaced: u64,
 }
 
 impl ChangeRedoStep {
     /// Takes back what was counted after `earlier`, apart from the corrections.
     pub fn forget_unchanged_since(&mut self, mut earlier: Self) {
         for row in &mut self.queues {
-            row.consumed = earlier.queue(&row.queue).consumed;
+            let before = earlier.queue(&row.queue);
+            row.consumed = before.consumed;
+            row.unreplaced = before.unreplaced;
         }
+        self.total = earlier.total;
         self.events = earlier.events;
         self.consumed = earlier.consumed;
         self.failed = earlier.failed;

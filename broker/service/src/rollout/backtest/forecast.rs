@@ -216,6 +216,7 @@ impl Rollout<'_> {
         let mut wrong = std::mem::take(&mut forecast.wrong);
         self.find_waiting(
             forecast.catalog,
+            forecast.route.topic.id,
             Some(&subscription.name),
             &mut wrong,
             search,

@@ -171,6 +171,7 @@ impl Rollout<'_> {
         let mut search = inputs.retractions.search.lock().await;
         self.find_waiting(
             inputs.catalog,
+            inputs.task.topic,
             Some(&inputs.subscription.name),
             &mut step.wrong,
             &mut search,

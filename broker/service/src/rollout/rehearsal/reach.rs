@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use millrace_model::catalog::Subscription;
 use millrace_model::filter::{Budget, Filter, Index, PropertyPaths};
-use millrace_model::{Catalog, Event, Name, SubscriptionId, limit};
+use millrace_model::{Catalog, Event, Name, limit};
 
 use super::sides::{Sides, onward_topics};
 
@@ -56,12 +56,13 @@ impl Reach {
         Self::new(filters)
     }
 
-    /// The filter of one subscription on each side that has it.
-    pub(in crate::rollout) fn of_subscription(sides: &Sides, id: SubscriptionId) -> Vec<Self> {
-        sides
-            .versions(id)
-            .map(|(catalog, version)| Self::new(vec![compile(catalog, version)]))
-            .collect()
+    /// The filters of these subscriptions.
+    pub(in crate::rollout) fn of_all<'s>(
+        catalog: &Catalog,
+        subscriptions: impl Iterator<Item = &'s Subscription>,
+    ) -> Self {
+        let filters = subscriptions.map(|subscription| compile(catalog, subscription));
+        Self::new(filters.collect())
     }
 
     fn new(filters: Vec<Option<Filter>>) -> Self {

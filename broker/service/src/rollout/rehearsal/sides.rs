@@ -291,7 +291,7 @@ fn route_mut<'c>(catalog: &'c mut Catalog, topic: &Name) -> Option<&'c mut Topic
     catalog.topics.get_mut(topic).map(Arc::make_mut)
 }
 
-fn subscription_mut<'c>(
+pub(in crate::rollout) fn subscription_mut<'c>(
     catalog: &'c mut Catalog,
     name: &MemberName,
 ) -> Option<&'c mut Arc<Subscription>> {
@@ -362,7 +362,7 @@ fn restore(catalog: &mut Catalog, id: SubscriptionId, member: &ChangeMember, sid
 
 /// Leaves each topic behind `entries` with only its routing in force, and adds its subscriptions to
 /// `names`. Those of other accounts are removed, so that they never run.
-fn flatten(
+pub(in crate::rollout) fn flatten(
     catalog: &mut Catalog,
     account: Account,
     entries: &BTreeSet<Name>,

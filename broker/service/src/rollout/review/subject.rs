@@ -281,10 +281,6 @@ impl Subject<'_> {
     }
 
     pub(super) fn can_redo(&self) -> bool {
-        let changes_admission = self
-            .members
-            .iter()
-            .any(|member| member.name.subscription.is_none() && member.changes_version());
         let is_stateful = self
             .members
             .iter()
@@ -299,7 +295,6 @@ impl Subject<'_> {
 
         self.tally.impact.changed > 0
             && !starves_queue
-            && !changes_admission
             && !is_stateful
             && (restores || !self.is_simple())
     }

@@ -1,16 +1,19 @@
-//! Finds messages that got a new sequence: dead letters, and redriven or rewound messages.
+//! Finds messages that got a new sequence: dead letters, redriven or rewound messages, and
+//! those that a redo has moved behind a correction.
 //!
 //! They can be anywhere in their queue. Queues only grow at their end, so each message is read
 //! once per redo and kept in an index.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue};
 use millrace_model::log::query::{EntryState, States};
-use millrace_model::{QueueId, limit};
+use millrace_model::{Event, Feature, QueueId, QueueKind, limit};
 
-use super::QueueSearch;
+use super::claim::ContentKeys;
 use super::window::CLOCK_SKEW_MS;
+use super::{QueueSearch, WrongMessage};
 use crate::{Rollout, ServiceError};
 
 /// The indexes of one redo, by the queue that messages were sent to and the one that has them now.
@@ -27,11 +30,19 @@ struct Index {
     /// The last sequence that was examined.
     last: u64,
     /// Each key with the sequence of its message.
-    keys: BTreeSet<(u64, u64)>,
+    keys: BTreeSet<(Key, u64)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    /// The sequence of the event that a message names as its origin.
+    Event(u64),
+    /// A search key of a message without an origin.
+    Content(u64),
 }
 
 impl Index {
-    fn sequences(&self, key: u64) -> impl Iterator<Item = u64> {
+    fn sequences(&self, key: Key) -> impl Iterator<Item = u64> {
         let matches = self.keys.range((key, 0)..=(key, u64::MAX));
         matches.map(|(_, sequence)| *sequence)
     }
@@ -58,7 +69,8 @@ impl Rollout<'_> {
         {
             self.find_in(dead_letter_queue, search, indexes).await?;
         }
-        if dead_letter_queue.is_some() || config.rewind_seconds > 0 {
+        let is_reordered = config.kind == QueueKind::Fifo && catalog.has(Feature::Repairs);
+        if dead_letter_queue.is_some() || config.rewind_seconds > 0 || is_reordered {
             self.find_in(queue, search, indexes).await?;
         }
         Ok(())
@@ -79,25 +91,18 @@ impl Rollout<'_> {
 
         // The index also has messages that were consumed since, so ask for their current states.
         let missing = search.wrong.iter().filter(|wrong| wrong.needs_search());
-        let keys: BTreeSet<u64> = missing.filter_map(|wrong| wrong.search_key).collect();
-        let candidates = keys.iter().flat_map(|key| index.sequences(*key)).collect();
-        let states = self.entry_states(queue, candidates).await?;
-        let is_waiting = |sequence: &u64| {
-            states
-                .get(sequence)
-                .is_some_and(|state| *state != EntryState::Leased)
-        };
+        let keys = missing.flat_map(|wrong| {
+            let content = wrong.search_key.map(Key::Content);
+            content.into_iter().chain([Key::Event(wrong.event)])
+        });
+        let candidates = keys.flat_map(|key| index.sequences(key)).collect();
+        let entries = self.entries_at(queue, candidates).await?.into_values();
+        let waiting = Vec::from_iter(entries.filter(|entry| entry.state != EntryState::Leased));
 
-        // Each message claims the first waiting entry with its key that is still unclaimed.
+        let place = (queue.id, queue.group);
+        self.claim(search, place, &waiting, WrongMessage::needs_search)
+            .await?;
         for wrong in search.wrong.iter_mut().filter(|wrong| wrong.needs_search()) {
-            let sequences = wrong
-                .search_key
-                .into_iter()
-                .flat_map(|key| index.sequences(key));
-            let mut locations = sequences
-                .filter(is_waiting)
-                .map(|sequence| (queue.id, sequence));
-            wrong.waits_at = locations.find(|location| search.claimed.insert(*location));
             wrong.is_search_incomplete |= !is_complete;
         }
         Ok(())
@@ -138,18 +143,25 @@ impl Rollout<'_> {
             let examined = entries.len();
             entries.retain(|entry| entry.dead_letter.as_ref().map(|letter| letter.queue) == source);
 
-            let bytes: u64 = entries
-                .iter()
-                .map(|entry| u64::from(entry.payload.len))
-                .sum();
+            // Only messages without an origin have to be read.
+            let older = Vec::from_iter(entries.iter().filter(|entry| entry.origin.is_none()));
+            let bytes: u64 = older.iter().map(|entry| u64::from(entry.payload.len)).sum();
             if indexes.bytes + bytes > limit::REDO_SEARCH_BYTES_MAX {
                 break;
             }
 
-            while !entries.is_empty() {
-                let read = self.read_keys(group, search.subscription, &mut entries);
-                for (sequence, keys) in read.await? {
-                    index.keys.extend(keys.map(|key| (key, sequence)));
+            let subscription = search.subscription;
+            let digest = |text: &Bytes, event: &Event| ContentKeys::of(subscription, text, event);
+            for (sequence, content) in self.read_messages(group, &older, digest).await? {
+                let keys = content.search_keys.map(|key| (Key::Content(key), sequence));
+                index.keys.extend(keys);
+            }
+            for entry in &entries {
+                if let Some(origin) = entry.origin
+                    && origin.topic == search.topic
+                {
+                    let key = Key::Event(origin.sequence);
+                    index.keys.insert((key, entry.sequence));
                 }
             }
 

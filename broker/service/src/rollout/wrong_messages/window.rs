@@ -96,20 +96,9 @@ impl Rollout<'_> {
             .map(|last| last.sequence);
 
         entries.retain(|entry| times.contains(&entry.enqueued_at.0) && entry.dead_letter.is_none());
-        while !entries.is_empty() && search.sought_count() > 0 {
-            let read = self.read_keys(group, search.subscription, &mut entries);
-            for (sequence, keys) in read.await? {
-                let location = (search.queue.id, sequence);
-                let matching = search.wrong.iter_mut().find(|wrong| {
-                    is_sought(wrong) && wrong.search_key.is_some_and(|key| keys.contains(&key))
-                });
-                if let Some(wrong) = matching
-                    && search.claimed.insert(location)
-                {
-                    wrong.waits_at = Some(location);
-                    *last_found = sequence;
-                }
-            }
+        let place = (search.queue.id, group);
+        if let Some(sequence) = self.claim(search, place, &entries, is_sought).await? {
+            *last_found = sequence;
         }
         Ok(next)
     }

@@ -66,6 +66,7 @@ impl<'n> DecisionNote<'n> {
                 bytes: saturate(self.edited_bytes as u64),
                 content_hashes: self.message_hashes.to_vec(),
                 details: has_details.then(|| self.details.to_vec()),
+                provenance: None,
             }),
             reason: self.reason.map(decision::Decision::reason),
         };

@@ -1,9 +1,11 @@
 //! The JSON form of a change.
 
+use std::collections::BTreeSet;
+
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::rfc3339;
-use millrace_model::auth::audit::Actor;
-use millrace_model::catalog::{ChangeMember, RoutingChange};
+use millrace_model::auth::audit::{Actor, QueueCounts};
+use millrace_model::catalog::{ChangeMember, RedoTotals, RoutingChange};
 use millrace_model::config::guard::Guard;
 use millrace_model::rollout::change::{ChangeState, MemberName, Rules, Transition};
 use millrace_model::rollout::deployment::Mode;
@@ -61,6 +63,68 @@ pub(crate) struct ChangeView<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     waits_for: Vec<String>,
+    /// The rolled-back changes that it tries again, newest first. Its redo includes them. A list
+    /// omits this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    attempts: Vec<u64>,
+    /// Those of them with one of its members. It is their corrected version.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    corrects: Vec<u64>,
+    /// What its redos have done, if they have done anything.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    redone: Option<RedoneView<'a>>,
+}
+
+/// The sums over all redos of a change.
+#[derive(Serialize, ToSchema)]
+#[schema(as = ChangeRedone)]
+pub(crate) struct RedoneView<'a> {
+    /// When the last correction was made.
+    #[schema(format = DateTime)]
+    at: String,
+    /// Who made it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    by: Option<String>,
+    /// The queues that the caller may see. A list omits all but the first ten.
+    #[schema(value_type = Vec<QueueCounts>)]
+    queues: Vec<&'a QueueCounts>,
+    /// The number of other queues.
+    hidden: usize,
+}
+
+impl<'a> RedoneView<'a> {
+    fn new(call: &Call, change: &RoutingChange, totals: &'a RedoTotals, max: usize) -> Self {
+        let names = totals
+            .queues
+            .iter()
+            .filter_map(|row| row.queue.parse().ok());
+        let visible = call
+            .service()
+            .auth()
+            .visible_queues(call.principal, names.collect());
+        let visible = BTreeSet::from_iter(visible.iter().map(Name::as_str));
+
+        let rows = totals.queues.iter();
+        let queues = rows.filter(|row| visible.contains(row.queue.as_str()));
+        let queues = Vec::from_iter(queues.take(max));
+        Self {
+            at: rfc3339::text(totals.at),
+            by: name_in(change.account, &totals.by),
+            hidden: totals.queues.len() - queues.len(),
+            queues,
+        }
+    }
+}
+
+/// Returns the name of an actor as an account writes it.
+fn name_in(account: Account, actor: &Actor) -> Option<String> {
+    let actor = Actor {
+        user: actor.user.as_ref().map(|user| user.short(account)),
+        ..actor.clone()
+    };
+    actor_name(Some(&actor)).map(str::to_owned)
 }
 
 /// When a change was opened or ended, by whom, and why.
@@ -115,6 +179,10 @@ impl<'a> ChangeView<'a> {
         members.sort_by_key(|member| &member.name);
         members.truncate(members_max);
         let final_score = if has_ended { change.score } else { None };
+        let attempts = status.attempts.iter();
+        let corrected = attempts
+            .clone()
+            .filter(|attempt| change.shares_a_member(attempt));
 
         Self {
             number: change.number,
@@ -144,6 +212,12 @@ impl<'a> ChangeView<'a> {
                 .map(|member| MemberView::new(change, member))
                 .collect(),
             waits_for: status.waits_for.iter().map(MemberName::path).collect(),
+            attempts: attempts.map(|attempt| attempt.number).collect(),
+            corrects: corrected.map(|attempt| attempt.number).collect(),
+            redone: change
+                .redone
+                .as_ref()
+                .map(|totals| RedoneView::new(call, change, totals, members_max)),
         }
     }
 
@@ -166,10 +240,7 @@ impl<'a> ChangeView<'a> {
 
 impl TransitionView {
     fn new(call: &Call, change: &RoutingChange, transition: &Transition) -> Self {
-        let actor = transition.by.as_deref().map(|actor| Actor {
-            user: actor.user.as_ref().map(|user| user.short(change.account)),
-            ..actor.clone()
-        });
+        let actor = transition.by.as_deref();
         // A guard can name a subscription that is not a member.
         let reason = transition.reason.as_ref().map(|reason| match actor {
             Some(_) => reason.clone(),
@@ -181,7 +252,7 @@ impl TransitionView {
 
         Self {
             at: rfc3339::text(transition.at),
-            by: actor_name(actor.as_ref()).map(str::to_owned),
+            by: actor.and_then(|actor| name_in(change.account, actor)),
             reason,
         }
     }

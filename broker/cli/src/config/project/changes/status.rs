@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
+use crate::config::project::outcomes::table;
 use crate::config::project::unit::ChangeState;
 use crate::output::{count, one_line};
 
@@ -24,6 +25,45 @@ pub(in crate::config::project) struct ChangeStatus {
     members: Vec<Member>,
     #[serde(default)]
     waits_for: Vec<String>,
+    /// The rolled-back changes that its redo includes. A list omits them.
+    #[serde(default)]
+    pub(super) attempts: Vec<u64>,
+    /// Those of them whose corrected version it is.
+    #[serde(default)]
+    pub(super) corrects: Vec<u64>,
+    redone: Option<Redone>,
+}
+
+#[derive(Deserialize)]
+struct Redone {
+    #[serde(flatten)]
+    last: Transition,
+    queues: Vec<RedoneQueue>,
+    hidden: u64,
+}
+
+#[derive(Deserialize)]
+struct RedoneQueue {
+    queue: String,
+    sent: u64,
+    retracted: u64,
+}
+
+impl Redone {
+    fn lines(&self) -> Vec<String> {
+        let mut lines = vec![format!("redone {}{}", self.last.at, self.last.cause())];
+        let rows = self.queues.iter().map(|row| {
+            let counts = [row.sent, row.retracted].map(|number| number.to_string());
+            [&[row.queue.clone()][..], &counts].concat()
+        });
+        let table = table(&["queue", "sent", "retracted"], rows.collect());
+        lines.extend(table.into_iter().map(|line| format!("  {line}")));
+        if self.hidden > 0 {
+            let queues = count(self.hidden, "queue");
+            lines.push(format!("  and {queues} that you may not read"));
+        }
+        lines
+    }
 }
 
 #[derive(Deserialize)]
@@ -215,6 +255,13 @@ impl ChangeStatus {
                 _ => format!("  ~ {kind} {name}: {}", fields.join(", ")),
             });
         }
+        lines.extend(self.redone.iter().flat_map(Redone::lines));
         lines
+    }
+
+    /// Returns whether it changes no member, but only adds or removes some.
+    pub(super) fn only_adds_or_removes(&self) -> bool {
+        let mut effects = self.members.iter().map(|member| &member.effect);
+        effects.clone().all(|effect| effect == "added") || effects.all(|effect| effect == "removed")
     }
 }

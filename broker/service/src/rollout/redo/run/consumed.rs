@@ -99,6 +99,7 @@ impl Rollout<'_> {
         let mut search = inputs.retractions.search.lock().await;
         self.find_waiting(
             &catalog,
+            inputs.task.topic,
             Some(&subscription.name),
             &mut step.wrong,
             &mut search,

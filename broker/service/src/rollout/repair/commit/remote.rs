@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::Writer;
 use crate::ServiceError;
-use crate::rollout::change_redo::record::{self, Entry};
+use crate::rollout::repair::record::{self, Entry};
 use crate::rollout::wrong_messages::WrongMessage;
 
 /// How long a queue stays withheld if the redo does not release it, as after a crash.
@@ -34,14 +34,15 @@ pub(super) struct Remote {
 }
 
 impl Writer<'_> {
-    /// Keeps consumers from the queues of other groups in which wrong messages were found.
+    /// Keeps consumers from those of the queues `ids` that are in other groups, and checks that the
+    /// wrong messages still wait there.
     pub(super) async fn withhold(
         self,
+        ids: BTreeSet<QueueId>,
         wrong: &mut [WrongMessage],
         remote: &mut Remote,
     ) -> Result<(), ServiceError> {
         let catalog = &self.scope.catalog;
-        let ids = BTreeSet::from_iter(wrong.iter().filter_map(|message| Some(message.waits_at?.0)));
         let mut queues = Vec::from_iter(ids.into_iter().filter_map(|id| catalog.queue(id)));
         queues.retain(|queue| {
             catalog.placement.queue(queue.id) != self.topic.group && !self.scope.request.dry_run
@@ -94,7 +95,7 @@ impl Writer<'_> {
     pub(super) fn marks(self, entries: &[Entry]) -> impl Iterator<Item = (QueueId, u64)> {
         let covered = entries
             .iter()
-            .filter(move |entry| self.scope.affected.contains_key(&entry.author()));
+            .filter(move |entry| self.scope.history.affected_index(entry.author()).is_some());
         let marked = covered
             .flat_map(|entry| &entry.messages)
             .filter(|message| message.detail.status == RecordedStatus::Retracting);
@@ -161,11 +162,13 @@ impl Writer<'_> {
 
             corrections.push(EventCorrection {
                 sequence: stored.event.sequence,
-                record: record::write(entries, &stored.decisions, self.scope.catalog.revision),
+                record: record::write(entries, &stored.decisions, &self.scope.catalog),
                 expected: stored.decisions,
                 ..EventCorrection::default()
             });
         }
-        self.commit(corrections, Vec::new()).await.map(drop)
+        self.commit(corrections, Vec::new(), Vec::new())
+            .await
+            .map(drop)
     }
 }

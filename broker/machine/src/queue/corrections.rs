@@ -1,0 +1,196 @@
+//! Gives the corrections of a redo their places in a FIFO queue.
+//!
+//! The order of a key is that of its sequences. So a correction either takes the sequence of the
+//! message that it replaces, or it is appended, and the later messages of its key follow it again.
+
+use std::collections::BTreeMap;
+
+use millrace_model::log::command::RestoreOrder;
+use millrace_model::messaging::totals::Exit;
+use millrace_model::{Fault, Lane, Origin, Tables, Timestamp, limit};
+
+use super::unreceived::Unreceived;
+use super::{Arrival, Entry, Queue};
+use crate::storage::keys;
+use crate::storage::scan::{damaged, each_row};
+
+/// The entries of one key that may have to move, each with its sequence.
+#[derive(Default)]
+struct KeyEntries {
+    /// In the order of their events, each with the time at which its event was accepted.
+    corrections: Vec<(u64, Origin, Timestamp)>,
+    /// In the order of their sequences.
+    others: Vec<(u64, Entry)>,
+}
+
+impl KeyEntries {
+    /// Returns the sequences in the right order. The other entries keep theirs among each other.
+    fn ordered(&self) -> Vec<u64> {
+        let mut corrections = self.corrections.iter().peekable();
+        let mut ordered = Vec::new();
+        for (sequence, entry) in &self.others {
+            while let Some((correction, ..)) = corrections.next_if(|(_, origin, accepted_at)| {
+                origin.precedes(*accepted_at, entry.origin, entry.enqueued_at)
+            }) {
+                ordered.push(*correction);
+            }
+            ordered.push(*sequence);
+        }
+
+        ordered.extend(corrections.map(|(sequence, ..)| sequence));
+        ordered
+    }
+}
+
+impl Queue {
+    /// Replaces a waiting entry of the same key, and releases its payload. The caller must retain
+    /// the new one. Returns `false`, and changes nothing, if there is no such entry.
+    pub(crate) fn replace(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        sequence: u64,
+        arrival: &Arrival,
+    ) -> Result<bool, Fault> {
+        let Ok(Some(old)) = self.find(tables, sequence)? else {
+            return Ok(false);
+        };
+        let (mut entry, due) = self.entry_for(at, arrival);
+        let Some(lane) = entry.lane else {
+            return Ok(false);
+        };
+        if old.lease.is_some() || old.lane != entry.lane {
+            return Ok(false);
+        }
+
+        self.detach(tables, sequence, &old)?;
+        self.unindex_expiry(tables, sequence, &old);
+        self.refill_expiring(tables)?;
+        tables.release(old.payload, 1);
+        self.row.bytes = self.row.bytes - old.bytes() + entry.bytes();
+        self.row.totals.leave(Exit::Deleted);
+        self.row.totals.enter(arrival.entrance, entry.bytes());
+
+        // These caches rely on an entry never becoming new again.
+        self.unreceived = Unreceived::default();
+        self.ready_head = None;
+        self.delayed_keys = None;
+
+        // The age of the queue is tracked by position, so it stays as it is.
+        entry.enqueued_at = old.enqueued_at;
+        entry.is_late = old.is_late;
+        if due > at {
+            self.delay(tables, sequence, &mut entry, due);
+        }
+        tables.put(&keys::entry(self.id, sequence), entry.encode());
+        self.index_expiry(tables, sequence, &entry);
+        if due <= at {
+            self.wait_in_lane(tables, lane, sequence)?;
+        }
+        Ok(true)
+    }
+
+    /// Moves the later messages of each corrected key behind its corrections. Leased ones stay.
+    pub(crate) fn restore_order(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        order: &RestoreOrder,
+    ) -> Result<(), Fault> {
+        // To move only some messages of a key would reorder those too.
+        let unread_from = order.unread_from.max(self.row.head);
+        let arrivals = self.row.tail.saturating_sub(unread_from);
+        if self.gap().is_some() || arrivals > limit::REDO_ARRIVALS_MAX {
+            return Ok(());
+        }
+
+        for key in self.entries_by_key(tables, order, unread_from)?.values() {
+            if key.corrections.is_empty() {
+                continue;
+            }
+
+            // An entry can stay for as long as the sequences rise, and none before it has to move.
+            let ordered = key.ordered();
+            let rising = ordered.windows(2).take_while(|pair| pair[0] < pair[1]);
+            for sequence in &ordered[rising.count() + 1..] {
+                self.move_to_end(tables, at, *sequence)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn entries_by_key(
+        &self,
+        tables: &dyn Tables,
+        order: &RestoreOrder,
+        unread_from: u64,
+    ) -> Result<BTreeMap<Option<Lane>, KeyEntries>, Fault> {
+        let mut entries = BTreeMap::new();
+        for sequence in &order.later {
+            if let Ok(Some(entry)) = self.find(tables, *sequence)? {
+                entries.insert(*sequence, entry);
+            }
+        }
+        let from = keys::entry(self.id, unread_from.min(self.row.tail));
+        let until = keys::entry(self.id, self.row.tail);
+        each_row(tables, &from, &until, |key, value| {
+            let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
+            entries.insert(sequence, Entry::decode(value)?);
+            Ok(())
+        })?;
+        entries.retain(|_, entry| entry.lease.is_none());
+
+        let acceptances = BTreeMap::from_iter(order.events.iter().map(|&(sequence, at)| {
+            let topic = order.topic;
+            (Origin { topic, sequence }, at)
+        }));
+        let mut by_key = BTreeMap::<_, KeyEntries>::new();
+        for (sequence, entry) in entries {
+            let key = by_key.entry(entry.lane).or_default();
+            let corrected = entry
+                .origin
+                .and_then(|origin| acceptances.get_key_value(&origin));
+            match corrected {
+                Some((origin, accepted_at)) if sequence >= unread_from => {
+                    key.corrections.push((sequence, *origin, *accepted_at));
+                }
+                _ => key.others.push((sequence, entry)),
+            }
+        }
+
+        for key in by_key.values_mut() {
+            key.corrections.sort_by_key(|(_, origin, _)| *origin);
+        }
+        Ok(by_key)
+    }
+
+    /// Appends a waiting entry again. One that has failed starts anew, since it may have failed for
+    /// lack of the correction.
+    fn move_to_end(
+        &mut self,
+        tables: &mut dyn Tables,
+        at: Timestamp,
+        sequence: u64,
+    ) -> Result<(), Fault> {
+        let old = self.read(tables, sequence)?;
+        let due = match old.due {
+            Some(due) if old.receive_count == 0 => due,
+            _ => at,
+        };
+
+        // The message stays in the queue, so no total counts it.
+        let totals = self.row.totals;
+        self.remove_entry(tables, sequence, &old, Exit::Deleted)?;
+        self.row.totals = totals;
+        self.row.was_rewound = true;
+
+        let entry = Entry {
+            receive_count: 0,
+            first_received_at: None,
+            due: None,
+            is_late: false,
+            ..old
+        };
+        self.push(tables, at, entry, due).map(drop)
+    }
+}

@@ -1,0 +1,33 @@
+//! [`Origin`]: the event from which a message was made.
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::TopicId;
+use crate::time::Timestamp;
+
+/// A retained event. From [`Feature::Repairs`](crate::Feature) on, each message that is made from it
+/// carries this through edits, groups, dead letters, redrives and rewinds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Origin {
+    /// The topic to which the event was published.
+    pub topic: TopicId,
+    /// Its sequence there.
+    pub sequence: u64,
+}
+
+impl Origin {
+    /// Whether a message of this event, which was accepted at `accepted_at`, belongs before one with
+    /// the origin `other` that was enqueued at `enqueued_at`. Within a topic, the sequences decide.
+    #[must_use]
+    pub fn precedes(
+        self,
+        accepted_at: Timestamp,
+        other: Option<Self>,
+        enqueued_at: Timestamp,
+    ) -> bool {
+        match other {
+            Some(other) if other.topic == self.topic => self.sequence < other.sequence,
+            _ => accepted_at <= enqueued_at,
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! The redo: repairs what one mistake did to retained events, and nothing else.
+//!
+//! `effect` selects the subscriptions that the mistake has altered for an event, `difference`
+//! compares them with the routing in force, and `commit` corrects them.
+//!
+//! Nothing is stored but each event's record, which is replaced together with its messages. So a
+//! client can resume a redo on any node, and a repeat changes nothing.
+
+mod access;
+mod admission;
+mod commit;
+mod difference;
+mod effect;
+mod history;
+mod order;
+mod outputs;
+mod page;
+mod parts;
+mod position;
+mod range;
+mod record;
+mod rewrite;
+mod room;
+mod routings;
+mod scope;
+mod step;
+mod today;
+
+use millrace_model::auth::access::AccessRequest;
+use millrace_model::auth::audit::QueueCounts;
+use millrace_model::log::command::{CatalogCommand, RedoNote};
+use millrace_model::rollout::change::{ChangeRedo, ChangeRedoStep, MemberName};
+use millrace_model::{Account, Command, Feature, GroupId, Name, Proposal, limit};
+
+use self::position::Position;
+use self::scope::{Scope, Target};
+pub(super) use self::step::PausedRedos;
+use self::step::Step;
+use super::rehearsal::READ_BYTES;
+use crate::auth::access::{Action, Resource};
+use crate::base::feature::check_feature;
+use crate::base::lookup;
+use crate::{Messaging, Principal, Rollout, ServiceError, SubscriptionName};
+
+impl Rollout<'_> {
+    /// Takes one step of the redo of a change.
+    ///
+    /// # Errors
+    /// `change_not_found`, `change_open`, `change_superseded`, `forbidden`, `account_full`,
+    /// `overloaded`, a validation error, or an availability error.
+    pub async fn redo_change(
+        self,
+        principal: Principal,
+        number: u64,
+        request: ChangeRedo,
+    ) -> Result<ChangeRedoStep, ServiceError> {
+        let change = self.find_change(number).await?;
+        self.repair(principal, Target::Change(change), request)
+            .await
+    }
+
+    /// Takes one step of a redo that gives events the present version of one subscription.
+    ///
+    /// # Errors
+    /// As [`Self::redo_change`], with `topic_not_found` and `subscription_not_found`.
+    pub async fn redo_subscription(
+        self,
+        principal: Principal,
+        place: SubscriptionName<'_>,
+        request: ChangeRedo,
+    ) -> Result<ChangeRedoStep, ServiceError> {
+        let SubscriptionName { topic, name } = place;
+        self.auth()
+            .authorize(
+                principal,
+                Action::Redrive,
+                Resource::Subscription(topic, name),
+            )
+            .await?;
+        let catalog = self.context.fresh().await?;
+        check_feature(&catalog, Feature::Changes, "this redo")?;
+
+        let (route, subscription) = lookup::subscription(&catalog, topic, name)?;
+        if subscription.owner.is_some() || request.role.is_some() {
+            let detail = "this redo takes no `role`, and no subscription of a link";
+            return Err(ServiceError::problem("", "invalid_value", detail));
+        }
+        let topic = route.topic.name.full(self.context.account());
+        let name = MemberName::new(&topic, Some(&subscription.name));
+        self.repair(principal, Target::Subscription(name), request)
+            .await
+    }
+
+    async fn repair(
+        self,
+        principal: Principal,
+        target: Target,
+        request: ChangeRedo,
+    ) -> Result<ChangeRedoStep, ServiceError> {
+        let account = self.context.account();
+        let scope = Scope::new(self.context.full_catalog(), account, target, request);
+        let rights = self.authorize_redo(principal, &scope).await?;
+
+        let request = &scope.request;
+        let problems = request.from.and_then(|from| from.problem("/from"));
+        ServiceError::check(problems.into_iter().collect())?;
+        let limit = request.limit.map_or(1, u64::from);
+        ServiceError::check_range("/limit", limit, 1, u32::MAX.into())?;
+        let position = Position::of(&scope)?;
+        scope.check(|text| self.auth().redact_names(principal, text, None))?;
+
+        let slot = self.state.rehearsals.take(account)?;
+        let paused = self.state.paused_redos.resume(&scope);
+        let audited = rights.audited(&scope);
+        if !request.dry_run {
+            self.messaging().check_storage()?;
+            // One entry stands for all steps that this node takes in a row.
+            if let Some(name) = audited.as_ref().filter(|_| paused.is_none()) {
+                self.auth()
+                    .audit_former(principal, Action::Redrive, name.resource())
+                    .await?;
+            }
+        }
+        let note = self.redo_note(principal, &scope, audited.as_ref());
+
+        // In the lane, a step that has begun also ends if the client leaves.
+        let context = self.context.isolated(READ_BYTES).unscoped();
+        let owned = self.with(&context).owned();
+        let work = async move |_: Messaging<'_>| {
+            let _slot = slot;
+            let rollout = owned.part();
+            let mut step = Step::new(rollout, (&scope, &rights), position, paused);
+            let result = Box::pin(step.take()).await;
+            if !scope.request.dry_run {
+                rollout.record_corrections(note, &step.results).await;
+            }
+            result.map(|()| step.results)
+        };
+        self.messaging().in_scan_lane(work).await
+    }
+
+    /// Returns the note for the corrections of a step, so far without any.
+    fn redo_note(
+        self,
+        principal: Principal,
+        scope: &Scope,
+        audited: Option<&MemberName>,
+    ) -> RedoNote {
+        let audited = audited.filter(|_| principal.is_audited()).map(|name| {
+            let access = AccessRequest::new(Action::Redrive, name.resource());
+            let access = access.within(scope.account).read_by(Account::DEFAULT);
+            access.resource_text()
+        });
+        RedoNote {
+            actor: self.auth().actor(principal),
+            account: scope.account,
+            change: scope.change().map(|change| change.number),
+            audited,
+            queues: Vec::new(),
+        }
+    }
+
+    /// Writes the counts of a step to the broker's log, the audit log and the change. The
+    /// corrections are made, so a failure here is only logged.
+    async fn record_corrections(self, note: RedoNote, results: &ChangeRedoStep) {
+        let mut queues = Vec::new();
+        for row in &results.queues {
+            if row.sent == 0 && row.retracted == 0 {
+                continue;
+            }
+            tracing::info!(
+                account = %note.account,
+                change = note.change,
+                user = note.actor.user.as_ref().map(Name::as_str),
+                queue = row.queue,
+                sent = row.sent,
+                retracted = row.retracted,
+                "a redo has corrected a queue"
+            );
+            queues.push(QueueCounts {
+                queue: row.queue.clone(),
+                sent: row.sent,
+                retracted: row.retracted,
+            });
+        }
+        if !self.context.log().catalog().has(Feature::Repairs) {
+            return;
+        }
+
+        for queues in queues.chunks(limit::REDONE_QUEUES_MAX) {
+            let command = CatalogCommand::NoteRedo(Box::new(RedoNote {
+                queues: queues.to_vec(),
+                ..note.clone()
+            }));
+            let proposal = Proposal::bare(Command::from(command));
+            if let Err(error) = self.context.log().commit(GroupId::CATALOG, proposal).await {
+                tracing::warn!(%error, "the audit log may lack these counts of a redo");
+            }
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Decides in which form a stored event is routed again. A topic retains an event only as its
+//! admission has left it.
+
+use std::sync::Arc;
+
+use millrace_model::catalog::{RoutingChange, TopicRoute};
+use millrace_model::config::admission::Admission;
+use millrace_model::config::canary::Canary;
+use millrace_model::config::pipeline::PluginBinding;
+use millrace_model::messaging::output::{self, UNTOUCHED};
+use millrace_model::rollout::change::{Acceptance, AdmissionChoice, ChangeState, Side};
+use millrace_model::router::Admitted;
+use millrace_model::{Catalog, Pipeline};
+
+use super::history::Published;
+use super::outputs::Input;
+use super::scope::Scope;
+use crate::rollout::rehearsal::{Batch, Rehearsal};
+use crate::{Context, ServiceError};
+
+/// A stored event under the admission in force.
+#[derive(Default)]
+pub(super) struct Readmitted {
+    /// The form to route, if that is not the stored one.
+    pub(super) altered: Option<Input>,
+    pub(super) is_refused: bool,
+    /// Whether the caller has yet to choose between the two forms.
+    pub(super) is_undecided: bool,
+}
+
+/// The admissions that one topic has had.
+pub(super) struct Admissions<'a> {
+    context: &'a Context,
+    scope: &'a Scope,
+    route: &'a Arc<TopicRoute>,
+    /// The changes that have altered it, with the old and the new admission.
+    changes: Vec<(&'a RoutingChange, [&'a [PluginBinding]; 2])>,
+    rehearsals: Vec<(Pipeline, Rehearsal)>,
+}
+
+impl<'a> Admissions<'a> {
+    pub(super) fn new(context: &'a Context, scope: &'a Scope, route: &'a Arc<TopicRoute>) -> Self {
+        let changes = scope
+            .catalog
+            .changes
+            .of(scope.account)
+            .filter_map(|change| {
+                let member = change.members.get(&route.topic.admission_id())?;
+                Some((&**change, member.admissions()?))
+            });
+        Self {
+            context,
+            scope,
+            route,
+            changes: changes.collect(),
+            rehearsals: Vec::new(),
+        }
+    }
+
+    fn in_force(&self) -> &'a [PluginBinding] {
+        self.route.topic.settings.config.stages()
+    }
+
+    /// Returns whether the redo is that of an edit of this admission.
+    pub(super) fn is_edited(&self) -> bool {
+        self.changes
+            .iter()
+            .any(|(change, _)| self.is_redone(change))
+    }
+
+    fn is_redone(&self, change: &RoutingChange) -> bool {
+        let mistakes = self.scope.mistakes.iter().map(|mistake| &mistake.change);
+        let mut redone = mistakes.chain(self.scope.change());
+        redone.any(|other| other.number == change.number)
+    }
+
+    /// Returns the admission that has stored an event, if that is known.
+    fn storing(&self, acceptance: Acceptance) -> Option<Pipeline> {
+        let open = self.changes.iter().find(|(change, _)| {
+            (change.opened.revision..change.latest.revision).contains(&acceptance.revision)
+        });
+        if let Some((change, sides)) = open {
+            return Some(sides[change.side_of(acceptance) as usize].into());
+        }
+
+        let history = self.route.topic.history();
+        let mut deployments = history.iter();
+        match deployments.rfind(|deployment| deployment.revision <= acceptance.revision) {
+            Some(then) if then.canary.as_ref().is_none_or(Canary::is_shadow) => {
+                Some(then.pipeline.clone())
+            }
+            None if history.first().is_none_or(|first| first.number == 1) => {
+                Some(Pipeline::default())
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether a mistaken admission has stored the event. What it did cannot be undone, and
+    /// the routing in force may not understand the result.
+    fn is_stored_by_mistake(&self, acceptance: Acceptance, storing: Option<&Pipeline>) -> bool {
+        self.changes.iter().any(|(change, [_, new])| {
+            let mut mistakes = self.scope.mistakes.iter();
+            let is_mistake = change.state == ChangeState::RolledBack
+                || mistakes.any(|mistake| {
+                    mistake.change.number == change.number && mistake.bad_side == Side::New
+                });
+            is_mistake
+                && change.side_of(acceptance) == Side::New
+                && storing.is_some_and(|storing| storing[..] == **new)
+        })
+    }
+
+    /// Runs the admission in force, unless it has stored the event.
+    pub(super) async fn readmit(
+        &mut self,
+        published: Published<'_>,
+        stored: &Input,
+    ) -> Result<Readmitted, ServiceError> {
+        let storing = self.storing(published.acceptance);
+        let choice = self.scope.request.admission;
+        let is_current = storing
+            .as_ref()
+            .is_some_and(|stages| stages[..] == *self.in_force());
+        if is_current || choice == Some(AdmissionChoice::Skip) {
+            return Ok(Readmitted::default());
+        }
+
+        let mut readmitted = Readmitted::default();
+        match self.admit(self.in_force(), published).await? {
+            Ok(Some(event)) if output::content(&event) != stored.resolve(UNTOUCHED) => {
+                readmitted.altered = Some(Input::new(event));
+            }
+            Ok(_) => {}
+            Err(_) => readmitted.is_refused = true,
+        }
+
+        // If no admission had run, the stored event is the published one.
+        let is_original = storing.as_ref().is_some_and(|stages| stages.is_empty());
+        let is_altered = readmitted.altered.is_some() || readmitted.is_refused;
+        readmitted.is_undecided = choice.is_none()
+            && !is_original
+            && (is_altered || self.is_stored_by_mistake(published.acceptance, storing.as_ref()));
+        Ok(readmitted)
+    }
+
+    /// Returns whether a change has altered the admission in a way that matters to an event.
+    pub(super) async fn is_altered_by(
+        &mut self,
+        change: &RoutingChange,
+        published: Published<'_>,
+    ) -> Result<bool, ServiceError> {
+        let mut changes = self.changes.iter();
+        let Some(&(_, [old, new])) = changes.find(|(other, _)| other.number == change.number)
+        else {
+            return Ok(false);
+        };
+        let storing = self.storing(published.acceptance);
+        if storing
+            .as_ref()
+            .is_some_and(|stages| stages[..] == *self.in_force())
+        {
+            return Ok(false);
+        }
+
+        let catalog = &self.scope.catalog;
+        let mut stages = old.iter().chain(new);
+        let can_run = stages.all(|stage| catalog.check_stage_exists(stage).is_ok());
+        if !can_run || storing.is_some_and(|stages| stages[..] == *new) {
+            return Ok(true);
+        }
+
+        let content = |admitted: Admitted| {
+            let event = admitted.ok()?;
+            Some(output::content(event.as_ref().unwrap_or(published.event)))
+        };
+        let by_old = content(self.admit(old, published).await?);
+        let by_new = content(self.admit(new, published).await?);
+        Ok(by_old != by_new)
+    }
+
+    async fn admit(
+        &mut self,
+        stages: &[PluginBinding],
+        published: Published<'_>,
+    ) -> Result<Admitted, ServiceError> {
+        if stages.is_empty() {
+            return Ok(Ok(None));
+        }
+
+        let known = self.rehearsals.iter().position(|(of, _)| of[..] == *stages);
+        let index = known.unwrap_or(self.rehearsals.len());
+        if known.is_none() {
+            let rehearsal = Rehearsal::new(self.context, Arc::new(self.catalog_with(stages)))?;
+            self.rehearsals.push((stages.into(), rehearsal));
+        }
+
+        let (_, rehearsal) = &self.rehearsals[index];
+        let batch = Batch {
+            route: &rehearsal.catalog.topics[&self.route.topic.name],
+            events: &[],
+            accepted_at: published.at,
+        };
+        rehearsal.admit(batch, published.event).await
+    }
+
+    fn catalog_with(&self, stages: &[PluginBinding]) -> Catalog {
+        let mut route = TopicRoute::clone(self.route);
+        let topic = Arc::make_mut(&mut route.topic);
+        topic.membership = None;
+        topic.deployments.clear();
+        topic.settings.config.admission_canary = None;
+        topic.settings.config.admission = Admission::of(stages.into());
+
+        let mut catalog = Catalog::clone(&self.scope.catalog);
+        catalog.topics.insert(topic.name.clone(), Arc::new(route));
+        catalog
+    }
+}

@@ -1,0 +1,387 @@
+//! Finds what a mistake did to one event: the subscriptions in which its two sides differ.
+//!
+//! Both sides are rehearsed within the routing that handled the event, at one time. So neither a
+//! later edit nor the clock is a difference. That routing must reproduce the event's record.
+
+mod judge;
+mod moment;
+mod replay;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_model::base::unknown::UnknownReason;
+use millrace_model::catalog::TopicRoute;
+use millrace_model::config::routing::DestinationRef;
+use millrace_model::rollout::change::{Rules, Side};
+use millrace_model::{Lane, QueueId, Revision, Timestamp, TopicId};
+
+use self::judge::{Judge, Verdict};
+pub(super) use self::moment::Case;
+use self::replay::Replay;
+use super::admission::{Admissions, Readmitted};
+use super::outputs::{Input, Message, Outputs, Reader};
+use super::routings::{Routing, Routings};
+use super::scope::{self, Mistake, Scope};
+use crate::{Context, ServiceError};
+
+/// Why an event, or a part of it, stays as it is, although it may be wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Left {
+    Fails,
+    Consumed,
+    Unknown(UnknownReason),
+}
+
+/// What a mistake did at one subscription.
+pub(super) struct Altered {
+    /// The queues of the subscription that it did not alter, or that a redo has corrected since.
+    pub(super) spared: BTreeSet<QueueId>,
+    /// The other queues that either side uses.
+    pub(super) queues: BTreeSet<QueueId>,
+    /// The queue of each message that the good side sends there.
+    pub(super) wanted: Vec<QueueId>,
+    /// How many of its messages a rollback has declared unwanted.
+    pub(super) disowned: usize,
+    /// Whether the subscription came after the event.
+    pub(super) is_later: bool,
+    /// The lanes of the recorded messages, as far as they are known.
+    pub(super) lanes: Vec<(Message, Lane)>,
+}
+
+/// The subscriptions to correct for one event.
+#[derive(Default)]
+pub(super) struct Effect {
+    pub(super) altered: BTreeMap<usize, Altered>,
+    pub(super) left: BTreeSet<Left>,
+    /// The event under the admission in force, once that has run.
+    pub(super) readmitted: Option<Arc<Readmitted>>,
+}
+
+impl Effect {
+    pub(super) fn leave(&mut self, reason: UnknownReason) {
+        self.left.insert(Left::Unknown(reason));
+    }
+}
+
+/// The results of one event on the two sides of a mistake.
+struct Sides {
+    bad: Arc<Outputs>,
+    good: Arc<Outputs>,
+}
+
+/// Finds the effects on the events of one topic.
+pub(super) struct Selector<'s> {
+    scope: &'s Scope,
+    pub(super) routings: Routings<'s>,
+    pub(super) admissions: Admissions<'s>,
+    pub(super) foreign_topics: BTreeSet<TopicId>,
+    /// The results for the present event, by routing and by whether it was admitted again.
+    results: Vec<(Routing, bool, Arc<Outputs>)>,
+}
+
+impl<'s> Selector<'s> {
+    pub(super) fn new(context: &'s Context, scope: &'s Scope, route: &'s Arc<TopicRoute>) -> Self {
+        let versions = scope.history.affected();
+        let versions = versions.flat_map(|(_, timeline)| &timeline.versions);
+        let foreign_topics = versions
+            .flat_map(Rules::destinations)
+            .filter_map(|destination| match destination {
+                DestinationRef::Topic(name) if !scope.is_own(name) => {
+                    Some(scope.catalog.topics.get(name)?.topic.id)
+                }
+                _ => None,
+            });
+        Self {
+            scope,
+            routings: Routings::new(context, scope, route),
+            admissions: Admissions::new(context, scope, route),
+            foreign_topics: foreign_topics.collect(),
+            results: Vec::new(),
+        }
+    }
+
+    pub(super) fn reader<'r>(&'r self, stored: &'r Input) -> Reader<'r> {
+        Reader {
+            scope: self.scope,
+            foreign_topics: &self.foreign_topics,
+            stored,
+        }
+    }
+
+    pub(super) async fn effect(&mut self, case: &Case<'_>) -> Result<Effect, ServiceError> {
+        self.results.clear();
+        let recorded = Arc::new(self.reader(case.stored).record(case.entries));
+
+        let mut effect = Effect::default();
+        for moment in case.moments(self.scope) {
+            let mistakes = moment.mistakes();
+            if mistakes.is_empty() && !self.scope.renews_all() {
+                continue;
+            }
+
+            // Most events are right, and one rehearsal shows that.
+            let right = match mistakes[..] {
+                [(mistake, _)] if !self.scope.renews_all() => &mistake.good,
+                _ => &self.scope.present,
+            };
+            let routing = moment.routing(false).0.with(right);
+            let outputs = self.run(case, &routing, None).await?;
+            if outputs.leaves_account || recorded.leaves_account {
+                effect.altered.clear();
+                effect.leave(UnknownReason::OtherAccount);
+                return Ok(effect);
+            }
+            if outputs.is_same(&recorded) && !self.admissions.is_edited() {
+                continue;
+            }
+
+            let mut replay = self.replay(moment, &recorded).await?;
+            let mut undone = replay.routing.clone();
+            for (mistake, revision) in mistakes {
+                self.add_mistake(&mut replay, &undone, (mistake, revision), &mut effect)
+                    .await?;
+                undone = undone.with(&mistake.good);
+            }
+            if self.scope.renews_all() {
+                self.add_renewal(&replay, &mut effect).await?;
+            }
+        }
+
+        if !effect.altered.is_empty() {
+            self.readmit(case, &mut effect).await?;
+        }
+        Ok(effect)
+    }
+
+    /// Runs the admission in force, once. Returns `None`, and leaves the event, unless that gives a
+    /// form to route.
+    async fn readmit(
+        &mut self,
+        case: &Case<'_>,
+        effect: &mut Effect,
+    ) -> Result<Option<Arc<Readmitted>>, ServiceError> {
+        let readmitted = match &effect.readmitted {
+            Some(readmitted) => Arc::clone(readmitted),
+            None => Arc::new(self.admissions.readmit(case.published, case.stored).await?),
+        };
+        effect.readmitted = Some(Arc::clone(&readmitted));
+
+        if readmitted.is_undecided {
+            effect.leave(UnknownReason::OtherAdmission);
+        } else if readmitted.is_refused {
+            effect.left.insert(Left::Fails);
+        } else {
+            return Ok(Some(readmitted));
+        }
+        effect.altered.clear();
+        Ok(None)
+    }
+
+    /// Adds the subscriptions that one mistake has made wrong. `basis` is the routing that handled
+    /// the event, without the attempts that the redo repairs too.
+    async fn add_mistake(
+        &mut self,
+        replay: &mut Replay<'_>,
+        basis: &Routing,
+        (mistake, revision): (&Mistake, Revision),
+        effect: &mut Effect,
+    ) -> Result<(), ServiceError> {
+        let case = replay.moment.case;
+        let mut readmitted = None;
+        if self
+            .admissions
+            .is_altered_by(&mistake.change, case.published)
+            .await?
+        {
+            readmitted = self.readmit(case, effect).await?;
+            if readmitted.is_none() {
+                return Ok(());
+            }
+        }
+        let input = readmitted.as_ref().and_then(|form| form.altered.as_ref());
+
+        // The record shows what a version did that can no longer run.
+        let has_bad_side = basis.has(&mistake.bad);
+        if has_bad_side && self.routings.has_stand_in(&mistake.bad) && *basis == replay.routing {
+            replay.trust_record();
+        }
+        let mut got = Arc::clone(&replay.outputs);
+        if *basis != replay.routing {
+            got = self.run(case, basis, None).await?;
+        }
+        let mut bad = Arc::clone(&got);
+        if !has_bad_side {
+            bad = self.run(case, &basis.with(&mistake.bad), None).await?;
+        }
+        let good = self.run(case, &basis.with(&mistake.good), input).await?;
+        let present = self.run(case, &basis.with(&mistake.present), input).await?;
+        let sides = Sides { bad, good };
+
+        let is_unknown_side = self.routings.has_stand_in(&mistake.good)
+            || (!has_bad_side && self.routings.has_stand_in(&mistake.bad));
+        let is_open = !sides.good.is_same(&got) && !present.is_same(&got);
+        if (is_unknown_side && is_open) || replay.is_doubtful(&sides, &present) {
+            self.leave_for_from(effect, UnknownReason::NoHistory);
+            return Ok(());
+        }
+        if sides.good.is_refused && present.is_refused {
+            effect.left.insert(Left::Fails);
+            return Ok(());
+        }
+
+        let between = self.results_between(case, basis, mistake, revision, &sides);
+        let results = between
+            .await?
+            .map(|between| [vec![Arc::clone(&got)], between].concat());
+        let judge = Judge {
+            mistake,
+            sides: &sides,
+            got: &got,
+            results: results.as_deref(),
+            present: &present,
+        };
+        self.add_judged(replay, basis, &judge, effect);
+        Ok(())
+    }
+
+    fn add_judged(
+        &self,
+        replay: &Replay<'_>,
+        basis: &Routing,
+        judge: &Judge<'_>,
+        effect: &mut Effect,
+    ) {
+        let history = &self.scope.history;
+        let Judge { mistake, sides, .. } = *judge;
+
+        let mut wrong = BTreeSet::new();
+        let mut candidates = sides.bad.differing(&sides.good);
+        candidates.extend(judge.got.differing(&sides.good));
+        for subscription in candidates {
+            if !replay.has_decided(subscription, [&sides.bad, judge.got], &sides.good) {
+                continue;
+            }
+            let exists = history.timelines[subscription].present().is_some();
+            match judge.verdict(subscription, exists) {
+                Verdict::Wrong => wrong.extend([subscription]),
+                Verdict::Edited => self.leave_for_from(effect, UnknownReason::Edited),
+                Verdict::Right => {}
+            }
+        }
+
+        let may_disown = mistake.is_rolled_back() && !replay.moment.case.has_stateful_member;
+        let adds = mistake.bad_side == Side::Old && !scope::restores(history, &mistake.change);
+        for (subscription, mut altered) in replay.alterations(&wrong, sides, effect) {
+            if !may_disown {
+                altered.disowned = 0;
+            }
+            altered.is_later = adds && basis.version(subscription).is_none();
+            effect.altered.entry(subscription).or_insert(altered);
+        }
+    }
+
+    /// Returns what the versions between the event's and the mistake make of it; `None` if there are
+    /// too many.
+    async fn results_between(
+        &mut self,
+        case: &Case<'_>,
+        basis: &Routing,
+        mistake: &Mistake,
+        revision: Revision,
+        sides: &Sides,
+    ) -> Result<Option<Vec<Arc<Outputs>>>, ServiceError> {
+        let Some(mut versions) = mistake.versions_between(revision) else {
+            return Ok(None);
+        };
+        if sides.bad.is_same(&sides.good) {
+            versions.clear();
+        }
+
+        let mut results = Vec::new();
+        for members in versions {
+            if !basis.has(members) && *members != mistake.bad {
+                results.push(self.run(case, &basis.with(members), None).await?);
+            }
+        }
+        Ok(Some(results))
+    }
+
+    /// Adds the subscriptions that the present versions of the members would treat differently.
+    async fn add_renewal(
+        &mut self,
+        replay: &Replay<'_>,
+        effect: &mut Effect,
+    ) -> Result<(), ServiceError> {
+        let case = replay.moment.case;
+        let mut readmitted = None;
+        if let Some(change) = self.scope.change()
+            && self
+                .admissions
+                .is_altered_by(change, case.published)
+                .await?
+        {
+            readmitted = self.readmit(case, effect).await?;
+            if readmitted.is_none() {
+                return Ok(());
+            }
+        }
+
+        let input = readmitted.as_ref().and_then(|form| form.altered.as_ref());
+        let routing = replay.routing.with(&self.scope.present);
+        let sides = Sides {
+            bad: replay.corrected_by_record(),
+            good: self.run(case, &routing, input).await?,
+        };
+
+        let mut wrong = sides.bad.differing(&sides.good);
+        wrong.retain(|subscription| replay.has_decided(*subscription, [&sides.bad], &sides.good));
+        for (subscription, mut altered) in replay.alterations(&wrong, &sides, effect) {
+            // This covers all that a mistake has found, apart from its consent to deletions.
+            let earlier = effect.altered.remove(&subscription);
+            altered.disowned = earlier.map_or(0, |earlier| earlier.disowned);
+            effect.altered.insert(subscription, altered);
+        }
+        Ok(())
+    }
+
+    /// Counts an event that `from` would correct, unless the request has that.
+    fn leave_for_from(&self, effect: &mut Effect, reason: UnknownReason) {
+        if !self.scope.renews_all() {
+            effect.leave(reason);
+        }
+    }
+
+    /// Rehearses the event, or the form in which it was `readmitted`.
+    async fn run(
+        &mut self,
+        case: &Case<'_>,
+        routing: &Routing,
+        readmitted: Option<&Input>,
+    ) -> Result<Arc<Outputs>, ServiceError> {
+        let is_readmitted = readmitted.is_some();
+        let mut results = self.results.iter();
+        let known = results.find(|(of, form, _)| of == routing && *form == is_readmitted);
+        if let Some((.., outputs)) = known {
+            return Ok(Arc::clone(outputs));
+        }
+
+        let input = readmitted.unwrap_or(case.stored);
+        let outputs = self.run_at(case, routing, input, case.published.at).await?;
+        let outputs = Arc::new(outputs);
+        self.results
+            .push((routing.clone(), is_readmitted, Arc::clone(&outputs)));
+        Ok(outputs)
+    }
+
+    async fn run_at(
+        &mut self,
+        case: &Case<'_>,
+        routing: &Routing,
+        input: &Input,
+        at: Timestamp,
+    ) -> Result<Outputs, ServiceError> {
+        let plans = self.routings.plan(routing, &input.event, at).await?;
+        Ok(self.reader(case.stored).plans(&plans, input))
+    }
+}
