@@ -54,12 +54,16 @@ impl Run<'_> {
         self.planted_redo_flags = " --dry-run";
     }
 
+    /// The change is left as it is: without a deletion, nothing would end its trial.
     fn deletion_in_a_trial(&mut self) {
-        if self.open(Trial::Canary) {
-            for path in self.pair.old.paths().difference(&self.pair.new.paths()) {
-                self.client.delete(path);
-            }
-            self.finish_on_old();
+        let removed = &self.pair.old.paths() - &self.pair.new.paths();
+        if removed.is_empty() || !self.open(Trial::Canary) {
+            return;
         }
+
+        for path in &removed {
+            self.client.delete(path);
+        }
+        self.assert_old_side_in_force();
     }
 }
