@@ -16,10 +16,13 @@
 //!
 //! `CHANGES_SEEDS=A..B` chooses the seeds from A up to but excluding B, `CHANGES_NODES` is 1 or 3,
 //! and `MILLRACE_BIN` names another binary. A seed fixes the files and steps, but not their timing.
+//!
+//! [`histories`] tests redos after several changes.
 
 mod checks;
 mod counts;
 mod generator;
+mod histories;
 mod operator;
 mod oracle;
 mod repair;
@@ -52,12 +55,11 @@ const SEEDS_PER_START: usize = 12;
 
 #[test]
 fn each_event_gets_the_old_routing_or_the_new() {
-    let nodes =
-        env::var("CHANGES_NODES").map_or(1, |text| text.parse().expect("CHANGES_NODES is 1 or 3"));
+    let nodes = nodes();
     let mut totals = Totals::default();
     let mut failures = Vec::new();
 
-    for seeds in Vec::from_iter(seeds()).chunks(SEEDS_PER_START) {
+    for seeds in Vec::from_iter(seeds(DEFAULT_SEEDS)).chunks(SEEDS_PER_START) {
         let mut brokers = Brokers::start(nodes);
         for &seed in seeds {
             let scenario = SCENARIOS[seed % SCENARIOS.len()];
@@ -65,9 +67,7 @@ fn each_event_gets_the_old_routing_or_the_new() {
         }
     }
 
-    for (what, count) in &totals.0 {
-        println!("{count:>7} {what}");
-    }
+    totals.print();
     assert!(
         failures.is_empty(),
         "with CHANGES_NODES={nodes}:\n{}",
@@ -90,9 +90,13 @@ fn planted_violations_are_found() {
     }
 }
 
-fn seeds() -> Range<usize> {
+fn nodes() -> u64 {
+    env::var("CHANGES_NODES").map_or(1, |text| text.parse().expect("CHANGES_NODES is 1 or 3"))
+}
+
+fn seeds(default: Range<usize>) -> Range<usize> {
     let Ok(text) = env::var("CHANGES_SEEDS") else {
-        return DEFAULT_SEEDS;
+        return default;
     };
     text.split_once("..")
         .and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?))
@@ -219,6 +223,18 @@ struct Totals(BTreeMap<String, usize>);
 impl Totals {
     fn add(&mut self, what: impl Into<String>, count: usize) {
         *self.0.entry(what.into()).or_default() += count;
+    }
+
+    fn extend(&mut self, other: Self) {
+        for (what, count) in other.0 {
+            self.add(what, count);
+        }
+    }
+
+    fn print(&self) {
+        for (what, count) in &self.0 {
+            println!("{count:>7} {what}");
+        }
     }
 
     fn add_plan(&mut self, plan: &Value) {

@@ -33,12 +33,19 @@ impl Operator {
     }
 
     pub(crate) fn write(&self, file: &Value) {
-        let path = self.directory.path().join("millrace.yaml");
-        fs::write(path, format!("{file:#}")).expect("the folder is writable");
+        self.write_file("millrace.yaml", &format!("{file:#}"));
+    }
+
+    pub(crate) fn write_file(&self, name: &str, text: &str) {
+        fs::write(self.directory.path().join(name), text).expect("the folder is writable");
     }
 
     pub(crate) fn run(&mut self, line: &str) -> Finished {
-        let finished = self.command(line).run();
+        self.run_as(None, line)
+    }
+
+    pub(crate) fn run_as(&mut self, token: Option<&str>, line: &str) -> Finished {
+        let finished = self.command(line).token(token).run();
         let code = finished.code.unwrap_or(-1);
         self.transcript.push(format!(
             "$ millrace {line}\n{}(exit {code})",

@@ -178,7 +178,7 @@ pub(crate) fn event_number(item: &Value) -> usize {
 }
 
 /// The items of a list, each with its event's number. A deleted resource has none.
-fn list_events(client: &Client, path: &str) -> Vec<(usize, Value)> {
+pub(crate) fn list_events(client: &Client, path: &str) -> Vec<(usize, Value)> {
     let mut events = Vec::new();
     let mut after = String::new();
     loop {
