@@ -1,6 +1,6 @@
 cmake_minimum_required(VERSION 3.18)
 
-set(MILLRACE_VERSION 0.5.0-dev)
+set(MILLRACE_VERSION 0.6.0-dev)
 string(REGEX MATCH "^[0-9.]+" version_number ${MILLRACE_VERSION})
 project(millrace VERSION ${version_number} LANGUAGES CXX)
 

@@ -14,7 +14,7 @@ import (
 const (
 	concurrentRequests = 32
 	featureRetry       = 5 * time.Minute
-	version            = "0.5.0-dev"
+	version            = "0.6.0-dev"
 	userAgent          = "millrace-go/" + version
 	// The slowest uplink, in bytes per second, on which a first attempt succeeds.
 	slowUplink = 32 << 10

@@ -4,7 +4,7 @@
 
   <groupId>millrace</groupId>
   <artifactId>millrace-client</artifactId>
-  <version>0.5.0-SNAPSHOT</version>
+  <version>0.6.0-SNAPSHOT</version>
   <name>Millrace client</name>
   <description>Producers and workers for the Millrace event broker</description>
   <licenses>

@@ -26,7 +26,7 @@ import millrace.MillraceException.Closed;
 /** Attempts against the nodes of a broker: failover, tokens and optional features. */
 final class Transport {
     /** The version is that of pom.xml. A manifest would be lost in an application's own jar. */
-    static final String USER_AGENT = "millrace-java/0.5.0-SNAPSHOT";
+    static final String USER_AGENT = "millrace-java/0.6.0-SNAPSHOT";
     static final Pattern VISIBLE_ASCII = Pattern.compile("[!-~]+");
     private static final double FEATURE_RETRY_SECONDS = 300;
     private static final Set<String> UNSUPPORTED =
