@@ -35,10 +35,13 @@ const BALANCED: &str = "balanced";
 const ON_HOLD: &str = "on-hold";
 /// The folder of its fourth fixture, which has what format 5 added.
 const PROJECTS: &str = "projects";
+/// The folder of its fifth fixture, which has what format 6 added.
+const CHANGES: &str = "changes";
 
 /// The folder of each fixture of each release.
 fn fixtures() -> Vec<PathBuf> {
-    let all = |release: PathBuf| [BALANCED, ON_HOLD, PROJECTS, ""].map(|name| release.join(name));
+    let names = [BALANCED, ON_HOLD, PROJECTS, CHANGES, ""];
+    let all = |release: PathBuf| names.map(|name| release.join(name));
     let folders = releases().into_iter().flat_map(all);
     folders.filter(|it| it.is_dir()).collect()
 }
@@ -73,4 +76,12 @@ fn the_built_in_alarms_of_formats_2_to_5_are_unchanged() {
         let expected = "c7a8306a3d6ce00932cc8ec8221eb2132fb0180851c4df434eb43fc70558aa2a";
         assert_eq!(digest.to_string(), expected, "format {format}");
     }
+}
+
+#[test]
+fn the_built_in_alarms_of_format_6_are_unchanged() {
+    let all = millrace_model::observe::alarm::shipped(millrace_model::FormatVersion(6));
+    let digest = millrace_model::base::digest::of(&serde_json::to_vec(&all).unwrap());
+    let expected = "3f1da19653a1c22a2c7d24e9b5284d3af485e09b94955d9175da0c317583c6c1";
+    assert_eq!(digest.to_string(), expected);
 }

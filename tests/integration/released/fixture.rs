@@ -15,6 +15,8 @@ use super::token_server::TokenServer;
 /// Holds `data`, `backup` and `components`, and `remote` if the scripts need a second broker.
 pub(super) const ARCHIVE: &str = "fixtures.tar.xz";
 
+/// When `format-3.txt` runs.
+pub(super) const BEGUN: &str = "@2015-12-31 23:50:00";
 /// When `populate.txt` runs.
 pub(super) const POPULATED: &str = "@2016-01-01 00:00:00";
 /// When `restored.txt` runs.

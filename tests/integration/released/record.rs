@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use millrace_tests::{Broker, Cli, Session, repository};
 use serde_json::json;
 
-use super::fixture::{ARCHIVE, Fixture, HELD, LATER, OPENED, POPULATED, RESTORED, Remote};
+use super::fixture::{ARCHIVE, BEGUN, Fixture, HELD, LATER, OPENED, POPULATED, RESTORED, Remote};
 use super::stored::cluster_status;
-use super::{BALANCED, ON_HOLD, PROJECTS, commands, interface, read};
+use super::{BALANCED, CHANGES, ON_HOLD, PROJECTS, commands, interface, read};
 
 #[test]
 #[ignore = "run by tests/release/record"]
@@ -21,7 +21,7 @@ fn record_a_release() {
         release.join("scripts"),
         release.join(variable("RELEASE_VERSION")),
     );
-    for folder in [PROJECTS, ON_HOLD, BALANCED] {
+    for folder in [CHANGES, PROJECTS, ON_HOLD, BALANCED] {
         record_fixture(&source, &scripts.join(folder), &release.join(folder));
     }
     record_fixture(&source, &scripts, &release);
@@ -78,14 +78,19 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
     let copy = Cli::program("cp").arg("-r");
     copy.args([source.join("components"), fixture.path("")])
         .ok();
-    if scripts.ends_with(PROJECTS) {
+    if scripts.join("files").exists() {
         // A project file can name only components in its own folder.
         let folders = [scripts.join("files/."), fixture.path("components")];
         Cli::program("cp").arg("-r").args(folders).ok();
     }
-    let with_remote = [BALANCED, ON_HOLD, PROJECTS];
+    let with_remote = [BALANCED, ON_HOLD, PROJECTS, CHANGES];
     if with_remote.iter().any(|folder| scripts.ends_with(folder)) {
         fs::create_dir(fixture.path("remote")).unwrap();
+    }
+    if scripts.ends_with(CHANGES) {
+        let flags = ["--groups", "3", "--format-version-max", "3"];
+        let (_broker, mut session) = fixture.open(BEGUN, &flags);
+        session.run(&read(scripts, "format-3.txt"));
     }
     let remote = fixture.open_remote(POPULATED);
     let (mut broker, mut session) = fixture.open(POPULATED, &["--groups", "3"]);
@@ -96,6 +101,10 @@ fn populate(source: &Path, scripts: &Path) -> (Fixture, Session) {
         }
         Some(_remote) if scripts.ends_with(PROJECTS) => {
             link_and_stage(&fixture, scripts, &mut session, broker);
+        }
+        Some(_remote) if scripts.ends_with(CHANGES) => {
+            session.run(&read(scripts, "linked.txt"));
+            broker.kill();
         }
         _ => broker.kill(),
     }

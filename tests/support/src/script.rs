@@ -19,7 +19,7 @@
 //! | `token=TOKEN` | the token, in place of that of the operator |
 //! | `file=NAME` | uploads a component; with `GET`, the response is whether it equals the file |
 //! | `at=remote` | sends the request to the second broker |
-//! | `copies=N`, `times=N` | repeats the events of a batch; repeats the request |
+//! | `copies=N`, `times=N` | repeats the events of a batch, or the line of a split; repeats the request |
 //! | `sqs=ACTION`, `key=ID:SECRET` | a request of SQS, signed by curl |
 //!
 //! An array that is posted to `…/messages` is a batch of events, whose `specversion`, `source` and

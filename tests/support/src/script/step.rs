@@ -82,6 +82,10 @@ impl Request {
 
     /// The media type and the bytes of the body.
     pub(super) fn content(&self) -> Option<(&'static str, Vec<u8>)> {
+        if self.path.contains("split=true") {
+            let records = format!("{}\n", self.body).repeat(self.count("copies"));
+            return Some(("application/x-ndjson", records.into_bytes()));
+        }
         if !(self.path.ends_with("/messages") && self.body.starts_with('[')) {
             let has_body = matches!(self.method.as_str(), "PUT" | "POST");
             return has_body.then(|| ("application/json", self.body.clone().into_bytes()));
