@@ -2,6 +2,7 @@
 //!
 //! `tests/run --long upgrade` builds each release, and runs these tests with it.
 
+mod redo;
 mod windows;
 
 use std::path::{Path, PathBuf};
@@ -35,6 +36,7 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     let mut upgrade = Upgrade::begin("upgrade from the release");
     let client = |upgrade: &Upgrade| Client::retrying(&upgrade.trial.cluster.url(2));
     let windows = has_format_3().then(|| windows::open(&client(&upgrade)));
+    let bad_change = has_format_6().then(|| redo::make_and_roll_back(&client(&upgrade)));
     upgrade.restart(1, Version::New);
     // The old leader gets every kind of command from a new node, and then the reverse.
     upgrade.lead(2);
@@ -59,6 +61,9 @@ fn a_rolling_upgrade_from_the_release_loses_nothing_and_opens_the_gate() {
     upgrade.trial.goes_on(DELIVERIES);
     if let Some(versions) = windows {
         windows::close(&client(&upgrade), &versions);
+    }
+    if let Some(number) = bad_change {
+        redo::run_and_check(&upgrade.trial.cluster.url(2), number);
     }
     upgrade.assert_release_refused(2);
     upgrade.end();
@@ -107,10 +112,12 @@ impl Upgrade {
         let archive = release().join("fixtures.tar.xz");
         let tar = Cli::program("tar").arg("-xJf").arg(archive);
         tar.line("components data/shared-secrets").dir(&files).ok();
-        if has_format_5() {
-            let archive = release().join("projects/fixtures.tar.xz");
-            let tar = Cli::program("tar").arg("-xJf").arg(archive);
-            tar.arg("components").dir(&files).ok();
+        for fixture in ["projects", "changes"] {
+            let archive = release().join(fixture).join("fixtures.tar.xz");
+            if archive.exists() {
+                let tar = Cli::program("tar").arg("-xJf").arg(archive);
+                tar.arg("components").dir(&files).ok();
+            }
         }
         let secrets = files.path().join("data/shared-secrets");
         let variables = [
@@ -152,6 +159,9 @@ impl Upgrade {
             self.run_script(node, "projects/populate.txt");
             self.run_script(node, "projects/staged.txt");
         }
+        if has_format_6() {
+            self.run_script(node, "changes/populate.txt");
+        }
     }
 
     fn use_stored_data(&mut self, node: u64) {
@@ -161,6 +171,9 @@ impl Upgrade {
         }
         if has_format_5() {
             self.run_script(node, "projects/used.txt");
+        }
+        if has_format_6() {
+            self.run_script(node, "changes/used.txt");
         }
         if is_lenient() {
             self.run_script(node, "lenient-used.txt");
@@ -338,6 +351,11 @@ fn has_format_3() -> bool {
 /// Whether the release can run the scripts in `projects`.
 fn has_format_5() -> bool {
     released_format() >= 5
+}
+
+/// Whether the release has changes, and can run the scripts in `changes`.
+fn has_format_6() -> bool {
+    released_format() >= 6
 }
 
 /// Whether the release accepts the configuration in `lenient.txt`.
