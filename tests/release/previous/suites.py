@@ -6,9 +6,12 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from verdict import Results, integration_results, scenario_results
+from waivers import CORRECTABLE, MUST_FINISH, Correction, Unchecked
 
 ROOT = Path(__file__).resolve().parents[3]
 CACHE = ROOT / ".cache/previous"
@@ -19,7 +22,7 @@ PACKAGING = {"install", "package", "unpack", "Cargo.toml", "Cargo.lock", "requir
 # The programs in a library's folder that use only its public API. The tests of Python and Java
 # also use private names, which may change.
 PUBLIC_PROGRAMS = re.compile(
-    r"broker/clients/(\w+/README\.md|go/\w+_test\.go|(rust|typescript)/tests/.*)"
+    r"broker/clients/(\w+/README\.md|go/\w+_test\.go|(rust|typescript|cpp)/tests/.*)"
 )
 
 
@@ -47,18 +50,24 @@ def extract(commit: str, folder: Path, *paths: str) -> None:
     subprocess.run(["tar", "-x", "-m", "-C", folder], input=archive, check=True)
 
 
+@contextmanager
+def cache_lock() -> Iterator[None]:
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 class Integration:
     """The release's integration tests, with the pages, plugins and fixtures that they read."""
 
     def __init__(self, commit: str) -> None:
+        self._commit = commit
         self._source = CACHE / commit / "source"
         # The harness keeps compiled plugins two levels above its binary.
         self._binary = CACHE / commit / "deps/integration"
 
-        CACHE.mkdir(parents=True, exist_ok=True)
-        with (CACHE / "lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-
+        with cache_lock():
             # The binary contains the path of its source, so a moved cache is built again.
             stamp = CACHE / commit / "built-from"
             if not stamp.exists() or stamp.read_text() != str(self._source):
@@ -94,11 +103,31 @@ class Integration:
         marked = {name for file in files for name in MARKED_TEST.findall(file.read_text())}
 
         left_out = {test for test in self._list("--ignored") if test.split("::")[-1] not in marked}
-        return [test for test in self._list("--skip", "architecture::") if test not in left_out]
+        tests = [test for test in self._list("--skip", "architecture::") if test not in left_out]
 
-    def run(self, tests: list[str]) -> Results:
+        # Otherwise a renamed test of the manual could be waived like any other.
+        for prefix in MUST_FINISH:
+            if not any(test.startswith(prefix) for test in tests):
+                raise Unchecked(f"no test begins with `{prefix}`; update MUST_FINISH in waivers.py")
+        return tests
+
+    def run(self, tests: list[str], corrections: list[Correction]) -> Results:
         command: list[str | Path] = [self._binary, "--include-ignored", "--exact", *tests]
-        return integration_results(tests, *run_shown(command, self._source / "tests"))
+
+        # The binary reads its files at a fixed path, where an earlier run may have corrected them.
+        with cache_lock():
+            extract(self._commit, self._source, *CORRECTABLE)
+            for correction in corrections:
+                self._correct(correction)
+            return integration_results(tests, *run_shown(command, self._source / "tests"))
+
+    def _correct(self, correction: Correction) -> None:
+        path = self._source / correction.file
+        if not path.is_file():
+            raise Unchecked(f"may-fail: the release has no file {correction.file}")
+
+        print(f"correcting {correction.file}: {correction.old!r}", flush=True)
+        path.write_text(correction.apply(path.read_text()))
 
 
 class Conformance:
@@ -125,7 +154,8 @@ class Conformance:
         program += "print(*map(run['name'], run['SCENARIOS']))"
         return output_of([sys.executable, "-c", program], self._suite).split()
 
-    def run(self, tests: list[str]) -> Results:
+    def run(self, tests: list[str], corrections: list[Correction]) -> Results:
+        assert not corrections, "only integration tests read pages and recorded scripts"
         command: list[str | Path] = [self._suite / "run", self._language, "--only", ",".join(tests)]
         return scenario_results(tests, *run_shown(command, self._suite))
 
