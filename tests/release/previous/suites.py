@@ -14,7 +14,8 @@ from verdict import Results, integration_results, scenario_results
 from waivers import CORRECTABLE, MUST_FINISH, Correction, Unchecked
 
 ROOT = Path(__file__).resolve().parents[3]
-CACHE = ROOT / ".cache/previous"
+# Resolved, so that several checkouts can share one build through a link.
+CACHE = (ROOT / ".cache/previous").resolve()
 # An ignored test that a step of the default tier runs.
 MARKED_TEST = re.compile(r'run by tests/run [\w-]+"\]\s*(?:async )?fn (\w+)')
 # The files of a driver that follow the library's version and dependencies.
