@@ -30,8 +30,8 @@ pub(crate) struct GroupState {
     pub(crate) last_archive_number: u64,
     /// The sequence of the last audit record.
     pub(crate) audit_sequence: u64,
-    /// Counts the changes to alarm statuses and the alarm log, because `revision` does not.
-    pub(crate) alarm_changes: u64,
+    /// Counts the changes to the catalog that take no `revision`, because no plan depends on them.
+    pub(crate) unrevised_changes: u64,
     /// The number of the newest space. A space is the key range of one plugin state.
     pub(crate) last_space: u32,
 }

@@ -203,7 +203,7 @@ impl Machine<dyn Tables> {
         let catalog_changed = self.group == GroupId::CATALOG
             && (self.catalog.layout_version() != old_layout
                 || self.state.revision != before.revision
-                || self.state.alarm_changes != before.alarm_changes
+                || self.state.unrevised_changes != before.unrevised_changes
                 || self.format != old_format);
         Ok(Applied {
             outcomes,

@@ -271,7 +271,7 @@ impl CatalogEdit<'_> {
     /// Returns the catalog for a change of alarm state. No plan depends on such a change, so it
     /// takes no revision.
     fn edit_alarm_state(&mut self) -> &mut Catalog {
-        self.state.alarm_changes += 1;
+        self.state.unrevised_changes += 1;
         Arc::make_mut(self.catalog)
     }
 

@@ -110,6 +110,7 @@ impl CatalogEdit<'_> {
             let totals = change.redone.get_or_insert_default();
             totals.add(self.at(), &note.actor, &note.queues);
             self.store_change(change);
+            self.state.unrevised_changes += 1;
         }
 
         if let Some(resource) = note.audited {
