@@ -98,21 +98,30 @@ impl Rollout<'_> {
         request: ChangeRedo,
     ) -> Result<ChangeRedoStep, ServiceError> {
         let account = self.context.account();
-        let scope = Scope::new(self.context.full_catalog(), account, target, request);
-        let rights = self.authorize_redo(principal, &scope).await?;
+        let mut scope = Scope::new(self.context.full_catalog(), account, target, request, None);
+        let mut rights = self.authorize_redo(principal, &scope).await?;
 
-        let request = &scope.request;
-        let problems = request.from.and_then(|from| from.problem("/from"));
+        let problems = scope.request.from.and_then(|from| from.problem("/from"));
         ServiceError::check(problems.into_iter().collect())?;
-        let limit = request.limit.map_or(1, u64::from);
+        let limit = scope.request.limit.map_or(1, u64::from);
         ServiceError::check_range("/limit", limit, 1, u32::MAX.into())?;
+        if let Some(since) = self.requested_since(&scope).await? {
+            scope = Scope::new(
+                scope.catalog,
+                account,
+                scope.target,
+                scope.request,
+                Some(since),
+            );
+            rights = self.authorize_redo(principal, &scope).await?;
+        }
         let position = Position::of(&scope)?;
         scope.check(|text| self.auth().redact_names(principal, text, None))?;
 
         let slot = self.state.rehearsals.take(account)?;
         let paused = self.state.paused_redos.resume(&scope);
         let audited = rights.audited(&scope);
-        if !request.dry_run {
+        if !scope.request.dry_run {
             self.messaging().check_storage()?;
             // One entry stands for all steps that this node takes in a row.
             if let Some(name) = audited.as_ref().filter(|_| paused.is_none()) {

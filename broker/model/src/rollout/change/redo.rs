@@ -123,7 +123,13 @@ pub struct RedoneQueue {
     /// Wrong messages that no longer wait.
     pub consumed: u64,
     /// Wrong messages that stay, since nothing would replace them. `destroy` deletes them.
+    #[serde(skip_serializing_if = "is_zero")]
+    #[schema(required = false)]
     pub unreplaced: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl ChangeRedoStep {

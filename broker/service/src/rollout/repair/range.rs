@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use millrace_model::Timestamp;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::{Topic, TopicRoute};
 use millrace_model::log::query::EventsWanted;
@@ -23,6 +24,23 @@ pub(super) struct Span {
 }
 
 impl Rollout<'_> {
+    /// Returns when the first event was accepted, if the request names it.
+    pub(super) async fn requested_since(
+        self,
+        scope: &Scope,
+    ) -> Result<Option<Timestamp>, ServiceError> {
+        let Some(from) = scope.request.from else {
+            return Ok(None);
+        };
+
+        let mut times = Vec::new();
+        for route in scope.entries() {
+            let first = self.messaging().resolve_start(route, from).await?.first;
+            times.extend(self.accepted_at(&route.topic, first).await?);
+        }
+        Ok(times.into_iter().min())
+    }
+
     /// Counts the events that the whole redo will read, and those that it cannot.
     pub(super) async fn measure_redo(
         self,

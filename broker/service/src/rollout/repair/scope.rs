@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use millrace_model::catalog::{RoutingChange, TopicRoute};
+use millrace_model::catalog::{ChangeMember, RoutingChange, TopicRoute};
 use millrace_model::config::routing::DestinationRef;
 use millrace_model::rollout::change::{
     ChangeRedo, ChangeRole, ChangeState, MemberName, Rules, Side,
 };
-use millrace_model::{Account, Catalog, Name, Revision, SubscriptionId};
+use millrace_model::{Account, Catalog, Name, Revision, SubscriptionId, Timestamp};
 
 use super::history::{History, Role, Timeline};
 use crate::ServiceError;
@@ -167,11 +167,13 @@ pub(super) struct Scope {
 }
 
 impl Scope {
+    /// `since` is when the first event of `from` was accepted, if that is known.
     pub(super) fn new(
         catalog: Arc<Catalog>,
         account: Account,
         target: Target,
         request: ChangeRedo,
+        since: Option<Timestamp>,
     ) -> Self {
         let mut bad_sides = Vec::new();
         let mut members = BTreeSet::new();
@@ -180,6 +182,9 @@ impl Scope {
             Target::Change(change) => {
                 members.extend(change.members.values().map(|member| member.name.clone()));
                 bad_sides = mistaken_sides(&catalog, change, &request);
+                if let Some(since) = since {
+                    members.extend(members_changed_since(&catalog, change, since));
+                }
             }
         }
         for (change, _) in &bad_sides {
@@ -360,12 +365,40 @@ fn mistaken_sides(
     sides
 }
 
+/// Returns the subscriptions on the paths of a promoted change that its project has changed before
+/// it, but after `since`. A `from` before those changes takes them too, unless they were edited.
+fn members_changed_since(
+    catalog: &Catalog,
+    change: &RoutingChange,
+    since: Timestamp,
+) -> Vec<MemberName> {
+    let mut names = Vec::new();
+    for earlier in catalog.changes.of(change.account) {
+        let is_included = change.state == ChangeState::Promoted
+            && earlier.state == ChangeState::Promoted
+            && earlier.number < change.number
+            && earlier.latest.at >= since
+            && earlier.project == change.project
+            && catalog.share_a_path(earlier, change);
+        if is_included {
+            let members = earlier.members.values();
+            let in_force = members.filter(|member| is_in_force(catalog, member));
+            let subscriptions = in_force.filter(|member| member.name.subscription.is_some());
+            names.extend(subscriptions.map(|member| member.name.clone()));
+        }
+    }
+    names
+}
+
+fn is_in_force(catalog: &Catalog, member: &ChangeMember) -> bool {
+    let stored = catalog.member(&member.name);
+    stored.and_then(|stored| stored.rules()) == member.new
+}
+
 /// Finds a member of a promoted change that no longer has its new side.
 fn edited_member<'c>(catalog: &Catalog, change: &'c RoutingChange) -> Option<&'c MemberName> {
-    let edited = change.members.values().find(|member| {
-        let stored = catalog.member(&member.name);
-        stored.and_then(|stored| stored.rules()) != member.new
-    });
+    let mut members = change.members.values();
+    let edited = members.find(|member| !is_in_force(catalog, member));
     edited.map(|member| &member.name)
 }
 

@@ -121,8 +121,8 @@ pub(super) fn ways_on(
     let since = results.left_since.as_deref().unwrap_or_default();
     add(
         !since.is_empty(),
-        "to give every event from the first of those on the version in force, with all later edits \
-         of the changed subscriptions (try --dry-run first)",
+        "to give every event from the first of those on the version in force, with the edits that \
+         were made since (try --dry-run first)",
         &["--from", since],
     );
     add(

@@ -51,8 +51,12 @@ struct QueueRow {
     sent: u64,
     retracted: u64,
     consumed: u64,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_zero")]
     unreplaced: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Results {
