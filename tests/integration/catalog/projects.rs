@@ -13,6 +13,7 @@ mod pushes;
 mod rebuilds;
 mod redo_advice;
 mod redos;
+mod repairs;
 mod rights;
 mod rollouts;
 mod safety;

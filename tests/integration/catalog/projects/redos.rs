@@ -9,11 +9,11 @@ use super::handovers::by_type;
 use super::{Checkout, change_by_hand, publish_kind, routed, viewer};
 use crate::scene::{audit, consume, counter, drain, receive_with, three_groups};
 
-const TO_A: &str = "orders/s: {to: {queue: a}}";
-const TO_B: &str = "orders/s: {to: {queue: b}}";
+pub(super) const TO_A: &str = "orders/s: {to: {queue: a}}";
+pub(super) const TO_B: &str = "orders/s: {to: {queue: b}}";
 
 /// Switches to a file, whatever its verdict.
-fn force(project: &Checkout, file: &str) -> String {
+pub(super) fn force(project: &Checkout, file: &str) -> String {
     project.edit(file);
     project
         .run("apply --now --accept outage --accept guard_exceeded")
@@ -21,7 +21,7 @@ fn force(project: &Checkout, file: &str) -> String {
 }
 
 #[track_caller]
-fn await_ready(client: &Client, expected: [u64; 3]) {
+pub(super) fn await_ready(client: &Client, expected: [u64; 3]) {
     let ready = || ["a", "b", "c"].map(|queue| counter(client, queue, "ready"));
     eventually(
         &format!("{expected:?} after {:?}", ready()),
@@ -32,7 +32,7 @@ fn await_ready(client: &Client, expected: [u64; 3]) {
 
 /// Runs a redo, checks that its dry run has predicted it, and that a second one changes nothing.
 #[track_caller]
-fn redo(project: &Checkout, arguments: &str) -> Value {
+pub(super) fn redo(project: &Checkout, arguments: &str) -> Value {
     let command = format!("redo {arguments}").trim().to_owned();
     let mut predicted = project.json(&format!("{command} --dry-run"), 0);
     let results = project.json(&command, 0);
@@ -44,7 +44,7 @@ fn redo(project: &Checkout, arguments: &str) -> Value {
 }
 
 /// Moves a queue into another group than the topic's, and keeps it there.
-fn move_away(project: &Checkout, client: &Client, queue: &str) {
+pub(super) fn move_away(project: &Checkout, client: &Client, queue: &str) {
     project.run("cluster balance --pause").ok();
     let elsewhere = client.read("/v1/topics/orders")["group"].as_u64().unwrap() % 3 + 1;
     project
@@ -53,7 +53,7 @@ fn move_away(project: &Checkout, client: &Client, queue: &str) {
 }
 
 #[track_caller]
-fn assert_unknown(results: &Value, reason: &str, count: u64) {
+pub(super) fn assert_unknown(results: &Value, reason: &str, count: u64) {
     let gap = &results["unknown"][0];
     assert_eq!(
         json!([gap["reason"], gap["count"]]),
@@ -144,7 +144,7 @@ fn a_fix_also_repairs_the_attempt_that_was_rolled_back_before_it() {
     project.run("rollback").ok();
     force(&project, &routed(&[TO_B]));
 
-    assert_contains(&project.run("redo 2").exits(1).stderr, "change 3");
+    assert_eq!(project.json("redo 2 --dry-run", 0)["unparked"], 8);
     assert_eq!(redo(&project, "3")["unparked"], 8);
     await_ready(&client, [0, 8, 0]);
     audit(&mut broker);
@@ -172,14 +172,9 @@ fn a_redo_covers_what_a_rolled_back_change_did_outside_of_the_fix() {
         force(&project, &two_hops("order", "b"));
         await_ready(&client, [2, 0, 5]);
 
-        // The error suggests a time for `--from` that excludes the two earlier events.
-        let refusal = project.run("redo 2").exits(1).stderr;
-        let (_, advice) = refusal.split_once("paths, from ").expect("a start");
-        let start = advice.split(' ').next().unwrap();
-        let counted = project.json(&format!("redo --dry-run --from {start}"), 0);
-        assert_eq!(counted["changed"], 5, "{counted}");
-
-        let results = redo(&project, "");
+        // The bad change alone has not touched the two earlier events.
+        assert_eq!(project.json("redo 2 --dry-run", 0)["changed"], 5);
+        let results = redo(&project, "3");
         assert_eq!(results["changed"], 7, "{results}");
         await_ready(&client, [0, 7, 0]);
         audit(&mut broker);
@@ -193,16 +188,16 @@ fn a_redo_from_an_earlier_event_covers_the_fix_that_its_change_superseded() {
     publish_kind(&client, "order", 5);
     force(&project, &two_hops("order", "a"));
     force(&project, &two_hops("order", "b"));
-    assert_contains(&project.run("redo 2").exits(1).stderr, "redo the latest");
+    assert_eq!(project.json("redo 2 --dry-run", 0)["changed"], 5);
 
     // Only the start says that the earlier promotion is meant too.
-    assert_unknown(&redo(&project, ""), "other_routing", 5);
+    assert_eq!(redo(&project, "")["changed"], 0);
     assert_eq!(redo(&project, "--from 1")["changed"], 5);
     await_ready(&client, [0, 5, 0]);
 }
 
 #[test]
-fn a_superseded_change_names_the_latest_change_of_each_path() {
+fn a_rolled_back_change_is_redone_whatever_has_changed_its_paths_since() {
     let file = |left: &str, right: &str| {
         format!(
             "project: p
@@ -221,20 +216,11 @@ subscriptions:
     publish_kind(&client, "order", 5);
     project.run("rollback").ok();
 
-    // Changes 3 and 5 are on the same path.
     for (left, right) in [("a", "y"), ("c", "y"), ("c", "z")] {
         force(&project, &file(left, right));
     }
 
-    let refusal = project.run("redo 2").exits(1).stderr;
-    assert_contains(&refusal, "redo each of the changes 4 and 5, the latest");
-    let (_, advice) = refusal.split_once("paths, from ").expect("a start");
-    let start = advice.split(' ').next().unwrap();
-    for number in [4, 5] {
-        let results = redo(&project, &format!("{number} --from {start}"));
-        assert_eq!(results["changed"], 5, "{results}");
-    }
-
+    assert_eq!(redo(&project, "2")["changed"], 5);
     let ready = ["a", "b", "c", "x", "y", "z"].map(|queue| counter(&client, queue, "ready"));
     assert_eq!(ready, [0, 0, 5, 0, 0, 5]);
     audit(&mut broker);
@@ -258,7 +244,8 @@ fn a_redo_leaves_the_events_from_before_an_edit_beside_the_rolled_back_change() 
     project.run("rollback").ok();
     force(&project, &file("order", "b", "c"));
 
-    assert_eq!(redo(&project, "")["earlier"], 2);
+    // The two events have reached `b` through another subscription.
+    assert_unknown(&redo(&project, ""), "other_routing", 2);
     await_ready(&client, [2, 7, 5]);
 }
 
@@ -294,7 +281,7 @@ fn one_half_of_a_move_in_two_changes_is_not_redone() {
     force(&project, &by_type(&[("a", "x, order"), ("b", "y, order")]));
     force(&project, &by_type(&[("a", "x"), ("b", "y, order")]));
 
-    assert_unknown(&redo(&project, "3"), "other_routing", 5);
+    assert_unknown(&redo(&project, "3"), "unreplaced", 5);
     await_ready(&client, [5, 0, 0]);
 }
 
@@ -315,7 +302,7 @@ fn the_range_begins_with_the_replaced_routing() {
 }
 
 #[test]
-fn events_of_another_admission_or_a_lagging_cursor_stay_and_are_counted() {
+fn events_before_a_lagging_cursor_stay_if_the_change_concerns_it() {
     let redacting = "orders/s: {jq: 'del(.card)', to: {queue: a}}";
     let (broker, project) = Checkout::applied(&routed(&[redacting]));
     let client = broker.client();
@@ -324,13 +311,21 @@ fn events_of_another_admission_or_a_lagging_cursor_stay_and_are_counted() {
     publish_kind(&client, "order", 3);
 
     let paused = "orders/late: {run: from_events, paused: true, to: {queue: b}}";
-    assert!(!force(&project, &admitted(&[TO_A, paused])).contains("redo"));
-    assert_unknown(&redo(&project, ""), "other_admission", 3);
+    force(&project, &admitted(&[TO_A, paused]));
 
     publish_kind(&client, "order", 2);
     force(&project, &admitted(&[TO_B, paused]));
-    assert_unknown(&redo(&project, ""), "lagging", 2);
-    await_ready(&client, [5, 0, 0]);
+
+    // Nothing that the paused subscription will do depends on the change.
+    assert_eq!(redo(&project, "")["unknown"], json!([]));
+    await_ready(&client, [0, 5, 0]);
+    assert!(!json!(drain(&client, "b")).to_string().contains("card"));
+
+    publish_kind(&client, "order", 2);
+    let moved = paused.replace("queue: b", "queue: c");
+    force(&project, &admitted(&[TO_A, &moved]));
+    assert_unknown(&redo(&project, "--from 6"), "lagging", 2);
+    await_ready(&client, [0, 2, 0]);
 }
 
 #[test]
@@ -345,13 +340,18 @@ fn a_full_queue_holds_the_redo_without_a_loss_and_a_repeat_finishes_it() {
         &json!({"max_entries": 6, "overflow": "drop_oldest"}),
     );
 
-    assert_eq!(project.json("redo --wait 0", 4)["changed"], 6);
+    // One place stays free for publishes.
+    let results = project.json("redo --wait 0", 4);
+    assert_eq!(
+        json!([results["changed"], results["waiting"]]),
+        json!([5, 5])
+    );
     let client = broker.kill_and_restart();
-    await_ready(&client, [4, 6, 0]);
+    await_ready(&client, [5, 5, 0]);
 
-    consume(&client, "b", 6);
+    consume(&client, "b", 5);
     broker.cli("redo 2").run().ok();
-    await_ready(&client, [0, 4, 0]);
+    await_ready(&client, [0, 5, 0]);
 }
 
 #[test]
@@ -366,21 +366,18 @@ fn a_redo_needs_the_rights_of_every_affected_subscription_and_queue() {
     );
 
     let allow = json!({"effect": "allow", "actions": ["*"], "resources": ["*"]});
-    for (user, action, resource, status) in [
-        ("one", "topic:peek", "topic/orders", 403),
-        (
-            "two",
-            "subscription:redrive",
-            "subscription/next/reader",
-            403,
-        ),
-        ("three", "queue:purge", "queue/a", 403),
-        ("four", "queue:purge", "queue/c", 200),
+    let (usual, from) = (json!({}), json!({"from": {"sequence": 1}}));
+    let reader = "subscription/next/reader";
+    for (user, action, resource, request, status) in [
+        ("one", "topic:peek", "topic/orders", &from, 403),
+        ("two", "subscription:redrive", reader, &usual, 403),
+        ("three", "queue:purge", "queue/a", &usual, 403),
+        ("four", "topic:peek", "topic/orders", &usual, 200),
     ] {
         await_ready(&client, [2, 0, 0]);
         let deny = json!({"effect": "deny", "actions": [action], "resources": [resource]});
         let user = client.with_token(&viewer(&client, user, &json!([allow, deny])));
-        user.post("/v1/changes/2/redo", &json!({})).expect(status);
+        user.post("/v1/changes/2/redo", request).expect(status);
     }
     await_ready(&client, [0, 2, 0]);
 }
@@ -410,13 +407,13 @@ fn a_consumed_edit_or_a_changed_window_keeps_no_other_queue_wrong() {
         results["queues"][1],
         json!({"queue": "b", "sent": 2, "retracted": 2, "consumed": 4})
     );
-    assert_unknown(&results, "stateful", 2);
+    assert_unknown(&results, "stateful", 6);
     await_ready(&client, [6, 2, 0]);
     audit(&mut broker);
 }
 
 #[test]
-fn a_reader_that_was_renamed_meanwhile_is_corrected_and_a_new_one_gets_no_history() {
+fn a_reader_that_was_renamed_meanwhile_is_counted_and_corrected_only_with_a_start() {
     let file = |rule: &str, readers: &str| {
         routed(&[
             &format!("orders/on: {{jq: '{rule}', to: {{topic: next}}}}"),
@@ -431,8 +428,11 @@ fn a_reader_that_was_renamed_meanwhile_is_corrected_and_a_new_one_gets_no_histor
     force(&project, &file("select(.total < 3)", later));
     force(&project, &file("del(.card)", later));
 
-    assert_unknown(&redo(&project, ""), "other_routing", 3);
-    await_ready(&client, [5, 2, 0]);
+    assert_unknown(&redo(&project, ""), "unreplaced", 3);
+    await_ready(&client, [3, 0, 0]);
+
+    redo(&project, "--from 1");
+    await_ready(&client, [5, 5, 0]);
     assert!(!json!(drain(&client, "a")).to_string().contains("card"));
 }
 

@@ -349,7 +349,7 @@ fn explain_follows_the_parts_of_a_split_event_and_no_namesake() {
 }
 
 #[test]
-fn explain_finds_a_rewound_message_and_doubts_between_twins() {
+fn explain_finds_a_rewound_message_and_tells_twins_apart_by_their_origin() {
     let broker = three_groups();
     let client = broker.client();
     queue_with(&client, "work", &json!({"rewind_seconds": 600}));
@@ -370,7 +370,10 @@ fn explain_finds_a_rewound_message_and_doubts_between_twins() {
     relocate(&client, &json!({"queue": "work", "group": 2}));
     post_all(&client, "topics/t", None, [numbered(2), numbered(2)]);
     eventually("the twins", TIMEOUT, || ready(&client, "work") == 3);
-    assert_eq!(place(2)["search_incomplete"], true);
+
+    let (first, second) = (place(2), place(3));
+    assert_eq!(first["search_incomplete"], Value::Null);
+    assert!(first["found"]["sequence"].as_u64() < second["found"]["sequence"].as_u64());
 }
 
 #[test]

@@ -1,0 +1,88 @@
+//! Redos of events that another admission has stored.
+
+use serde_json::json;
+
+use super::{by_size, fields, follow};
+use crate::catalog::projects::redos::{assert_unknown, await_ready, force, redo};
+use crate::catalog::projects::{Checkout, publish_kind, routed};
+
+fn file(admission: &str, limit: u64) -> String {
+    let topic = match admission {
+        "" => "orders: {}".to_owned(),
+        rule => format!("orders: {{admission: {{jq: '{rule}'}}}}"),
+    };
+    routed(&[&by_size(limit, ".")]).replace("orders: {}", &topic)
+}
+
+/// Misroutes two of six events under `stored_by`, and then fixes the rule under `in_force`.
+fn misrouted(stored_by: &str, in_force: &str) -> (millrace_tests::Broker, Checkout) {
+    let (broker, project) = Checkout::applied(&file(stored_by, 9));
+    publish_kind(&broker.client(), "order", 6);
+    force(&project, &file(in_force, 9));
+    force(&project, &file(in_force, 3));
+    (broker, project)
+}
+
+#[test]
+fn a_redo_goes_on_if_the_admission_in_force_changes_nothing() {
+    let (broker, project) = misrouted("del(.card)", "del(.card, .iban)");
+
+    assert_eq!(redo(&project, "")["unknown"], json!([]));
+    await_ready(&broker.client(), [4, 2, 0]);
+}
+
+#[test]
+fn a_redo_runs_a_first_admission_on_the_stored_event() {
+    let (broker, project) = misrouted("", "del(.card)");
+    let client = broker.client();
+
+    redo(&project, "");
+    await_ready(&client, [4, 2, 0]);
+    assert_eq!(fields(&client, "b", "card"), json!([null, null]));
+}
+
+#[test]
+fn a_redo_prints_both_ways_on_if_the_admission_would_alter_the_event() {
+    for (choice, card) in [("skip", "p4111"), ("rerun", "qp4111")] {
+        let (broker, project) = misrouted(r#".card = "p" + .card"#, r#".card = "q" + .card"#);
+        let client = broker.client();
+
+        let results = redo(&project, "");
+        assert_unknown(&results, "other_admission", 2);
+        await_ready(&client, [6, 0, 0]);
+
+        follow(&project, &results, choice);
+        await_ready(&client, [4, 2, 0]);
+        assert_eq!(fields(&client, "b", "card"), json!([card, card]));
+    }
+}
+
+#[test]
+fn the_redo_of_an_admission_corrects_the_events_that_it_alters() {
+    let (broker, project) = Checkout::applied(&file("del(.card)", 3));
+    let client = broker.client();
+    publish_kind(&client, "order", 3);
+    force(
+        &project,
+        &file("del(.card) | .total |= if . == 2 then 20 end", 3),
+    );
+
+    let results = redo(&project, "");
+    assert_unknown(&results, "other_admission", 1);
+    follow(&project, &results, "rerun");
+    await_ready(&client, [2, 1, 0]);
+    assert_eq!(fields(&client, "b", "total"), json!([20]));
+}
+
+#[test]
+fn a_redo_does_not_route_what_a_rolled_back_admission_has_reshaped() {
+    let (broker, project) = Checkout::applied(&file("", 3));
+    let client = broker.client();
+    let renamed = file("{amount: .total}", 3).replace(".total >", ".amount >");
+    force(&project, &renamed);
+    publish_kind(&client, "order", 6);
+    project.run("rollback").ok();
+
+    assert_unknown(&redo(&project, ""), "other_admission", 6);
+    await_ready(&client, [4, 2, 0]);
+}
