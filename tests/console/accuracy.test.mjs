@@ -63,8 +63,14 @@ test('results disappear when their input changes', async () => {
   await page.getByLabel('Plugin configuration').fill('{"rules":[')
   assert.equal(await page.getByText('move from eu to us').count(), 0)
   assert.ok(await button('Start rollout').isDisabled())
+  // A redo reads the events up to the last edit.
+  const { plugin, to } = await ask('GET', `${SUBSCRIPTIONS}/route`)
+  for (const config of [{ rules: [], default: ['us'] }, plugin.config]) {
+    await ask('PUT', `${SUBSCRIPTIONS}/route`, { plugin: { ...plugin, config }, to })
+  }
   await go('topics/orders/route')
   await button('Redo events').click()
+  await page.getByLabel('Accepted from').fill('2020-01-01T00:00')
   await shows('A redo would correct 0 of 20 events')
   await page.getByLabel('Accepted from').fill('2999-01-01T00:00')
   assert.equal(await page.getByText('0 of 20 events').count(), 0)

@@ -3,8 +3,8 @@ import { untrack } from 'svelte'
 
 import type { Problem } from './api/client'
 
-/** How long the input must stay the same, and how often a job is polled, in milliseconds. */
-const [QUIET, POLL] = [600, 400]
+/** How long the input must stay the same, and the pause before a repeat, in milliseconds. */
+const [QUIET, PAUSE] = [600, 400]
 
 /** In milliseconds. It outlasts the longest comparison. */
 const BUSY_WAIT_MAX = 60_000
@@ -12,7 +12,7 @@ const BUSY_WAIT_MAX = 60_000
 const sleep = (time: number) => new Promise((resolve) => setTimeout(resolve, time))
 
 /** Waits before a request is repeated. */
-export const rest = () => sleep(POLL)
+export const rest = () => sleep(PAUSE)
 
 /** Repeats a request while the broker is busy with other comparisons, for a limited time. */
 export async function whenFree<T>(request: () => Promise<T>, signal: AbortSignal): Promise<T> {
@@ -83,18 +83,4 @@ export class Rehearsal<T> {
   repeat() {
     this.#attempt += 1
   }
-}
-
-/** Polls a job until it ends or `signal` is aborted, and returns its last state. */
-export async function follow<T extends { state: string }>(
-  job: T,
-  poll: () => Promise<T>,
-  show: (job: T) => void,
-  signal: AbortSignal,
-): Promise<T> {
-  for (show(job); job.state === 'running' && !signal.aborted; show(job)) {
-    await sleep(POLL)
-    job = await poll()
-  }
-  return job
 }

@@ -6,6 +6,7 @@
   import { live, ONCE } from '../live.svelte'
   import { link } from '../route.svelte'
   import { changesText } from '../text/changes'
+  import { redoText } from '../text/redo'
   import { routingText } from '../text/routing'
   import Facts from '../ui/Facts.svelte'
   import State from '../ui/State.svelte'
@@ -13,8 +14,8 @@
   import { describeRules } from './change/changes'
   import Comparison from './change/Comparison.svelte'
   import End from './change/End.svelte'
-  import Redo from './change/Redo.svelte'
   import Status from './change/Status.svelte'
+  import Redo from './redo/Redo.svelte'
   import Guard from './routing/Guard.svelte'
   import Steps from './routing/Steps.svelte'
 
@@ -57,7 +58,7 @@
         disabled={shown.isStale}
         onclick={() => (dialog = isRunning ? 'promote' : 'redo')}
       >
-        {isRunning ? text.promote.submit : routingText().redo.open}
+        {isRunning ? text.promote.submit : redoText().open}
       </button>
     </Title>
 
@@ -115,7 +116,7 @@
       </section>
     </div>
 
-    {#if dialog === 'redo'}<Redo {change} {onclose} />
+    {#if dialog === 'redo'}<Redo of={path} revision={change.state} {onclose} />
     {:else if dialog}<End {change} action={dialog} {onclose} />{/if}
   {/snippet}
 </State>

@@ -3,10 +3,9 @@
   import { time } from '../../language.svelte'
   import { attention } from '../../live.svelte'
   import { routingText } from '../../text/routing'
-  import type { History } from './history'
-  import type { Span } from './Redo.svelte'
+  import { replaced, type History } from './history'
 
-  let { history, onredo }: { history: History; onredo?: (span: Span) => void } = $props()
+  let { history, onredo }: { history: History; onredo?: () => void } = $props()
 
   /** How long an outcome is news, in milliseconds. */
   const SHOWN_FOR = 86_400_000
@@ -14,13 +13,8 @@
   const text = $derived(routingText())
   const [latest, before] = $derived(history.deployments)
   const isRollback = $derived(before?.state === 'rolled_back')
-  /** The version whose results may be wrong. */
-  const ended = $derived(isRollback ? before!.version : latest?.previous_version)
+  const ended = $derived(replaced(history).number)
   const isNews = $derived(latest && attention.now - Date.parse(latest.at) < SHOWN_FOR)
-  const span = $derived({
-    from: history.versions.find((one) => one.number === ended)?.origin?.at,
-    to: latest?.at,
-  })
 </script>
 
 {#if isNews && latest?.version && ended && ended !== latest.version}
@@ -36,7 +30,7 @@
       {/if}
     </p>
     {#if onredo}
-      <button class="button" onclick={() => onredo(span)}>{text.outcome.redo}</button>
+      <button class="button" onclick={onredo}>{text.outcome.redo}</button>
     {/if}
   </div>
 {/if}

@@ -4,18 +4,19 @@
 
   import { language } from '../../language.svelte'
   import { live, ONCE } from '../../live.svelte'
-  import type { Target } from '../../pipeline'
+  import { routes, type Target } from '../../pipeline'
   import type { Right } from '../../rights.svelte'
   import { link } from '../../route.svelte'
+  import { redoText } from '../../text/redo'
   import { routingText } from '../../text/routing'
   import type { Traits } from '../../traits'
   import Denial from '../../ui/Denial.svelte'
   import State from '../../ui/State.svelte'
   import Comparison from '../change/Comparison.svelte'
-  import ChangeRedo from '../change/Redo.svelte'
-  import { historyOf, numberOf, type History } from './history'
+  import Redo from '../redo/Redo.svelte'
+  import type { Subject } from '../redo/steps'
+  import { historyOf, numberOf, replaced } from './history'
   import Outcome from './Outcome.svelte'
-  import Redo, { type Span } from './Redo.svelte'
   import Routing from './Routing.svelte'
   import Trial from './Trial.svelte'
   import { running } from './version'
@@ -48,13 +49,17 @@
   const number = $derived(numberOf(history.data, isSwitched ? 'on_trial' : 'in_force'))
   const canRedo = $derived(!!target.subscription && !target.canary && traits?.isStateful === false)
   const change = $derived(history.data?.change ?? target.resource.change)
-  let redone = $state.raw<Span>()
-  let redoneChange = $state.raw<History['change']>()
+  let redone = $state.raw<{ of: Subject; from?: string }>()
 
-  /** Only the redo of a whole change covers filters, and events that moved between its members. */
-  function redoEarlier(span: Span) {
-    redoneChange = history.data?.change
-    if (!redoneChange) redone = span
+  function redoSubscription(): void {
+    redone = { of: routes(target).path, from: history.data && replaced(history.data).since }
+  }
+
+  /** Only the redo of a whole change covers events that moved between its members. */
+  function redoEarlier(): void {
+    const number = history.data?.change?.number
+    if (number) redone = { of: { change: number } }
+    else redoSubscription()
   }
 </script>
 
@@ -76,7 +81,13 @@
           </a>{/if}
       </div>
       {#if canRedo}
-        <button class="button small" onclick={() => (redone = {})}>{text.redo.open}</button>
+        <button
+          class="button small"
+          disabled={!history.data && !history.problem}
+          onclick={redoSubscription}
+        >
+          {redoText().open}
+        </button>
       {/if}
       {@render actions?.()}
     </div>
@@ -94,16 +105,7 @@
   </section>
 </div>
 
-{#if redoneChange}<ChangeRedo
-    change={redoneChange}
-    onclose={() => (redoneChange = undefined)}
-  />{/if}
-{#if redone}<Redo
-    {target}
-    history={history.data}
-    span={redone}
-    onclose={() => (redone = undefined)}
-  />{/if}
+{#if redone}<Redo {...redone} {revision} onclose={() => (redone = undefined)} />{/if}
 
 <style>
   .stack,

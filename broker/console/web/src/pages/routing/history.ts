@@ -74,13 +74,9 @@ export async function historyOf(target: Target, signal: AbortSignal): Promise<Hi
 export const numberOf = (history: History | undefined, state: Schemas['VersionState']) =>
   history?.versions.find((one) => one.state === state)?.number
 
-/** The kept versions that may have handled events since a time, or ever. */
-export function ranSince({ versions, deployments }: History, time?: string): Entry[] {
-  const recent = deployments.filter((one) => !time || Date.parse(one.at) >= Date.parse(time))
-  const numbers = recent.flatMap((one, at) => [
-    one.version,
-    deployments[at + 1]?.version,
-    one.previous_version,
-  ])
-  return versions.filter((one) => numbers.includes(one.number))
+/** The version that the latest deployment ended, whose results may be wrong, and when it began. */
+export function replaced({ versions, deployments }: History): { number?: number; since?: string } {
+  const [latest, before] = deployments
+  const number = before?.state === 'rolled_back' ? before.version : latest?.previous_version
+  return { number, since: versions.find((one) => one.number === number)?.origin?.at }
 }

@@ -59,21 +59,6 @@ export const changes = {
     path: ({ subscription, to, gained, lost }: Schemas['PathImpact']) =>
       `${subscription} to ${to} gains ${whole(gained)} and loses ${whole(lost)}`,
   },
-  redo: {
-    title: (number: number) => `Redo the events of change ${number}`,
-    what: 'Runs retained events through the routing in force. Missing messages are sent, and wrong ones that still wait are retracted.',
-    start: 'Empty: from where the replaced routing began.',
-    includeConsumed: 'Also correct events that a consumer may already have processed',
-    running: 'Redoing… Closing this stops the redo, and a repeat finishes it.',
-    unfinished: 'The redo is not finished, and its last step is not counted. Repeat it.',
-    counts: {
-      unparked: 'Taken from parked lists',
-      repeated: 'Corrected, although a consumer may have had a wrong message',
-      consumed: 'Left wrong where a message no longer waits',
-      failed: 'Not corrected, because the routing in force fails, refuses them or is paused',
-      earlier: 'Events from before the replaced routing, which need an earlier start',
-    },
-  },
   unknown: {
     title: 'Unknown',
     /** The broker's own `detail` is in English. */

@@ -259,42 +259,6 @@ const rollback = {
   done: (number: number) => `Version ${number} handles all events`,
 }
 
-const redo = {
-  open: 'Redo events',
-  title: (name: string) => `Redo events of ${name}`,
-  what: 'Runs the version in force on retained events. Wrong messages that still wait are retracted, and missing ones are sent.',
-  otherFilter: (number: number) =>
-    `Version ${number} had another filter, and a redo does not filter again. What that filter left out is not sent, and what it let pass can be. To get missed events, redo the change on the Changes page.`,
-  nothing: 'The topic has no retained events in this range.',
-  from: 'Accepted from',
-  to: 'Accepted until',
-  oldest: 'Empty: from the oldest retained event.',
-  newest: 'Empty: up to the newest event.',
-  waitingOnly: 'Leave out events that a consumer has already processed',
-  counting: 'Counting…',
-  submit: 'Redo',
-  stop: 'Stop',
-  continues: 'The redo continues if you close this.',
-  changed: (count: number, all: number, isDry: boolean) =>
-    `${isDry ? 'A redo would correct' : 'The redo has corrected'} ${whole(count)} of ${events(all)}.`,
-  states: { running: 'Still running…', cancelled: 'It was stopped.', failed: 'It failed.' },
-  processed: (count: number) =>
-    count === 0
-      ? 'No wrong message has been processed yet.'
-      : `${events(count)} with a wrong message ${count === 1 ? 'was' : 'were'} already processed.`,
-  leftOut: 'They are left as they are.',
-  repeated: (count: number) => `Consumers get ${whole(count)} of them a second time.`,
-  unparked: (count: number) => `Parked events that it delivers: ${whole(count)}`,
-  fails: (count: number) => `The version fails on ${events(count)}, which stay unchanged.`,
-  passedOver: (count: number) => `Events that go to a topic, and stay unchanged: ${whole(count)}`,
-  mayReuseIds:
-    'Corrections can have the IDs of processed messages. A consumer that deduplicates drops them.',
-  queue: 'Queue',
-  retracted: 'Retracted',
-  consumed: 'Processed',
-  sent: 'Sent',
-}
-
 const timers = {
   title: 'Timers',
   summary: (count: number, next: string) => `${whole(count)} pending, the next at ${next}`,
@@ -368,7 +332,6 @@ export const routing = {
   guard,
   outcome,
   project,
-  redo,
   rollback,
   start,
   tail,

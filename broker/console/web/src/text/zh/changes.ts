@@ -52,21 +52,6 @@ export const changes: typeof en = {
     path: ({ subscription, to, gained, lost }) =>
       `${subscription} 到 ${to} 增加 ${whole(gained)}，减少 ${whole(lost)}`,
   },
-  redo: {
-    title: (number) => `纠正变更 ${number} 的事件`,
-    what: '用生效中的路由重新处理保留的事件：补发缺少的消息，撤回仍在等待的错误消息。',
-    start: '留空：从被替换的路由开始生效时起。',
-    includeConsumed: '同时纠正消费者可能已处理的事件',
-    running: '正在纠正…关闭此窗口会停止纠正，再次运行即可完成。',
-    unfinished: '纠正尚未完成，最后一步未计入。请再次运行。',
-    counts: {
-      unparked: '从搁置列表中取出',
-      repeated: '已纠正，但消费者可能收到过错误消息',
-      consumed: '因错误消息已不在等待而未完全纠正',
-      failed: '未纠正，因为生效中的路由失败、拒绝或已暂停',
-      earlier: '早于被替换路由的事件，需要更早的起点',
-    },
-  },
   unknown: {
     title: '未知',
     reasons: {
@@ -82,12 +67,18 @@ export const changes: typeof en = {
       other_admission: '只保存了另一准入处理结果的事件',
       empty_state: '在空的插件状态上比较的事件（定时器输出只比较数量）',
       stateful: '经过有状态插件的事件',
-      lagging: '异步订阅尚未处理的事件',
+      lagging: '异步订阅尚未处理的事件（请稍后重试）',
       incomplete_record: '投递记录不完整的事件',
       parked_elsewhere: '搁置在其他数据组、需要重新投递的事件',
       other_routing: '被此变更之外的订阅改变了路由的事件',
       search_incomplete: '在限额内未找到其错误消息的事件',
       queue_deleted: '错误消息所在队列已删除的事件',
+      unreplaced: '错误消息没有替代的事件',
+      edited: '由其他版本路由、结果与变更前后都不同的事件',
+      no_history: '保留的版本都无法重现其结果的事件',
+      later_subscription: '早于现在会接收它们的订阅的事件',
+      out_of_order: '更正消息会排在同一键的后续消息之后的事件',
+      expired: '正确消息本应已过期的事件',
     },
   },
 }

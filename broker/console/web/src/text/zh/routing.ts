@@ -225,39 +225,6 @@ const rollback: Text['rollback'] = {
   done: (number) => `版本 ${number} 现在处理全部事件`,
 }
 
-const redo: Text['redo'] = {
-  open: '纠正事件',
-  title: (name) => `纠正 ${name} 的事件`,
-  what: '用生效中的版本重新处理保留的事件。仍在等待的错误消息会被收回，缺少的消息会被发送。',
-  otherFilter: (number) =>
-    `版本 ${number} 的过滤器不同，而纠正不会重新过滤：被它滤掉的事件不会发送，被它放行的事件可能发送。要取回漏掉的事件，请在“变更”页面纠正该变更。`,
-  nothing: '主题在此范围内没有保留的事件。',
-  from: '接收时间从',
-  to: '接收时间到',
-  oldest: '留空：从最早保留的事件开始。',
-  newest: '留空：直到最新的事件。',
-  waitingOnly: '跳过消费者已处理的事件',
-  counting: '正在统计…',
-  submit: '纠正',
-  stop: '停止',
-  continues: '关闭此窗口后纠正会继续。',
-  changed: (count, all, isDry) =>
-    `${whole(all)} 个事件中${isDry ? '将' : '已'}纠正 ${whole(count)} 个。`,
-  states: { running: '仍在进行…', cancelled: '已停止。', failed: '已失败。' },
-  processed: (count) =>
-    count === 0 ? '还没有错误消息被处理。' : `${whole(count)} 个事件的错误消息已被处理。`,
-  leftOut: '它们保持原样。',
-  repeated: (count) => `其中 ${whole(count)} 个会再次交给消费者。`,
-  unparked: (count) => `投递的搁置事件：${whole(count)}`,
-  fails: (count) => `该版本处理 ${whole(count)} 个事件失败，它们保持原样。`,
-  passedOver: (count) => `发往主题而保持原样的事件：${whole(count)}`,
-  mayReuseIds: '更正消息可能与已处理的消息 ID 相同，去重的消费者会丢弃它们。',
-  queue: '队列',
-  retracted: '收回',
-  consumed: '已处理',
-  sent: '发送',
-}
-
 const timers: Text['timers'] = {
   title: '定时器',
   summary: (count, next) => `${whole(count)} 个待触发，下一个在 ${next}`,
@@ -328,7 +295,6 @@ export const routing: Text = {
   guard,
   outcome,
   project,
-  redo,
   rollback,
   start,
   tail,
