@@ -157,6 +157,32 @@ test('the preview shows what a redo would send, delete and leave, before it asks
   assert.deepEqual(await readyIn('shop-right', 'shop-wrong'), [17, 0])
 })
 
+test('the page of the change and the audit log show the counts of each queue', async () => {
+  await setUp('books')
+  const number = await misroute('books', 7)
+  const redone = page.getByRole('region', { name: 'Redone' })
+  await openRedo(`changes/${number}`)
+  await row('books-wrong 0 7 0 0')
+  assert.equal(await optionCount(), 0)
+  assert.equal(await page.locator('#redone').count(), 0)
+  await confirm()
+  await page.keyboard.press('Escape')
+
+  await row('books-right 7 0', redone)
+  await row('books-wrong 0 7', redone)
+  await shows(/The last: .* · ann/, redone)
+  await tab.assertAccessible()
+
+  await go('access?tab=audit')
+  const record = page.getByRole('row').filter({ hasText: 'books-right: Sent 7 · Retracted 0' })
+  await shows('books-wrong: Sent 0 · Retracted 7', record)
+  await tab.assertAccessible()
+  await tab.assertFits(390)
+  await tab.assertFits(1280)
+  await record.getByRole('link', { name: `Change ${number}` }).click()
+  await redone.waitFor()
+})
+
 test('unreplaced messages are deleted only from the queue that the user ticks', async () => {
   await setUp('mail')
   await api('PUT', 'queues/mail-copy', {})

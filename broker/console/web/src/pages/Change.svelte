@@ -15,6 +15,7 @@
   import Comparison from './change/Comparison.svelte'
   import End from './change/End.svelte'
   import Status from './change/Status.svelte'
+  import Queues from './redo/Queues.svelte'
   import Redo from './redo/Redo.svelte'
   import Guard from './routing/Guard.svelte'
   import Steps from './routing/Steps.svelte'
@@ -83,6 +84,17 @@
           </div>
           <Steps share={change.share_percent} steps={change.steps ?? []} />
           <Guard trial={change} />
+        </section>
+      {/if}
+      {#if change.redone}
+        {@const { redone, last, hidden } = redoText()}
+        <section class="panel" aria-labelledby="redone">
+          <div>
+            <h2 id="redone">{redone}</h2>
+            <p class="small muted">{last(written(change.redone))}</p>
+          </div>
+          <Queues rows={change.redone.queues} />
+          {#if change.redone.hidden}<p class="small muted">{hidden(change.redone.hidden)}</p>{/if}
         </section>
       {/if}
       <Comparison number={change.number} />

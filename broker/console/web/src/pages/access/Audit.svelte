@@ -1,9 +1,10 @@
 <script lang="ts">
   import { call, type Schemas } from '../../api/client'
-  import { language, time } from '../../language.svelte'
+  import { language, time, whole } from '../../language.svelte'
   import { accessText } from '../../text/access'
   import { live, SELDOM } from '../../live.svelte'
   import { link, lookupLink, router } from '../../route.svelte'
+  import { redoText } from '../../text/redo'
   import State from '../../ui/State.svelte'
 
   const ROWS = 50
@@ -63,6 +64,27 @@
                 </td>
                 <td class="wide muted number">{record.from ?? ''}</td>
               </tr>
+              {#if record.redo}
+                {@const { change, queues } = record.redo}
+                {@const { redone, columns } = redoText()}
+                <tr class="redo small">
+                  <td colspan="5">
+                    <b>{redone}</b>
+                    {#if change}
+                      <a class="link" href={link(['changes', String(change)])}>
+                        {language.text.overview.change.title(change)}
+                      </a>
+                    {/if}
+                    {#each queues as { queue, sent, retracted } (queue)}
+                      <p>
+                        {queue}: {columns.sent}
+                        {whole(sent)} · {columns.retracted}
+                        {whole(retracted)}
+                      </p>
+                    {/each}
+                  </td>
+                </tr>
+              {/if}
             {/each}
           </tbody>
         </table>
@@ -88,6 +110,17 @@
 <style>
   .panel {
     overflow: hidden;
+  }
+
+  /* The counts belong to the record above them. */
+  table.list tr.redo {
+    border: 0;
+  }
+
+  table.list .redo td {
+    padding-bottom: 10px;
+    white-space: normal;
+    overflow-wrap: anywhere;
   }
 
   .more {

@@ -83,6 +83,9 @@ export const redo = {
     forbidden: 'events for which you lack redrive or purge (someone who has them can repeat this)',
   },
   ways,
+  redone: 'Redone',
+  last: (when: string) => `All redos together. The last: ${when}`,
+  hidden: (count: number) => `${some(count, 'more queue')} not shown`,
   plugin: {
     only: 'For an end time (--to) or new IDs (--new-ids), use',
     states: {

@@ -65,6 +65,9 @@ export const redo: typeof en = {
   left: '未纠正',
   reasons: { forbidden: '你缺少 redrive 或 purge 权限的事件（有权限的人可以再次纠正）' },
   ways,
+  redone: '已纠正',
+  last: (when) => `全部纠正的合计。最近一次：${when}`,
+  hidden: (count) => `另有 ${whole(count)} 个队列未显示`,
   plugin: {
     only: '如需结束时间（--to）或新的 ID（--new-ids），请使用',
     states: {
