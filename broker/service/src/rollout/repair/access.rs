@@ -81,7 +81,7 @@ impl Rollout<'_> {
         }
 
         self.authorize_history(principal, scope).await?;
-        if !scope.request.dry_run {
+        if scope.request.partial || !scope.request.dry_run {
             rights.protected = self.protected_queues(principal, scope)?;
         }
         rights.destroyed = self.destroyed_queues(principal, scope).await?;

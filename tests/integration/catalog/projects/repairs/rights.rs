@@ -4,7 +4,7 @@ use millrace_tests::{Broker, assert_contains};
 use serde_json::{Value, json};
 
 use crate::catalog::projects::redos::{await_ready, force};
-use crate::catalog::projects::{Checkout, publish_kind, routed};
+use crate::catalog::projects::{Checkout, publish_kind, routed, viewer};
 use crate::scene::create_token;
 
 /// A rolled-back leak, which has reached the subscriptions `next/a` and `next/b`.
@@ -72,6 +72,23 @@ fn each_team_redoes_its_own_subscriptions() {
     let bob = client.with_token(&redriver(&broker, "bob", "next/b"));
     let step = bob.post(path, &json!({"partial": true})).with(200).json();
     assert_eq!(json!([step["changed"], step["unknown"]]), json!([3, []]));
+}
+
+#[test]
+fn a_dry_run_promises_no_deletion_from_a_protected_queue() {
+    let (broker, _project) = leak();
+    let client = broker.client();
+    let allow = json!({"effect": "allow", "actions": ["*"], "resources": ["*"]});
+    let deny = json!({"effect": "deny", "actions": ["queue:purge"], "resources": ["queue/a"]});
+    let ann = client.with_token(&viewer(&client, "ann", &json!([allow, deny])));
+
+    for dry_run in [true, false] {
+        let request = json!({"partial": true, "dry_run": dry_run});
+        let step = ann.post("/v1/changes/2/redo", &request).with(200).json();
+        let corrected = json!([{"queue": "b", "sent": 3, "retracted": 3, "consumed": 0}]);
+        assert_eq!(step["queues"], corrected);
+        assert_eq!(step["unknown"][0]["reason"], "forbidden");
+    }
 }
 
 #[test]
