@@ -3,6 +3,7 @@
 
 mod deduplication;
 mod groups;
+mod plans;
 mod queue;
 mod redrives;
 mod settle;
@@ -15,20 +16,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat;
 
 use millrace_model::log::command::{
-    Adopt, CatalogUpdate, Deduplication, Delivery, Discard, Park, Publish, Purge, Redrive,
-    RedriveParked, RemoteTargets, Send,
+    Adopt, CatalogUpdate, Deduplication, Delivery, Discard, Publish, Purge, Redrive, RemoteTargets,
+    Send,
 };
-use millrace_model::log::outcome::{Accepted, ParkedRedriven};
+use millrace_model::log::outcome::Accepted;
 use millrace_model::log::query::ParkedEvent;
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
-    Command, EntryMetadata, Feature, FormatVersion, GroupId, KeyScope, Outcome, PayloadRef,
-    QueueId, Refusal, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
+    Command, EntryMetadata, FormatVersion, GroupId, KeyScope, Origin, Outcome, PayloadRef, QueueId,
+    Refusal, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
 };
 
 use deduplication::{KeyOwner, Record};
-pub(crate) use groups::carried;
+pub(crate) use groups::{carried, park_target};
+use plans::Plan;
 use queue::{Entry, Queue, State};
 
 /// A data group.
@@ -41,6 +43,8 @@ pub(crate) struct Naive {
     topics: BTreeMap<TopicId, topics::Topic>,
     records: Vec<Record>,
     parked: BTreeMap<SubscriptionId, (u64, Vec<ParkedEvent>)>,
+    /// The origin of each parked event that has one, by its list and its sequence there.
+    parked_origins: BTreeMap<(SubscriptionId, u64), Origin>,
     outboxes: BTreeMap<GroupId, groups::Outbox>,
     inboxes: BTreeMap<GroupId, u64>,
     gone: BTreeSet<SubscriptionId>,
@@ -214,8 +218,14 @@ impl Naive {
                 delivery.delay_ms = delivery.delay_ms.or(event.options.delay_ms_at(self.at));
             }
             results.push(self.once(scope, &event.options, |group| {
-                let (full, parks) = (group.full(), &event.parked);
-                group.execute(&full, false, &deliveries, parks, &publish.elsewhere, own)?;
+                let plan = Plan {
+                    deliveries: &deliveries,
+                    parks: &event.parked,
+                    elsewhere: &publish.elsewhere,
+                    origin: group.next_origin(publish.topic),
+                    is_repair: false,
+                };
+                group.execute(&group.full(), plan, own)?;
                 let topic = group.topics.entry(publish.topic).or_default();
                 Ok(Accepted {
                     sequence: topic.accept(group.at, own[0]),
@@ -230,70 +240,6 @@ impl Naive {
         insert_declined(&mut results, deduplication);
         self.record(scope, KeyOwner::Request, key, &results);
         Outcome::Accepted(results)
-    }
-
-    /// Returns the queues that have reached `max_bytes`.
-    fn full(&self) -> BTreeSet<QueueId> {
-        let full = self.queues.iter().filter(|(_, it)| it.is_at_byte_limit());
-        full.map(|(id, _)| *id).collect()
-    }
-
-    /// Executes a plan on a copy, and keeps the copy if everything fits. The `full` queues refuse.
-    fn execute(
-        &mut self,
-        full: &BTreeSet<QueueId>,
-        is_repair: bool,
-        deliveries: &[Delivery],
-        parks: &[Park],
-        elsewhere: &RemoteTargets,
-        places: &[PayloadRef],
-    ) -> Result<(), Refusal> {
-        let mut after = self.clone();
-        let (deliveries, parks) =
-            after.split_off_remote(deliveries, parks, is_repair, elsewhere, places);
-        let largest = places.iter().map(|it| it.len).max().unwrap();
-        for delivery in deliveries {
-            let queue = after.queues.get_mut(&delivery.queue).unwrap();
-            let payload = places[delivery.payload as usize];
-            if full.contains(&delivery.queue) {
-                return Err(Refusal::QueueFull(queue.name.clone()));
-            }
-            let mut marks = delivery.marks;
-            if is_repair {
-                let done = queue.next - self.queues[&delivery.queue].next;
-                let before = &self.queues[&delivery.queue];
-                if before.would_drop(done + 1, largest) {
-                    return Err(Refusal::QueueFull(queue.name.clone()));
-                }
-                marks.expires_at = marks.expires_at.filter(|it| *it > self.at);
-            }
-            queue.append(
-                self.at,
-                payload,
-                delivery.delay_ms,
-                marks,
-                Entrance::Delivered,
-            )?;
-        }
-        for park in parks {
-            after.park(&park, places[park.payload as usize]);
-        }
-        *self = after;
-        Ok(())
-    }
-
-    fn park(&mut self, park: &Park, payload: PayloadRef) {
-        let (last, events) = self.parked.entry(park.subscription).or_default();
-        *last += 1;
-        events.push(ParkedEvent {
-            sequence: *last,
-            parked_at: self.at,
-            code: park.code.clone(),
-            detail: park.detail.clone(),
-            plugin: park.plugin.clone(),
-            fuel: park.fuel,
-            payload,
-        });
     }
 
     fn send(&mut self, send: &Send, places: &[PayloadRef]) -> Outcome {
@@ -416,64 +362,6 @@ impl Naive {
         Outcome::Redriven(u64::from(moved))
     }
 
-    fn redrive_parked(&mut self, redrive: &RedriveParked, places: &[PayloadRef]) -> Outcome {
-        let elsewhere = &redrive.elsewhere;
-        let deliveries = redrive.events.iter().flat_map(|event| &event.deliveries);
-        if self.stale(redrive.revision, deliveries, elsewhere) {
-            return Outcome::Refused(Refusal::StalePlan(self.revision));
-        }
-        let (mut outcome, mut from) = (ParkedRedriven::default(), 0);
-        for event in &redrive.events {
-            let mut own = places[from..from + event.payloads as usize].to_vec();
-            from += event.payloads as usize;
-            let list = self.parked.get(&redrive.subscription);
-            let found = list.and_then(|(_, events)| {
-                let mut events = events.iter();
-                events
-                    .find(|parked| parked.sequence == event.sequence)
-                    .cloned()
-            });
-            let Some(mut parked) = found else {
-                continue;
-            };
-            own.insert(0, parked.payload);
-            let mut parks = event.parked.clone();
-            let stays = parks
-                .iter()
-                .position(|park| park.subscription == redrive.subscription)
-                .map(|at| parks.remove(at));
-
-            let full = self.full();
-            let followed = self.execute(
-                &full,
-                self.format.has(Feature::SafeRepairs),
-                &event.deliveries,
-                &parks,
-                elsewhere,
-                &own,
-            );
-            if followed.is_err() {
-                outcome.parked += 1;
-                continue;
-            }
-            let (_, events) = self.parked.get_mut(&redrive.subscription).unwrap();
-            let at = events.iter().position(|own| own.sequence == event.sequence);
-            let at = at.unwrap();
-            if let Some(park) = stays {
-                parked.payload = own[park.payload as usize];
-                (parked.code, parked.detail, parked.plugin) = (park.code, park.detail, park.plugin);
-                events[at] = parked;
-                outcome.parked += 1;
-            } else {
-                events.remove(at);
-                outcome.redriven += 1;
-            }
-        }
-        Outcome::ParkedRedriven(outcome)
-    }
-}
-
-impl Naive {
     fn discard(&mut self, discard: Discard) -> Outcome {
         let Some((_, events)) = self.parked.get_mut(&discard.subscription) else {
             return Outcome::Purged(0);

@@ -7,8 +7,7 @@ use millrace_model::log::command::{
 use millrace_model::messaging::decision::{Edited, Verdict};
 use millrace_model::messaging::output::byte_hash;
 use millrace_model::{
-    Decision, DeduplicationKey, EntryMetadata, Lane, QueueId, Stamp, SubscriptionId, Timestamp,
-    TopicId,
+    Decision, DeduplicationKey, EntryMetadata, Lane, QueueId, SubscriptionId, Timestamp, TopicId,
 };
 
 use crate::words::id;
@@ -28,7 +27,7 @@ pub(crate) fn marked(word: &str) -> (&str, EntryMetadata) {
         EntryMetadata {
             lane,
             expires_at,
-            stamp: Stamp::None,
+            ..EntryMetadata::default()
         },
     )
 }
@@ -151,6 +150,7 @@ fn formed(mut made: Vec<Decision>, deliveries: &[Delivery], texts: &[Bytes]) -> 
             bytes: 0,
             content_hashes,
             details: None,
+            provenance: None,
         });
     }
     made

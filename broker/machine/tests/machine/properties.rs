@@ -9,18 +9,19 @@ use millrace_machine::{Machine, MemoryTables, Receivable};
 use millrace_model::config::topic::Retention;
 use millrace_model::log::command::{
     Adopt, CatalogUpdate, Deliver, Delivered, Discard, EndTransaction, OutboxItem, OutboxTarget,
-    Publish, Purge, Receive, ReceiveAfter, Redrive, RedriveParked, RedriveStep, RemoteTargets,
-    Rewind, Send, Settle, SettleVerb, Settlement, StartRedrive, StopRedrive,
+    Park, Publish, Purge, Receive, ReceiveAfter, Redrive, RedriveParked, RedriveStep,
+    RemoteTargets, Rewind, Send, Settle, SettleVerb, Settlement, StartRedrive, StopRedrive,
 };
 use millrace_model::log::query::{EventsWanted, States};
 use millrace_model::{
-    Batch, Command, EntryMetadata, Feature, FormatVersion, GroupId, Lane, Outcome, Proposal, Query,
-    QueryResponse, QueueId, Receipt, Revision, Stamp, SubscriptionId, Timestamp, TopicId,
+    Batch, Command, EntryMetadata, Feature, FormatVersion, GroupId, Lane, Origin, Outcome,
+    Proposal, Query, QueryResponse, QueueId, Receipt, Revision, Stamp, SubscriptionId, Timestamp,
+    TopicId,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::naive::{Naive, carried};
+use crate::naive::{Naive, carried, park_target};
 use crate::steps::{
     Arriving, Config, Limits, Op, QUEUES, Step, deduplication, event_options, failing_step, kind,
     name, queue_config, step, transaction,
@@ -35,6 +36,9 @@ const FAR_QUEUES: [(QueueId, GroupId); 2] = [
 
 /// The remote subscription, in the slot after the local ones.
 const FAR_LIST: (SubscriptionId, GroupId) = (SubscriptionId(1_000_003), GroupId(2));
+
+/// The topic of the events that come from other groups.
+const FAR_TOPIC: TopicId = TopicId(1_000_004);
 
 /// The machine, the model, and the state of their clients.
 struct Run {
@@ -363,6 +367,7 @@ impl Run {
             lane: Some(Lane(any % 3)),
             expires_at: any.is_multiple_of(5).then_some(expires_at),
             stamp: [Stamp::None, Stamp::Random(any)][any as usize % 2],
+            origin: None,
         }
     }
 
@@ -375,31 +380,55 @@ impl Run {
     /// Builds deliveries from another group, which may repeat earlier ones or follow a gap.
     fn deliver(&self, source: GroupId, at: u64, items: &[Arriving], is_new: bool) -> Command {
         let last = self.taken.get(&source).copied().unwrap_or(0);
-        let item = |(ordinal, (to_queue, slot, delay_ms, late)): (usize, &Arriving)| OutboxItem {
-            payload: ordinal as u32,
-            accepted_at: Timestamp(self.at.0 + 100 - (late + 100).min(self.at.0)),
-            to: if *to_queue {
-                OutboxTarget::Queue {
-                    queue: self.queue(*slot),
-                    delay_ms: *delay_ms,
-                    marks: self.marks(ordinal as u64),
-                }
-            } else {
-                OutboxTarget::Parked {
-                    subscription: self.subscription(*slot % 3 + 1),
-                    code: "paused".to_owned(),
-                    detail: format!("after {late}"),
-                    plugin: None,
-                    fuel: 0,
-                }
-            },
-        };
+        let items = (0..)
+            .zip(items)
+            .map(|(ordinal, item)| self.arriving(ordinal, item));
         Command::Deliver(Deliver {
             source,
             first: (last + at).saturating_sub(1).max(1),
             revision: Revision(self.revision + u64::from(is_new)),
-            items: items.iter().enumerate().map(item).collect(),
+            items: items.collect(),
         })
+    }
+
+    /// Builds an item from another group. From format 7, most have an origin there.
+    fn arriving(
+        &self,
+        ordinal: u32,
+        &(is_for_queue, slot, delay_ms, late): &Arriving,
+    ) -> OutboxItem {
+        let has_origin = self.format.has(Feature::Repairs) && late % 4 < 3;
+        let origin = has_origin.then_some(Origin {
+            topic: FAR_TOPIC,
+            sequence: 10 * self.group.log.len() as u64 + u64::from(ordinal),
+        });
+
+        let to = if is_for_queue {
+            let marks = EntryMetadata {
+                origin,
+                ..self.marks(ordinal.into())
+            };
+            OutboxTarget::Queue {
+                queue: self.queue(slot),
+                delay_ms,
+                marks,
+            }
+        } else {
+            let park = Park {
+                subscription: self.subscription(slot % 3 + 1),
+                payload: 0,
+                code: "paused".to_owned(),
+                detail: format!("after {late}"),
+                plugin: None,
+                fuel: 0,
+            };
+            park_target(park, origin)
+        };
+        OutboxItem {
+            payload: ordinal,
+            accepted_at: Timestamp(self.at.0 + 100 - (late + 100).min(self.at.0)),
+            to,
+        }
     }
 
     /// Picks recent receipts of a queue, and sometimes one of another queue.

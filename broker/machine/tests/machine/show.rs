@@ -234,6 +234,7 @@ pub(crate) fn answer(group: &Group, answer: &QueryResponse) -> Vec<String> {
         QueryResponse::FreeCapacity(capacity) => vec![format!("{capacity:?}")],
         QueryResponse::Footprint(footprint) => vec![format!("{footprint:?}")],
         QueryResponse::Records(all) => vec![format!("{all:?}")],
+        QueryResponse::Delays(all) => vec![format!("{all:?}")],
         QueryResponse::Acceptances(all) => vec![format!("{all:?}")],
         QueryResponse::Handover(position) => vec![format!("{position:?}")],
         QueryResponse::Refused(refusal) => vec![format!("refused {}", refused(refusal))],

@@ -2,12 +2,12 @@
 
 use millrace_machine::OutboxBatch;
 use millrace_model::log::command::{
-    Deliver, Delivered, Delivery, OutboxTarget, Park, Redrive, RemoteTargets,
+    Deliver, Delivered, Delivery, OutboxItem, OutboxTarget, Park, Redrive,
 };
 use millrace_model::messaging::totals::Entrance;
-use millrace_model::{Feature, GroupId, Outcome, PayloadRef, Refusal, Timestamp};
+use millrace_model::{Feature, GroupId, Origin, Outcome, PayloadRef, Refusal, Timestamp};
 
-use super::{Naive, missing};
+use super::{Naive, Plan, missing};
 
 /// The deliveries that wait for one other group.
 #[derive(Clone, Debug, Default)]
@@ -28,35 +28,33 @@ impl Naive {
     /// Moves the remote part of a plan to the outboxes, and returns the local part.
     pub(super) fn split_off_remote(
         &mut self,
-        deliveries: &[Delivery],
-        parks: &[Park],
-        is_repair: bool,
-        elsewhere: &RemoteTargets,
+        plan: Plan<'_>,
         places: &[PayloadRef],
     ) -> (Vec<Delivery>, Vec<Park>) {
-        let (mut here, mut parked) = (vec![], vec![]);
-        for delivery in deliveries {
-            let to =
-                OutboxTarget::entry(delivery.queue, delivery.delay_ms, delivery.marks, is_repair);
-            match elsewhere.queue(delivery.queue) {
+        let mut local_deliveries = vec![];
+        for mut delivery in plan.deliveries.iter().copied() {
+            delivery.marks.origin = plan.origin;
+            let to = OutboxTarget::entry(
+                delivery.queue,
+                delivery.delay_ms,
+                delivery.marks,
+                plan.is_repair,
+            );
+            match plan.elsewhere.queue(delivery.queue) {
                 Some(group) => self.wait(group, places[delivery.payload as usize], to),
-                None => here.push(*delivery),
+                None => local_deliveries.push(delivery),
             }
         }
-        for park in parks {
-            let to = OutboxTarget::Parked {
-                subscription: park.subscription,
-                code: park.code.clone(),
-                detail: park.detail.clone(),
-                plugin: park.plugin.clone(),
-                fuel: park.fuel,
-            };
-            match elsewhere.subscription(park.subscription) {
+
+        let mut local_parks = vec![];
+        for park in plan.parks {
+            let to = park_target(park.clone(), plan.origin);
+            match plan.elsewhere.subscription(park.subscription) {
                 Some(group) => self.wait(group, places[park.payload as usize], to),
-                None => parked.push(park.clone()),
+                None => local_parks.push(park.clone()),
             }
         }
-        (here, parked)
+        (local_deliveries, local_parks)
     }
 
     pub(super) fn wait(&mut self, group: GroupId, payload: PayloadRef, to: OutboxTarget) {
@@ -101,52 +99,65 @@ impl Naive {
                 continue;
             }
             last = sequence;
-            let payload = places[carried.payload as usize];
-            let at = carried.accepted_at.min(self.at);
-            match &carried.to {
-                OutboxTarget::DeadLetter { .. } => unreachable!("the model has no partitions"),
-                OutboxTarget::Repaired { .. } => unreachable!("no step brings a repair"),
-                OutboxTarget::Queue {
-                    queue,
-                    delay_ms,
-                    marks,
-                } => {
-                    let now = self.at;
-                    if let Some(queue) = self.queues.get_mut(queue) {
-                        queue.append_carried(
-                            at,
-                            now,
-                            payload,
-                            *delay_ms,
-                            *marks,
-                            Entrance::Delivered,
-                        );
-                    }
+            self.arrive(carried, places[carried.payload as usize]);
+        }
+        self.inboxes.insert(deliver.source, last);
+        Outcome::Carried(last)
+    }
+
+    fn arrive(&mut self, carried: &OutboxItem, payload: PayloadRef) {
+        let now = self.at;
+        let at = carried.accepted_at.min(now);
+        match carried.to.clone() {
+            OutboxTarget::DeadLetter { .. } => unreachable!("the model has no partitions"),
+            OutboxTarget::Repaired { .. }
+            | OutboxTarget::Replacement { .. }
+            | OutboxTarget::Order(_) => unreachable!("no step brings a repair"),
+            OutboxTarget::Queue {
+                queue,
+                delay_ms,
+                marks,
+            } => {
+                if let Some(queue) = self.queues.get_mut(&queue) {
+                    queue.append_carried(at, now, payload, delay_ms, marks, Entrance::Delivered);
                 }
-                OutboxTarget::Parked {
+            }
+            OutboxTarget::Parked {
+                subscription,
+                code,
+                detail,
+                plugin,
+                fuel,
+            } => {
+                let park = Park {
                     subscription,
+                    payload: 0,
                     code,
                     detail,
                     plugin,
                     fuel,
-                } if !self.gone.contains(subscription) => {
-                    let park = Park {
-                        subscription: *subscription,
-                        payload: 0,
-                        code: code.clone(),
-                        detail: detail.clone(),
-                        plugin: plugin.clone(),
-                        fuel: *fuel,
-                    };
-                    let now = std::mem::replace(&mut self.at, at);
-                    self.park(&park, payload);
-                    self.at = now;
-                }
-                OutboxTarget::Parked { .. } => {}
+                };
+                self.park_carried(at, &park, None, payload);
+            }
+            OutboxTarget::ParkedFrom { origin, park } => {
+                self.park_carried(at, &park, Some(origin), payload);
             }
         }
-        self.inboxes.insert(deliver.source, last);
-        Outcome::Carried(last)
+    }
+
+    /// Parks an event that was accepted at `at`, unless its subscription was deleted.
+    fn park_carried(
+        &mut self,
+        at: Timestamp,
+        park: &Park,
+        origin: Option<Origin>,
+        payload: PayloadRef,
+    ) {
+        if !self.gone.contains(&park.subscription) {
+            let now = std::mem::replace(&mut self.at, at);
+            self.park(park, origin, payload);
+            self.at = now;
+        }
     }
 
     pub(super) fn delivered(&mut self, delivered: &Delivered) -> Outcome {
@@ -164,6 +175,23 @@ impl Naive {
     pub(crate) fn waiting(&self, group: GroupId) -> (u64, Vec<Waiting>) {
         let outbox = self.outboxes.get(&group).cloned().unwrap_or_default();
         (outbox.done + 1, outbox.waiting)
+    }
+}
+
+/// Returns the form in which a park goes to another group.
+pub(crate) fn park_target(park: Park, origin: Option<Origin>) -> OutboxTarget {
+    match origin {
+        Some(origin) => OutboxTarget::ParkedFrom {
+            origin,
+            park: Box::new(Park { payload: 0, ..park }),
+        },
+        None => OutboxTarget::Parked {
+            subscription: park.subscription,
+            code: park.code,
+            detail: park.detail,
+            plugin: park.plugin,
+            fuel: park.fuel,
+        },
     }
 }
 

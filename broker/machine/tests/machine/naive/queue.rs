@@ -7,8 +7,8 @@ use millrace_model::log::query::{EntryState, PeekedEntry};
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::messaging::totals::{Entrance, Exit, QueueTotals};
 use millrace_model::{
-    EntryMetadata, Feature, FormatVersion, Lane, PayloadRef, QueueConfig, QueueId, QueueKind,
-    Refusal, Stamp, Timestamp, limit,
+    EntryMetadata, Feature, FormatVersion, Lane, Origin, PayloadRef, QueueConfig, QueueId,
+    QueueKind, Refusal, Stamp, Timestamp, limit,
 };
 
 #[derive(Clone, Debug)]
@@ -39,6 +39,7 @@ pub(super) struct Entry {
     pub(super) lane: Option<Lane>,
     pub(super) expires_at: Option<Timestamp>,
     pub(super) stamp: Stamp,
+    pub(super) origin: Option<Origin>,
     /// For a dead letter, the nonce with which a late ack in its source deletes it.
     pub(super) last_nonce: Option<u64>,
 }
@@ -224,6 +225,7 @@ impl Queue {
             lane,
             expires_at: marks.expires_at.or(ttl_ends),
             stamp,
+            origin: marks.origin,
             last_nonce: None,
         });
         self.review(lane);
@@ -456,6 +458,7 @@ impl Entry {
             lane: self.lane,
             expires_at: None,
             stamp: self.stamp,
+            origin: self.origin,
         }
     }
 
@@ -475,6 +478,8 @@ impl Entry {
             dead_letter: self.letter.clone().map(Box::new),
             payload: self.payload,
             stamp: self.stamp,
+            origin: self.origin,
+            lane: self.origin.and(self.lane),
         }
     }
 }

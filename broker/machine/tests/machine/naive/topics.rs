@@ -8,7 +8,9 @@ use millrace_model::log::query::{RetainedEventRef, RetainedEvents};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::messaging::totals::TopicTotals;
 use millrace_model::observe::metric::TopicState;
-use millrace_model::{PayloadRef, Query, QueryResponse, Refusal, Timestamp, TopicId};
+use millrace_model::{
+    Feature, Origin, PayloadRef, Query, QueryResponse, Refusal, Timestamp, TopicId,
+};
 
 use super::{Naive, is_new};
 
@@ -98,6 +100,14 @@ impl Topic {
 }
 
 impl Naive {
+    /// Returns the origin of the messages of a topic's next event.
+    pub(super) fn next_origin(&self, topic: TopicId) -> Option<Origin> {
+        let state = self.topics.get(&topic).cloned().unwrap_or_default();
+        let sequence = state.last + 1;
+        let has_origin = state.retention.bytes > 0 && self.format.has(Feature::Repairs);
+        has_origin.then_some(Origin { topic, sequence })
+    }
+
     /// Counts a request that published some of these events.
     pub(super) fn note_publish(
         &mut self,

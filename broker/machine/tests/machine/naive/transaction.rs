@@ -8,7 +8,7 @@ use millrace_model::messaging::totals::Exit;
 use millrace_model::{Feature, KeyScope, Outcome, PayloadRef, Refusal, Stamp};
 
 use super::deduplication::KeyOwner;
-use super::{Naive, missing};
+use super::{Naive, Plan, missing};
 
 impl Naive {
     pub(super) fn conclude(&mut self, conclude: &EndTransaction, places: &[PayloadRef]) -> Outcome {
@@ -32,10 +32,14 @@ impl Naive {
         let (mut after, full) = (self.clone(), self.full());
         for event in events() {
             let own = vec![places[0]; event.payloads as usize];
-            let (deliveries, parks) = (&event.deliveries, &event.parked);
-            if let Err(refusal) =
-                after.execute(&full, false, deliveries, parks, &conclude.elsewhere, &own)
-            {
+            let plan = Plan {
+                deliveries: &event.deliveries,
+                parks: &event.parked,
+                elsewhere: &conclude.elsewhere,
+                origin: None,
+                is_repair: false,
+            };
+            if let Err(refusal) = after.execute(&full, plan, &own) {
                 return Outcome::Refused(refusal);
             }
         }
@@ -84,14 +88,14 @@ impl Naive {
         let here = to.find(|queue| self.queues.contains_key(queue));
         let accept = |group: &mut Self| {
             let next = here.map_or(0, |queue| group.queues[&queue].next);
-            group.execute(
-                &BTreeSet::new(),
-                false,
-                &deliveries,
-                &event.parked,
-                &conclude.elsewhere,
-                places,
-            )?;
+            let plan = Plan {
+                deliveries: &deliveries,
+                parks: &event.parked,
+                elsewhere: &conclude.elsewhere,
+                origin: topic.and_then(|topic| group.next_origin(topic)),
+                is_repair: false,
+            };
+            group.execute(&BTreeSet::new(), plan, places)?;
             let direct = deliveries.first().filter(|_| topic.is_none());
             let (at, topic) = (
                 group.at,
