@@ -71,6 +71,7 @@ pub(crate) fn plan(request: &PlanRequest, subscription: &Subscription, event: &E
         bytes: u32::try_from(body.len()).unwrap(),
         content_hashes: vec![byte_hash(&body)],
         details: None,
+        provenance: None,
     };
     let made = Decision {
         edited: Some(edited),
