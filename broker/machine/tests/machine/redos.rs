@@ -13,7 +13,7 @@ use millrace_model::log::query::{PeekedEntry, States};
 use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::redo::{Corrected, RedoMode, RedoOptions, RedoTask};
 use millrace_model::{
-    Command, Name, Outcome, Query, QueryResponse, QueueId, Revision, SubscriptionId, TopicId,
+    Command, Name, Outcome, Query, QueryResponse, QueueId, Revision, SubscriptionId, TopicId, limit,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -193,12 +193,14 @@ struct Run {
 }
 
 impl Run {
-    fn new(keeps_record: bool) -> Self {
+    fn new(format: Option<u32>) -> Self {
         let mut world = World::new();
-        let format = keeps_record.then_some("start-at-version 2");
-        for line in format
-            .into_iter()
-            .chain(["put-topic t", "put-queue a", "put-queue b"])
+        let start = format.map(|format| format!("start-at-version {format}"));
+        for line in
+            start
+                .as_deref()
+                .into_iter()
+                .chain(["put-topic t", "put-queue a", "put-queue b"])
         {
             let proposal = words::catalog(&Line::parse(line)).unwrap();
             world.meta.apply(world.at, &[proposal]);
@@ -301,6 +303,35 @@ impl Run {
     }
 }
 
+/// Returns how many of four events a redo passes over. The records of the second and the third are
+/// at their limit, and only the third lists the subscription.
+fn passed_over(format: u32, mode: &str) -> u64 {
+    let mut run = Run::new(Some(format));
+    let parks = |count| String::from_iter((1..=count).map(|list| format!(",s{list}")));
+    let almost_all = parks(limit::DECISIONS_KEPT_MAX - 1);
+    let all = parks(limit::DECISIONS_KEPT_MAX);
+    run.line(&format!(
+        "publish t1 1:{almost_all} 2:{all} 3:q1{almost_all} 4:{all}"
+    ));
+
+    // The fourth is cut too, but lies beyond the redo.
+    run.line(&format!("start-redo s0 t1 {mode} from=1 to=3"));
+    run.line("redo s0 id=1 step=1 upto=2");
+    run.line("redo s0 id=1 step=1 upto=2");
+    let Outcome::Redo(task) = run.line("redo s0 id=1 step=3 upto=4 3:q2") else {
+        panic!("the redo runs");
+    };
+    assert!(!task.is_running() && task.found.changed == 1, "{task:?}");
+    task.found.passed_over
+}
+
+#[test]
+fn a_redo_counts_the_events_whose_record_is_cut_from_format_7() {
+    assert_eq!(passed_over(6, ""), 0);
+    assert_eq!(passed_over(7, ""), 1);
+    assert_eq!(passed_over(7, "dry"), 1);
+}
+
 fn step() -> impl Strategy<Value = Op> {
     prop_oneof![
         3 => (1..6_u64).prop_map(Op::Publish),
@@ -321,7 +352,7 @@ proptest! {
         version in 0..4_u64,
         keeps_record in any::<bool>(),
     ) {
-        let mut run = Run::new(keeps_record);
+        let mut run = Run::new(keeps_record.then_some(2));
         steps.iter().for_each(|step| run.step(step));
         // Let the open leases expire.
         run.step(&Op::Wait(40_000));

@@ -47,7 +47,15 @@ impl Script {
             let applied = world.meta.apply(world.at, &[proposal]);
             return show::applied(&world.meta, &applied);
         }
-        if let Some(proposal) = words::data(line, world.data.machine.revision()) {
+        let proposal = match line.verb {
+            "correct" => Some(words::correct(
+                line,
+                &world.data,
+                world.meta.machine.catalog().version,
+            )),
+            _ => words::data(line, world.data.machine.revision()),
+        };
+        if let Some(proposal) = proposal {
             if let Some(batch) = &mut self.batch {
                 batch.push(proposal);
                 return vec![];
@@ -159,6 +167,12 @@ impl Script {
                 let tag = line.word(0).as_bytes()[0];
                 return vec![rows.filter(|key| key[0] == tag).count().to_string()];
             }
+            "digest" => {
+                let digests = [meta, data].map(|group| group.machine.digest().unwrap());
+                return digests
+                    .map(|(digest, rows)| format!("{rows} rows, {digest}"))
+                    .into();
+            }
             "topology" => Query::Catalog,
             "moving" => Query::Moving(QueueId(line.id(0))),
             "cursor" => Query::Cursor(SubscriptionId(line.id(0))),
@@ -227,6 +241,11 @@ impl Script {
             "decisions" => Query::Decisions {
                 topic: TopicId(line.id(0)),
                 sequence: line.word(1).parse().unwrap(),
+            },
+            "delays" => Query::Delays {
+                topic: TopicId(line.id(0)),
+                from: line.number("from").unwrap_or(0),
+                limit,
             },
             "parked" => Query::Parked {
                 subscription: SubscriptionId(line.id(0)),

@@ -14,7 +14,7 @@ use millrace_model::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason}
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::metric::Stats;
 use millrace_model::{
-    Catalog, Decisions, FormatVersion, GroupId, Outcome, QueryResponse, Refusal, Timestamp,
+    Catalog, Decisions, FormatVersion, GroupId, Origin, Outcome, QueryResponse, Refusal, Timestamp,
 };
 
 use crate::world::Group;
@@ -307,6 +307,9 @@ fn peeked(group: &Group, entry: &PeekedEntry) -> String {
         write!(line, " {word} {at}").unwrap();
     }
     line.extend(entry.dead_letter.as_deref().map(letter));
+    if let Some(Origin { topic, sequence }) = entry.origin {
+        write!(line, ", event {sequence} of t{topic}").unwrap();
+    }
     line
 }
 
@@ -492,10 +495,13 @@ fn record(linked: &ChainedRecord) -> String {
         action,
         resource,
         revision,
+        redo,
         ..
     } = &linked.record;
     let user = actor.user.as_ref().map_or("somebody", |name| name.as_str());
-    format!("record {sequence}: {user} {action} {resource} version {revision}")
+    let mut line = format!("record {sequence}: {user} {action} {resource} version {revision}");
+    line.extend(redo.as_ref().map(|counts| format!(" {counts:?}")));
+    line
 }
 
 fn named<C: NamedConfig>(resource: &Named<C>, created: bool) -> String {

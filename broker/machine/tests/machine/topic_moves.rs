@@ -2,20 +2,21 @@
 
 use millrace_model::catalog::Movable;
 use millrace_model::log::command::{
-    CatalogCommand, EventOptions, Expect, Park, Publish, RemoteTargets, Routed, TakeTopic,
-    TopicStage,
+    CatalogCommand, EventOptions, Expect, OutboxTarget, Park, Publish, RemoteTargets, Routed,
+    TakeTopic, TopicStage,
 };
 use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{
-    Command, GroupId, Name, Outcome, Proposal, Query, QueryResponse, QueueConfig, Refusal,
-    TopicConfig,
+    Command, FormatVersion, GroupId, Name, Origin, Outcome, Proposal, Query, QueryResponse,
+    QueueConfig, Refusal, TopicConfig, TopicId,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
 use serde_json::json;
 
 use crate::move_groups::Groups;
+use crate::words::{self, Line};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -120,6 +121,11 @@ impl Run {
             .remove(0)
     }
 
+    fn line(&mut self, group: GroupId, line: &str) {
+        let proposal = words::data(&Line::parse(line), self.all.catalog().revision);
+        self.apply(group, proposal.unwrap());
+    }
+
     /// Publishes an event that every subscription parks.
     fn publish(&mut self, text: &str) -> Outcome {
         let catalog = self.all.catalog();
@@ -199,13 +205,17 @@ impl Run {
         }
     }
 
-    /// Completes the move, and returns the topic's stored state.
-    fn end(mut self) -> Vec<String> {
+    fn finish_move(&mut self) {
         for _ in 0..12 {
             (1..=3).for_each(|it| self.all.adopt(it));
             self.all.tick();
             self.copy(false);
         }
+    }
+
+    /// Completes the move, and returns the topic's stored state.
+    fn end(mut self) -> Vec<String> {
+        self.finish_move();
         let route = self.all.catalog().topics["t"].clone();
         let home = self.all.groups.remove(&route.topic.group).unwrap();
         assert!(
@@ -247,6 +257,39 @@ impl Run {
             })
             .collect()
     }
+}
+
+#[test]
+fn a_topic_takes_its_delays_and_the_origins_of_its_parked_events_along() {
+    let mut run = Run::new();
+    run.all.change(CatalogCommand::RaiseVersion {
+        to: FormatVersion(7),
+    });
+    run.step(Step::Toggle(1));
+    run.step(Step::Adopt(1));
+    run.line(GroupId(1), "publish t1 one: two+500:s1");
+
+    run.step(Step::Move(2));
+    run.finish_move();
+    run.line(GroupId(2), "redrive-parked s1 1:q1 away=q1@1");
+
+    let topic = TopicId(1);
+    let machine = &run.all.groups[&GroupId(2)].machine;
+    let delays = machine.query(&Query::Delays {
+        topic,
+        from: 1,
+        limit: 9,
+    });
+    assert_eq!(
+        delays.unwrap(),
+        QueryResponse::Delays(vec![(1, None), (2, Some(500))])
+    );
+
+    let batch = machine.next_outbox_batch(GroupId(1), 0).unwrap().unwrap();
+    let OutboxTarget::Repaired { marks, .. } = batch.deliver.items[0].to else {
+        panic!("{batch:?}");
+    };
+    assert_eq!(marks.origin, Some(Origin { topic, sequence: 2 }));
 }
 
 fn step() -> impl Strategy<Value = Step> {

@@ -1,5 +1,6 @@
 //! Parses a script line into a command.
 
+mod corrections;
 mod keyed;
 mod leases;
 mod links;
@@ -22,6 +23,7 @@ use millrace_model::{
 };
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::corrections::correct;
 use crate::plans::{concluded, event, marked, routed};
 use crate::steps::transaction;
 use crate::{access, alarms, cursors, redos};
@@ -83,6 +85,10 @@ const OPTIONS: &[&str] = &[
     "window",
     "sealed",
     "reseals",
+    "in_place",
+    "retracts",
+    "order",
+    "later",
 ];
 
 /// Builds a refusal by the service, with this code.
@@ -359,6 +365,7 @@ pub(crate) fn catalog(line: &Line<'_>) -> Option<Proposal> {
         "end-move" => CatalogCommand::EndMove {
             revision: Revision(line.word(0).parse().unwrap()),
         },
+        "note-redo" => corrections::note(line),
         "start-at-version" => CatalogCommand::StartAtVersion { to: format() },
         "raise-version" => CatalogCommand::RaiseVersion { to: format() },
         _ => crate::named::command(line)
