@@ -269,3 +269,29 @@ impl Changes {
         self.by_entry.get(&topic)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_totals_of_redos_take_no_further_queue_at_their_limit_but_go_on_counting() {
+        let counts = |number: usize| QueueCounts {
+            queue: format!("q{number:05}"),
+            sent: 2,
+            retracted: 1,
+        };
+        let first_queues = Vec::from_iter((1..=limit::REDONE_QUEUES_MAX).rev().map(counts));
+        let mut totals = RedoTotals::default();
+        totals.add(Timestamp(1), &Actor::default(), &first_queues);
+        totals.add(Timestamp(2), &Actor::default(), &[counts(0), counts(1)]);
+
+        let doubled = QueueCounts {
+            sent: 4,
+            retracted: 2,
+            ..counts(1)
+        };
+        assert_eq!(totals.queues.len(), limit::REDONE_QUEUES_MAX);
+        assert_eq!(totals.queues[..2], [doubled, counts(2)]);
+    }
+}

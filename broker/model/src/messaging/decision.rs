@@ -407,10 +407,18 @@ mod tests {
             provenance: None,
         };
         let detailed = Some(edited(Some(vec![Detail::default()])));
+        let rewritten = detailed.clone().map(|detailed| Edited {
+            provenance: Some(Box::new(Provenance {
+                decided: Decided::InRedo(Revision(5)),
+                corrected: vec![(QueueId(6), Revision(8))],
+            })),
+            ..detailed
+        });
         for (edited, bytes) in [
             (None, &[0][..]),
             (Some(edited(None)), &[1, 9, 1, 7]),
             (detailed, &[2, 9, 1, 7, 1, 0, 0, 0, 0]),
+            (rewritten, &[3, 9, 1, 7, 1, 0, 0, 0, 0, 2, 5, 1, 6, 8]),
         ] {
             let (decision, bytes) = (decision(edited), [&[1, 0, 1, 0, 3], bytes, &[0]].concat());
             assert_eq!(postcard::to_stdvec(&decision).as_ref(), Ok(&bytes));

@@ -120,3 +120,37 @@ impl QueueKind {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TopicId;
+
+    #[test]
+    fn marks_without_an_origin_have_the_bytes_of_format_6() {
+        let origin = Some(Origin {
+            topic: TopicId(4),
+            sequence: 5,
+        });
+        let expiry = Some(Timestamp(9));
+        for (expires_at, stamp, origin, rest) in [
+            (None, Stamp::None, None, &[0][..]),
+            (expiry, Stamp::None, None, &[1, 9]),
+            (None, Stamp::Random(7), None, &[2, 0, 1, 7]),
+            (expiry, Stamp::Random(7), None, &[2, 1, 9, 1, 7]),
+            (None, Stamp::None, origin, &[3, 0, 0, 4, 5]),
+            (expiry, Stamp::Random(7), origin, &[3, 1, 9, 1, 7, 4, 5]),
+        ] {
+            let lane = Some(Lane(3));
+            let marks = EntryMetadata {
+                lane,
+                expires_at,
+                stamp,
+                origin,
+            };
+            let bytes = [&[1, 3], rest].concat();
+            assert_eq!(postcard::to_stdvec(&marks).as_ref(), Ok(&bytes));
+            assert_eq!(postcard::from_bytes(&bytes), Ok(marks));
+        }
+    }
+}

@@ -237,3 +237,83 @@ pub struct Delivered {
     #[serde(rename = "upto")]
     pub last_sequence: u64,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TopicId;
+    use crate::messaging::dead_letter::{DeadLetterOrigin, DeadLetterReason};
+
+    const ORIGIN: Origin = Origin {
+        topic: TopicId(4),
+        sequence: 5,
+    };
+
+    fn assert_bytes(target: &OutboxTarget, bytes: &[u8]) {
+        assert_eq!(postcard::to_stdvec(target).as_deref(), Ok(bytes));
+        assert_eq!(postcard::from_bytes(bytes).as_ref(), Ok(target));
+    }
+
+    #[test]
+    fn a_message_without_an_origin_has_the_bytes_of_format_6() {
+        let queue = QueueId(7);
+        let marks = EntryMetadata::default();
+        let letter = Box::new(DeadLetterOrigin {
+            queue: QueueId(8),
+            name: "q".to_owned(),
+            sequence: 9,
+            receive_count: 1,
+            first_received_at: None,
+            dead_at: Timestamp(6),
+            cause: DeadLetterReason::Receives,
+            reason: None,
+        });
+
+        for (target, before_marks, after_marks) in [
+            (
+                OutboxTarget::entry(queue, Some(9), marks, false),
+                &[0, 7, 1, 9][..],
+                &[][..],
+            ),
+            (
+                OutboxTarget::DeadLetter {
+                    queue,
+                    marks,
+                    letter,
+                },
+                &[2, 7],
+                &[8, 1, b'q', 9, 1, 0, 6, 0, 0],
+            ),
+            (
+                OutboxTarget::entry(queue, None, marks, true),
+                &[3, 7, 0],
+                &[],
+            ),
+        ] {
+            assert_bytes(&target, &[before_marks, &[0, 0], after_marks].concat());
+
+            let with_origin = [before_marks, &[0, 3, 0, 0, 4, 5], after_marks].concat();
+            assert_bytes(&target.with_origin(ORIGIN), &with_origin);
+        }
+    }
+
+    #[test]
+    fn a_park_without_an_origin_has_the_bytes_of_format_6() {
+        let target = OutboxTarget::Parked {
+            subscription: SubscriptionId(7),
+            code: "c".to_owned(),
+            detail: "d".to_owned(),
+            plugin: Some("p".to_owned()),
+            fuel: 9,
+        };
+        let fields = [1, b'c', 1, b'd', 1, 1, b'p', 9];
+        assert_bytes(&target, &[&[1, 7][..], &fields].concat());
+
+        let with_origin = target.with_origin(ORIGIN);
+        assert_bytes(&with_origin, &[&[6, 4, 5, 7, 0][..], &fields].concat());
+        assert_eq!(
+            with_origin.receiver(),
+            Receiver::ParkedList(SubscriptionId(7))
+        );
+    }
+}

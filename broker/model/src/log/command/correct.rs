@@ -98,3 +98,67 @@ pub struct RedoNote {
     /// The counts, with the names that the account uses.
     pub queues: Vec<QueueCounts>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::row;
+    use crate::{Batch, Command, Proposal};
+
+    fn command(in_place: Vec<(usize, u64)>, orders: Option<Vec<RestoreOrder>>) -> CorrectEvents {
+        let event = EventCorrection {
+            sequence: 4,
+            retracted: vec![(QueueId(5), 6)],
+            unparked: vec![(SubscriptionId(7), 8)],
+            in_place,
+            ..EventCorrection::default()
+        };
+        CorrectEvents {
+            topic: TopicId(1),
+            revision: Revision(3),
+            since: Revision(2),
+            elsewhere: RemoteTargets::default(),
+            events: vec![event.clone(), event],
+            orders,
+        }
+    }
+
+    #[test]
+    fn corrections_without_places_and_orders_have_the_bytes_of_format_6() {
+        let empty_record = [0; 6];
+        let event = [
+            &[18, 4, 0][..],
+            &empty_record,
+            &[0, 0, 0, 1, 5, 6, 0, 1, 7, 8],
+        ]
+        .concat();
+        let bytes = [&[44, 1, 3, 2, 0, 0, 2][..], &event, &event].concat();
+
+        let command = command(vec![], None);
+        assert_eq!(row::encode(&command), bytes);
+        assert_eq!(row::decode("a command", &bytes).ok(), Some(command));
+    }
+
+    #[test]
+    fn places_and_orders_come_back_from_a_batch_even_if_no_queue_is_ordered() {
+        let order = RestoreOrder {
+            queue: QueueId(5),
+            topic: TopicId(1),
+            events: vec![(4, Timestamp(900))],
+            later: vec![6, 300],
+            unread_from: 301,
+        };
+        let mut commands = Vec::new();
+        for orders in [None, Some(vec![]), Some(vec![order])] {
+            for in_place in [vec![], vec![(0, 6), (2, 300)]] {
+                commands.push(Command::from(command(in_place, orders.clone())));
+            }
+        }
+
+        let proposals = Vec::from_iter(commands.iter().cloned().map(Proposal::bare));
+        let body = Batch::encode(Timestamp(1), &proposals);
+        let (batch, _) = Batch::decode(&body).expect("it was just encoded");
+        let decoded = batch.items.into_iter().map(|item| item.command);
+        assert_eq!(Vec::from_iter(decoded), commands);
+    }
+}

@@ -126,3 +126,45 @@ impl From<EncodedEntry> for PeekedEntry {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TopicId;
+
+    #[test]
+    fn an_entry_without_an_origin_has_the_bytes_of_format_6() {
+        let origin = Some(Origin {
+            topic: TopicId(4),
+            sequence: 5,
+        });
+        let time = Some(Timestamp(9));
+        for (visible_at, origin, lane, middle) in [
+            (None, None, None, &[0][..]),
+            (time, None, None, &[1, 9]),
+            (None, origin, None, &[2, 0, 4, 5, 0]),
+            (time, origin, Some(Lane(6)), &[2, 1, 9, 4, 5, 1, 6]),
+        ] {
+            let entry = PeekedEntry {
+                sequence: 11,
+                state: EntryState::Delayed,
+                enqueued_at: Timestamp(12),
+                receive_count: 13,
+                first_received_at: Some(Timestamp(14)),
+                visible_at,
+                dead_letter: None,
+                payload: PayloadRef {
+                    index: 15,
+                    offset: 16,
+                    len: 17,
+                },
+                stamp: Stamp::None,
+                origin,
+                lane,
+            };
+            let bytes = [&[11, 1, 12, 13, 1, 14], middle, &[0, 15, 16, 17]].concat();
+            assert_eq!(postcard::to_stdvec(&entry).as_ref(), Ok(&bytes));
+            assert_eq!(postcard::from_bytes(&bytes), Ok(entry));
+        }
+    }
+}
