@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use millrace_model::log::command::RestoreOrder;
 use millrace_model::messaging::totals::Exit;
-use millrace_model::{Fault, Lane, Origin, Tables, Timestamp, limit};
+use millrace_model::{EntryMetadata, Fault, Lane, Origin, Tables, Timestamp, limit};
 
 use super::unreceived::Unreceived;
 use super::{Arrival, Entry, Queue};
@@ -43,8 +43,27 @@ impl KeyEntries {
 }
 
 impl Queue {
-    /// Replaces a waiting entry of the same key, and releases its payload. The caller must retain
-    /// the new one. Returns `false`, and changes nothing, if there is no such entry.
+    /// Returns the entry at `sequence`, if a correction with these marks can take its place: it
+    /// waits in a FIFO queue, and has the same key and no other origin.
+    pub(crate) fn find_replaceable(
+        &self,
+        tables: &dyn Tables,
+        sequence: u64,
+        marks: EntryMetadata,
+    ) -> Result<Option<Entry>, Fault> {
+        let Ok(Some(entry)) = self.find(tables, sequence)? else {
+            return Ok(None);
+        };
+
+        // After a salvage, the sequence can belong to another message.
+        let is_same_event = entry.origin.is_none() || entry.origin == marks.origin;
+        let is_same_key =
+            self.rules.is_fifo() && entry.lane == Some(marks.lane.unwrap_or_default());
+        Ok((is_same_event && is_same_key && entry.lease.is_none()).then_some(entry))
+    }
+
+    /// Replaces an entry that [`Queue::find_replaceable`] finds, and releases its payload. The caller
+    /// must retain the new one. Returns `false`, and changes nothing, if there is no such entry.
     pub(crate) fn replace(
         &mut self,
         tables: &mut dyn Tables,
@@ -52,16 +71,10 @@ impl Queue {
         sequence: u64,
         arrival: &Arrival,
     ) -> Result<bool, Fault> {
-        let Ok(Some(old)) = self.find(tables, sequence)? else {
+        let Some(old) = self.find_replaceable(tables, sequence, arrival.marks)? else {
             return Ok(false);
         };
         let (mut entry, due) = self.entry_for(at, arrival);
-        let Some(lane) = entry.lane else {
-            return Ok(false);
-        };
-        if old.lease.is_some() || old.lane != entry.lane {
-            return Ok(false);
-        }
 
         self.detach(tables, sequence, &old)?;
         self.unindex_expiry(tables, sequence, &old);
@@ -85,7 +98,7 @@ impl Queue {
         tables.put(&keys::entry(self.id, sequence), entry.encode());
         self.index_expiry(tables, sequence, &entry);
         if due <= at {
-            self.wait_in_lane(tables, lane, sequence)?;
+            self.make_ready(tables, sequence, entry.lane)?;
         }
         Ok(true)
     }

@@ -8,7 +8,9 @@ use millrace_model::log::command::{
 };
 use millrace_model::log::outcome::CorrectionResult;
 use millrace_model::log::query::RetainedEventRef;
-use millrace_model::{Decisions, Fault, Origin, Outcome, PayloadRef, QueueId, Refusal, Tables};
+use millrace_model::{
+    Decisions, EntryMetadata, Fault, Origin, Outcome, PayloadRef, QueueId, Refusal, Tables,
+};
 
 use super::correction::{MessageState, needing_capacity};
 use crate::Machine;
@@ -177,7 +179,41 @@ impl Machine<dyn Tables> {
                 Err(refusal) => return Ok(Err(CorrectionResult::Blocked(refusal))),
             }
         }
+        if !self.can_replace_all(command, event)? {
+            return Ok(Err(CorrectionResult::Consumed));
+        }
         Ok(Ok(stored.event))
+    }
+
+    /// Whether each correction for this group would get the place that it names. Otherwise it would
+    /// be appended, and the wrong message would stay.
+    fn can_replace_all(
+        &self,
+        command: &CorrectEvents,
+        event: &EventCorrection,
+    ) -> Result<bool, Fault> {
+        let origin = Some(Origin {
+            topic: command.topic,
+            sequence: event.sequence,
+        });
+        for &(index, sequence) in &event.in_place {
+            if let Some(delivery) = event.deliveries.get(index)
+                && command.elsewhere.queue(delivery.target()).is_none()
+                && let Some(queue) = self.queues.get(delivery.target())
+            {
+                let marks = EntryMetadata {
+                    origin,
+                    ..delivery.marks
+                };
+                if queue
+                    .find_replaceable(&self.tables, sequence, marks)?
+                    .is_none()
+                {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 
     fn unpark_corrected(&mut self, event: &EventCorrection) -> Result<(), Fault> {
