@@ -43,8 +43,7 @@ impl Record for Inbox {
 
 impl Machine<dyn Tables> {
     /// Applies deliveries from another group. Skips duplicates, and ignores a batch that follows a
-    /// gap. Stops at a delivery whose queue is moving here from the same source and has not opened
-    /// yet.
+    /// gap. Stops at a delivery that must wait for a move.
     pub(crate) fn apply_deliveries(
         &mut self,
         deliver: Deliver,
@@ -76,10 +75,21 @@ impl Machine<dyn Tables> {
     }
 
     /// Whether a delivery must wait until its queue or topic has opened here. Only then is its
-    /// sequence known.
+    /// sequence known. A replacement or an order also needs the entries that are in transit.
     fn must_wait(&self, source: GroupId, to: &OutboxTarget) -> bool {
         match to.receiver() {
-            Receiver::Queue(queue) => self.moves.awaited_from(queue) == Some(source),
+            Receiver::Queue(id) => {
+                let needs_entries = matches!(
+                    to,
+                    OutboxTarget::Replacement { .. } | OutboxTarget::Order(_)
+                );
+                self.moves.awaited_from(id) == Some(source)
+                    || (needs_entries
+                        && self
+                            .queues
+                            .get(id)
+                            .is_some_and(|queue| queue.awaits_entries()))
+            }
             Receiver::ParkedList(subscription) => {
                 let phase = self.topic_moves.phase_of(subscription);
                 // A moving topic without a forwarding target is arriving here.
@@ -177,7 +187,7 @@ impl Machine<dyn Tables> {
                 replaces,
             } => self.apply_replacement(queue, replaces, arrival(delay_ms, marks))?,
             OutboxTarget::Order(order) => {
-                self.apply_order(order, payload)?;
+                self.apply_order(at, order, payload)?;
                 return Ok(true);
             }
         };
@@ -226,12 +236,17 @@ impl Machine<dyn Tables> {
     }
 
     /// Restores the order of a FIFO queue, or sends the order after the corrections.
-    fn apply_order(&mut self, order: Box<RestoreOrder>, payload: PayloadRef) -> Result<(), Fault> {
+    fn apply_order(
+        &mut self,
+        at: Timestamp,
+        order: Box<RestoreOrder>,
+        payload: PayloadRef,
+    ) -> Result<(), Fault> {
         if let Some(queue) = self.queues.touch(order.queue) {
             queue.restore_order(&mut self.tables, self.state.time, &order)?;
         } else if let Some(group) = self.forwarding_target(order.queue) {
             self.tables.retain(payload, 1);
-            self.send_to_group(group, payload, self.state.time, OutboxTarget::Order(order));
+            self.send_to_group(group, payload, at, OutboxTarget::Order(order));
         }
         Ok(())
     }

@@ -43,6 +43,11 @@ impl KeyEntries {
 }
 
 impl Queue {
+    /// Whether a move has yet to bring entries. Corrections cannot take their places until then.
+    pub(crate) fn awaits_entries(&self) -> bool {
+        self.gap().is_some()
+    }
+
     /// Returns the entry at `sequence`, if a correction with these marks can take its place: it
     /// waits in a FIFO queue, and has the same key and no other origin.
     pub(crate) fn find_replaceable(

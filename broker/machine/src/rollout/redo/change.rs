@@ -38,6 +38,9 @@ impl Machine<dyn Tables> {
         if let Some(refusal) = self.refusal_if_stale(revisions, deliveries, &command.elsewhere) {
             return Ok(Outcome::Refused(refusal));
         }
+        if let Some(queue) = self.incomplete_queue(command) {
+            return Ok(Outcome::Refused(Refusal::QueueMoving(queue.into())));
+        }
         self.topics.write_pending(&mut self.tables);
 
         let mut results = Vec::new();
@@ -69,6 +72,22 @@ impl Machine<dyn Tables> {
         self.topics
             .replace_records(&mut self.tables, command.topic, self.state.time, records)?;
         Ok(Outcome::Corrected(results))
+    }
+
+    /// Returns a queue in which corrections need their places, while a move has yet to bring entries.
+    fn incomplete_queue(&self, command: &CorrectEvents) -> Option<QueueId> {
+        let ordered = command.orders.iter().flatten().map(|order| order.queue);
+        let replacements = command.events.iter().flat_map(|event| {
+            let indexes = event.in_place.iter().map(|(index, _)| *index);
+            indexes.filter_map(|index| event.deliveries.get(index))
+        });
+
+        let mut ids = ordered.chain(replacements.map(Delivery::target));
+        ids.find(|id| {
+            self.queues
+                .get(*id)
+                .is_some_and(|queue| queue.awaits_entries())
+        })
     }
 
     /// Corrects one event and returns its new record and its payload, or changes nothing.
