@@ -12,7 +12,6 @@ use millrace_model::{EntryMetadata, Fault, Lane, Origin, Tables, Timestamp, limi
 use super::unreceived::Unreceived;
 use super::{Arrival, Entry, Queue};
 use crate::storage::keys;
-use crate::storage::scan::{damaged, each_row};
 
 /// The entries of one key that may have to move, each with its sequence.
 #[derive(Default)]
@@ -40,6 +39,35 @@ impl KeyEntries {
         ordered.extend(corrections.map(|(sequence, ..)| sequence));
         ordered
     }
+}
+
+fn group_by_key(
+    entries: BTreeMap<u64, Entry>,
+    order: &RestoreOrder,
+) -> BTreeMap<Option<Lane>, KeyEntries> {
+    let acceptances = BTreeMap::from_iter(order.events.iter().map(|&(sequence, at)| {
+        let topic = order.topic;
+        (Origin { topic, sequence }, at)
+    }));
+
+    let mut by_key = BTreeMap::<_, KeyEntries>::new();
+    for (sequence, entry) in entries {
+        let key = by_key.entry(entry.lane).or_default();
+        let corrected = entry
+            .origin
+            .and_then(|origin| acceptances.get_key_value(&origin));
+        match corrected {
+            Some((origin, accepted_at)) if sequence >= order.unread_from => {
+                key.corrections.push((sequence, *origin, *accepted_at));
+            }
+            _ => key.others.push((sequence, entry)),
+        }
+    }
+
+    for key in by_key.values_mut() {
+        key.corrections.sort_by_key(|(_, origin, _)| *origin);
+    }
+    by_key
 }
 
 impl Queue {
@@ -116,13 +144,11 @@ impl Queue {
         order: &RestoreOrder,
     ) -> Result<(), Fault> {
         // To move only some messages of a key would reorder those too.
-        let unread_from = order.unread_from.max(self.row.head);
-        let arrivals = self.row.tail.saturating_sub(unread_from);
-        if self.gap().is_some() || arrivals > limit::REDO_ARRIVALS_MAX {
+        let Some(entries) = self.entries_to_order(tables, order)? else {
             return Ok(());
-        }
+        };
 
-        for key in self.entries_by_key(tables, order, unread_from)?.values() {
+        for key in group_by_key(entries, order).values() {
             if key.corrections.is_empty() {
                 continue;
             }
@@ -137,49 +163,33 @@ impl Queue {
         Ok(())
     }
 
-    fn entries_by_key(
+    /// Returns the waiting entries that the redo has listed or not seen; `None` if not all of them
+    /// can be read.
+    fn entries_to_order(
         &self,
         tables: &dyn Tables,
         order: &RestoreOrder,
-        unread_from: u64,
-    ) -> Result<BTreeMap<Option<Lane>, KeyEntries>, Fault> {
-        let mut entries = BTreeMap::new();
+    ) -> Result<Option<BTreeMap<u64, Entry>>, Fault> {
+        if !self.rules.is_fifo() || self.awaits_entries() {
+            return Ok(None);
+        }
+
+        // The limit counts entries, not sequences: behind a stuck key, millions may have left.
+        let arrivals_max = limit::REDO_ARRIVALS_MAX as usize;
+        let unread = order.unread_from..self.row.tail;
+        let arrivals = self.entries_in(tables, unread, arrivals_max + 1)?;
+        if arrivals.len() > arrivals_max {
+            return Ok(None);
+        }
+
+        let mut entries = BTreeMap::from_iter(arrivals);
         for sequence in &order.later {
             if let Ok(Some(entry)) = self.find(tables, *sequence)? {
                 entries.insert(*sequence, entry);
             }
         }
-        let from = keys::entry(self.id, unread_from.min(self.row.tail));
-        let until = keys::entry(self.id, self.row.tail);
-        each_row(tables, &from, &until, |key, value| {
-            let sequence = keys::sequence(key).ok_or_else(|| damaged("an entry"))?;
-            entries.insert(sequence, Entry::decode(value)?);
-            Ok(())
-        })?;
         entries.retain(|_, entry| entry.lease.is_none());
-
-        let acceptances = BTreeMap::from_iter(order.events.iter().map(|&(sequence, at)| {
-            let topic = order.topic;
-            (Origin { topic, sequence }, at)
-        }));
-        let mut by_key = BTreeMap::<_, KeyEntries>::new();
-        for (sequence, entry) in entries {
-            let key = by_key.entry(entry.lane).or_default();
-            let corrected = entry
-                .origin
-                .and_then(|origin| acceptances.get_key_value(&origin));
-            match corrected {
-                Some((origin, accepted_at)) if sequence >= unread_from => {
-                    key.corrections.push((sequence, *origin, *accepted_at));
-                }
-                _ => key.others.push((sequence, entry)),
-            }
-        }
-
-        for key in by_key.values_mut() {
-            key.corrections.sort_by_key(|(_, origin, _)| *origin);
-        }
-        Ok(by_key)
+        Ok(Some(entries))
     }
 
     /// Appends a waiting entry again. One that has failed starts anew, since it may have failed for
