@@ -3,7 +3,7 @@
 //! The order of a key is that of its sequences. So a correction either takes the sequence of the
 //! message that it replaces, or it is appended, and the later messages of its key follow it again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::log::command::RestoreOrder;
 use millrace_model::messaging::totals::Exit;
@@ -23,20 +23,44 @@ struct KeyEntries {
 }
 
 impl KeyEntries {
-    /// Returns the sequences in the right order. The other entries keep theirs among each other.
+    /// Returns the sequences in the right order: each correction comes before the first later entry.
+    ///
+    /// The other entries keep their order, except that all earlier events of the topic precede a
+    /// correction. One can be behind a later entry that was leased during its own correction.
     fn ordered(&self) -> Vec<u64> {
-        let mut corrections = self.corrections.iter().peekable();
+        let mut unplaced = BTreeMap::from_iter(
+            self.others
+                .iter()
+                .map(|(sequence, entry)| (*sequence, entry)),
+        );
+        let origins = self
+            .others
+            .iter()
+            .filter_map(|(sequence, entry)| Some((entry.origin?, *sequence)));
+        let mut by_origin = BTreeSet::from_iter(origins);
+
         let mut ordered = Vec::new();
-        for (sequence, entry) in &self.others {
-            while let Some((correction, ..)) = corrections.next_if(|(_, origin, accepted_at)| {
-                origin.precedes(*accepted_at, entry.origin, entry.enqueued_at)
-            }) {
-                ordered.push(*correction);
+        for &(correction, origin, accepted_at) in &self.corrections {
+            while let Some((_, first)) = unplaced.first_key_value()
+                && !origin.precedes(accepted_at, first.origin, first.enqueued_at)
+            {
+                ordered.extend(unplaced.pop_first().map(|(sequence, _)| sequence));
             }
-            ordered.push(*sequence);
+
+            let topic_start = Origin {
+                sequence: 0,
+                ..origin
+            };
+            let earlier_events = (topic_start, 0)..=(origin, u64::MAX);
+            for (_, sequence) in by_origin.extract_if(earlier_events, |_| true) {
+                if unplaced.remove(&sequence).is_some() {
+                    ordered.push(sequence);
+                }
+            }
+            ordered.push(correction);
         }
 
-        ordered.extend(corrections.map(|(sequence, ..)| sequence));
+        ordered.extend(unplaced.into_keys());
         ordered
     }
 }
