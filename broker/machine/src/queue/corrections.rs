@@ -236,10 +236,11 @@ impl Queue {
         self.row.totals = totals;
         self.row.was_rewound = true;
 
+        // The age of a ready entry counts from the end of its last delay.
         let entry = Entry {
             receive_count: 0,
             first_received_at: None,
-            due: None,
+            due: old.due.map(|due| due.min(at)),
             is_late: false,
             ..old
         };
