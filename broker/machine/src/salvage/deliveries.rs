@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_model::log::command::{Delivered, Receiver};
+use millrace_model::log::command::{Delivered, OutboxTarget, Receiver};
 use millrace_model::{Catalog, Fault, GroupId, Revision, SubscriptionId};
 
 use super::Salvage;
@@ -127,6 +127,7 @@ impl Salvage<'_> {
             };
             match group {
                 Some(group) => by_group.entry(group).or_default().push(item),
+                None if matches!(item.to, OutboxTarget::Order(_)) => {}
                 None => dropped += 1,
             }
         }
