@@ -406,7 +406,17 @@ impl Queue {
         sequence: u64,
     ) -> Result<(), Fault> {
         self.stop_waiting(tables, lane, sequence);
-        self.refresh_lane(tables, lane)
+        self.refresh_lane(tables, lane)?;
+
+        // In a locked lane, the entry may have kept returned ones from being received. Older
+        // formats leave those waiting until a held entry is released.
+        if self.rules.format.has(Feature::Repairs)
+            && let Some(lock) = self.lanes.locks.get(&lane)
+            && let Some(first) = self.first_waiting(tables, lane, lock.waiting_from)?
+        {
+            self.open_lane(tables, lane, first)?;
+        }
+        Ok(())
     }
 
     /// Closes a lane that has no receivable entry, or else updates its row.
