@@ -63,17 +63,16 @@ impl CatalogEdit<'_> {
             return;
         };
 
-        let archive = &self.catalog.archived_subscriptions;
-        let oldest = archive.range(..boundary).take(EXPIRED_AT_ONCE_MAX);
-        let candidates = oldest.chain(archive.range(boundary..=boundary));
-        let now = self.at();
-        let unneeded = Vec::from_iter(candidates.filter_map(|(number, former)| {
-            let whole = former.whole.as_ref();
-            let is_needed = whole.is_some_and(|whole| whole.needed_until > now);
-            (!is_needed).then_some(*number)
-        }));
+        // An entry without its configurations serves no redo, so it leaves in its turn.
+        let at_boundary = self.catalog.archived_subscriptions.get(&boundary);
+        if at_boundary.is_some_and(|former| former.whole.is_none()) {
+            self.drop_former(boundary);
+        }
 
-        for number in unneeded {
+        // Older entries that are still needed cost nothing here. Only the newest are passed over.
+        let unneeded = self.catalog.archive_use.unneeded(self.at());
+        let unneeded = unneeded.filter(|number| *number <= boundary);
+        for number in Vec::from_iter(unneeded.take(EXPIRED_AT_ONCE_MAX)) {
             self.drop_former(number);
         }
     }

@@ -74,11 +74,14 @@ impl FormerSubscription {
     }
 }
 
-/// The whole entries of the archive by account, so that one account cannot crowd out another.
+/// The whole entries of the archive by account, so that one account cannot crowd out another, and
+/// by the time until which they are needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveUse {
     numbers: SharedMap<(Account, u64), ()>,
     bytes: SharedMap<Account, usize>,
+    /// The numbers of all accounts, by [`WholeEntry::needed_until`].
+    ends: SharedMap<(Timestamp, u64), ()>,
 }
 
 impl ArchiveUse {
@@ -94,6 +97,12 @@ impl ArchiveUse {
         let mut entries = self.numbers.range((account, 0)..=(account, u64::MAX));
         entries.next().map(|((_, number), ())| *number)
     }
+
+    /// The numbers of the entries that no event needs at the time `at`, by the end of that need.
+    pub fn unneeded(&self, at: Timestamp) -> impl Iterator<Item = u64> {
+        let entries = self.ends.range(..=(at, u64::MAX));
+        entries.map(|((_, number), ())| *number)
+    }
 }
 
 impl Catalog {
@@ -102,6 +111,9 @@ impl Catalog {
         if let Some(whole) = &former.whole {
             let account = whole.topic.account().unwrap_or_default();
             self.archive_use.numbers.insert((account, number), ());
+            self.archive_use
+                .ends
+                .insert((whole.needed_until, number), ());
             *self.archive_use.bytes.entry(account).or_default() += whole.bytes;
         }
         self.archived_subscriptions.insert(number, Arc::new(former));
@@ -117,6 +129,7 @@ impl Catalog {
         let account = whole.topic.account().unwrap_or_default();
         let usage = &mut self.archive_use;
         usage.numbers.remove(&(account, number));
+        usage.ends.remove(&(whole.needed_until, number));
         match usage.bytes(account) - whole.bytes {
             0 => usage.bytes.remove(&account),
             bytes => usage.bytes.insert(account, bytes),
