@@ -4,9 +4,11 @@
 
 mod access;
 mod alarms;
+mod archive;
 mod backlog;
 mod carriers;
 mod catalog;
+mod corrections;
 mod cursors;
 mod damage;
 mod key_limits;

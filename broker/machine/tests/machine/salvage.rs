@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use millrace_machine::{Machine, Survivors, reconcile, references};
+use millrace_machine::{Discrepancy, Machine, Survivors, reconcile, references};
 use millrace_model::{
     Batch, Command, Fault, Feature, GroupId, PayloadRef, Proposal, Query, QueryResponse, Tables,
     Timestamp,
@@ -125,6 +125,17 @@ impl Cut {
             assert_eq!(cursors, machine.cursors().map(|it| it.0).collect());
         }
     }
+}
+
+/// Reconciles the groups after cutting each log to a length. Returns them, and the findings.
+pub(crate) fn of_cut(
+    all: &Groups,
+    length: impl Fn(&Group) -> usize,
+) -> (BTreeMap<GroupId, Group>, Vec<Discrepancy>) {
+    let mut cut = Cut::new(all, length);
+    let found = reconcile(&mut cut, &all.groups.keys().copied().collect()).unwrap();
+    cut.assert_consistent();
+    (cut.0, found)
 }
 
 /// Asserts that the reconciled groups are consistent, and that any loss of an event is reported.
