@@ -166,14 +166,59 @@ fn messages_that_have_left_do_not_keep_a_correction_from_its_place() {
 }
 
 #[test]
-fn a_key_that_another_partition_takes_over_keeps_its_origins_and_is_corrected_there() {
+fn a_first_message_that_a_correction_delays_no_longer_gives_the_queue_its_age() {
     let mut all = cluster(1);
+    run(&mut all, TOPIC_GROUP, "publish t1 one:q1%1");
+    all.at = all.at.plus_ms(5_000);
+    run(&mut all, TOPIC_GROUP, "publish t1 two:q1%2");
+
+    run(&mut all, TOPIC_GROUP, "correct t1 1:q1%1+9000 in_place=1:1");
+    let stats = all.groups[&TOPIC_GROUP].machine.queue_stats(QUEUE).unwrap();
+    assert_eq!(stats.state.oldest, all.at.0 / 1_000);
+}
+
+/// Gives the queue the partition `q2` in group 2.
+fn add_partition(all: &mut Groups) {
     change(
-        &mut all,
+        all,
         r#"put-queue work among=2 {"kind": "fifo", "partitions": 2}"#,
     );
-    adopt_all(&mut all);
-    let key = (0..).find(|key| partition::owner(*key, 2) == 1).unwrap();
+    adopt_all(all);
+}
+
+fn keys_of_second_partition() -> [u64; 2] {
+    let mut keys = (0..).filter(|key| partition::owner(*key, 2) == 1);
+    std::array::from_fn(|_| keys.next().unwrap())
+}
+
+#[test]
+fn a_key_stays_in_its_old_partition_while_its_correction_is_delayed() {
+    let mut all = cluster(1);
+    let [key, other_key] = keys_of_second_partition();
+    run(&mut all, TOPIC_GROUP, &format!("publish t1 one:q1%{key}"));
+    add_partition(&mut all);
+
+    // To pass this event on, the partition looks for delayed keys, and finds none yet.
+    run(
+        &mut all,
+        TOPIC_GROUP,
+        &format!("publish t1 two:q1%{other_key}"),
+    );
+
+    run(
+        &mut all,
+        TOPIC_GROUP,
+        &format!("correct t1 1:q1%{key}+9000=fixed in_place=1:1"),
+    );
+    run(&mut all, TOPIC_GROUP, &format!("publish t1 three:q1%{key}"));
+    assert_eq!(texts(&all.groups[&TOPIC_GROUP]), ["fixed", "three"]);
+}
+
+#[test]
+fn a_key_that_another_partition_takes_over_keeps_its_origins_and_is_corrected_there() {
+    let mut all = cluster(1);
+    add_partition(&mut all);
+    let [key, _] = keys_of_second_partition();
 
     // The plan still names the first partition.
     run(
