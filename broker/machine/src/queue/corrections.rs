@@ -23,7 +23,8 @@ struct KeyEntries {
 }
 
 impl KeyEntries {
-    /// Returns the sequences in the right order: each correction comes before the first later entry.
+    /// Returns the sequences in the right order: each correction comes before the first later
+    /// entry.
     ///
     /// The other entries keep their order, except that all earlier events of the topic precede a
     /// correction. One can be behind a later entry that was leased during its own correction.
@@ -119,8 +120,9 @@ impl Queue {
         Ok((is_same_event && is_same_key && entry.lease.is_none()).then_some(entry))
     }
 
-    /// Replaces an entry that [`Queue::find_replaceable`] finds, and releases its payload. The caller
-    /// must retain the new one. Returns `false`, and changes nothing, if there is no such entry.
+    /// Replaces an entry that [`Queue::find_replaceable`] finds, and releases its payload. The
+    /// caller must retain the new one. Returns `false`, and changes nothing, if there is no such
+    /// entry.
     pub(crate) fn replace(
         &mut self,
         tables: &mut dyn Tables,

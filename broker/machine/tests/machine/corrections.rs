@@ -123,7 +123,8 @@ fn with_arrivals(count: u64) -> Groups {
     all
 }
 
-/// Corrects event 1 for a redo that has seen only the message of event 2, and returns the first text.
+/// Corrects event 1 for a redo that has seen only the message of event 2, and returns the first
+/// text.
 fn first_after_correction(mut all: Groups) -> String {
     let correct = proposal(
         &all,

@@ -63,7 +63,9 @@ impl Script {
             let applied = world.data.apply(world.at, &[proposal]);
             return show::applied(&world.data, &applied);
         }
-        self.control(line).unwrap_or_else(|| self.ask(line))
+        self.control(line)
+            .or_else(|| self.inspect(line))
+            .unwrap_or_else(|| self.ask(line))
     }
 
     /// Runs a line that controls the world, such as `at` or `batch`.
@@ -147,32 +149,40 @@ impl Script {
         Some(vec![])
     }
 
+    /// Runs a line that reads a machine without a query.
+    fn inspect(&self, line: &Line<'_>) -> Option<Vec<String>> {
+        let World { meta, data, .. } = &self.world;
+        Some(match line.verb {
+            "news" => {
+                let group = GroupId(line.number("group").unwrap_or(1) as u32);
+                let after = Revision(line.number("after").unwrap_or(0));
+                show::updates(&meta.machine.updates(after, group).unwrap())
+            }
+            "due" => {
+                let due = data.machine.next_due();
+                vec![due.map_or("never".to_owned(), |due| due.0.to_string())]
+            }
+            "rows" => {
+                let rows = data.machine.tables().rows().keys();
+                let tag = line.word(0).as_bytes()[0];
+                vec![rows.filter(|key| key[0] == tag).count().to_string()]
+            }
+            "digest" => {
+                let digests = [meta, data].map(|group| group.machine.digest().unwrap());
+                digests
+                    .map(|(digest, rows)| format!("{rows} rows, {digest}"))
+                    .into()
+            }
+            _ => return None,
+        })
+    }
+
     /// Runs a query line.
     fn ask(&self, line: &Line<'_>) -> Vec<String> {
         let World { meta, data, .. } = &self.world;
         let limit = line.number("limit").unwrap_or(100) as u32;
         let after = line.option("after").and_then(|after| after.parse().ok());
         let query = match line.verb {
-            "news" => {
-                let group = GroupId(line.number("group").unwrap_or(1) as u32);
-                let after = Revision(after.unwrap_or(0));
-                return show::updates(&meta.machine.updates(after, group).unwrap());
-            }
-            "due" => {
-                let due = data.machine.next_due();
-                return vec![due.map_or("never".to_owned(), |due| due.0.to_string())];
-            }
-            "rows" => {
-                let rows = data.machine.tables().rows().keys();
-                let tag = line.word(0).as_bytes()[0];
-                return vec![rows.filter(|key| key[0] == tag).count().to_string()];
-            }
-            "digest" => {
-                let digests = [meta, data].map(|group| group.machine.digest().unwrap());
-                return digests
-                    .map(|(digest, rows)| format!("{rows} rows, {digest}"))
-                    .into();
-            }
             "topology" => Query::Catalog,
             "moving" => Query::Moving(QueueId(line.id(0))),
             "cursor" => Query::Cursor(SubscriptionId(line.id(0))),

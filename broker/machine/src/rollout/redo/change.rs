@@ -74,7 +74,8 @@ impl Machine<dyn Tables> {
         Ok(Outcome::Corrected(results))
     }
 
-    /// Returns a queue in which corrections need their places, while a move has yet to bring entries.
+    /// Returns a queue in which corrections need their places, while a move has yet to bring
+    /// entries.
     fn incomplete_queue(&self, command: &CorrectEvents) -> Option<QueueId> {
         let ordered = command.orders.iter().flatten().map(|order| order.queue);
         let replacements = command.events.iter().flat_map(|event| {

@@ -69,8 +69,8 @@ pub struct EventCorrection {
     pub replaced: Vec<(QueueId, u64)>,
     /// Its places in parked lists of this group.
     pub unparked: Vec<(SubscriptionId, u64)>,
-    /// The deliveries that take the place of a wrong message in a FIFO queue: the index of each, and
-    /// the sequence of that message. Needs [`Feature::Repairs`](crate::Feature).
+    /// The deliveries that take the place of a wrong message in a FIFO queue: the index of each,
+    /// and the sequence of that message. Needs [`Feature::Repairs`](crate::Feature).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_place: Vec<(usize, u64)>,
 }

@@ -54,8 +54,9 @@ fn shape() -> impl Strategy<Value = Shape> {
 
 fn op() -> impl Strategy<Value = Op> {
     let verb = prop::sample::select(&["ack", "nack=0", "nack=8000", "nack=8000", "return"][..]);
+    let publish = (shape(), prop::bool::weighted(0.7));
     prop_oneof![
-        30 => (shape(), prop::bool::weighted(0.7)).prop_map(|(shape, is_routed)| Op::Publish(shape, is_routed)),
+        30 => publish.prop_map(|(shape, is_routed)| Op::Publish(shape, is_routed)),
         6 => shape().prop_map(Op::Send),
         12 => (1..4_u32, 1..4_u32).prop_map(|(max, per_key)| Op::Receive(max, per_key)),
         20 => (0..4_usize, verb).prop_map(|(choice, verb)| Op::Settle(choice, verb)),
