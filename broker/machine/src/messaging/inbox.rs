@@ -8,7 +8,7 @@ use millrace_model::log::command::{
 };
 use millrace_model::messaging::totals::Entrance;
 use millrace_model::{
-    Fault, GroupId, Origin, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp,
+    EntryMetadata, Fault, GroupId, Origin, Outcome, PayloadRef, QueueId, Refusal, Tables, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +38,22 @@ impl Record for Inbox {
 
     fn violation(&self) -> Option<&'static str> {
         (self.dropped > self.last).then_some("more deliveries were dropped than applied")
+    }
+}
+
+/// Returns the arrival of a delivery, still without its delay and its marks.
+fn unmarked_arrival(to: &OutboxTarget, payload: PayloadRef, accepted_at: Timestamp) -> Arrival {
+    Arrival {
+        payload,
+        delay_ms: None,
+        letter: None,
+        accepted_at: Some(accepted_at),
+        marks: EntryMetadata::default(),
+        entrance: Entrance::Delivered,
+        is_repair: matches!(
+            to,
+            OutboxTarget::Repaired { .. } | OutboxTarget::Replacement { .. }
+        ),
     }
 }
 
@@ -123,18 +139,11 @@ impl Machine<dyn Tables> {
     ) -> Result<bool, Fault> {
         // The clock of the other leader may be ahead.
         let at = carried.accepted_at.min(self.state.time);
-        let is_repair = matches!(
-            carried.to,
-            OutboxTarget::Repaired { .. } | OutboxTarget::Replacement { .. }
-        );
+        let unmarked = unmarked_arrival(&carried.to, payload, at);
         let arrival = |delay_ms, marks| Arrival {
-            payload,
             delay_ms,
-            letter: None,
-            accepted_at: Some(at),
             marks,
-            entrance: Entrance::Delivered,
-            is_repair,
+            ..unmarked
         };
 
         let is_stored = match carried.to {
