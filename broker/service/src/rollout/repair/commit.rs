@@ -114,10 +114,10 @@ impl Writer<'_> {
         step: &mut ChangeRedoStep,
     ) -> Option<(u64, Stop)> {
         for Examined { record, .. } in examined {
-            if record::read(&record.decisions)
-                .is_some_and(|entries| self.marks(&entries).next().is_some())
-            {
+            let entries = record::read(&record.decisions).unwrap_or_default();
+            for place in self.marks(&entries) {
                 remote.marked.insert(record.event.sequence, Vec::new());
+                remote.leaving.insert(place);
             }
         }
 
@@ -171,7 +171,7 @@ impl Writer<'_> {
         let mut drafts = Vec::from_iter(examined.map(|examined| Draft::new(examined, self, pass)));
         self.locate(&mut drafts, pass, remote).await?;
         self.add_publishers_delays(&mut drafts, pass).await?;
-        let (orders, stop) = self.settle(&mut drafts, pass).await?;
+        let (mut orders, stop) = self.settle(&mut drafts, pass).await?;
 
         let prepared = Vec::from_iter(drafts.iter_mut().map(|draft| self.prepare(draft)));
         let mut commands = Vec::new();
@@ -179,7 +179,9 @@ impl Writer<'_> {
         for correction in prepared.iter().flatten() {
             commands.push(correction.command.clone());
             payloads.extend(correction.payloads.iter().cloned());
+            remote.leaving.extend(&correction.remote);
         }
+        remote.keep_in_place(&mut orders);
         let mut results = self.commit(commands, payloads, orders).await?.into_iter();
 
         for (draft, prepared) in drafts.iter().zip(prepared) {

@@ -75,6 +75,25 @@ fn a_redo_puts_missed_and_edited_events_in_their_places_in_any_group() {
 }
 
 #[test]
+fn a_redo_swaps_events_between_a_fifo_queue_in_another_group_and_a_standard_one() {
+    let file = |misfit: u64| {
+        let rule = format!(r#"to(if .n == {misfit} then "other" else "own" end)"#);
+        let subscription =
+            format!("orders/s: {{jq: '{rule}', destinations: {{own: a, other: b}}}}");
+        routed(&[&subscription]).replace("a: {}", "a: {kind: fifo}")
+    };
+    let (mut broker, project) = Checkout::applied_to(three_groups(), &file(0));
+    let client = broker.client();
+    move_away(&project, &client, "a");
+    publish(&client, 0..3, 1);
+    force(&project, &file(1));
+
+    redo(&project, "");
+    assert_eq!(fields(&client, "a", "n"), json!([0, 2]));
+    audit(&mut broker);
+}
+
+#[test]
 fn a_redo_puts_a_missed_event_before_one_that_failed_for_lack_of_it() {
     let (broker, project) = Checkout::applied(&file("select(.n > 0)"));
     let client = broker.client();

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use millrace_model::config::queue::Overflow;
-use millrace_model::log::command::{EventCorrection, Withhold};
+use millrace_model::log::command::{EventCorrection, RestoreOrder, Withhold};
 use millrace_model::messaging::decision::RecordedStatus;
 use millrace_model::rollout::change::ChangeRedoStep;
 use millrace_model::{Proposal, QueueId};
@@ -29,8 +29,20 @@ pub(super) struct Remote {
     /// The events with messages that are being retracted, each with those that this page has
     /// marked.
     pub(super) marked: BTreeMap<u64, Vec<(QueueId, u64)>>,
+    /// The places of the messages that are about to be deleted.
+    pub(super) leaving: BTreeSet<(QueueId, u64)>,
     withheld: BTreeSet<QueueId>,
     withheld_since: Option<Instant>,
+}
+
+impl Remote {
+    /// Takes the leaving messages out of `orders`. They are deleted by sequence, so they must not
+    /// move first.
+    pub(super) fn keep_in_place(&self, orders: &mut [RestoreOrder]) {
+        for RestoreOrder { queue, later, .. } in orders {
+            later.retain(|sequence| !self.leaving.contains(&(*queue, *sequence)));
+        }
+    }
 }
 
 impl Writer<'_> {
