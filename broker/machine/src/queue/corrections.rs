@@ -43,7 +43,11 @@ impl KeyEntries {
         let mut ordered = Vec::new();
         for &(correction, origin, accepted_at) in &self.corrections {
             while let Some((_, first)) = unplaced.first_key_value()
-                && !origin.precedes(accepted_at, first.origin, first.enqueued_at)
+                && !origin.precedes(
+                    accepted_at,
+                    first.origin,
+                    first.stamp.accepted_at(first.enqueued_at),
+                )
             {
                 ordered.extend(unplaced.pop_first().map(|(sequence, _)| sequence));
             }

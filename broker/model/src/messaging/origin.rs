@@ -17,17 +17,17 @@ pub struct Origin {
 
 impl Origin {
     /// Whether a message of this event, which was accepted at `accepted_at`, belongs before one with
-    /// the origin `other` that was enqueued at `enqueued_at`. Within a topic, the sequences decide.
+    /// the origin `other` that was accepted at `other_at`. Within a topic, the sequences decide.
     #[must_use]
     pub fn precedes(
         self,
         accepted_at: Timestamp,
         other: Option<Self>,
-        enqueued_at: Timestamp,
+        other_at: Timestamp,
     ) -> bool {
         match other {
             Some(other) if other.topic == self.topic => self.sequence < other.sequence,
-            _ => accepted_at <= enqueued_at,
+            _ => accepted_at <= other_at,
         }
     }
 }

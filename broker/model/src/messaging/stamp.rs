@@ -27,6 +27,8 @@ pub enum Stamp {
     Received(u64, u32),
     /// For an entry of a link's buffer: the sequence of its event in the topic.
     Retained(u64),
+    /// As `Appended`, for the correction of a redo: when its event was accepted.
+    Corrected(Timestamp),
 }
 
 impl Stamp {
@@ -45,6 +47,15 @@ impl Stamp {
         }
     }
 
+    /// The time that orders an entry among the events of other topics.
+    #[must_use]
+    pub fn accepted_at(self, enqueued_at: Timestamp) -> Timestamp {
+        match self {
+            Self::Corrected(at) => at,
+            _ => enqueued_at,
+        }
+    }
+
     /// The unique id of the entry at `sequence` of `queue`; `None` without a stamp.
     #[must_use]
     pub fn id(self, queue: QueueId, sequence: u64, event: &[u8]) -> Option<[u8; 16]> {
@@ -53,7 +64,7 @@ impl Stamp {
             Self::Random(value) | Self::Received(value, _) | Self::Retained(value) => {
                 (value, &[][..])
             }
-            Self::Appended(at) | Self::OldLetter(at) => (at.0, event),
+            Self::Appended(at) | Self::OldLetter(at) | Self::Corrected(at) => (at.0, event),
         };
         let place = [u64::from(queue.0), sequence, value].map(u64::to_be_bytes);
         let mut digester = Digester::default();

@@ -9,7 +9,7 @@ use millrace_model::log::command::{
 use millrace_model::log::outcome::CorrectionResult;
 use millrace_model::log::query::RetainedEventRef;
 use millrace_model::{
-    Decisions, EntryMetadata, Fault, Origin, Outcome, PayloadRef, QueueId, Refusal, Tables,
+    Decisions, EntryMetadata, Fault, Origin, Outcome, PayloadRef, QueueId, Refusal, Stamp, Tables,
 };
 
 use super::correction::{MessageState, needing_capacity};
@@ -114,6 +114,7 @@ impl Machine<dyn Tables> {
             if command.orders.is_some() {
                 let due = delivery.delay_ms.map(|ms| stored.accepted_at.plus_ms(ms));
                 delivery.delay_ms = due.map(|due| due.since(self.state.time));
+                delivery.marks.stamp = Stamp::Corrected(stored.accepted_at);
             }
             if let Some(sequence) = in_place.get(&index) {
                 replacements.push((delivery, *sequence));

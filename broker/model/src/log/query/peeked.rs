@@ -28,7 +28,7 @@ pub struct PeekedEntry {
     pub dead_letter: Option<Box<DeadLetterOrigin>>,
     /// The stored event.
     pub payload: PayloadRef,
-    /// Its stamp. It is not sent between nodes, so only a read at the leader has it.
+    /// Its stamp. Unless it has an origin too, only a read at the leader has it.
     pub stamp: Stamp,
     /// The event that it was made from.
     pub origin: Option<Origin>,
@@ -81,7 +81,7 @@ struct EncodedEntry {
 enum EncodedVisibility {
     None,
     Some(Timestamp),
-    WithOrigin(Option<Timestamp>, Origin, Option<Lane>),
+    WithOrigin(Option<Timestamp>, Origin, Option<Lane>, Stamp),
 }
 
 impl From<PeekedEntry> for EncodedEntry {
@@ -89,7 +89,9 @@ impl From<PeekedEntry> for EncodedEntry {
         let visible_at = match (entry.visible_at, entry.origin) {
             (None, None) => EncodedVisibility::None,
             (Some(at), None) => EncodedVisibility::Some(at),
-            (at, Some(origin)) => EncodedVisibility::WithOrigin(at, origin, entry.lane),
+            (at, Some(origin)) => {
+                EncodedVisibility::WithOrigin(at, origin, entry.lane, entry.stamp)
+            }
         };
         Self {
             sequence: entry.sequence,
@@ -106,10 +108,12 @@ impl From<PeekedEntry> for EncodedEntry {
 
 impl From<EncodedEntry> for PeekedEntry {
     fn from(entry: EncodedEntry) -> Self {
-        let (visible_at, origin, lane) = match entry.visible_at {
-            EncodedVisibility::None => (None, None, None),
-            EncodedVisibility::Some(at) => (Some(at), None, None),
-            EncodedVisibility::WithOrigin(at, origin, lane) => (at, Some(origin), lane),
+        let (visible_at, origin, lane, stamp) = match entry.visible_at {
+            EncodedVisibility::None => (None, None, None, Stamp::None),
+            EncodedVisibility::Some(at) => (Some(at), None, None, Stamp::None),
+            EncodedVisibility::WithOrigin(at, origin, lane, stamp) => {
+                (at, Some(origin), lane, stamp)
+            }
         };
         Self {
             sequence: entry.sequence,
@@ -120,7 +124,7 @@ impl From<EncodedEntry> for PeekedEntry {
             visible_at,
             dead_letter: entry.dead_letter,
             payload: entry.payload,
-            stamp: Stamp::None,
+            stamp,
             origin,
             lane,
         }
@@ -142,8 +146,8 @@ mod tests {
         for (visible_at, origin, lane, middle) in [
             (None, None, None, &[0][..]),
             (time, None, None, &[1, 9]),
-            (None, origin, None, &[2, 0, 4, 5, 0]),
-            (time, origin, Some(Lane(6)), &[2, 1, 9, 4, 5, 1, 6]),
+            (None, origin, None, &[2, 0, 4, 5, 0, 0]),
+            (time, origin, Some(Lane(6)), &[2, 1, 9, 4, 5, 1, 6, 0]),
         ] {
             let entry = PeekedEntry {
                 sequence: 11,

@@ -23,7 +23,7 @@ pub(super) struct Queued {
     pub(super) origin: Option<Origin>,
     /// For a message without an origin, the hash of its event's id.
     id_hash: u64,
-    enqueued_at: Timestamp,
+    accepted_at: Timestamp,
     payload: PayloadRef,
     /// Whether it was listed for a move, so that an equal message behind it is the same one.
     is_listed: bool,
@@ -85,7 +85,7 @@ impl Order {
             let origin = message.origin.or(known);
             arrival
                 .origin
-                .precedes(arrival.accepted_at, origin, message.enqueued_at)
+                .precedes(arrival.accepted_at, origin, message.accepted_at)
         };
 
         let mut followers = Vec::new();
@@ -129,7 +129,7 @@ impl Keys {
             sequence: entry.sequence,
             origin: entry.origin,
             id_hash,
-            enqueued_at: entry.enqueued_at,
+            accepted_at: entry.stamp.accepted_at(entry.enqueued_at),
             payload: entry.payload,
             is_listed: false,
         });
