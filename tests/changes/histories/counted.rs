@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::case::{Case, copies};
 use super::effect::Alternatives;
 use super::ledger::{State, outputs_of, standing};
-use super::rules::{Outputs, destinations, differing, route};
+use super::rules::{Outputs, destinations, differing, renamed, route};
 
 /// A redo has no other cause to leave a wrong event of a history.
 const REASONS: [&str; 6] = [
@@ -69,6 +69,7 @@ impl Case<'_> {
         let bad = route(&alternatives.bad, &self.record.event);
         let good = route(&alternatives.good, &self.record.event);
         let mut names = &differing(&first, &ideal) & &differing(&bad, &good);
+        names = &names - &renamed(&bad, &good);
 
         names.retain(|name| {
             let mut redone = self.record.redone.iter();

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use super::ledger::Record;
 use super::rules::{
-    Field, Members, Routing, Subscription, destinations, differing, members_in, replaced, route,
+    Field, Members, Routing, Subscription, destinations, differing, members_in, renamed, replaced,
+    route,
 };
 use super::timeline::{Change, Role, Target, Timeline};
 
@@ -59,9 +60,12 @@ impl Mistake {
                 continue;
             };
             let actual = route(&alternatives.actual, event);
+            let bad = route(&alternatives.bad, event);
+            let good = route(&alternatives.good, event);
+            let renamed = renamed(&bad, &good);
             for ideal in &alternatives.possible_ideals {
                 let ideal = route(ideal, event);
-                for name in differing(&actual, &ideal) {
+                for name in &differing(&actual, &ideal) - &renamed {
                     if ideal.contains_key(&name) {
                         deserving.insert(name.clone());
                     }
@@ -71,11 +75,9 @@ impl Mistake {
 
             // Another version may have given the event the bad destinations for a reason of its
             // own. Nobody can tell that from results.
-            let bad = route(&alternatives.bad, event);
-            let good = route(&alternatives.good, event);
             if destinations(&actual) == destinations(&bad) {
                 let moved = differing(&destinations(&bad), &destinations(&good));
-                for name in &moved - &effect.affected {
+                for name in &(&moved - &renamed) - &effect.affected {
                     if good.contains_key(&name) {
                         deserving.insert(name.clone());
                     }

@@ -111,8 +111,12 @@ impl Projects {
         let mut attempts = BTreeSet::new();
         for attempt in listed.map(number) {
             let earlier = self.read_change(attempt);
+
+            // A table push has no project.
+            let is_related = earlier["project"] == described["project"]
+                || !member_names(&earlier).is_disjoint(&member_names(&described));
             assert!(
-                earlier["state"] == "rolled_back" && earlier["project"] == described["project"],
+                earlier["state"] == "rolled_back" && is_related,
                 "invariant 1: change {attempt} is no attempt at {described}"
             );
 
@@ -319,4 +323,11 @@ impl Projects {
         ));
         steps.join(" | ")
     }
+}
+
+fn member_names(change: &Value) -> BTreeSet<&str> {
+    let members = change["members"].as_array().unwrap().iter();
+    members
+        .map(|member| member["name"].as_str().unwrap())
+        .collect()
 }

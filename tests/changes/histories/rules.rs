@@ -259,3 +259,15 @@ pub(super) fn differing<T: PartialEq>(
         .cloned()
         .collect()
 }
+
+/// The subscriptions whose output another one has in `other`, as after a rename, and those others.
+pub(super) fn renamed(one: &Outputs, other: &Outputs) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for (old, output) in one.iter().filter(|(name, _)| !other.contains_key(*name)) {
+        let mut added = other.iter().filter(|(name, _)| !one.contains_key(*name));
+        if let Some((new, _)) = added.find(|(_, added)| *added == output) {
+            names.extend([old.clone(), new.clone()]);
+        }
+    }
+    names
+}

@@ -13,6 +13,7 @@ use crate::base::name::Name;
 use crate::base::refusal::Refusal;
 use crate::config::pipeline::PluginBinding;
 use crate::limit;
+use crate::messaging::output::byte_hash;
 use crate::rollout::change::{
     Acceptance, ChangeState, MemberConfig, MemberName, Rules, Side, Transition, TrialTerms,
 };
@@ -68,6 +69,9 @@ pub struct RedoTotals {
     pub by: Actor,
     /// The first [`limit::REDONE_QUEUES_MAX`] queues, sorted by the names that the account uses.
     pub queues: Vec<QueueCounts>,
+    /// Hashes of the names of further queues, by which they are counted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub omitted: BTreeSet<u32>,
 }
 
 impl RedoTotals {
@@ -88,7 +92,9 @@ impl RedoTotals {
                 Err(index) if self.queues.len() < limit::REDONE_QUEUES_MAX => {
                     self.queues.insert(index, counts.clone());
                 }
-                Err(_) => {}
+                Err(_) => self
+                    .omitted
+                    .extend([byte_hash(counts.queue.as_bytes()) as u32]),
             }
         }
     }
@@ -293,5 +299,21 @@ mod tests {
         };
         assert_eq!(totals.queues.len(), limit::REDONE_QUEUES_MAX);
         assert_eq!(totals.queues[..2], [doubled, counts(2)]);
+    }
+
+    #[test]
+    fn totals_count_each_queue_beyond_their_limit_once() {
+        let queues = Vec::from_iter((0..limit::REDONE_QUEUES_MAX + 2).map(|number| QueueCounts {
+            queue: number.to_string(),
+            sent: 1,
+            retracted: 0,
+        }));
+        let mut totals = RedoTotals::default();
+        for _ in 0..2 {
+            totals.add(Timestamp(1), &Actor::default(), &queues);
+        }
+
+        assert_eq!(totals.queues.len(), limit::REDONE_QUEUES_MAX);
+        assert_eq!(totals.omitted.len(), 2);
     }
 }

@@ -75,6 +75,12 @@ impl Messaging<'_> {
         })
     }
 
+    /// Returns the bytes that an account stores and its limit, if it has one.
+    pub(crate) fn storage_use(self, account: Account) -> Option<(u64, u64)> {
+        let max = self.stored_bytes_max(account)?;
+        Some((self.cached_usage(account).total, max))
+    }
+
     fn stored_bytes_max(self, account: Account) -> Option<u64> {
         self.context
             .full_catalog()

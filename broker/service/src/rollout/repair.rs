@@ -19,6 +19,8 @@ mod parts;
 mod position;
 mod range;
 mod record;
+mod recorder;
+mod renames;
 mod rewrite;
 mod room;
 mod routings;
@@ -26,13 +28,11 @@ mod scope;
 mod step;
 mod today;
 
-use millrace_model::auth::access::AccessRequest;
-use millrace_model::auth::audit::QueueCounts;
-use millrace_model::log::command::{CatalogCommand, RedoNote};
+use millrace_model::Feature;
 use millrace_model::rollout::change::{ChangeRedo, ChangeRedoStep, MemberName};
-use millrace_model::{Account, Command, Feature, GroupId, Name, Proposal, limit};
 
 use self::position::Position;
+use self::recorder::Recorder;
 use self::scope::{Scope, Target};
 pub(super) use self::step::PausedRedos;
 use self::step::Step;
@@ -130,7 +130,7 @@ impl Rollout<'_> {
                     .await?;
             }
         }
-        let note = self.redo_note(principal, &scope, audited.as_ref());
+        let recorder = Recorder::new(self, principal, audited);
 
         // In the lane, a step that has begun also ends if the client leaves.
         let context = self.context.isolated(READ_BYTES).unscoped();
@@ -141,70 +141,10 @@ impl Rollout<'_> {
             let mut step = Step::new(rollout, (&scope, &rights), position, paused);
             let result = Box::pin(step.take()).await;
             if !scope.request.dry_run {
-                rollout.record_corrections(note, &step.results).await;
+                recorder.record(rollout, &scope, &step).await;
             }
             result.map(|()| step.results)
         };
         self.messaging().in_scan_lane(work).await
-    }
-
-    /// Returns the note for the corrections of a step, so far without any.
-    fn redo_note(
-        self,
-        principal: Principal,
-        scope: &Scope,
-        audited: Option<&MemberName>,
-    ) -> RedoNote {
-        let audited = audited.filter(|_| principal.is_audited()).map(|name| {
-            let access = AccessRequest::new(Action::Redrive, name.resource());
-            let access = access.within(scope.account).read_by(Account::DEFAULT);
-            access.resource_text()
-        });
-        RedoNote {
-            actor: self.auth().actor(principal),
-            account: scope.account,
-            change: scope.change().map(|change| change.number),
-            audited,
-            queues: Vec::new(),
-        }
-    }
-
-    /// Writes the counts of a step to the broker's log, the audit log and the change. The
-    /// corrections are made, so a failure here is only logged.
-    async fn record_corrections(self, note: RedoNote, results: &ChangeRedoStep) {
-        let mut queues = Vec::new();
-        for row in &results.queues {
-            if row.sent == 0 && row.retracted == 0 {
-                continue;
-            }
-            tracing::info!(
-                account = %note.account,
-                change = note.change,
-                user = note.actor.user.as_ref().map(Name::as_str),
-                queue = row.queue,
-                sent = row.sent,
-                retracted = row.retracted,
-                "a redo has corrected a queue"
-            );
-            queues.push(QueueCounts {
-                queue: row.queue.clone(),
-                sent: row.sent,
-                retracted: row.retracted,
-            });
-        }
-        if !self.context.log().catalog().has(Feature::Repairs) {
-            return;
-        }
-
-        for queues in queues.chunks(limit::REDONE_QUEUES_MAX) {
-            let command = CatalogCommand::NoteRedo(Box::new(RedoNote {
-                queues: queues.to_vec(),
-                ..note.clone()
-            }));
-            let proposal = Proposal::bare(Command::from(command));
-            if let Err(error) = self.context.log().commit(GroupId::CATALOG, proposal).await {
-                tracing::warn!(%error, "the audit log may lack these counts of a redo");
-            }
-        }
     }
 }

@@ -186,3 +186,35 @@ fn a_rewind_stops_when_its_queue_is_full() {
     rewind().refused(429, "queue_full");
     assert_eq!(drain(&client, "q"), [3, 1]);
 }
+
+#[test]
+fn a_redo_leaves_a_fifth_of_an_account_for_publishes() {
+    let broker = Broker::start();
+    let shop = account(&broker);
+    let switch = |kind: &str| {
+        let config = json!({"filter": {"match": {"type": [kind]}}, "to": {"queue": "q"}});
+        let member = json!({"topic": "t", "subscription": "s", "config": config});
+        shop.post("/v1/changes", &json!({"members": [member]}))
+            .expect(201);
+    };
+    let publish = || shop.post("/v1/topics/t/messages", &json!("x".repeat(10_000)));
+    switch("none");
+    for _ in 0..10 {
+        publish().expect(200);
+    }
+
+    // The usage is known once the account has been full.
+    fill(&broker, &shop);
+    set_limit(&broker, 200_000);
+    switch("millrace.message");
+
+    let mut request = json!({"from": {"sequence": 2}});
+    let step = shop.post("/v1/changes/2/redo", &request).with(200).json();
+    millrace_tests::assert_contains(step["obstacle"].as_str().unwrap(), "`stored_bytes`");
+    assert!(step["changed"].as_u64().unwrap() > 0, "{step}");
+
+    request["after"] = step["next"].clone();
+    let repeat = shop.post("/v1/changes/2/redo", &request).with(200).json();
+    assert_eq!(repeat["changed"], 0);
+    publish().expect(200);
+}

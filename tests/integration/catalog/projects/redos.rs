@@ -428,7 +428,7 @@ fn a_reader_that_was_renamed_meanwhile_is_counted_and_corrected_only_with_a_star
     force(&project, &file("select(.total < 3)", later));
     force(&project, &file("del(.card)", later));
 
-    assert_unknown(&redo(&project, ""), "unreplaced", 3);
+    assert_unknown(&redo(&project, ""), "other_routing", 5);
     await_ready(&client, [3, 0, 0]);
 
     redo(&project, "--from 1");

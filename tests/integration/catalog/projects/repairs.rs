@@ -3,6 +3,7 @@
 mod admissions;
 mod history;
 mod order;
+mod renames;
 mod rights;
 mod room;
 
@@ -131,6 +132,62 @@ fn the_redo_of_an_edited_change_asks_whether_it_was_the_mistake() {
     let tags = json!([null, null, null, null, 1, 1, 1, 1]);
     assert_eq!(fields(&client, "a", "tag"), tags);
     audit(&mut broker);
+}
+
+#[test]
+fn a_redo_does_not_count_events_that_only_a_later_edit_would_alter() {
+    let (broker, project) = Checkout::applied(&routed(&[&by_size(3, ".")]));
+    let client = broker.client();
+    publish_kind(&client, "order", 6);
+    force(&project, &routed(&[&by_size(9, ".")]));
+    publish_kind(&client, "order", 6);
+    force(&project, &routed(&[&by_size(9, ".tag = 1")]));
+    force(&project, &routed(&[&by_size(3, ".tag = 1")]));
+
+    let results = redo(&project, "");
+    assert_eq!(
+        json!([results["changed"], results["unknown"]]),
+        json!([2, []])
+    );
+}
+
+#[test]
+fn a_younger_member_of_a_fix_does_not_shorten_the_redo_of_another() {
+    let late = |edit: &str| format!("orders/late: {{jq: '{edit}', to: {{queue: c}}}}");
+    let (broker, project) = Checkout::applied(&routed(&[&by_size(3, ".")]));
+    let client = broker.client();
+    publish_kind(&client, "order", 6);
+    force(&project, &routed(&[&by_size(3, "."), &late(".")]));
+    force(
+        &project,
+        &routed(&[&by_size(3, ".tag = 1"), &late(".tag = 1")]),
+    );
+
+    let results = redo(&project, "");
+    assert_eq!(
+        json!([results["changed"], results["earlier"]]),
+        json!([6, 6])
+    );
+    await_ready(&client, [4, 2, 0]);
+}
+
+#[test]
+fn a_destination_that_was_added_since_gets_no_history() {
+    let file = |edit: &str, destinations: &str| {
+        routed(&[
+            &format!("orders/on: {{jq: '{edit}', to: {{topic: next}}}}"),
+            &format!("next/s: {{jq: '.', destinations: {{{destinations}}}}}"),
+        ])
+    };
+    let (broker, project) = Checkout::applied(&file(".", "a: a"));
+    let client = broker.client();
+    publish_kind(&client, "order", 2);
+    force(&project, &file(".", "a: a, b: b"));
+    force(&project, &file(".tag = 1", "a: a, b: b"));
+
+    redo(&project, "");
+    assert_eq!(fields(&client, "a", "tag"), json!([1, 1]));
+    await_ready(&client, [2, 0, 0]);
 }
 
 #[test]

@@ -91,6 +91,9 @@ pub struct ChangeRedoStep {
     /// Corrected events from before format 7 whose `Millrace-Delay-Seconds`, if they had one, is no
     /// longer known. Their messages are due as if they had none.
     pub unknown_delays: u64,
+    /// Corrected events that were put into a FIFO queue. They follow the later messages of their
+    /// keys that consumers have already received.
+    pub inserted: u64,
     /// The events that wait for room in a queue at the end of this step. This is no sum.
     pub waiting: u64,
     /// When the first event was accepted that `from` would correct, and this step has left.
@@ -144,6 +147,7 @@ impl ChangeRedoStep {
         self.events = earlier.events;
         self.consumed = earlier.consumed;
         self.failed = earlier.failed;
+        self.earlier = earlier.earlier;
         self.unknown = earlier.unknown;
     }
 

@@ -10,7 +10,7 @@ use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::rollout::change::{Acceptance, AdmissionChoice, ChangeState, Side};
 use millrace_model::router::Admitted;
-use millrace_model::{Catalog, Pipeline};
+use millrace_model::{Catalog, Name, Pipeline};
 
 use super::history::Published;
 use super::outputs::Input;
@@ -142,6 +142,43 @@ impl<'a> Admissions<'a> {
             && !is_original
             && (is_altered || self.is_stored_by_mistake(published.acceptance, storing.as_ref()));
         Ok(readmitted)
+    }
+
+    /// Returns whether a secret with which the admission has stored an event has since moved to a
+    /// subscription on the way to one of `corrected`.
+    pub(super) fn would_hash_twice(
+        &self,
+        acceptance: Acceptance,
+        corrected: impl ExactSizeIterator<Item = usize> + Clone,
+    ) -> bool {
+        let uses = |stages: &[PluginBinding], name: &Name| {
+            stages.iter().any(|stage| stage.lookups.contains_key(name))
+        };
+        let storing = (corrected.len() > 0).then(|| self.storing(acceptance));
+        let storing = storing.flatten().unwrap_or_default();
+        let mut given_up = storing.iter().flat_map(PluginBinding::pins).filter(|pin| {
+            let version = self.scope.catalog.lookups.get(pin);
+            !uses(self.in_force(), &pin.0) && version.is_some_and(|version| version.is_secret())
+        });
+
+        let history = &self.scope.history;
+        given_up.any(|(secret, _)| {
+            history
+                .timelines
+                .iter()
+                .enumerate()
+                .any(|(index, timeline)| {
+                    let has_secret = |version: Option<usize>| {
+                        version
+                            .is_some_and(|at| uses(&timeline.versions[at].version.stages, &secret))
+                    };
+                    has_secret(timeline.present())
+                        && !has_secret(timeline.lasting(acceptance.revision))
+                        && corrected
+                            .clone()
+                            .any(|later| history.leads_to(index, later))
+                })
+        })
     }
 
     /// Returns whether a change has altered the admission in a way that matters to an event.

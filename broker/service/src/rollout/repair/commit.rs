@@ -23,8 +23,10 @@ use self::remote::Remote;
 use super::difference::Difference;
 use super::effect::Left;
 use super::order::Order;
+use super::parts::Part;
 use super::position::Skipped;
 use super::record;
+use super::room::AccountRoom;
 use super::scope::Scope;
 use crate::messaging::cross_group;
 use crate::rollout::wrong_messages::{Search, WrongMessages};
@@ -68,6 +70,9 @@ pub(super) struct Pass<'p> {
     pub(super) allowance: &'p mut u64,
     pub(super) searches: &'p mut Searches,
     pub(super) order: &'p mut Order,
+    pub(super) account: &'p mut AccountRoom,
+    /// For each queue by name, the first subscription whose messages the step has corrected there.
+    pub(super) authors: &'p mut BTreeMap<String, usize>,
 }
 
 #[derive(Default)]
@@ -188,7 +193,10 @@ impl Writer<'_> {
             let sequence = draft.examined.sequence();
             if let Some(prepared) = prepared {
                 match results.next() {
-                    Some(CorrectionResult::Done) => self.count(draft, &prepared, step),
+                    Some(CorrectionResult::Done) => {
+                        self.count(draft, &prepared, step);
+                        self.note_authors(draft, pass, step);
+                    }
                     Some(CorrectionResult::Consumed) => {
                         pending.push(draft.examined);
                         continue;
@@ -318,6 +326,8 @@ impl Writer<'_> {
         let command = &prepared.command;
         step.repeated += u64::from(prepared.is_repeated);
         step.unknown_delays += u64::from(draft.has_unknown_delay);
+        let mut sent = draft.parts.iter().flat_map(Part::sent);
+        step.inserted += u64::from(sent.any(|missing| missing.is_ordered));
         step.unparked += command.unparked.len() as u64;
 
         for delivery in &command.deliveries {
@@ -334,6 +344,21 @@ impl Writer<'_> {
         if self.scope.request.dry_run {
             for (queue, _) in &prepared.remote {
                 self.row(step, *queue).retracted += 1;
+            }
+        }
+    }
+
+    fn note_authors(self, draft: &Draft<'_>, pass: &mut Pass<'_>, step: &mut ChangeRedoStep) {
+        for part in &draft.parts {
+            let sent = part
+                .sent()
+                .map(|missing| (missing.queue(), missing.subscription));
+            let wrong = part.wrong.iter();
+            let retracted =
+                wrong.filter_map(|wrong| Some((wrong.waits_at()?.0, wrong.subscription)));
+            for (queue, subscription) in sent.chain(retracted) {
+                let name = self.row(step, queue).queue.clone();
+                pass.authors.entry(name).or_insert(subscription);
             }
         }
     }
@@ -382,16 +407,24 @@ fn count_left(left: Left, examined: &Examined, step: &mut ChangeRedoStep) {
     match left {
         Left::Fails => step.failed += 1,
         Left::Consumed => step.consumed += 1,
+        Left::Earlier => step.earlier += 1,
+        Left::Renamed => step.unknown.add(UnknownReason::OtherRouting, 1),
         Left::Unknown(UnknownReason::Forbidden) => {
             let detail = "events at subscriptions that you may not redrive, or in queues that you \
                           must not purge";
             step.unknown
                 .add_described(UnknownReason::Forbidden, 1, detail);
         }
+        Left::Unknown(UnknownReason::AfterAdmission) => {
+            let detail = "events that the old admission has pseudonymized with a secret that a \
+                          subscription would now apply again";
+            step.unknown
+                .add_described(UnknownReason::AfterAdmission, 1, detail);
+        }
         Left::Unknown(reason) => step.unknown.add(reason, 1),
     }
 
-    if FINISHED_BY_FROM.map(Left::Unknown).contains(&left) {
+    if left == Left::Renamed || FINISHED_BY_FROM.map(Left::Unknown).contains(&left) {
         // These texts sort as their times do.
         let accepted_at = examined.record.event.accepted_at.to_string();
         if step

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::messaging::decision::RecordedStatus;
-use millrace_model::{Decision, GroupId, QueueId};
+use millrace_model::{Decision, GroupId, QueueId, QueueKind};
 
 use super::access::Rights;
 use super::effect::{Altered, Left};
@@ -82,16 +82,15 @@ impl<'c> Comparer<'c> {
         let unmet = shares.iter().filter(|(_, share)| share.is_unmet);
         let unmet = Vec::from_iter(unmet.map(|(subscription, _)| *subscription));
 
-        let mut parts = parts::divide(history, shares);
+        let mut parts = parts::divide(shares);
         self.add_parks(&mut parts, &entries, &unmet);
         for part in &mut parts {
             add_replayed_copies(part, &entries);
             part.held = self.obstacle(part, &entries).or(part.held);
         }
-        let unreplaced = Some(Left::Unknown(UnknownReason::Unreplaced));
-        if !unmet.is_empty() && parts.iter().all(|part| part.held != unreplaced) {
-            difference.left = [Left::Unknown(UnknownReason::OtherRouting)].into();
-        }
+        difference
+            .left
+            .extend(self.account_for_unmet(&unmet, &mut parts));
 
         for (decision, messages) in planned.decisions {
             for wanted in messages {
@@ -104,6 +103,24 @@ impl<'c> Comparer<'c> {
             parts,
             ..difference
         })
+    }
+
+    /// Says why an event lacks deliveries that the `unmet` subscriptions should have made, unless
+    /// a held part does.
+    fn account_for_unmet(self, unmet: &[usize], parts: &mut [Part]) -> Option<Left> {
+        let unreplaced = Some(Left::Unknown(UnknownReason::Unreplaced));
+        let scope = self.reader.scope;
+        if scope.renews_all() || !unmet.iter().any(|index| scope.has_successor(*index)) {
+            let is_explained = unmet.is_empty() || parts.iter().any(|part| part.held == unreplaced);
+            return (!is_explained).then_some(Left::Unknown(UnknownReason::OtherRouting));
+        }
+
+        // A successor can replace these messages, so nobody should be advised to delete them.
+        let renamed = Some(Left::Renamed);
+        for part in parts.iter_mut().filter(|part| part.held == unreplaced) {
+            part.held = renamed;
+        }
+        renamed
     }
 
     /// Returns the wrong and the missing messages of a subscription, and whether it has no others.
@@ -144,13 +161,19 @@ impl<'c> Comparer<'c> {
 
         for wanted in wanted {
             let mut recorded = messages.wrong.iter();
-            if let Some(index) = recorded.position(|had| is_equal(&had.message, &wanted.message)) {
-                messages.wrong.remove(index);
-                continue;
+            let equal = recorded
+                .position(|had| !had.is_misplaced && is_equal(&had.message, &wanted.message));
+            if let Some(index) = equal {
+                if !self.must_follow(wanted, &messages) {
+                    messages.wrong.remove(index);
+                    continue;
+                }
+                messages.wrong[index].is_misplaced = true;
             }
+
             let twin = earlier
                 .iter()
-                .position(|(_, had)| is_equal(had, &wanted.message));
+                .position(|(_, had)| equal.is_none() && is_equal(had, &wanted.message));
             messages.missing.push(Missing {
                 subscription,
                 wanted: wanted.clone(),
@@ -160,13 +183,26 @@ impl<'c> Comparer<'c> {
             });
         }
 
+        let scope = self.reader.scope;
+        let is_succeeded = scope.renews_all() && scope.has_successor(subscription);
         let mut share = Share {
             altered,
             messages,
             is_unmet,
+            is_retired: history.timelines[subscription].present().is_none() && !is_succeeded,
         };
         share.disown();
         (share, is_whole)
+    }
+
+    /// Returns whether an earlier output with the same FIFO key is about to be sent.
+    fn must_follow(self, output: &Wanted, earlier: &Part) -> bool {
+        let key = |wanted: &Wanted| (wanted.message.queue, wanted.delivery.marks.lane);
+        let queue = self.reader.scope.catalog.queue(output.message.queue);
+        queue.is_some_and(|queue| queue.settings.config.kind == QueueKind::Fifo)
+            && earlier
+                .sent()
+                .any(|missing| key(&missing.wanted) == key(output))
     }
 
     fn wrong(self, subscription: usize, place: Place, entries: &[Entry]) -> Wrong {
@@ -184,6 +220,7 @@ impl<'c> Comparer<'c> {
             lane: lane.map(|(_, lane)| *lane),
             is_disowned: false,
             is_consented: self.rights.destroyed.contains(&message.queue),
+            is_misplaced: false,
             found: None,
         }
     }
@@ -253,7 +290,8 @@ impl<'c> Comparer<'c> {
 fn keep_altered(wanted: &mut Vec<&Wanted>, altered: &Altered) {
     let is_used = |queue: &QueueId| wanted.iter().any(|wanted| wanted.message.queue == *queue);
     let has_successor = !altered.wanted.iter().all(is_used) && altered.spared.iter().all(is_used);
-    let takes_new_queues = altered.spared.is_empty() || has_successor;
+    let takes_new_queues =
+        has_successor || (altered.spared.is_empty() && altered.wanted.is_empty());
 
     wanted.retain(|wanted| {
         let queue = wanted.message.queue;
@@ -264,7 +302,7 @@ fn keep_altered(wanted: &mut Vec<&Wanted>, altered: &Altered) {
 /// Adds the copies that replays have made of a part's wrong messages.
 fn add_replayed_copies(part: &mut Part, entries: &[Entry]) {
     let mut copies = BTreeMap::new();
-    for wrong in &part.wrong {
+    for wrong in part.wrong.iter().filter(|wrong| !wrong.is_misplaced) {
         for (index, message) in entries[wrong.place.0].messages.iter().enumerate() {
             if message.detail.status == RecordedStatus::Replayed
                 && is_equal(message, &wrong.message)

@@ -30,6 +30,10 @@ use crate::{Context, ServiceError};
 pub(super) enum Left {
     Fails,
     Consumed,
+    /// It is older than a subscription that a fix changes.
+    Earlier,
+    /// The subscription that should have got it has a successor.
+    Renamed,
     Unknown(UnknownReason),
 }
 
@@ -151,6 +155,14 @@ impl<'s> Selector<'s> {
         if !effect.altered.is_empty() {
             self.readmit(case, &mut effect).await?;
         }
+        let acceptance = case.published.acceptance;
+        if self
+            .admissions
+            .would_hash_twice(acceptance, effect.altered.keys().copied())
+        {
+            effect.altered.clear();
+            effect.left = [Left::Unknown(UnknownReason::AfterAdmission)].into();
+        }
         Ok(effect)
     }
 
@@ -256,9 +268,7 @@ impl<'s> Selector<'s> {
         let Judge { mistake, sides, .. } = *judge;
 
         let mut wrong = BTreeSet::new();
-        let mut candidates = sides.bad.differing(&sides.good);
-        candidates.extend(judge.got.differing(&sides.good));
-        for subscription in candidates {
+        for subscription in self.candidates(basis, judge, effect) {
             if !replay.has_decided(subscription, [&sides.bad, judge.got], &sides.good) {
                 continue;
             }
@@ -279,6 +289,45 @@ impl<'s> Selector<'s> {
             altered.is_later = adds && basis.version(subscription).is_none();
             effect.altered.entry(subscription).or_insert(altered);
         }
+    }
+
+    /// Returns the subscriptions whose output may be the result of the mistake.
+    fn candidates(
+        &self,
+        basis: &Routing,
+        judge: &Judge<'_>,
+        effect: &mut Effect,
+    ) -> BTreeSet<usize> {
+        let Sides { bad, good } = judge.sides;
+        let mut candidates = bad.differing(good);
+        candidates.extend(judge.got.differing(good));
+
+        // A rename alters no delivery.
+        candidates = &candidates - &bad.handed_over(good);
+        if judge.mistake.bad_side == Side::New {
+            return candidates;
+        }
+
+        // A fix says nothing about the time before one of its members existed.
+        let mut younger = judge.mistake.bad.clone();
+        younger.retain(|(member, version)| version.is_some() && basis.version(*member).is_none());
+        let is_behind_younger = |subscription: &usize| {
+            let history = &self.scope.history;
+            younger
+                .iter()
+                .any(|(member, _)| history.leads_to(*member, *subscription))
+        };
+        for subscription in Vec::from_iter(candidates.extract_if(.., is_behind_younger)) {
+            let (bad, good) = (bad.of(subscription), good.of(subscription));
+            if bad != good {
+                effect.left.insert(Left::Earlier);
+            }
+            // The rest may be the other half of a move.
+            if !bad.has_same_places(good) {
+                candidates.clear();
+            }
+        }
+        candidates
     }
 
     /// Returns what the versions between the event's and the mistake make of it; `None` if there are

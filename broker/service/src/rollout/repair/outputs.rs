@@ -144,6 +144,23 @@ impl Outputs {
             .collect()
     }
 
+    /// Returns the subscriptions whose whole output another one has in `other`, and those others.
+    pub(super) fn handed_over(&self, other: &Self) -> BTreeSet<usize> {
+        let mut takers = Vec::from_iter(other.subscriptions());
+        takers.retain(|taker| *self.of(*taker) == NO_OUTPUT);
+
+        let mut pairs = BTreeSet::new();
+        for (giver, output) in &self.by_subscription {
+            if !output.is_parked
+                && *other.of(*giver) == NO_OUTPUT
+                && let Some(index) = takers.iter().position(|taker| other.of(*taker) == output)
+            {
+                pairs.extend([*giver, takers.swap_remove(index)]);
+            }
+        }
+        pairs
+    }
+
     /// Returns whether each subscription sends to the same queues in `other`.
     pub(super) fn has_same_places(&self, other: &Self) -> bool {
         let mut subscriptions = self.subscriptions().chain(other.subscriptions());

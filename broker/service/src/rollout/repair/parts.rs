@@ -10,7 +10,6 @@ use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::{Lane, QueueId};
 
 use super::effect::{Altered, Left};
-use super::history::History;
 use super::today::Wanted;
 use crate::rollout::wrong_messages::WrongMessage;
 
@@ -29,6 +28,8 @@ pub(super) struct Wrong {
     pub(super) is_disowned: bool,
     /// Whether the caller does.
     pub(super) is_consented: bool,
+    /// Whether it is right, and only sent again to follow a missing output with its FIFO key.
+    pub(super) is_misplaced: bool,
     /// The result of the search for it.
     pub(super) found: Option<WrongMessage>,
 }
@@ -129,6 +130,19 @@ impl Part {
         self.count_in(queue).1 as i64 - lost.count() as i64
     }
 
+    /// Leaves the misplaced messages that no longer wait as they are.
+    pub(super) fn keep_taken(&mut self) {
+        let is_taken = |wrong: &mut Wrong| wrong.is_misplaced && wrong.waits_at().is_none();
+        for taken in self.wrong.extract_if(.., is_taken) {
+            let mut missing = self.missing.iter();
+            let copy =
+                missing.rposition(|missing| is_equal(&taken.message, &missing.wanted.message));
+            if let Some(index) = copy {
+                self.missing.remove(index);
+            }
+        }
+    }
+
     fn is_empty(&self) -> bool {
         self.wrong.is_empty() && self.missing.is_empty() && self.unparked.is_empty()
     }
@@ -192,6 +206,8 @@ pub(super) struct Share<'s> {
     pub(super) messages: Part,
     /// Whether the routing in force sends fewer messages than the good side.
     pub(super) is_unmet: bool,
+    /// Whether it no longer exists, and no successor takes part in the redo.
+    pub(super) is_retired: bool,
 }
 
 impl Share<'_> {
@@ -233,7 +249,7 @@ impl Share<'_> {
 }
 
 /// Divides the messages of the subscriptions into parts.
-pub(super) fn divide(history: &History, mut shares: BTreeMap<usize, Share<'_>>) -> Vec<Part> {
+pub(super) fn divide(mut shares: BTreeMap<usize, Share<'_>>) -> Vec<Part> {
     let mut parts = Vec::new();
     for share in shares.values_mut() {
         parts.extend(share.take_own_parts());
@@ -244,9 +260,8 @@ pub(super) fn divide(history: &History, mut shares: BTreeMap<usize, Share<'_>>) 
     let is_unmet = shares.values().any(|share| share.is_unmet);
     let mut pool = Part::default();
     let mut later = Vec::new();
-    for (subscription, share) in shares {
-        let is_retired = history.timelines[subscription].present().is_none();
-        if (is_retired || share.is_unmet) && !share.messages.is_lossless() {
+    for share in shares.into_values() {
+        if (share.is_retired || share.is_unmet) && !share.messages.is_lossless() {
             parts.push(share.messages.held_for(UnknownReason::Unreplaced));
         } else if share.altered.is_later {
             later.extend(share.messages.missing);

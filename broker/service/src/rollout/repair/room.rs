@@ -1,15 +1,15 @@
-//! Leaves room for publishes in bounded queues.
+//! Leaves room for publishes in bounded queues and accounts.
 //!
-//! A redo keeps a fifth of each limit free, unless nobody uses the queue.
+//! A redo keeps a fifth of each limit free, unless nobody uses the queue or account.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use millrace_model::catalog::Queue;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::log::query::States;
 use millrace_model::messaging::intake::FreeCapacity;
 use millrace_model::messaging::output;
-use millrace_model::{Query, QueueId, Timestamp};
+use millrace_model::{Account, Query, QueueId, Timestamp};
 
 use super::position::Skipped;
 use crate::{Rollout, ServiceError};
@@ -19,6 +19,9 @@ const RESERVE_DIVISOR: u64 = 5;
 
 /// How long a queue must have had no publish or receive until a redo fills it, in milliseconds.
 const UNUSED_MS: u64 = 30_000;
+
+/// How long new messages may take to show in their account's usage, in milliseconds.
+const USAGE_LAG_MS: u64 = 5_000;
 
 impl Skipped {
     pub(super) fn is_unused(&self, now: Timestamp) -> bool {
@@ -50,6 +53,59 @@ impl Room {
         self.entries = self.entries.saturating_add_signed(-entries);
         self.bytes = self.bytes.saturating_add_signed(-bytes);
         self.is_empty &= entries <= 0;
+    }
+}
+
+/// What a redo knows of the stored bytes of its account.
+#[derive(Default)]
+pub(super) struct AccountRoom {
+    /// The bytes that it has added lately, oldest first.
+    added: VecDeque<(Timestamp, u64)>,
+    added_bytes: u64,
+    /// The usage at which it has begun to wait, and when.
+    waiting: Option<(u64, Timestamp)>,
+}
+
+impl AccountRoom {
+    /// Reserves room for a correction, or says why it must wait.
+    pub(super) fn take(
+        &mut self,
+        rollout: Rollout<'_>,
+        account: Account,
+        bytes: i64,
+    ) -> Result<(), String> {
+        let Ok(bytes @ 1..) = u64::try_from(bytes) else {
+            return Ok(());
+        };
+        let Some((used, limit)) = rollout.messaging().storage_use(account) else {
+            return Ok(());
+        };
+
+        let now = rollout.context.clock().now();
+        let is_counted = |(at, _): &mut (Timestamp, u64)| now.since(*at) >= USAGE_LAG_MS;
+        while let Some((_, counted)) = self.added.pop_front_if(is_counted) {
+            self.added_bytes -= counted;
+        }
+
+        let waiting = self.waiting.take().filter(|(seen, _)| *seen == used);
+        let is_unused = waiting.is_some_and(|(_, since)| now.since(since) >= UNUSED_MS);
+        let reserve = if is_unused {
+            0
+        } else {
+            limit / RESERVE_DIVISOR
+        };
+        if used + self.added_bytes + bytes + reserve > limit {
+            self.waiting = waiting.or(Some((used, now)));
+            return Err(format!(
+                "account {account} is full, but for the fifth of `stored_bytes` that stays free \
+                 while it is in use: consume, or raise its limit"
+            ));
+        }
+
+        self.waiting = waiting;
+        self.added.push_back((now, bytes));
+        self.added_bytes += bytes;
+        Ok(())
     }
 }
 

@@ -13,6 +13,7 @@ use millrace_model::rollout::change::{
 use millrace_model::{Account, Catalog, Name, Revision, SubscriptionId, Timestamp};
 
 use super::history::{History, Role, Timeline};
+use super::renames::renamed_since;
 use crate::ServiceError;
 
 /// Most versions through which an event is followed. Each is a rehearsal with its own instances.
@@ -77,12 +78,13 @@ impl Mistake {
         self.editions.retain(|(began, _)| *began < opened);
 
         let is_right = |members: &Members| !members.is_empty() && *members == self.good;
-        let lacks_member = |members: &Members| {
+        let lacks_all = |members: &Members| {
             let mut pairs = members.iter().zip(&self.bad);
-            pairs.any(|((_, version), (_, bad))| version.is_none() && bad.is_some())
+            pairs.all(|((_, version), (_, bad))| version.is_none() || bad.is_none())
+                && self.bad.iter().any(|(_, bad)| bad.is_some())
         };
         let last_other = self.editions.iter().rposition(|(_, members)| {
-            *members != self.bad && (is_right(members) || lacks_member(members))
+            *members != self.bad && (is_right(members) || lacks_all(members))
         });
 
         self.period.start = Revision(0);
@@ -164,6 +166,7 @@ pub(super) struct Scope {
     pub(super) mistakes: Vec<Mistake>,
     /// The present versions of the members, those of the attempts included.
     pub(super) present: Members,
+    renamed: BTreeSet<MemberName>,
 }
 
 impl Scope {
@@ -191,7 +194,13 @@ impl Scope {
             members.extend(change.members.values().map(|member| member.name.clone()));
         }
 
-        let history = History::new(&catalog, account, &members);
+        let mut history = History::new(&catalog, account, &members);
+        let renamed = renamed_since(&catalog, account, &history, since.unwrap_or_default());
+        if since.is_some() && !renamed.is_subset(&members) {
+            members.extend(renamed.iter().cloned());
+            history = History::new(&catalog, account, &members);
+        }
+
         let mistakes = bad_sides
             .iter()
             .map(|(change, side)| Mistake::new(&history, change, *side))
@@ -207,6 +216,7 @@ impl Scope {
             request,
             history,
             mistakes,
+            renamed,
         }
     }
 
@@ -235,6 +245,12 @@ impl Scope {
         }
         let end = ends.into_iter().max().unwrap_or_default();
         start.unwrap_or_default()..end.min(Revision(self.catalog.revision.0 + 1))
+    }
+
+    /// Returns whether a subscription was renamed. Only a redo with `from` includes its successor.
+    pub(super) fn has_successor(&self, subscription: usize) -> bool {
+        let timeline = &self.history.timelines[subscription];
+        timeline.present().is_none() && self.renamed.contains(&timeline.name)
     }
 
     pub(super) fn is_own(&self, name: &Name) -> bool {

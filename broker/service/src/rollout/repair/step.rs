@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use millrace_model::base::refusal::WhichQueue;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::TopicRoute;
 use millrace_model::rollout::change::ChangeRedoStep;
@@ -16,17 +17,18 @@ use super::commit::{Pass, Searches, Stop};
 use super::order::Order;
 use super::page::TopicRedo;
 use super::position::{ALL_READ, Position};
-use super::room;
+use super::room::{self, AccountRoom};
 use super::scope::{Scope, Target};
 use crate::messaging::scan::SCAN_TIME;
 use crate::{Rollout, ServiceError};
 
-/// What a redo has read of its queues.
+/// What a redo has read of its queues and its account.
 #[derive(Default)]
 pub(super) struct Indexes {
     /// By topic, and by the skipped queue to which the redo has returned.
     searches: BTreeMap<(TopicId, Option<QueueId>), Searches>,
     order: Order,
+    account: AccountRoom,
 }
 
 /// The indexes of redos between two steps, under the position of the next. Losing one only repeats
@@ -70,6 +72,8 @@ pub(super) struct Step<'s> {
     allowance: u64,
     until: Instant,
     pub(super) results: ChangeRedoStep,
+    /// See [`Pass::authors`].
+    pub(super) authors: BTreeMap<String, usize>,
 }
 
 impl<'s> Step<'s> {
@@ -88,6 +92,7 @@ impl<'s> Step<'s> {
             allowance: scope.request.limit.map_or(u64::MAX, u64::from),
             until: Instant::now() + SCAN_TIME,
             results: ChangeRedoStep::default(),
+            authors: BTreeMap::new(),
         }
     }
 
@@ -104,9 +109,14 @@ impl<'s> Step<'s> {
         match stop.unwrap_or_else(|error| Some(Stop::Error(error))) {
             None => return Ok(()),
             Some(Stop::Limit | Stop::Error(ServiceError::Refused(Refusal::StalePlan(_)))) => {}
-            Some(Stop::Full(obstacle)) => self.results.obstacle = Some(obstacle),
+            Some(Stop::Full(mut obstacle)) => {
+                if self.position.topic == ALL_READ && self.position.skipped.len() == 1 {
+                    obstacle += "; the other queues are done";
+                }
+                self.results.obstacle = Some(obstacle);
+            }
             Some(Stop::Error(ServiceError::Refused(refusal))) => {
-                self.results.obstacle = Some(describe(&refusal));
+                self.results.obstacle = Some(describe(self.scope, refusal));
             }
             // The counts so far must not be lost. The next request meets the error again.
             Some(Stop::Error(_)) if self.results.processed > 0 => {}
@@ -222,6 +232,8 @@ impl<'s> Step<'s> {
             allowance: &mut self.allowance,
             searches: self.indexes.searches.entry(key).or_default(),
             order: &mut self.indexes.order,
+            account: &mut self.indexes.account,
+            authors: &mut self.authors,
         };
 
         while !unread.is_empty() {
@@ -237,9 +249,14 @@ impl<'s> Step<'s> {
     }
 }
 
-fn describe(refusal: &Refusal) -> String {
+fn describe(scope: &Scope, refusal: Refusal) -> String {
     match refusal {
-        Refusal::QueueFull(name) => room::describe_full(name, true),
+        Refusal::QueueFull(name) => room::describe_full(&name, true),
+        Refusal::QueueMoving(WhichQueue::Id(id))
+            if let Some(queue) = scope.catalog.whole_queue(id) =>
+        {
+            Refusal::QueueMoving((&queue.name.short(scope.account)).into()).to_string()
+        }
         other => other.to_string(),
     }
 }

@@ -86,3 +86,25 @@ fn a_redo_does_not_route_what_a_rolled_back_admission_has_reshaped() {
     assert_unknown(&redo(&project, ""), "other_admission", 6);
     await_ready(&client, [4, 2, 0]);
 }
+
+#[test]
+fn a_redo_leaves_events_whose_pseudonym_a_subscription_would_hash_again() {
+    let hashing = r#"lookups: [keys], jq: '.card |= hmac("keys"; "card")"#;
+    let keys = "lookups: {keys: {version: '1', secrets: {card: {$file: key}}}}";
+    let at_admission = |limit| {
+        let topic = format!("orders: {{admission: [{{{hashing}'}}]}}");
+        file("", limit).replace("orders: {}", &topic) + keys
+    };
+    let at_subscription = |limit| file("", limit).replace("jq: '", &format!("{hashing} | ")) + keys;
+
+    let broker = millrace_tests::Broker::start();
+    let project = Checkout::new(broker.url(), "");
+    project.write("key", "a key of some length");
+    force(&project, &at_admission(9));
+    publish_kind(&broker.client(), "order", 6);
+    force(&project, &at_subscription(9));
+    force(&project, &at_subscription(3));
+
+    assert_unknown(&redo(&project, ""), "after_admission", 2);
+    await_ready(&broker.client(), [6, 0, 0]);
+}

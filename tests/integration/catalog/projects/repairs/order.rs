@@ -110,6 +110,50 @@ fn a_redo_puts_a_missed_event_before_one_that_failed_for_lack_of_it() {
 }
 
 #[test]
+fn a_redo_orders_the_events_of_two_topics_by_their_acceptance() {
+    let file = |rule: &str| {
+        let subscription = format!("orders/s: {{jq: '{rule}', to: {{queue: a}}}}");
+        routed(&[&subscription, "next/on: {to: {topic: orders}}"])
+            .replace("a: {}", "a: {kind: fifo}")
+    };
+    let (broker, project) = Checkout::applied_to(three_groups(), &file("empty"));
+    let client = broker.client();
+    for number in 0..6 {
+        let event = json!({
+            "specversion": "1.0", "id": number.to_string(), "source": "/", "type": "order",
+            "partitionkey": "k0", "data": {"n": number},
+        });
+        let topic = ["orders", "next"][number % 2];
+        let path = format!("/v1/topics/{topic}/messages");
+        client.post_event(&path, &event).expect(200);
+        // Only the clock orders events of different topics.
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    force(&project, &file("."));
+
+    assert_eq!(redo(&project, "")["inserted"], 6);
+    assert_in_order(&client, 6, 1);
+}
+
+#[test]
+fn a_redo_keeps_the_order_of_the_outputs_of_one_event() {
+    let split = |parts: &str| file(&format!("{{n: (.n * 3 + ({parts}))}}"));
+    let (broker, project) = Checkout::applied(&split("0, 2"));
+    let client = broker.client();
+    publish(&client, 0..3, 1);
+    for _ in 0..2 {
+        let received = receive_with(&client, "a", &json!({"max": 1}));
+        let ack = json!({"receipts": [received[0]["receipt"]]});
+        client.post("/v1/queues/a/ack", &ack).expect(200);
+    }
+    force(&project, &split("0, 1, 2"));
+
+    // The outputs that a consumer already has are not sent again.
+    redo(&project, "");
+    assert_eq!(fields(&client, "a", "n"), json!([1, 3, 4, 5, 6, 7, 8]));
+}
+
+#[test]
 fn a_redo_leaves_a_long_key_unless_it_may_append() {
     let (broker, project) = Checkout::applied(&file("select(.n > 0) | .bad = (.n == 1)"));
     let client = broker.client();

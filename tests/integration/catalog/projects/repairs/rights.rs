@@ -104,10 +104,15 @@ fn the_audit_log_the_change_and_the_log_show_each_queue_of_a_redo() {
         {"queue": "b", "sent": 3, "retracted": 3},
     ]);
     let audit = client.read("/v1/audit");
-    let mut records = audit["items"].as_array().unwrap().iter();
-    let record = records.find(|record| !record["redo"].is_null()).unwrap();
-    assert_eq!(record["user"], "ann");
-    assert_eq!(record["redo"], json!({"change": 2, "queues": counts}));
+    for (name, counts) in ["a", "b"].into_iter().zip(counts.as_array().unwrap()) {
+        let resource = format!("subscription/next/{name}");
+        let mut records = audit["items"].as_array().unwrap().iter();
+        let record = records
+            .find(|record| record["resource"] == resource)
+            .unwrap();
+        assert_eq!(record["user"], "ann");
+        assert_eq!(record["redo"], json!({"change": 2, "queues": [counts]}));
+    }
     assert_contains(&project.run("audit").ok(), "b: 3 sent, 3 retracted");
 
     let redone = client.read("/v1/changes/2")["redone"].take();

@@ -3,9 +3,10 @@
 use millrace_tests::Client;
 use serde_json::{Value, json};
 
-use crate::catalog::projects::redos::{await_ready, force};
+use super::fields;
+use crate::catalog::projects::redos::{await_ready, force, move_away};
 use crate::catalog::projects::{Checkout, publish_kind, routed};
-use crate::scene::consume;
+use crate::scene::{consume, three_groups};
 
 /// Each of 20 events has missed the queues `a`, `b` and `c`. The first two take ten messages.
 fn missed() -> (millrace_tests::Broker, Checkout) {
@@ -59,6 +60,27 @@ fn a_redo_skips_full_queues_and_returns_to_each_that_has_room() {
         await_ready(&client, ready);
     }
     assert_eq!(json!([step["next"], changed]), json!([null, 20]));
+}
+
+#[test]
+fn a_full_queue_in_another_group_that_drops_its_oldest_holds_up_no_other() {
+    let file = |tag: u32| {
+        let subscriptions = ["a", "b"]
+            .map(|name| format!("orders/{name}: {{jq: '.tag = {tag}', to: {{queue: {name}}}}}"));
+        routed(&subscriptions.each_ref().map(String::as_str))
+            .replace("a: {}", "a: {max_entries: 3, overflow: drop_oldest}")
+    };
+    let (broker, project) = Checkout::applied_to(three_groups(), &file(1));
+    let client = broker.client();
+    move_away(&project, &client, "a");
+    publish_kind(&client, "order", 3);
+    await_ready(&client, [3, 3, 0]);
+    force(&project, &file(2));
+
+    let (step, _) = advance(&client, Value::Null);
+    assert_eq!(step["waiting"], 3);
+    assert_eq!(fields(&client, "a", "tag"), json!([1, 1, 1]));
+    assert_eq!(fields(&client, "b", "tag"), json!([2, 2, 2]));
 }
 
 #[test]

@@ -112,7 +112,7 @@ impl<'a> RedoneView<'a> {
         Self {
             at: rfc3339::text(totals.at),
             by: name_in(change.account, &totals.by),
-            hidden: totals.queues.len() - queues.len(),
+            hidden: totals.queues.len() + totals.omitted.len() - queues.len(),
             queues,
         }
     }

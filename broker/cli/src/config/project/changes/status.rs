@@ -60,7 +60,9 @@ impl Redone {
         lines.extend(table.into_iter().map(|line| format!("  {line}")));
         if self.hidden > 0 {
             let queues = count(self.hidden, "queue");
-            lines.push(format!("  and {queues} that you may not read"));
+            lines.push(format!(
+                "  and {queues} that you may not read, or that only the audit log lists"
+            ));
         }
         lines
     }

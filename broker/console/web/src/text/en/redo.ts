@@ -74,6 +74,7 @@ export const redo = {
     failed: 'Not corrected, because the routing fails, refuses them or is paused',
     passed_over: 'Not corrected, because they go to a topic',
     earlier: 'Events from before the replaced routing, which need an earlier start',
+    inserted: 'Put into FIFO queues, behind any later messages that consumers already have',
     unknown_delays: 'Sent without the publisher’s delay, if any, which was not recorded',
     waiting: 'Waiting for room in a queue',
   },

@@ -58,6 +58,7 @@ export const redo: typeof en = {
     failed: '未纠正，因为路由失败、拒绝或已暂停',
     passed_over: '未纠正，因为它们发往主题',
     earlier: '早于被替换路由的事件，需要更早的起点',
+    inserted: '已放入 FIFO 队列，排在消费者已收到的后续消息之后（如有）',
     unknown_delays: '发送时不带发布者的延迟（如有），因为它未被记录',
     waiting: '等待队列腾出空间',
   },

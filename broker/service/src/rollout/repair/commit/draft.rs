@@ -82,7 +82,8 @@ impl<'d> Draft<'d> {
 
     /// Leaves the parts whose wrong messages cannot be retracted, or must not be.
     pub(super) fn leave_unretractable(&mut self, scope: &Scope) {
-        for part in &self.parts {
+        for part in &mut self.parts {
+            part.keep_taken();
             for wrong in &part.wrong {
                 match obstacle(scope, wrong) {
                     None if part.held.is_some() => self.unreplaced.push(wrong.message.queue),

@@ -3,6 +3,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Queue;
@@ -106,8 +107,12 @@ impl<'w> Writer<'w> {
         }
 
         loop {
-            let growth = growth(draft);
+            let growth = self.growth(draft);
             let Some((queue, room)) = self.lacking_room(&growth, pass, targets).await? else {
+                let bytes = growth.values().map(|(_, bytes)| bytes).sum();
+                if let Err(obstacle) = pass.account.take(self.rollout, self.scope.account, bytes) {
+                    return Ok(Some(Stop::Full(obstacle)));
+                }
                 for (partition, added) in growth {
                     if let Some(Some(room)) = targets.rooms.get_mut(&partition) {
                         room.fill(added);
@@ -123,6 +128,41 @@ impl<'w> Writer<'w> {
             }
             draft.put_off_skipped(self, pass);
         }
+    }
+
+    /// Returns what the parts of an event add to each queue or partition.
+    fn growth(self, draft: &Draft<'_>) -> Growth {
+        let event_bytes = i64::from(draft.examined.record.event.payload.len);
+        let mut growth = Growth::new();
+        for missing in draft.parts.iter().flat_map(Part::sent) {
+            let body = missing.wanted.body.as_ref();
+            let (entries, bytes) = growth.entry(missing.wanted.delivery.target()).or_default();
+            *entries += 1;
+            *bytes += body.map_or(event_bytes, |body| body.len() as i64);
+        }
+
+        let wrong = draft.parts.iter().flat_map(|part| &part.wrong);
+        for found in wrong.filter_map(|wrong| wrong.found.as_ref()) {
+            if let Some(((queue, _), entry)) = found.waits_at.zip(found.entry.as_ref())
+                && self.frees_room_first(queue)
+            {
+                let (entries, bytes) = growth.entry(queue).or_default();
+                *entries -= 1;
+                *bytes -= i64::from(entry.payload.len);
+            }
+        }
+        growth
+    }
+
+    /// Returns whether a correction can use the room of the wrong message that it replaces.
+    fn frees_room_first(self, id: QueueId) -> bool {
+        let catalog = &self.scope.catalog;
+        let is_fifo = |queue: &Arc<Queue>| queue.settings.config.kind == QueueKind::Fifo;
+        let is_replaced_in_place =
+            catalog.has(Feature::Repairs) && catalog.queue(id).is_some_and(is_fifo);
+        is_replaced_in_place
+            || catalog.placement.queue(id) == self.topic.group
+            || self.may_overfill(id)
     }
 
     /// Returns the first queue that has no room for its growth.
@@ -320,28 +360,6 @@ impl<'w> Writer<'w> {
 
 fn is_movable(message: &Queued) -> bool {
     message.origin.is_some()
-}
-
-/// Returns what the parts of an event add to each queue or partition.
-fn growth(draft: &Draft<'_>) -> Growth {
-    let event_bytes = i64::from(draft.examined.record.event.payload.len);
-    let mut growth = Growth::new();
-    for missing in draft.parts.iter().flat_map(Part::sent) {
-        let body = missing.wanted.body.as_ref();
-        let (entries, bytes) = growth.entry(missing.wanted.delivery.target()).or_default();
-        *entries += 1;
-        *bytes += body.map_or(event_bytes, |body| body.len() as i64);
-    }
-
-    let wrong = draft.parts.iter().flat_map(|part| &part.wrong);
-    for found in wrong.filter_map(|wrong| wrong.found.as_ref()) {
-        if let Some(((queue, _), entry)) = found.waits_at.zip(found.entry.as_ref()) {
-            let (entries, bytes) = growth.entry(queue).or_default();
-            *entries -= 1;
-            *bytes -= i64::from(entry.payload.len);
-        }
-    }
-    growth
 }
 
 /// Leaves the parts that would follow a later message of their key, which cannot be moved. One that

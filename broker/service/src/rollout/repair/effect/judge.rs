@@ -46,7 +46,10 @@ impl Judge<'_> {
             .results
             .is_some_and(|results| results.iter().all(|result| is_alike(result, bad)));
         if !has_lasted || bad.of(subscription) == good.of(subscription) {
-            if got == good.of(subscription) || got == present {
+            // Unless the mistake has edited the message, its content is no concern of this redo.
+            let is_edit = !is_move && bad.of(subscription) != good.of(subscription);
+            let is_in_place = !is_edit && got.has_same_places(good.of(subscription));
+            if is_in_place || got == good.of(subscription) || got == present {
                 return Verdict::Right;
             }
             return Verdict::Edited;

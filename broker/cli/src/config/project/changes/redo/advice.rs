@@ -127,8 +127,8 @@ pub(super) fn ways_on(
     );
     add(
         has("out_of_order"),
-        "once consumers have taken the later messages, a repeat corrects those keys; to append the \
-         corrections now, out of order",
+        "if the cluster is below format 7, finish its upgrade and repeat the redo; or else, to send \
+         the corrections behind the later messages of their FIFO keys, out of order",
         &["--append"],
     );
 
@@ -148,6 +148,11 @@ pub(super) fn ways_on(
     add(
         has("forbidden"),
         "someone with the missing rights can run the same redo",
+        &[],
+    );
+    add(
+        results.failed > 0,
+        "once the routing in force handles those events and is not paused, repeat the redo",
         &[],
     );
     add(
@@ -171,11 +176,13 @@ fn commands(client: &Client, subject: &Subject, args: &RedoArgs, options: &[&str
 
     // `--from` has one meaning for a mistake and a fix.
     let has_from = from.is_some() || options.contains(&"--from");
+    // A consent that was given for one range of events does not hold for a wider one.
+    let is_wider = options.contains(&"--from");
     let flags = [
         ("--mistake", args.mistake && !has_from),
         ("--fix", args.fix && !has_from),
-        ("--include-consumed", args.include_consumed),
-        ("--append", args.append),
+        ("--include-consumed", args.include_consumed && !is_wider),
+        ("--append", args.append && !is_wider),
     ];
     own.extend(
         flags
@@ -183,7 +190,12 @@ fn commands(client: &Client, subject: &Subject, args: &RedoArgs, options: &[&str
             .filter(|(_, is_set)| *is_set)
             .map(|(flag, _)| flag),
     );
-    own.extend(args.destroy.iter().flat_map(|queue| ["--destroy", queue]));
+    own.extend(
+        args.destroy
+            .iter()
+            .filter(|_| !is_wider)
+            .flat_map(|queue| ["--destroy", queue]),
+    );
     match args.admission {
         Some(Admission::Rerun) => own.extend(["--admission", "rerun"]),
         Some(Admission::Skip) => own.extend(["--admission", "skip"]),

@@ -20,10 +20,12 @@ pub(super) struct Results {
     unparked: u64,
     pub(super) consumed: u64,
     pub(super) repeated: u64,
-    failed: u64,
+    pub(super) failed: u64,
     earlier: u64,
     #[serde(default)]
     unknown_delays: u64,
+    #[serde(default)]
+    inserted: u64,
     /// As of the last step.
     #[serde(default)]
     waiting: u64,
@@ -69,6 +71,7 @@ impl Results {
         self.failed += step.failed;
         self.earlier += step.earlier;
         self.unknown_delays += step.unknown_delays;
+        self.inserted += step.inserted;
         self.waiting = step.waiting;
         self.left_since = self
             .left_since
@@ -101,6 +104,13 @@ impl Results {
         self.events == 0 && self.queues.is_empty()
     }
 
+    /// Returns how many more messages were retracted than sent.
+    pub(super) fn net_loss(&self) -> u64 {
+        let sent: u64 = self.queues.iter().map(|row| row.sent).sum();
+        let retracted: u64 = self.queues.iter().map(|row| row.retracted).sum();
+        retracted.saturating_sub(sent)
+    }
+
     /// Returns the queues with messages that stay for lack of a replacement.
     pub(super) fn unreplaced_queues(&self) -> impl Iterator<Item = &str> {
         let rows = self.queues.iter().filter(|row| row.unreplaced > 0);
@@ -112,7 +122,7 @@ impl Results {
         let mut lines = vec![format!(
             "{title}: {verb} {} of {}",
             self.changed,
-            count(self.events, "event")
+            count(self.events + self.waiting, "event")
         )];
 
         if !is_finished {
@@ -140,6 +150,10 @@ impl Results {
                 "events from before the replaced routing (see --from)",
             ),
             (self.waiting, "corrections that wait for room in a queue"),
+            (
+                self.inserted,
+                "put into FIFO queues, behind any later messages that consumers already have",
+            ),
             (
                 self.unknown_delays,
                 "sent without the publisher's delay, if they had one, which was not recorded",
