@@ -49,8 +49,32 @@ fn the_commands_check_and_change_a_cluster_of_the_release() {
         assert!(run(create).ok().contains("already exists"));
     }
 
+    // Release 0.5.0 has changes, and a redo that deletes what nothing replaces.
+    if client.get("/v1/changes").status == 200 {
+        check_redo_deletes_nothing(&client, &url);
+    }
+
     millrace_tests::scene::send(&client, "q", &json!(1));
     await_doctor(1, "q: The queue is full");
     cluster.node(3).kill();
     await_doctor(1, "node 3 is unreachable");
+}
+
+fn check_redo_deletes_nothing(client: &Client, url: &str) {
+    let run = |line: &str| cli(line).server(url).run();
+    for line in [
+        "topic create narrowed",
+        "queue create kept",
+        "subscription create narrowed s --to kept",
+        "publish narrowed 1",
+    ] {
+        run(line).ok();
+    }
+    let config = json!({"filter": {"match": {"type": ["none"]}}, "to": {"queue": "kept"}});
+    let member = json!({"topic": "narrowed", "subscription": "s", "config": config});
+    let change = client.post("/v1/changes", &json!({"members": [member]}));
+    let number = change.with(201).json()["number"].take();
+
+    run(&format!("redo {number}"));
+    assert_eq!(millrace_tests::scene::counter(client, "kept", "ready"), 1);
 }

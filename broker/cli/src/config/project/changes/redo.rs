@@ -1,6 +1,7 @@
 //! `millrace redo`: takes the steps of a redo, and reports their sums.
 
 pub(in crate::config::project) mod advice;
+mod older;
 mod results;
 mod subject;
 
@@ -114,8 +115,15 @@ impl RedoArgs {
 
         let mut results = Results::default();
         let steps = async |client: &mut Client| {
-            for endpoint in subject.endpoints() {
-                self.take_steps(client, endpoint, &mut results).await?;
+            for (number, endpoint) in subject.endpoints() {
+                let steps = self.take_steps(client, &endpoint, self.request(), &mut results);
+                match steps.await {
+                    Err(error) if failure::has_code(&error, "unknown_field") => {
+                        self.redo_on_older(client, number, &endpoint, &mut results)
+                            .await?;
+                    }
+                    outcome => outcome?,
+                }
             }
             Ok(())
         };
@@ -168,8 +176,7 @@ impl RedoArgs {
         Ok(())
     }
 
-    /// Returns the request for the first step. It omits the options that are not set, which an
-    /// earlier release would refuse.
+    /// Returns the request for the first step.
     fn request(&self) -> Value {
         let mut body = json!({
             "from": self.from,
@@ -199,11 +206,11 @@ impl RedoArgs {
     async fn take_steps(
         &self,
         client: &mut Client,
-        endpoint: Endpoint,
+        endpoint: &Endpoint,
+        mut body: Value,
         results: &mut Results,
     ) -> Result<()> {
         let bar = output::progress(0, "events", "redoing");
-        let mut body = self.request();
         let mut advanced_at = Instant::now();
         let mut announced = None;
 
@@ -228,7 +235,7 @@ impl RedoArgs {
                     body["after"] = json!(next);
                     step.obstacle
                 }
-                Err(error) => obstacle_in(error, &mut body, results)?,
+                Err(error) => Some(obstacle_in(error, &body, results)?),
             };
 
             let Some(obstacle) = obstacle else { continue };
@@ -254,30 +261,28 @@ impl RedoArgs {
     }
 }
 
-/// Returns why a failed request is repeated after a pause, or `None` if it is repeated at once.
-fn obstacle_in(
-    error: anyhow::Error,
-    body: &mut Value,
-    results: &mut Results,
-) -> Result<Option<String>> {
-    if failure::has_code(&error, "overloaded") {
-        return Ok(Some(error.to_string()));
+/// Returns why a failed request is repeated after a pause.
+fn obstacle_in(error: anyhow::Error, body: &Value, results: &mut Results) -> Result<String> {
+    let has_begun = body.get("after").is_some();
+    let status = error
+        .downcast_ref::<Problem>()
+        .map(|problem| problem.status);
+    if status == Some(429) || failure::has_code(&error, "overloaded") {
+        return Ok(error.to_string());
     }
-    if failure::is_transient(&error) && (error.is::<Problem>() || body.get("after").is_some()) {
+    if failure::is_transient(&error) && (status.is_some() || has_begun) {
         results.lost_responses += 1;
-        return Ok(Some(error.to_string()));
+        return Ok(error.to_string());
     }
+
     if failure::has_code(&error, "not_found") {
         bail!("the broker is too old for this redo: use `millrace plugin redo` instead");
     }
-
-    // Release 0.5.0 needs all rights, and takes a promoted change for a fix.
-    if failure::has_code(&error, "unknown_field")
-        && let Some(fields) = body.as_object_mut()
-        && fields.remove("partial").is_some()
-    {
-        fields.retain(|name, value| name != "role" || value != "fix");
-        return Ok(None);
+    if has_begun && failure::has_code(&error, "unknown_field") {
+        bail!(
+            "the redo has reached a node of an earlier release. {}",
+            older::ADVICE
+        );
     }
     Err(error)
 }

@@ -113,11 +113,12 @@ impl Subject {
         }
     }
 
-    pub(super) fn endpoints(&self) -> Vec<Endpoint> {
+    /// Returns the endpoint of each redo, with its change.
+    pub(super) fn endpoints(&self) -> Vec<(Option<u64>, Endpoint)> {
         let Some((topic, name)) = &self.subscription else {
             let numbers = self.numbers.iter().rev();
             return numbers
-                .map(|number| unit::endpoint(*number).then("redo"))
+                .map(|number| (Some(*number), unit::endpoint(*number).then("redo")))
                 .collect();
         };
         let path = [
@@ -129,7 +130,7 @@ impl Subject {
             "redo",
             "steps",
         ];
-        vec![Endpoint::of(path)]
+        vec![(None, Endpoint::of(path))]
     }
 
     /// Formats a redo in the subject's account.
