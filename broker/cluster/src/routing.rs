@@ -7,3 +7,4 @@ pub(crate) mod catalog_follower;
 pub(crate) mod command_forwarder;
 pub(crate) mod forward;
 pub(crate) mod route;
+mod trail;

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
-use millrace_model::auth::audit::ChainedRecord;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::jobs::redrive::RedriveTask;
@@ -45,6 +44,7 @@ use millrace_model::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::trail::{self, PlainRecord, RedoRecord};
 use crate::group::members::{GroupChange, GroupChangeError};
 use crate::peer::message::cut;
 use crate::peer::records::LogMark;
@@ -297,7 +297,7 @@ pub(crate) enum WireQueryResponse {
     Redrives(Vec<RedriveTask>),
     LeasesOf(Vec<Lease>),
     LastUse(Timestamp),
-    Trail(Vec<ChainedRecord>),
+    Trail(Vec<PlainRecord>),
     Cursor(Cursor, u64),
     State(Vec<state::Entry>),
     Redos(Vec<(SubscriptionId, RedoTask)>),
@@ -311,6 +311,8 @@ pub(crate) enum WireQueryResponse {
     Acceptances(Vec<Acceptance>),
     Records(Vec<EventRecord>),
     Delays(Vec<(u64, Option<u64>)>),
+    /// As `Trail`, if a record has the counts of a redo. Since format 7.
+    RedoTrail(Vec<RedoRecord>),
 }
 
 /// The wire form of `Unavailable`.
@@ -374,7 +376,7 @@ impl WireQueryResponse {
             QueryResponse::Redrives(redrives) => Self::Redrives(redrives),
             QueryResponse::LeasesOf(leases) => Self::LeasesOf(leases),
             QueryResponse::LastUse(at) => Self::LastUse(at),
-            QueryResponse::Trail(records) => Self::Trail(records),
+            QueryResponse::Trail(records) => trail::to_wire(records),
             QueryResponse::Cursor(cursor, last) => Self::Cursor(cursor, last),
             QueryResponse::State(entries) => Self::State(entries),
             QueryResponse::Redos(redos) => Self::Redos(redos),
@@ -408,7 +410,8 @@ impl From<WireQueryResponse> for QueryResponse {
             WireQueryResponse::Redrives(redrives) => Self::Redrives(redrives),
             WireQueryResponse::LeasesOf(leases) => Self::LeasesOf(leases),
             WireQueryResponse::LastUse(at) => Self::LastUse(at),
-            WireQueryResponse::Trail(records) => Self::Trail(records),
+            WireQueryResponse::Trail(records) => Self::Trail(trail::from_wire(records)),
+            WireQueryResponse::RedoTrail(records) => Self::Trail(trail::from_wire(records)),
             WireQueryResponse::Cursor(cursor, last) => Self::Cursor(cursor, last),
             WireQueryResponse::State(entries) => Self::State(entries),
             WireQueryResponse::Redos(redos) => Self::Redos(redos),
