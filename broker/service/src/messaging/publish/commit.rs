@@ -123,11 +123,12 @@ impl<'a> Publishing<'a> {
                 Some(plans) => plans,
                 None => current.plan(snapshot).await,
             };
-            let plans = match plans {
+            let mut plans = match plans {
                 Err(error) if retries.allows_replanning(&error) => continue,
                 plans => plans?,
             };
 
+            size::release_spare_room(&mut plans);
             permit.grow_to(body_bytes + size::attempt_bytes(admitted.as_ref(), &plans))?;
             let Draft {
                 proposal,

@@ -9,6 +9,18 @@ use millrace_model::router::{Explained, Plan};
 
 use super::Request;
 
+/// A plan keeps room for this many more deliveries, since giving it back costs time.
+const SPARE_DELIVERIES_MAX: usize = 8;
+
+/// Shrinks lists of deliveries, whose capacity is charged and can be twice their length.
+pub(super) fn release_spare_room(plans: &mut [Plan]) {
+    for plan in plans {
+        if plan.deliveries.capacity() - plan.deliveries.len() > SPARE_DELIVERIES_MAX {
+            plan.deliveries.shrink_to_fit();
+        }
+    }
+}
+
 /// Estimates the bytes that an attempt adds to its request: the admitted events, and the plans.
 pub(super) fn attempt_bytes(admitted: Option<&Request>, plans: &[Plan]) -> usize {
     let events = admitted.iter().flat_map(|request| &request.passed.stored);
