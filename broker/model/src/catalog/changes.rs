@@ -176,6 +176,16 @@ impl RoutingChange {
         others.any(|member| names.contains(&member.name))
     }
 
+    /// Whether it was rolled back before it did harm: it was a shadow, or its guard ended a trial
+    /// whose failures got the old result.
+    #[must_use]
+    pub fn was_contained(&self) -> bool {
+        let Some(terms) = self.trial.as_ref().filter(|_| self.promoted.is_none()) else {
+            return false;
+        };
+        terms.canary.is_shadow() || (terms.canary.fallback && self.latest.by.is_none())
+    }
+
     /// The state that it had at a revision; `None` before it was opened.
     #[must_use]
     pub fn state_at(&self, revision: Revision) -> Option<ChangeState> {

@@ -68,7 +68,8 @@ pub(crate) struct ChangeView<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     attempts: Vec<u64>,
-    /// Those of them with one of its members. It is their corrected version.
+    /// Those of them with one of its members, unless none has done harm. It is their corrected
+    /// version.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     corrects: Vec<u64>,
@@ -180,9 +181,11 @@ impl<'a> ChangeView<'a> {
         members.truncate(members_max);
         let final_score = if has_ended { change.score } else { None };
         let attempts = status.attempts.iter();
-        let corrected = attempts
-            .clone()
-            .filter(|attempt| change.shares_a_member(attempt));
+        let mut corrected = Vec::from_iter(attempts.clone());
+        corrected.retain(|attempt| change.shares_a_member(attempt));
+        if corrected.iter().all(|attempt| attempt.was_contained()) {
+            corrected.clear();
+        }
 
         Self {
             number: change.number,
@@ -213,7 +216,7 @@ impl<'a> ChangeView<'a> {
                 .collect(),
             waits_for: status.waits_for.iter().map(MemberName::path).collect(),
             attempts: attempts.map(|attempt| attempt.number).collect(),
-            corrects: corrected.map(|attempt| attempt.number).collect(),
+            corrects: corrected.iter().map(|attempt| attempt.number).collect(),
             redone: change
                 .redone
                 .as_ref()
