@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::operator::Operator;
 use crate::routing::{BYSTANDER, EDITED, Routing, queues};
-use crate::traffic::{Promise, Published, SAMPLES, TIMEOUT, Traffic};
+use crate::traffic::{KEYS, Promise, Published, SAMPLES, TIMEOUT, Traffic};
 
 /// What became of one event.
 #[derive(Clone, Default, PartialEq)]
@@ -45,15 +45,17 @@ impl fmt::Display for Outcome {
     }
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Message {
     pub(crate) queue: &'static str,
     pub(crate) sequence: u64,
     pub(crate) event: usize,
     /// The readers that it has passed.
     pub(crate) via: String,
+    data: String,
 }
 
+#[derive(Clone)]
 pub(crate) struct Observed {
     /// Indexed by the event's number.
     pub(crate) outcomes: Vec<Outcome>,
@@ -68,6 +70,38 @@ impl Observed {
             .filter(|message| message.queue == queue)
             .map(|message| message.sequence)
             .collect()
+    }
+
+    /// Gives the messages that have moved behind a correction in a FIFO queue their earlier
+    /// sequences, so that they count as untouched. Any other message that was replaced with an equal
+    /// one keeps its new sequence.
+    pub(crate) fn without_moves(&self, before: &Self, routing: &Routing) -> Self {
+        let (old, new) = (
+            BTreeSet::from_iter(&before.messages),
+            BTreeSet::from_iter(&self.messages),
+        );
+        let mut gone = Vec::from_iter(old.difference(&new).copied());
+        let mut corrected = BTreeSet::new();
+
+        let mut restored = self.clone();
+        for message in &mut restored.messages {
+            if old.contains(message) || !routing.is_fifo(message.queue) {
+                continue;
+            }
+
+            let key = (message.queue, message.event % KEYS);
+            let twin = gone.iter().position(|earlier| {
+                (earlier.queue, earlier.event, &earlier.data)
+                    == (message.queue, message.event, &message.data)
+            });
+            match twin {
+                Some(twin) if corrected.contains(&key) => {
+                    message.sequence = gone.remove(twin).sequence;
+                }
+                _ => corrected.extend([key]),
+            }
+        }
+        restored
     }
 
     /// Also finds an event whose message was replaced with an equal one.
@@ -150,6 +184,7 @@ pub(crate) fn observe(client: &Client, sides: &[&Routing], events: &[Published])
                 sequence: item["sequence"].as_u64().expect("a message has a sequence"),
                 event,
                 via: data["via"].to_string(),
+                data: data.to_string(),
             });
         }
     }

@@ -57,7 +57,8 @@ impl Run<'_> {
         };
         let last_read = transit.retry(|| {
             let after = self.observe();
-            let violations = repair.violations(&after);
+            let unmoved = after.without_moves(&repair.before.observed, &self.pair.new);
+            let violations = repair.violations(&unmoved);
             violations.is_empty().then_some(after).ok_or(violations)
         });
         let after = match last_read {

@@ -123,6 +123,8 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("get_change_impact DryRunBody.review ReviewRequest.accept ReviewRequest.last ReviewRequest.members ReviewRequest.now ReviewRequest.project ReviewedMember.removed ReviewedMember.rollout ReviewedMember.subscription ReviewedMember.switch ReviewedMember.topic", Own("events are compared only with `topic:peek` and `plugin:use`, see `catalog::projects::verdicts`")),
     ("RolloutOptions.accept RolloutOptions.adopt_timers RolloutOptions.fallback RolloutOptions.guard RolloutOptions.mode RolloutOptions.reason RolloutOptions.share_percent RolloutOptions.state RolloutOptions.step_seconds_max RolloutOptions.steps", Own("they only shape a verdict")),
     ("redo_change ChangeRedo.after ChangeRedo.dry_run ChangeRedo.from ChangeRedo.include_consumed", Own("it needs the rights of a redo of each affected subscription, see `catalog::projects::redos`")),
+    ("redo_subscription ChangeRedo.role ChangeRedo.append ChangeRedo.partial ChangeRedo.limit", Own("they select or order the corrections of a redo, with its rights")),
+    ("ChangeRedo.destroy ChangeRedo.admission", Own("they need `queue:purge` and `topic:peek`, see `catalog::projects::redos`")),
     ("PluginBinding.lookups Candidate.lookups Trial.lookups get_lookup_version", Own("they need `lookup:use`, see `plugins::lookups::rights`")),
     ("get_lookup list_lookups", Own("they show no rows, and only count the users that the caller may not read")),
     ("put_lookup_version delete_lookup_version", Own("they change no version that a stage pins")),
