@@ -146,15 +146,11 @@ impl<'a> Admissions<'a> {
 
     /// Returns whether a secret with which the admission has stored an event has since moved to a
     /// subscription on the way to one of `corrected`.
-    pub(super) fn would_hash_twice(
-        &self,
-        acceptance: Acceptance,
-        corrected: impl ExactSizeIterator<Item = usize> + Clone,
-    ) -> bool {
+    pub(super) fn would_hash_twice(&self, acceptance: Acceptance, corrected: &[usize]) -> bool {
         let uses = |stages: &[PluginBinding], name: &Name| {
             stages.iter().any(|stage| stage.lookups.contains_key(name))
         };
-        let storing = (corrected.len() > 0).then(|| self.storing(acceptance));
+        let storing = (!corrected.is_empty()).then(|| self.storing(acceptance));
         let storing = storing.flatten().unwrap_or_default();
         let mut given_up = storing.iter().flat_map(PluginBinding::pins).filter(|pin| {
             let version = self.scope.catalog.lookups.get(pin);
@@ -175,8 +171,8 @@ impl<'a> Admissions<'a> {
                     has_secret(timeline.present())
                         && !has_secret(timeline.lasting(acceptance.revision))
                         && corrected
-                            .clone()
-                            .any(|later| history.leads_to(index, later))
+                            .iter()
+                            .any(|later| history.leads_to(index, *later))
                 })
         })
     }

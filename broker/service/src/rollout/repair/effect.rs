@@ -156,10 +156,8 @@ impl<'s> Selector<'s> {
             self.readmit(case, &mut effect).await?;
         }
         let acceptance = case.published.acceptance;
-        if self
-            .admissions
-            .would_hash_twice(acceptance, effect.altered.keys().copied())
-        {
+        let corrected = Vec::from_iter(effect.altered.keys().copied());
+        if self.admissions.would_hash_twice(acceptance, &corrected) {
             effect.altered.clear();
             effect.left = [Left::Unknown(UnknownReason::AfterAdmission)].into();
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use millrace_model::catalog::{ChangeMember, RoutingChange};
-use millrace_model::rollout::change::{ChangeState, MemberName};
+use millrace_model::rollout::change::{ChangeState, MemberName, Rules};
 use millrace_model::{Account, Catalog, Timestamp};
 
 use super::history::History;
@@ -43,9 +43,9 @@ fn successors<'c>(
     change: &'c RoutingChange,
     removed: &'c ChangeMember,
 ) -> impl Iterator<Item = &'c ChangeMember> {
-    let served = Vec::from_iter(removed.old.iter().flat_map(|rules| rules.destinations()));
+    let served = Vec::from_iter(removed.old.iter().flat_map(Rules::destinations));
     change.members.values().filter(move |added| {
-        let mut destinations = added.new.iter().flat_map(|rules| rules.destinations());
+        let mut destinations = added.new.iter().flat_map(Rules::destinations);
         added.old.is_none()
             && added.name.topic == removed.name.topic
             && destinations.any(|destination| served.contains(&destination))
