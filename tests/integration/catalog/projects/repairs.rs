@@ -191,6 +191,23 @@ fn a_destination_that_was_added_since_gets_no_history() {
 }
 
 #[test]
+fn a_destination_that_came_between_an_event_and_the_fix_gets_no_history() {
+    let with_partner = |limit| {
+        by_size(limit, ".")
+            .replace(r#"then "large""#, r#"then ("large", "partner")"#)
+            .replace("small: a", "small: a, partner: c")
+    };
+    let (broker, project) = Checkout::applied(&routed(&[&by_size(9, ".")]));
+    let client = broker.client();
+    publish_kind(&client, "order", 6);
+    force(&project, &routed(&[&with_partner(9)]));
+    force(&project, &routed(&[&with_partner(3)]));
+
+    redo(&project, "");
+    await_ready(&client, [4, 2, 0]);
+}
+
+#[test]
 fn after_a_second_attempt_a_bare_redo_takes_the_rolled_back_change() {
     let (broker, project) = Checkout::applied(&routed(&[&by_size(3, ".")]));
     let client = broker.client();

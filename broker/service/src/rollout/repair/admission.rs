@@ -10,7 +10,7 @@ use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::rollout::change::{Acceptance, AdmissionChoice, ChangeState, Side};
 use millrace_model::router::Admitted;
-use millrace_model::{Catalog, Name, Pipeline};
+use millrace_model::{Catalog, Pipeline};
 
 use super::history::Published;
 use super::outputs::Input;
@@ -144,36 +144,35 @@ impl<'a> Admissions<'a> {
         Ok(readmitted)
     }
 
-    /// Returns whether a secret with which the admission has stored an event has since moved to a
-    /// subscription on the way to one of `corrected`.
+    /// Returns whether the admission has given up a secret with which it stored an event, and a
+    /// subscription on the way to one of `corrected` has gained one. The two can have other names.
     pub(super) fn would_hash_twice(&self, acceptance: Acceptance, corrected: &[usize]) -> bool {
-        let uses = |stages: &[PluginBinding], name: &Name| {
-            stages.iter().any(|stage| stage.lookups.contains_key(name))
+        // A lookup that was deleted may have been a secret.
+        let lookups = &self.scope.catalog.lookups;
+        let has_other_secret = |stages: &[PluginBinding], others: &[PluginBinding]| {
+            stages.iter().flat_map(PluginBinding::pins).any(|pin| {
+                let mut other_pins = others.iter().flat_map(PluginBinding::pins);
+                !other_pins.any(|(name, _)| name == pin.0)
+                    && lookups.get(&pin).is_none_or(|version| version.is_secret())
+            })
         };
+
         let storing = (!corrected.is_empty()).then(|| self.storing(acceptance));
-        let storing = storing.flatten().unwrap_or_default();
-        let mut given_up = storing.iter().flat_map(PluginBinding::pins).filter(|pin| {
-            let version = self.scope.catalog.lookups.get(pin);
-            !uses(self.in_force(), &pin.0) && version.is_some_and(|version| version.is_secret())
-        });
+        if !has_other_secret(&storing.flatten().unwrap_or_default(), self.in_force()) {
+            return false;
+        }
 
         let history = &self.scope.history;
-        given_up.any(|(secret, _)| {
-            history
-                .timelines
-                .iter()
-                .enumerate()
-                .any(|(index, timeline)| {
-                    let has_secret = |version: Option<usize>| {
-                        version
-                            .is_some_and(|at| uses(&timeline.versions[at].version.stages, &secret))
-                    };
-                    has_secret(timeline.present())
-                        && !has_secret(timeline.lasting(acceptance.revision))
-                        && corrected
-                            .iter()
-                            .any(|later| history.leads_to(index, *later))
-                })
+        let mut timelines = history.timelines.iter().enumerate();
+        timelines.any(|(index, timeline)| {
+            let stages = |version: Option<usize>| {
+                version.map_or(&[][..], |at| &timeline.versions[at].version.stages[..])
+            };
+            let earlier = stages(timeline.lasting(acceptance.revision));
+            has_other_secret(stages(timeline.present()), earlier)
+                && corrected
+                    .iter()
+                    .any(|later| history.leads_to(index, *later))
         })
     }
 

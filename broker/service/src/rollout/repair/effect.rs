@@ -20,7 +20,7 @@ use self::judge::{Judge, Verdict};
 pub(super) use self::moment::Case;
 use self::replay::Replay;
 use super::admission::{Admissions, Readmitted};
-use super::outputs::{Input, Message, Outputs, Reader};
+use super::outputs::{Input, Message, Output, Outputs, Reader};
 use super::routings::{Routing, Routings};
 use super::scope::{self, Mistake, Scope};
 use crate::{Context, ServiceError};
@@ -51,6 +51,18 @@ pub(super) struct Altered {
     pub(super) is_later: bool,
     /// The lanes of the recorded messages, as far as they are known.
     pub(super) lanes: Vec<(Message, Lane)>,
+}
+
+impl Altered {
+    /// Keeps the event out of queues that came after it, unless it is wanted nowhere else.
+    fn spare_added(&mut self, added: &BTreeSet<QueueId>, good: &Output) {
+        if good.queues().all(|queue| added.contains(&queue)) {
+            return;
+        }
+        self.wanted.retain(|queue| !added.contains(queue));
+        let spared = self.queues.extract_if(.., |queue| added.contains(queue));
+        self.spared.extend(spared);
+    }
 }
 
 /// The subscriptions to correct for one event.
@@ -266,6 +278,7 @@ impl<'s> Selector<'s> {
         let Judge { mistake, sides, .. } = *judge;
 
         let mut wrong = BTreeSet::new();
+        let mut lacks_delivery = false;
         for subscription in self.candidates(basis, judge, effect) {
             if !replay.has_decided(subscription, [&sides.bad, judge.got], &sides.good) {
                 continue;
@@ -273,19 +286,53 @@ impl<'s> Selector<'s> {
             let exists = history.timelines[subscription].present().is_some();
             match judge.verdict(subscription, exists) {
                 Verdict::Wrong => wrong.extend([subscription]),
-                Verdict::Edited => self.leave_for_from(effect, UnknownReason::Edited),
+                // What it should have sent keeps the other half of a move in its place.
+                Verdict::Edited if self.scope.has_successor(subscription) => {
+                    wrong.extend([subscription]);
+                }
+                Verdict::Edited => {
+                    lacks_delivery |= judge.is_short(subscription);
+                    self.leave_for_from(effect, UnknownReason::Edited);
+                }
                 Verdict::Right => {}
             }
         }
 
-        let may_disown = mistake.is_rolled_back() && !replay.moment.case.has_stateful_member;
+        // A disowned message may be all that is left of an event that lacks a delivery.
+        let may_disown =
+            mistake.is_rolled_back() && !replay.moment.case.has_stateful_member && !lacks_delivery;
         let adds = mistake.bad_side == Side::Old && !scope::restores(history, &mistake.change);
         for (subscription, mut altered) in replay.alterations(&wrong, sides, effect) {
             if !may_disown {
                 altered.disowned = 0;
             }
             altered.is_later = adds && basis.version(subscription).is_none();
+            let added = self.added_queues(subscription, basis, mistake);
+            altered.spare_added(&added, sides.good.of(subscription));
             effect.altered.entry(subscription).or_insert(altered);
+        }
+    }
+
+    /// Returns the queues that a subscription has gained between an event and the mistake's side.
+    fn added_queues(
+        &self,
+        subscription: usize,
+        basis: &Routing,
+        mistake: &Mistake,
+    ) -> BTreeSet<QueueId> {
+        let queues = |routing: &Routing| {
+            let versions = &self.scope.history.timelines[subscription].versions;
+            let destinations = versions[routing.version(subscription)?].destinations();
+            let queues = destinations.filter_map(|destination| match destination {
+                DestinationRef::Queue(name) => Some(self.scope.catalog.queues.get(name)?.id),
+                DestinationRef::Topic(_) => None,
+            });
+            Some(BTreeSet::from_iter(queues))
+        };
+
+        match (queues(basis), queues(&basis.with(&mistake.bad))) {
+            (Some(earlier), Some(later)) if earlier.is_subset(&later) => &later - &earlier,
+            _ => BTreeSet::new(),
         }
     }
 

@@ -97,14 +97,16 @@ fn a_redo_leaves_events_whose_pseudonym_a_subscription_would_hash_again() {
     };
     let at_subscription = |limit| file("", limit).replace("jq: '", &format!("{hashing} | ")) + keys;
 
-    let broker = millrace_tests::Broker::start();
-    let project = Checkout::new(broker.url(), "");
-    project.write("key", "a key of some length");
-    force(&project, &at_admission(9));
-    publish_kind(&broker.client(), "order", 6);
-    force(&project, &at_subscription(9));
-    force(&project, &at_subscription(3));
+    for lookup in ["keys", "renamed"] {
+        let broker = millrace_tests::Broker::start();
+        let project = Checkout::new(broker.url(), "");
+        project.write("key", "a key of some length");
+        force(&project, &at_admission(9));
+        publish_kind(&broker.client(), "order", 6);
+        force(&project, &at_subscription(9).replace("keys", lookup));
+        force(&project, &at_subscription(3).replace("keys", lookup));
 
-    assert_unknown(&redo(&project, ""), "after_admission", 2);
-    await_ready(&broker.client(), [6, 0, 0]);
+        assert_unknown(&redo(&project, ""), "after_admission", 2);
+        await_ready(&broker.client(), [6, 0, 0]);
+    }
 }

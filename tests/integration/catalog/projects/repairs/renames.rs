@@ -36,6 +36,35 @@ fn after_a_rename_a_redo_advises_the_move_and_not_a_deletion() {
 }
 
 #[test]
+fn half_of_a_move_is_not_redone_when_its_other_subscription_is_gone() {
+    let small =
+        |limit| format!("orders/small: {{jq: 'select(.total <= {limit})', to: {{queue: a}}}}");
+    let large = |name: &str, limit| {
+        format!("orders/{name}: {{jq: 'select(.total > {limit})', to: {{queue: b}}}}")
+    };
+
+    for successor in [Some("huge"), None] {
+        let (broker, project) = Checkout::applied(&routed(&[&small(3), &large("large", 3)]));
+        let client = broker.client();
+        force(&project, &routed(&[&small(9), &large("large", 9)]));
+        publish_kind(&client, "order", 6);
+        project.run("rollback").ok();
+        match successor {
+            Some(name) => force(&project, &routed(&[&small(3), &large(name, 3)])),
+            None => force(&project, &routed(&[&small(3)])),
+        };
+
+        let results = redo(&project, "2");
+        await_ready(&client, [6, 0, 0]);
+        if successor.is_some() {
+            assert!(!results["ways_on"].to_string().contains("--destroy"));
+            follow(&project, &results, "--from");
+            await_ready(&client, [4, 2, 0]);
+        }
+    }
+}
+
+#[test]
 fn the_redo_of_a_rename_changes_nothing() {
     let (broker, project) = Checkout::applied(&routed(&[&by_size(3, ".")]));
     let client = broker.client();

@@ -24,6 +24,9 @@ use crate::output::{self, Output};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Without a terminal, a long redo reports its progress this often.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Repairs one mistake: the change if it was rolled back, or what it replaced if it is in force. It
@@ -212,6 +215,7 @@ impl RedoArgs {
     ) -> Result<()> {
         let bar = output::progress(0, "events", "redoing");
         let mut advanced_at = Instant::now();
+        let mut reported_at = Instant::now();
         let mut announced = None;
 
         loop {
@@ -228,6 +232,11 @@ impl RedoArgs {
                         bar.finish_and_clear();
                         return Ok(());
                     };
+                    if bar.is_hidden() && reported_at.elapsed() >= PROGRESS_INTERVAL {
+                        reported_at = Instant::now();
+                        let total = bar.length().unwrap_or_default();
+                        failure::note(&format!("read {} of {total} events", bar.position()));
+                    }
                     tokio::time::sleep(pause.saturating_sub(began.elapsed())).await;
                     if step.processed > 0 {
                         advanced_at = Instant::now();

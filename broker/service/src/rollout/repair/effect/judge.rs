@@ -26,6 +26,12 @@ pub(super) struct Judge<'j> {
 }
 
 impl Judge<'_> {
+    /// Returns whether a subscription has sent fewer messages than its good side does.
+    pub(super) fn is_short(&self, subscription: usize) -> bool {
+        let [got, good] = [self.got, &self.sides.good].map(|outputs| outputs.of(subscription));
+        got.messages.len() < good.messages.len()
+    }
+
     /// `exists` says whether the subscription is in the routing in force.
     pub(super) fn verdict(&self, subscription: usize, exists: bool) -> Verdict {
         let Sides { bad, good } = self.sides;
