@@ -376,7 +376,9 @@ impl WireQueryResponse {
             QueryResponse::Redrives(redrives) => Self::Redrives(redrives),
             QueryResponse::LeasesOf(leases) => Self::LeasesOf(leases),
             QueryResponse::LastUse(at) => Self::LastUse(at),
-            QueryResponse::Trail(records) => trail::to_wire(records),
+            QueryResponse::Trail(records) => {
+                trail::plain(trail::to_wire(records)).map_or_else(Self::RedoTrail, Self::Trail)
+            }
             QueryResponse::Cursor(cursor, last) => Self::Cursor(cursor, last),
             QueryResponse::State(entries) => Self::State(entries),
             QueryResponse::Redos(redos) => Self::Redos(redos),

@@ -5,8 +5,6 @@ use millrace_model::base::digest::Digest;
 use millrace_model::{Revision, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::forward::WireQueryResponse;
-
 /// A record with the fields that it has in every format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct PlainRecord {
@@ -29,9 +27,7 @@ impl From<PlainRecord> for RedoRecord {
     }
 }
 
-/// Chooses the oldest form that holds the records.
-pub(super) fn to_wire(records: Vec<ChainedRecord>) -> WireQueryResponse {
-    let has_redo = records.iter().any(|chained| chained.record.redo.is_some());
+pub(super) fn to_wire(records: Vec<ChainedRecord>) -> Vec<RedoRecord> {
     let records = records.into_iter().map(|ChainedRecord { record, hash }| {
         let AuditEntry {
             sequence,
@@ -54,11 +50,18 @@ pub(super) fn to_wire(records: Vec<ChainedRecord>) -> WireQueryResponse {
         RedoRecord(plain, redo)
     });
 
-    if has_redo {
-        WireQueryResponse::RedoTrail(records.collect())
-    } else {
-        WireQueryResponse::Trail(records.map(|RedoRecord(plain, _)| plain).collect())
+    records.collect()
+}
+
+/// Returns the records in the form that every release reads, if that holds them.
+pub(super) fn plain(records: Vec<RedoRecord>) -> Result<Vec<PlainRecord>, Vec<RedoRecord>> {
+    if records.iter().any(|RedoRecord(_, redo)| redo.is_some()) {
+        return Err(records);
     }
+    Ok(records
+        .into_iter()
+        .map(|RedoRecord(plain, _)| plain)
+        .collect())
 }
 
 pub(super) fn from_wire(records: Vec<impl Into<RedoRecord>>) -> Vec<ChainedRecord> {
@@ -79,9 +82,14 @@ pub(super) fn from_wire(records: Vec<impl Into<RedoRecord>>) -> Vec<ChainedRecor
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::QueryResponse;
+    use serde::de::DeserializeOwned;
 
     use super::*;
+
+    fn transmitted<T: Serialize + DeserializeOwned>(sent: &T) -> T {
+        let bytes = postcard::to_stdvec(sent).expect("bytes");
+        postcard::from_bytes(&bytes).expect("the same form")
+    }
 
     #[test]
     fn audit_records_reach_another_node_with_or_without_a_redo() {
@@ -103,9 +111,11 @@ mod tests {
                 ChainedRecord::new(None, record)
             }));
 
-            let bytes = postcard::to_stdvec(&to_wire(records.clone())).expect("bytes");
-            let received: WireQueryResponse = postcard::from_bytes(&bytes).expect("a response");
-            assert!(matches!(received.into(), QueryResponse::Trail(read) if read == records));
+            let received = match plain(to_wire(records.clone())) {
+                Ok(sent) => from_wire(transmitted(&sent)),
+                Err(sent) => from_wire(transmitted(&sent)),
+            };
+            assert_eq!(received, records);
         }
     }
 }
