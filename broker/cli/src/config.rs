@@ -37,7 +37,9 @@ pub(crate) use listing::{Resources, all, list, read_resources, settings};
 use overwrite::Source;
 use pause::KeptPause;
 use prepared::Prepared;
-pub(crate) use project::{ApplyArgs, ChangesArgs, EndChangeArgs, PlanArgs, RedoArgs, TestArgs};
+pub(crate) use project::{
+    ApplyArgs, ChangesArgs, EndChangeArgs, PlanArgs, RedoArgs, RollbackArgs, TestArgs,
+};
 pub(crate) use project::{Push, PushOptions};
 use rounds::Refusals;
 pub use startup::{AppliedConfig, ApplyError, StartupConfig};

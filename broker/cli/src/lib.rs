@@ -73,7 +73,7 @@ pub enum Command {
     /// End the trial of a change, and give all events its new routing
     Promote(config::EndChangeArgs),
     /// Restore the routing from before a change, on trial or promoted
-    Rollback(config::EndChangeArgs),
+    Rollback(config::RollbackArgs),
     /// Correct the events that a bad or replaced routing handled
     Redo(config::RedoArgs),
     /// Manage topics, which events are published to
@@ -171,7 +171,7 @@ impl Command {
             Self::Changes(args) => args.run().await,
             Self::Promote(args) => args.promote().await,
             Self::Redo(args) => args.run().await,
-            Self::Rollback(args) => args.roll_back().await,
+            Self::Rollback(args) => args.run().await,
             Self::Topic(args) => args.run().await,
             Self::Queue(args) => args.run().await,
             Self::Subscription(args) => args.run().await,

@@ -16,11 +16,12 @@ mod queue;
 mod sides;
 mod sizes;
 mod ties;
+mod undo;
 mod uses;
 mod versions;
 
 pub use archive::{ArchiveUse, FormerSubscription, WholeEntry};
-pub use changes::{ChangeCursor, ChangeMember, Changes, RedoTotals, RoutingChange};
+pub use changes::{ChangeCursor, ChangeMember, Changes, Interruption, RedoTotals, RoutingChange};
 pub use lookups::{LookupUse, PinRole};
 pub use movable::Movable;
 pub use moves::{MoveCause, MoveRequest};

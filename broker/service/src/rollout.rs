@@ -7,6 +7,7 @@
 pub(crate) mod backtest;
 pub(crate) mod changes;
 pub(crate) mod deployments;
+pub(crate) mod guard;
 mod impact;
 mod lookup_changes;
 pub(crate) mod redo;

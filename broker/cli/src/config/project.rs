@@ -33,7 +33,7 @@ mod upload;
 mod verdict;
 mod yaml;
 
-pub(crate) use changes::{ChangesArgs, EndChangeArgs, RedoArgs};
+pub(crate) use changes::{ChangesArgs, EndChangeArgs, RedoArgs, RollbackArgs};
 pub(crate) use command::{ApplyArgs, PlanArgs, TestArgs};
 pub(super) use file::{FILE_BYTES_MAX, Project, check_name};
 pub(super) use overwrite::overwrite;

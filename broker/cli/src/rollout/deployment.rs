@@ -86,7 +86,8 @@ pub(crate) struct DeployArgs {
     /// Initial state of the new version of a stateful plugin [default: keep]
     #[arg(long, value_enum)]
     state: Option<OldState>,
-    /// Accept a permission that the new version adds; repeatable
+    /// Accept a permission that the new version adds, or let the guard pass an `outage` or failures
+    /// on all events of a type (`guard_exceeded`); repeatable
     #[arg(long, value_name = "PERMISSION")]
     accept: Vec<String>,
     #[command(flatten)]

@@ -59,6 +59,16 @@ pub(crate) fn own_full_score(node: &Node, deployment: DeploymentId) -> Reply {
     }
 }
 
+pub(crate) fn own_guard_score(node: &Node, deployment: DeploymentId) -> Reply {
+    let mut score = own_score(node, deployment);
+    Reply::GuardScore {
+        newly_failed: score.newly_failed,
+        timers: score.timers,
+        hazards: std::mem::take(&mut score.hazards),
+        score: Box::new(score),
+    }
+}
+
 /// The plugin logs of all members, by node; `None` for an unreachable one.
 pub(crate) async fn logs(node: &Node, query: LogQuery) -> BTreeMap<u64, Option<NodeLog>> {
     let local = own_log(node, &query);
@@ -89,6 +99,17 @@ pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u6
             timers,
             ..score
         }),
+        Reply::GuardScore {
+            score,
+            newly_failed,
+            timers,
+            hazards,
+        } => Some(Score {
+            newly_failed,
+            timers,
+            hazards,
+            ..*score
+        }),
         // Older nodes count only totals, whose difference is a lower bound.
         Reply::Score(score) => Some(Score {
             newly_failed: score.to.failed.saturating_sub(score.from.failed),
@@ -97,9 +118,12 @@ pub(crate) async fn scores(node: &Node, deployment: DeploymentId) -> BTreeMap<u6
         _ => None,
     };
 
-    let request = match node.catalog().has(Feature::MoveQueries) {
-        true => Request::FullScore(deployment),
-        false => Request::Score(deployment),
+    let request = if node.catalog().has(Feature::Guards) {
+        Request::GuardScore(deployment)
+    } else if node.catalog().has(Feature::MoveQueries) {
+        Request::FullScore(deployment)
+    } else {
+        Request::Score(deployment)
     };
     collect_from_members(node, local, request, read).await
 }
@@ -164,6 +188,10 @@ pub(crate) async fn push_attempts(
         Request::PushAttempts(queue)
     };
     collect_from_members(node, local, request, read).await
+}
+
+pub(crate) fn own_push_attempts(node: &Node, queue: QueueId) -> Reply {
+    Reply::PushAttempts(node.options().push_status.history(queue))
 }
 
 pub(crate) fn own_pushed_events(node: &Node, queue: QueueId) -> Reply {
@@ -240,6 +268,12 @@ pub(crate) fn own_change_score(node: &Node, step: Revision) -> Reply {
     Reply::ChangeScore(Box::new(node.options().change_scores.get(step)))
 }
 
+pub(crate) fn own_member_scores(node: &Node, step: Revision) -> Reply {
+    let mut score = node.options().change_scores.get(step);
+    let members = std::mem::take(&mut score.members);
+    Reply::MemberScores(Box::new(score), members)
+}
+
 /// The scores of a change's step on all members, by node; `None` for an unreachable one.
 pub(crate) async fn change_scores(
     node: &Node,
@@ -248,9 +282,16 @@ pub(crate) async fn change_scores(
     let local = node.options().change_scores.get(step);
     let read = |reply| match reply {
         Reply::ChangeScore(score) => Some(*score),
+        Reply::MemberScores(score, members) => Some(ChangeScore { members, ..*score }),
         _ => None,
     };
-    collect_from_members(node, local, Request::ChangeScore(step), read).await
+
+    let request = if node.catalog().has(Feature::Guards) {
+        Request::MemberScores(step)
+    } else {
+        Request::ChangeScore(step)
+    };
+    collect_from_members(node, local, request, read).await
 }
 
 /// The link activity of this node, as a reply to a peer.

@@ -35,7 +35,7 @@ use millrace_model::observe::refusals::{RefusalCounts, RefusalsByTopic};
 use millrace_model::observe::report::Report;
 use millrace_model::ports::{GroupStatus, LeasedEvent};
 use millrace_model::rollout::backtest::BacktestsWanted;
-use millrace_model::rollout::change::{Acceptance, ChangeScore};
+use millrace_model::rollout::change::{Acceptance, ChangeScore, Hazards};
 use millrace_model::rollout::redo::RedoTask;
 use millrace_model::rollout::score::{DeploymentId, Score, TimerScore};
 use millrace_model::{
@@ -148,6 +148,10 @@ pub(crate) enum Request {
     ResumePushes(QueueId),
     /// The publishes that were recently refused whole. Since format 6.
     Refusals,
+    /// As [`Request::FullScore`], with the timers and total losses. Since format 7.
+    GuardScore(DeploymentId),
+    /// As [`Request::ChangeScore`], with the score of each member. Since format 7.
+    MemberScores(Revision),
 }
 
 impl Request {
@@ -276,6 +280,13 @@ pub(crate) enum Reply {
     PushedEvents(PushHistory, Vec<Option<String>>),
     PushesResumed,
     Refusals(RefusalsByTopic),
+    GuardScore {
+        score: Box<Score>,
+        newly_failed: u64,
+        timers: TimerScore,
+        hazards: Hazards,
+    },
+    MemberScores(Box<ChangeScore>, BTreeMap<SubscriptionId, Score>),
 }
 
 /// The wire form of a [`QueryResponse`]. The catalog and audits are never sent.

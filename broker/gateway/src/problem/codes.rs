@@ -194,8 +194,8 @@ pub const CODES: &[Code] = &[
         .fix("`millrace changes NUMBER` shows its outcome."),
     code(409, "change_open", "A change on the same topics is on trial, or subscriptions still process its events.")
         .fix("`millrace changes NUMBER` shows what it waits for. `millrace promote` or `millrace rollback` ends a trial."),
-    code(409, "change_superseded", "The change was edited later. A rollback would give a routing that nobody wrote, and a redo cannot tell whether it was a mistake or a fix.")
-        .fix("`millrace changes` lists the later changes. Roll back the latest, or apply the routing that you want. Give a redo `--mistake` or `--fix`."),
+    code(409, "change_superseded", "A member of the change was edited later, so a rollback would give a routing that nobody wrote, and a redo cannot tell whether it was a mistake or a fix. Or there is an objection to the rollback.")
+        .fix("`millrace changes` lists the later changes. Roll back the latest, apply the routing that you want, or add the `--accept` that `detail` names. Give a redo `--mistake` or `--fix`."),
     code(409, "cluster_conflict", "The current cluster membership does not allow the change.")
         .fix("`detail` gives the reason; `millrace cluster status` shows the members."),
     code(409, "consent_needed", "The plugin version needs more permissions than the current one, and `accept` does not list them all.")

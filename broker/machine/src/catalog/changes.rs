@@ -8,6 +8,7 @@ mod members;
 pub(super) mod records;
 mod scope;
 mod self_contained;
+mod way_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use millrace_model::auth::access::{AccessRequest, Action};
 use millrace_model::catalog::{ChangeMember, RoutingChange, StoredMember};
 use millrace_model::log::command::{ChangeAction, Expect, MemberWrite, OpenChange, UpdateChange};
 use millrace_model::rollout::change::{ChangeState, MemberConfig, Transition};
-use millrace_model::{Account, Outcome, Refusal};
+use millrace_model::{Account, Outcome, Refusal, SubscriptionId};
 
 use super::{CatalogEdit, ChangeResult, check_precondition};
 pub(super) use members::MemberPut;
@@ -78,6 +79,12 @@ impl CatalogEdit<'_> {
 
         let names = Vec::from_iter(members.iter().map(|member| &member.name));
         let entries = self.entry_topics(&names);
+        if let Some(judged) = open.clears_way {
+            let topics = names.iter().map(|name| &name.topic);
+            let obstacles = self.catalog.open_changes_before(topics);
+            let reason = format!("it was in the way of change {}, a revert", change.number);
+            self.clear_way(&obstacles, judged, &reason)?;
+        }
         self.check_entries(&entries)?;
         self.check_no_later_change(open, &entries)?;
 
@@ -115,6 +122,7 @@ impl CatalogEdit<'_> {
             promoted: None,
             score: None,
             redone: None,
+            interruption: None,
             entries: BTreeSet::new(),
             cursors: BTreeMap::new(),
             bytes: 0,
@@ -220,11 +228,15 @@ impl CatalogEdit<'_> {
                 "rollback"
             }
             (ChangeAction::RollBack, Promoted) => {
-                self.reopen(&mut change, before, &names)?;
+                if let Some(obstacle) = self.catalog.obstacle_to_undo(before) {
+                    return Err(before.refuse_undo(&obstacle));
+                }
+                self.reopen(&mut change, &names)?;
                 change.state = RolledBack;
                 source = Source::Record;
                 "rollback"
             }
+            (ChangeAction::Undo(judged), Promoted) => return self.undo(change, *judged),
             (ChangeAction::Close, Promoted | RolledBack) => {
                 self.close(before, &names);
                 return Ok(());
@@ -237,8 +249,18 @@ impl CatalogEdit<'_> {
     }
 
     /// Writes the members of a change whose state is new, and stores it.
-    fn carry_out(&mut self, mut change: RoutingChange, source: Source<'_>) -> Result<(), Refusal> {
+    fn carry_out(&mut self, change: RoutingChange, source: Source<'_>) -> Result<(), Refusal> {
         let members = Arc::clone(&change.members);
+        self.carry_out_with(change, &members, source)
+    }
+
+    /// As [`Self::carry_out`], with other rules for the members than those on record.
+    fn carry_out_with(
+        &mut self,
+        mut change: RoutingChange,
+        members: &BTreeMap<SubscriptionId, ChangeMember>,
+        source: Source<'_>,
+    ) -> Result<(), Refusal> {
         let names = Vec::from_iter(members.values().map(|member| &member.name));
         change.is_open = change.state == ChangeState::Running || !change.cursors.is_empty();
 

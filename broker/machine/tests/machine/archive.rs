@@ -115,6 +115,7 @@ impl Run {
                 expect: Expect::Any,
             };
             let open = OpenChange {
+                clears_way: None,
                 account: Account::default(),
                 project: None,
                 after: None,

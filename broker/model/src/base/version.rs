@@ -196,6 +196,9 @@ pub enum Feature {
     /// subscriptions whole. A redo records the revision of each decision and its counts, and keeps
     /// the order of FIFO keys.
     Repairs,
+    /// A deployment has the terms of a change's trial, and nodes report the same evidence for both.
+    /// A rollback or revert ends the trials in its way.
+    Guards,
 }
 
 impl Feature {
@@ -204,7 +207,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::Repairs => FormatVersion(7),
+            Self::Repairs | Self::Guards => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

@@ -55,9 +55,19 @@ pub struct RoutingChange {
     /// What its redos have done, if they have done anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redone: Option<RedoTotals>,
+    /// Why its trial was ended, if that was no judgement of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interruption: Option<Interruption>,
     /// The members by id, which for a topic is its admission id. They have a row of their own.
     #[serde(skip)]
     pub members: Arc<BTreeMap<SubscriptionId, ChangeMember>>,
+}
+
+/// The end of a trial that was in the way of a rollback or an urgent revert.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Interruption {
+    /// Whether cursors could still have events of its new side, which then got the routing in force.
+    pub cuts_backlog: bool,
 }
 
 /// The sums over all redos of a change.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use super::{Catalog, ProjectRecord, RoutingChange, Subscription, Topic};
 use crate::base::id::{QueueId, Revision, SubscriptionId};
 use crate::base::name::Name;
-use crate::config::pipeline::PluginBinding;
 use crate::config::routing::DestinationRef;
 use crate::rollout::change::{ChangeState, MemberConfig, MemberName, Membership, Rules};
 
@@ -233,22 +232,6 @@ impl Catalog {
         queues
     }
 
-    /// Describes a later change in force on one of the paths of a change, if there is one.
-    /// Needs the whole catalog.
-    #[must_use]
-    pub fn later_change(&self, change: &RoutingChange) -> Option<String> {
-        let later = self.changes.of(change.account).find(|other| {
-            other.number > change.number
-                && other.state != ChangeState::RolledBack
-                && self.share_a_path(change, other)
-        })?;
-
-        let number = later.number;
-        Some(format!(
-            "change {number} has changed one of its paths since"
-        ))
-    }
-
     /// Returns whether two changes have a member in common, or one has a member behind a member of
     /// the other. Needs the whole catalog.
     #[must_use]
@@ -288,47 +271,5 @@ impl Catalog {
             }
         }
         attempts
-    }
-
-    /// Says why undoing a promoted change would give a routing that nobody wrote, if it would.
-    /// Needs the whole catalog.
-    #[must_use]
-    pub fn obstacle_to_undo(&self, change: &RoutingChange) -> Option<String> {
-        if let Some(later) = self.later_change(change) {
-            return Some(later);
-        }
-
-        for member in change.members.values() {
-            let stored = self.member(&member.name);
-            let rules = stored.as_ref().and_then(StoredMember::rules);
-            let has_trial = stored.is_some_and(|stored| stored.config.canary().is_some());
-            if has_trial || (rules != member.new && rules != member.old) {
-                return Some(format!("{} was changed by hand since", member.name));
-            }
-        }
-
-        let reader = self.later_reader(change)?;
-        Some(format!(
-            "{reader} was created since, and may rely on the new plugins"
-        ))
-    }
-
-    /// Finds a subscription that was added by hand, or for a link, behind a change's new plugins.
-    fn later_reader(&self, change: &RoutingChange) -> Option<MemberName> {
-        fn stages(rules: Option<&Rules>) -> Option<&[PluginBinding]> {
-            rules.map(|rules| &rules.version.stages[..])
-        }
-        let members = change.members.values();
-        let rewriting =
-            members.filter(|member| stages(member.old.as_ref()) != stages(member.new.as_ref()));
-
-        let topics = self.downstream(rewriting.map(|member| &member.name));
-        topics.into_iter().find_map(|topic| {
-            let mut readers = self.topics.get(topic)?.subscriptions.values();
-            let reader = readers.find(|reader| {
-                reader.membership.is_none() && reader.settings.created_at > change.latest.at
-            })?;
-            Some(MemberName::new(topic, Some(&reader.name)))
-        })
     }
 }

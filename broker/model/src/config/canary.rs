@@ -12,6 +12,8 @@ use crate::filter::FilterConfig;
 use crate::limit;
 use crate::problem::{self, Problem};
 
+const ACCEPT_BYTES_MAX: u64 = 64 << 10;
+
 /// A version that is tested on a share of the events, or alongside the current one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -61,6 +63,16 @@ pub struct Canary {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<u32>, required = false, max_items = 10)]
     pub steps: Vec<u8>,
+    /// After this many seconds, a step is judged even without the guard's `min_events`.
+    #[serde(default, deserialize_with = "crate::whole::optional")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 4_294_967_295_u32)]
+    pub step_seconds_max: Option<u32>,
+    /// What the guard lets pass: `outage`, or `guard_exceeded` for failures on all events of a
+    /// type. `:NAME` limits each to one resource.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub accept: Vec<String>,
 }
 
 impl Canary {
@@ -78,6 +90,8 @@ impl Canary {
             migrates: false,
             fallback: false,
             steps: Vec::new(),
+            step_seconds_max: None,
+            accept: Vec::new(),
         }
     }
 
@@ -116,6 +130,12 @@ impl Canary {
     #[must_use]
     pub fn needs_versions(&self) -> bool {
         self.filter.is_some() || self.fallback || !self.steps.is_empty()
+    }
+
+    /// Whether it has a setting that requires [`crate::Feature::Guards`].
+    #[must_use]
+    pub fn needs_guards(&self) -> bool {
+        self.step_seconds_max.is_some() || !self.accept.is_empty()
     }
 
     /// The plugins of the version, in order.
@@ -189,6 +209,7 @@ impl Canary {
         let filter_problems = filter.map(FilterConfig::problems).unwrap_or_default();
         problems.extend(problem::below("/canary", filter_problems));
 
+        problems.extend(accept_problems("/canary/accept", &self.accept));
         problems.extend(steps_problem("/canary/steps", &self.steps));
         if !self.steps.is_empty() && (self.share_percent == 0 || self.guard.seconds.is_none()) {
             let detail = "steps require a share above 0, and a guard with `seconds`";
@@ -214,4 +235,11 @@ pub fn steps_problem(pointer: &str, steps: &[u8]) -> Option<Problem> {
             format!("must be up to {count_max} rising shares from 1 to 100, such as 10, 50, 100");
         Problem::new(pointer, "out_of_range", detail)
     })
+}
+
+/// Limits the objections that a trial accepts, since they are stored with each of its steps.
+#[must_use]
+pub fn accept_problems(pointer: &str, accept: &[String]) -> Vec<Problem> {
+    let bytes: usize = accept.iter().map(|word| word.len() + 1).sum();
+    problem::out_of_range([(pointer, bytes as u64, 0, ACCEPT_BYTES_MAX)]).collect()
 }

@@ -17,9 +17,10 @@ use crate::auth::audit::Actor;
 use crate::base::id::Revision;
 use crate::config::canary::Canary;
 use crate::config::guard::Guard;
+use crate::config::routing::Routing;
 use crate::rollout::deployment::{Deploy, Mode};
 use crate::time::Timestamp;
-pub use hazard::{Hazards, OUTAGE_EVENTS_MIN, is_accepted};
+pub use hazard::{Hazards, OUTAGE_EVENTS_MIN, concerns_guard, is_accepted};
 pub use member::{MemberConfig, MemberName, Membership, OtherSide, Rules};
 pub use redo::{AdmissionChoice, ChangeRedo, ChangeRedoStep, ChangeRole, RedoneQueue};
 pub use score::{ChangeScore, ChangeScores, Failures, Trace, TracedDecision, TracedTopic};
@@ -80,6 +81,27 @@ pub struct TrialTerms {
     pub accept: Vec<String>,
 }
 
+impl TrialTerms {
+    /// The terms of a deployment's trial.
+    #[must_use]
+    pub fn of(canary: &Canary) -> Self {
+        let plain = Canary::of(
+            Routing::default(),
+            canary.share_percent,
+            canary.guard.clone(),
+        );
+        Self {
+            canary: Canary {
+                fallback: canary.fallback,
+                steps: canary.steps.clone(),
+                ..plain
+            },
+            step_seconds_max: canary.step_seconds_max,
+            accept: canary.accept.clone(),
+        }
+    }
+}
+
 /// How the new side of a change replaces the old one. The fields are those of a deployment.
 #[derive(Clone, Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -103,8 +125,10 @@ pub struct TrialOptions {
     #[schema(maximum = 4_294_967_295_u32)]
     pub step_seconds_max: Option<u32>,
     /// What the guard lets pass: `outage`, or `guard_exceeded` for failures on all events of a
-    /// type. `:NAME` limits each to one resource.
+    /// type. `:NAME` limits each to one resource. With `urgent`, also `exposed` and `mixed`.
     pub accept: Vec<String>,
+    /// Whether a switch that reverts its members ends the open changes in its way.
+    pub urgent: bool,
 }
 
 impl TrialOptions {

@@ -319,6 +319,10 @@ pub struct Deploy {
     #[serde(default)]
     #[schema(value_type = Option<Vec<u32>>, max_items = 10)]
     pub steps: Option<Vec<u8>>,
+    /// After this many seconds, a step is judged even without the guard's `min_events`.
+    #[serde(default, deserialize_with = "crate::whole::optional")]
+    #[schema(maximum = 4_294_967_295_u32)]
+    pub step_seconds_max: Option<u32>,
     /// Assigns all pending timers to the version, also those that it does not fit. Their outputs
     /// can then miss a redaction that has moved.
     #[serde(default)]
@@ -330,7 +334,7 @@ pub struct Deploy {
     #[serde(default)]
     pub state: OldState,
     /// The additional permissions of the new version ([`Permissions::added`]) that the caller
-    /// accepts.
+    /// accepts, and what the guard lets pass, as in a canary.
     #[serde(default)]
     pub accept: Vec<String>,
 }

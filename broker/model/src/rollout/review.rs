@@ -11,7 +11,7 @@ use crate::base::name::Name;
 use crate::config::guard::Guard;
 
 /// A change to review. The requests of the dry run write its new side.
-#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReviewRequest {
     /// The topics and subscriptions that change together.
@@ -77,7 +77,7 @@ pub struct RolloutOptions {
     /// Whether an event on which the new routing fails gets the old result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback: Option<bool>,
-    /// For a change: after this many seconds, a step is judged even on few events.
+    /// After this many seconds, a step is judged even on few events.
     #[serde(deserialize_with = "crate::whole::optional")]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 4_294_967_295_u32)]
@@ -94,6 +94,10 @@ pub struct RolloutOptions {
     /// The accepted permissions and objections.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub accept: Vec<String>,
+    /// In a verdict: whether the change is a revert that ends the open changes in its way.
+    #[serde(skip_serializing_if = "std::ops::Not::not", skip_deserializing)]
+    #[schema(required = false, read_only)]
+    pub urgent: bool,
 }
 
 impl RolloutOptions {
@@ -132,6 +136,7 @@ impl RolloutOptions {
             fallback: self.fallback,
             step_seconds_max: self.step_seconds_max,
             accept: self.accept.clone(),
+            urgent: self.urgent,
         }
     }
 }

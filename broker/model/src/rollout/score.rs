@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use crate::base::id::SubscriptionId;
 use crate::config::guard::Guard;
 use crate::observe::report::Counts;
+use crate::rollout::change::Hazards;
 
 impl Guard {
     /// Whether there are enough events to judge by.
@@ -147,6 +148,9 @@ pub struct Score {
     /// The timers among the events. Peers send them in the same way.
     #[serde(skip)]
     pub timers: TimerScore,
+    /// The total losses among the events. Peers send them in the same way.
+    #[serde(skip)]
+    pub hazards: Hazards,
 }
 
 /// The timers that fired in the new version.
@@ -182,6 +186,7 @@ impl Score {
         self.timers.inherited += other.timers.inherited;
         self.timers.drifted += other.timers.drifted;
         self.timers.newly_failed += other.timers.newly_failed;
+        self.hazards.add(&other.hazards);
         self.is_impure |= other.is_impure;
         for (own, others) in [(&mut self.from, &other.from), (&mut self.to, &other.to)] {
             own.failed += others.failed;

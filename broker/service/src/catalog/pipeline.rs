@@ -209,6 +209,10 @@ pub(crate) fn check_format(
 
 /// Refuses the options of a canary that the format of the cluster cannot store.
 pub(crate) fn check_canary_format(catalog: &Catalog, canary: &Canary) -> Result<(), ServiceError> {
+    if canary.needs_guards() {
+        let what = "a deployment with `step_seconds_max` or accepted objections";
+        check_feature(catalog, Feature::Guards, what)?;
+    }
     if !canary.needs_versions() {
         return Ok(());
     }

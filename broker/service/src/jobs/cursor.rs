@@ -4,6 +4,7 @@ mod draft;
 mod migrate;
 mod pace;
 mod run;
+mod scoring;
 mod sides;
 mod state;
 mod step;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use millrace_model::catalog::Catalog;
+use millrace_model::catalog::{Catalog, Subscription};
 use millrace_model::config::pipeline::{PluginBinding, label};
 use millrace_model::config::plugin::World;
 use millrace_model::jobs::cursor::Cursor;
@@ -163,7 +163,7 @@ impl StepMemory {
 
     /// Returns a copy-on-write view of the state for another version. Keys that this version has
     /// not written have the values that the deciding version committed.
-    fn copied(&self) -> Self {
+    pub(crate) fn copied(&self) -> Self {
         Self {
             committed: self.committed.clone(),
             is_copy: true,
@@ -469,6 +469,17 @@ pub(crate) fn is_stateful(catalog: &Catalog, stages: &[PluginBinding]) -> bool {
         .iter()
         .filter_map(|stage| catalog.plugin(&stage.name, &stage.version));
     versions.any(|version| version.description.world == World::Stateful)
+}
+
+/// Returns whether a subscription keeps state on either side of an open change.
+pub(crate) fn is_stateful_on_a_side(
+    catalog: &Catalog,
+    subscription: &Arc<Subscription>,
+    change: u64,
+) -> bool {
+    let sides = [None, Some(change)].map(|side| subscription.on_side(side));
+    let mut sides = sides.iter().flatten();
+    sides.any(|side| is_stateful(catalog, side.settings.config.stages()))
 }
 
 /// Returns whether a version has a stage with timers.

@@ -11,6 +11,7 @@ mod retry;
 mod rules;
 
 mod results;
+mod scoring;
 mod size;
 mod trial;
 
@@ -36,10 +37,11 @@ use crate::messaging::event::CheckedEvent;
 use crate::{Incoming, Messaging, Options, Permit, Principal, Refused, ServiceError};
 
 pub(crate) use commit::{EventHeader, late_delivery_error, to_routed};
-pub(crate) use comparison::{Comparisons, count_path};
+pub(crate) use comparison::Comparisons;
 pub(crate) use outcome::EventOutcome;
 pub(crate) use repeat::EarlyLookups;
 pub(crate) use results::{PendingResult, deduplication, pending, refused, results};
+pub(crate) use scoring::{MemberScorer, count_path};
 pub(crate) use trial::{Pass, Trial};
 
 /// The result of one event.

@@ -1,17 +1,17 @@
 //! Lists, promotes, rolls back and closes changes of routing.
 
-mod guard;
+mod driver;
 pub(crate) mod open;
 
 use std::sync::Arc;
 
+use futures::future::OptionFuture;
 use millrace_model::auth::access::AccessRequest;
 use millrace_model::catalog::{ChangeMember, RoutingChange};
-use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::Canary;
 use millrace_model::log::command::{CatalogCommand, ChangeAction, UpdateChange};
 use millrace_model::rollout::change::{
-    Acceptance, ChangeScore, ChangeState, MemberConfig, MemberName, Side, TrialTerms,
+    Acceptance, ChangeState, MemberConfig, MemberName, Side, TrialTerms,
 };
 use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::rollout::score::Score;
@@ -45,10 +45,13 @@ pub struct ChangeStatus {
     pub is_readable: bool,
     /// The score of its running step, if that was asked for.
     pub score: Option<Score>,
-    /// The readable cursors that keep it open after its end, if that was asked for.
+    /// The readable cursors that hold its step, or keep it open after its end, if that was asked
+    /// for.
     pub waits_for: Vec<MemberName>,
     /// The rolled-back changes that its redo includes, newest first, if that was asked for.
     pub attempts: Vec<Arc<RoutingChange>>,
+    /// The trials that were in its way, if that was asked for.
+    pub interrupted: Vec<Arc<RoutingChange>>,
 }
 
 impl Rollout<'_> {
@@ -76,6 +79,7 @@ impl Rollout<'_> {
             score: None,
             waits_for: Vec::new(),
             attempts: Vec::new(),
+            interrupted: Vec::new(),
         };
         Ok(readable.take(limit).map(status).collect())
     }
@@ -97,6 +101,7 @@ impl Rollout<'_> {
     }
 
     /// Steps, promotes, rolls back or closes a change. A repeated request changes nothing.
+    /// `accept` has the objections to a rollback that the caller overrides.
     ///
     /// # Errors
     /// `change_not_found`, `change_ended`, `change_open`, `change_superseded`, `forbidden`,
@@ -107,6 +112,7 @@ impl Rollout<'_> {
         number: u64,
         action: ChangeAction,
         reason: Option<String>,
+        accept: &[String],
     ) -> Result<ChangeStatus, ServiceError> {
         check_reason(reason.as_deref())?;
 
@@ -117,10 +123,15 @@ impl Rollout<'_> {
                 break;
             }
 
-            let result = if change.is_self_contained {
+            let mut action = action.clone();
+            if action == ChangeAction::RollBack && change.state == ChangeState::Promoted {
+                action = Box::pin(self.judge_rollback(principal, &change, accept)).await?;
+            }
+
+            let result = if change.is_self_contained && !matches!(action, ChangeAction::Undo(_)) {
                 Box::pin(self.end_self_contained(principal, &change, &action, reason.clone())).await
             } else {
-                self.commit_action(principal, &change, action.clone(), reason.clone())
+                self.commit_action(principal, &change, action, reason.clone())
                     .await
             };
             match result {
@@ -161,7 +172,7 @@ impl Rollout<'_> {
             None if next.routing() == current.routing() => ChangeAction::RollBack,
             _ => return Ok(false),
         };
-        self.update_change(principal, member.change, action, cause.reason.clone())
+        self.update_change(principal, member.change, action, cause.reason.clone(), &[])
             .await?;
         Ok(true)
     }
@@ -190,46 +201,47 @@ impl Rollout<'_> {
         number: u64,
     ) -> Result<ChangeStatus, ServiceError> {
         let change = self.find_change(number).await?;
-        let mut score = None;
-        let mut waits_for = Vec::new();
-
-        if change.state == ChangeState::Running && change.is_self_contained {
+        let evidence = if change.state == ChangeState::Running && change.is_self_contained {
             let member = self.only_member(&change).ok();
-            score = self
-                .catalog()
-                .score(member.and_then(|member| member.on_trial()))
-                .await;
-        } else if change.state == ChangeState::Running {
-            score = Some(self.change_score(&change).await.overall());
-        } else if change.is_open {
-            waits_for = self.lagging_cursors(&change).await;
-            waits_for
-                .iter_mut()
-                .for_each(|name| change.account.shorten(name));
-            waits_for.retain(|name| self.auth().may_get(principal, name.resource()));
-        }
+            OptionFuture::from(
+                member
+                    .as_ref()
+                    .map(|member| self.deployment_evidence(member)),
+            )
+            .await
+            .flatten()
+        } else {
+            self.change_evidence(&change).await
+        };
+
+        let score = evidence.as_ref().map(|evidence| evidence.score.overall());
+        let mut waits_for = match evidence {
+            Some(evidence) => evidence.behind,
+            None if change.is_open => self.lagging_cursors(&change).await,
+            None => Vec::new(),
+        };
+        waits_for
+            .iter_mut()
+            .for_each(|name| change.account.shorten(name));
+        waits_for.retain(|name| self.auth().may_get(principal, name.resource()));
 
         let catalog = self.context.full_catalog();
         let attempts = catalog.attempts_before(&change).into_iter();
+        let interrupted = catalog.changes.of(change.account).filter(|other| {
+            other.interruption.is_some()
+                && change.interruption.is_none()
+                && [&change.opened, &change.latest]
+                    .map(|step| step.revision)
+                    .contains(&other.latest.revision)
+        });
         Ok(ChangeStatus {
             attempts: attempts.cloned().collect(),
+            interrupted: interrupted.cloned().collect(),
             is_readable: self.auth().may_read_change(principal, &change),
             change,
             score,
             waits_for,
         })
-    }
-
-    /// Returns the score of the running step, summed over all nodes that respond.
-    async fn change_score(self, change: &RoutingChange) -> ChangeScore {
-        let by_node = self
-            .state
-            .reports
-            .change_scores(change.latest.revision)
-            .await;
-        let mut sum = ChangeScore::default();
-        by_node.values().flatten().for_each(|score| sum.add(score));
-        sum
     }
 
     /// Returns the score of a running deployment, which for a member is that of its change.
@@ -254,7 +266,7 @@ impl Rollout<'_> {
         }
 
         // The shared secret of an old key may have been retired since the promotion.
-        if change.state == ChangeState::Promoted && action == ChangeAction::RollBack {
+        if change.state == ChangeState::Promoted && action != ChangeAction::Close {
             let catalog = self.context.full_catalog();
             let old_rules = change.members.values().flat_map(|member| &member.old);
             for stage in old_rules.flat_map(|rules| rules.version.stages.iter()) {
@@ -347,7 +359,7 @@ impl Rollout<'_> {
 
         let side = match action {
             ChangeAction::Step(_) | ChangeAction::Promote => Side::New,
-            ChangeAction::RollBack => Side::Old,
+            ChangeAction::RollBack | ChangeAction::Undo(_) => Side::Old,
             ChangeAction::Close => change.state.in_force(),
         };
         for member in change.members.values() {
@@ -408,23 +420,14 @@ fn next_terms(change: &RoutingChange, shown: Option<&Canary>, wanted: &Canary) -
         _ => wanted.fallback,
     };
 
-    TrialTerms {
-        canary: Canary {
-            fallback,
-            steps: wanted.steps.clone(),
-            ..Canary::of(
-                Routing::default(),
-                wanted.share_percent,
-                wanted.guard.clone(),
-            )
-        },
-        step_seconds_max: None,
-        accept: change
-            .trial
-            .iter()
-            .flat_map(|terms| terms.accept.clone())
-            .collect(),
-    }
+    let mut terms = TrialTerms::of(wanted);
+    terms.canary.fallback = fallback;
+    let accepted = change.trial.iter().flat_map(|stored| &stored.accept);
+    terms
+        .accept
+        .retain(|word| !accepted.clone().any(|stored| stored == word));
+    terms.accept.splice(0..0, accepted.cloned());
+    terms
 }
 
 /// Returns whether a change is already as an action would leave it, and refuses an impossible one.
@@ -433,9 +436,9 @@ fn is_done(change: &RoutingChange, action: &ChangeAction) -> Result<bool, Servic
 
     match (action, change.state) {
         (ChangeAction::Step(terms), Running) => Ok(change.trial.as_ref() == Some(terms)),
-        (ChangeAction::Promote, Running) | (ChangeAction::RollBack, Running | Promoted) => {
-            Ok(false)
-        }
+        (ChangeAction::Promote, Running)
+        | (ChangeAction::RollBack, Running | Promoted)
+        | (ChangeAction::Undo(_), _) => Ok(false),
         (ChangeAction::Promote, Promoted) | (ChangeAction::RollBack, RolledBack) => Ok(true),
         (ChangeAction::Close, Promoted | RolledBack) => Ok(!change.is_open),
         (ChangeAction::Close, Running) => Err(still_running(change.number)),

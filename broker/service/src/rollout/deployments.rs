@@ -1,13 +1,14 @@
 //! Deploys a plugin version to a subscription or to a topic's admission (switch, canary or shadow),
 //! and promotes it or rolls it back.
 
-mod guard;
+mod driver;
 mod history;
 mod rollback;
 
 use millrace_model::config::pipeline::label;
 use millrace_model::config::plugin::World;
 use millrace_model::config::routing::Routing;
+use millrace_model::rollout::change::concerns_guard;
 use millrace_model::rollout::deployment::{
     Deploy, Deployment, DeploymentDetails, Mode, OldState, Permissions,
 };
@@ -22,7 +23,6 @@ use crate::catalog::pipeline::{check_admission_format, check_destinations_format
 use crate::messaging::plugin_state::{check_not_migrating, has_timers};
 use crate::{PluginTarget, Precondition, Principal, Rollout, ServiceError, SubscriptionName};
 
-pub(crate) use guard::GuardDecision;
 pub use history::{DeploymentEnd, DeploymentStatus};
 
 /// Selects a deployment of a history.
@@ -103,9 +103,11 @@ impl Rollout<'_> {
         drop(catalog);
 
         let to = current.destinations();
+        let mut consents = request.accept.clone();
+        consents.retain(|word| !concerns_guard(word));
         let permissions = self
             .catalog()
-            .check_consent(current.stages(), to, &proposed, &request.accept)
+            .check_consent(current.stages(), to, &proposed, &consents)
             .await?;
 
         let before = Pipeline::from(current.stages());

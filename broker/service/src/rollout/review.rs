@@ -4,6 +4,7 @@ mod choice;
 mod mixed;
 mod objections;
 mod subject;
+pub(super) mod way_back;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,10 +42,26 @@ impl Rollout<'_> {
         let names = self.check_review(principal, &request).await?;
         let current = self.context.full_catalog();
         let sides = Sides::of_plan(self.context.account(), &current, planned, &names);
+        let names = names.into_iter().map(|(name, _)| name).collect();
+        let judge = async |subject: &Subject<'_>| self.judge(principal, subject).await;
+        self.with_subject(principal, &request, (sides, names), judge)
+            .await
+    }
+
+    /// Compares the sides of a change, and gives the facts to `judge`. `names` are those of the
+    /// request's members.
+    async fn with_subject<T>(
+        self,
+        principal: Principal,
+        request: &ReviewRequest,
+        (sides, names): (Sides, Vec<MemberName>),
+        judge: impl AsyncFnOnce(&Subject<'_>) -> Result<T, ServiceError>,
+    ) -> Result<T, ServiceError> {
+        let current = self.context.full_catalog();
         let sides = Arc::new(sides.with_refusals());
 
         let mut members = Vec::new();
-        for (index, ((name, _), wish)) in names.into_iter().zip(&request.members).enumerate() {
+        for (index, (name, wish)) in names.into_iter().zip(&request.members).enumerate() {
             members.push(Member::new(&sides, index, name, wish)?);
         }
 
@@ -66,7 +83,7 @@ impl Rollout<'_> {
             .take(SERIES_MAX)
             .map(|member| self.taken_last_hour(member.id));
         let subject = Subject {
-            request: &request,
+            request,
             current: &current,
             sides: &sides,
             names: VisibleNames::new(self, principal, &sides),
@@ -75,7 +92,7 @@ impl Rollout<'_> {
             tally: &tally,
             members,
         };
-        self.judge(principal, &subject).await
+        judge(&subject).await
     }
 
     /// Returns the full name of each member, and whether the new side has it.
@@ -155,7 +172,9 @@ impl Rollout<'_> {
         let impact = self.visible_impact(principal, subject.sides, subject.tally);
 
         let mut remarks = Remarks::default();
-        objections::check(subject, &impact, &mut remarks);
+        let is_revert = subject.is_revert();
+        let only_removes = subject.members.iter().all(|member| member.new.is_none());
+        objections::check(subject, &impact, is_revert || only_removes, &mut remarks);
         choice::warn(subject, &rollout, &mut remarks);
         self.check_permissions(subject, &mut remarks).await?;
         let hand_over = if self_contained {
@@ -171,6 +190,9 @@ impl Rollout<'_> {
         };
         if is_trial {
             rollout.options.accept = objections::for_guard(subject);
+        } else if subject.request.now && is_revert && subject.current.has(Feature::Guards) {
+            rollout.options.urgent = true;
+            rollout.options.accept.clone_from(&subject.request.accept);
         }
 
         let mut members = Vec::new();

@@ -4,6 +4,7 @@ use millrace_model::config::guard::Guard;
 use millrace_model::config::routing::Routing;
 use millrace_model::config::subscription::Canary;
 use millrace_model::problem;
+use millrace_model::rollout::change::concerns_guard;
 use millrace_model::rollout::deployment::{Deploy, Mode, OldState};
 
 use crate::ServiceError;
@@ -18,6 +19,8 @@ pub(super) struct TrialSettings {
     guard: Guard,
     fallback: bool,
     steps: Vec<u8>,
+    step_seconds_max: Option<u32>,
+    accept: Vec<String>,
 }
 
 impl TrialSettings {
@@ -42,7 +45,10 @@ impl TrialSettings {
             ));
         }
 
+        let objections = request.accept.iter().filter(|word| concerns_guard(word));
         Ok(Self {
+            step_seconds_max: request.step_seconds_max,
+            accept: objections.cloned().collect(),
             share,
             guard,
             fallback,
@@ -68,6 +74,9 @@ impl TrialSettings {
             self.share = Some(open.share_percent);
         }
 
+        if self.accept.is_empty() {
+            self.accept.clone_from(&open.accept);
+        }
         if request.guard.is_none() {
             self.guard = open.guard.clone();
             if phase.is_guarded_switch() {
@@ -101,6 +110,8 @@ impl TrialSettings {
             migrates,
             fallback: self.fallback,
             steps: self.steps,
+            step_seconds_max: self.step_seconds_max,
+            accept: self.accept,
             ..Canary::of(routing.clone(), share, self.guard)
         })
     }

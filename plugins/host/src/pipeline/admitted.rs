@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_model::messaging::output::content;
 use millrace_model::rollout::score::Score;
 use millrace_model::router::{Admitted, Rejection, TopicRules};
-use millrace_model::{Event, Problem, Timestamp};
+use millrace_model::{Event, Problem, SubscriptionId, Timestamp};
 
 use crate::call::binding::PluginResult;
 use crate::output::edit;
@@ -79,6 +79,7 @@ impl AdmissionCheck {
     pub(crate) async fn compare(
         &self,
         score: &mut Score,
+        id: SubscriptionId,
         event: &Event,
         PerVersion { current, new }: PerVersion<&PluginResult>,
     ) {
@@ -107,6 +108,10 @@ impl AdmissionCheck {
         let new_fails = has_failed(&to) || (from.is_ok() && is_refused(&to));
         score.to.failed += u64::from(new_fails);
         score.newly_failed += u64::from(new_fails && !has_failed(&from));
+
+        // Refusing all events of a type can be the purpose of a version.
+        let path = [(id, has_failed(&to) && !has_failed(&from))];
+        score.hazards.count_type(&event.kind, path.into_iter());
 
         for (counters, fuel) in [(&mut score.from, current.fuel), (&mut score.to, new.fuel)] {
             if fuel > 0 {

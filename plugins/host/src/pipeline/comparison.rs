@@ -4,14 +4,15 @@
 //! Fuel is comparable only for equal batches, since each call has a fixed cost. So the other
 //! version gets the events of one run together.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_lane::Tenant;
 use millrace_model::config::guard::Guard;
-use millrace_model::messaging::output::{Original, Output};
+use millrace_model::messaging::output::{Destination, Original, Output};
 use millrace_model::messaging::timer;
 use millrace_model::rollout::score::{DeploymentId, Score, VersionCounters};
-use millrace_model::{Event, Timestamp};
+use millrace_model::{Event, SubscriptionId, Timestamp};
 
 use crate::call::binding::PluginResult;
 use crate::call::side_lane::Backlog;
@@ -38,6 +39,8 @@ struct Scorer {
     other: Arc<Chain>,
     /// Whether `other` is the new version, which is then a shadow and decides no events.
     is_shadow: bool,
+    /// The subscription or admission.
+    id: SubscriptionId,
     score: SharedScore,
 }
 
@@ -87,6 +90,7 @@ impl Comparison {
                 Arc::new(current.for_audit())
             },
             is_shadow,
+            id: deployment.subscription,
         };
         Self {
             scorer: Arc::new(scorer),
@@ -211,7 +215,9 @@ impl Scorer {
             if !is_over_budget(verdict) {
                 match &*decided.check {
                     Check::Subscription(check) => self.compare(&mut score, event, verdicts, check),
-                    Check::Admission(check) => check.compare(&mut score, event, verdicts).await,
+                    Check::Admission(check) => {
+                        check.compare(&mut score, self.id, event, verdicts).await;
+                    }
                 }
             }
             // Checking may copy megabytes for each event.
@@ -254,6 +260,7 @@ impl Scorer {
         let to = count_verdict(&mut score.to, event, new, true, check);
         let newly_failed = u64::from(from.is_some() && to.is_none());
         score.newly_failed += newly_failed;
+        count_hazards(score, event, from.as_deref(), to.as_deref(), check);
 
         let drifts = match (&from, &to) {
             (Some(from), Some(to)) if !is_over_budget(current) && !is_over_budget(new) => {
@@ -270,6 +277,35 @@ impl Scorer {
             score.timers.fired += 1;
             score.timers.drifted += u64::from(drifts);
             score.timers.newly_failed += newly_failed;
+        }
+    }
+}
+
+/// Counts an event by type and by queue, as the guard of a change does. A version that has failed
+/// has no outputs.
+fn count_hazards(
+    score: &mut Score,
+    event: &Event,
+    from: Option<&[Output]>,
+    to: Option<&[Output]>,
+    check: &OutputCheck,
+) {
+    let has_newly_failed = from.is_some() && to.is_none();
+    let path = [(check.subscription.id, has_newly_failed)];
+    score.hazards.count_type(&event.kind, path.into_iter());
+
+    let Some(route) = check.catalog.topics.get(&check.topic) else {
+        return;
+    };
+    let [before, after] = [from, to].map(|outputs| {
+        BTreeSet::from_iter(outputs.unwrap_or_default().iter().map(|output| output.to))
+    });
+    let is_taken_over = !after.is_subset(&before);
+    for destination in before.union(&after) {
+        if let Destination::Queue(queue) = destination {
+            let is_lost = !after.contains(destination) && !is_taken_over && !has_newly_failed;
+            let losses = score.hazards.losses.entry((route.topic.id, *queue));
+            losses.or_default().count(is_lost);
         }
     }
 }

@@ -43,6 +43,8 @@ pub(crate) const SHOW: &[Param] = &[param::flag(
 pub(crate) struct ChangeReason {
     /// The reason, recorded with the change. At most 1,024 bytes.
     reason: Option<String>,
+    /// For a rollback, the objections to override, as its refusal names them.
+    accept: Vec<String>,
 }
 
 /// Lists the changes that are kept, newest first.
@@ -82,16 +84,20 @@ pub(crate) async fn show(call: Call) -> Reply {
 
 pub(crate) async fn promote(mut call: Call) -> Reply {
     let body: ChangeReason = json::body(&mut call).await?;
-    update(&call, ChangeAction::Promote, body.reason).await
+    if !body.accept.is_empty() {
+        let detail = "a promotion has no objections to accept";
+        return Err(Failure::new("conflicting_settings", detail).at("/accept"));
+    }
+    update(&call, ChangeAction::Promote, body).await
 }
 
 pub(crate) async fn roll_back(mut call: Call) -> Reply {
     let body: ChangeReason = json::body(&mut call).await?;
-    update(&call, ChangeAction::RollBack, body.reason).await
+    update(&call, ChangeAction::RollBack, body).await
 }
 
 pub(crate) async fn close(call: Call) -> Reply {
-    update(&call, ChangeAction::Close, None).await
+    update(&call, ChangeAction::Close, ChangeReason::default()).await
 }
 
 pub(crate) async fn impact(call: Call) -> Reply {
@@ -117,10 +123,16 @@ pub(crate) async fn redo_subscription(mut call: Call) -> Reply {
         .await?))
 }
 
-async fn update(call: &Call, action: ChangeAction, reason: Option<String>) -> Reply {
+async fn update(call: &Call, action: ChangeAction, body: ChangeReason) -> Reply {
     let rollout = call.service().rollout();
     let status = rollout
-        .update_change(call.principal, number(call)?, action, reason)
+        .update_change(
+            call.principal,
+            number(call)?,
+            action,
+            body.reason,
+            &body.accept,
+        )
         .await?;
     Ok(ok(&ChangeView::new(call, &status, usize::MAX)))
 }

@@ -71,7 +71,7 @@ impl ChangesArgs {
     }
 }
 
-/// The arguments of `promote` and `rollback`.
+/// The arguments of `promote`, which `rollback` has too.
 #[derive(Debug, Args)]
 pub(crate) struct EndChangeArgs {
     /// Change, as `millrace changes` lists it [default: the project's latest]
@@ -86,16 +86,41 @@ pub(crate) struct EndChangeArgs {
     client: ClientArgs,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct RollbackArgs {
+    #[command(flatten)]
+    change: EndChangeArgs,
+    /// Go on despite guard_exceeded, outage, stranded, unchecked, exposed or mixed, optionally with
+    /// :NAME; repeatable
+    #[arg(long, value_name = "OBJECTION", value_parser = objection_to_rollback)]
+    accept: Vec<String>,
+}
+
+fn objection_to_rollback(text: &str) -> Result<String, &'static str> {
+    match text.split_once(':').map_or(text, |(code, _)| code) {
+        "guard_exceeded" | "outage" | "stranded" | "unchecked" | "exposed" | "mixed" => {
+            Ok(text.to_owned())
+        }
+        _ => {
+            Err("the objections are guard_exceeded, outage, stranded, unchecked, exposed and mixed")
+        }
+    }
+}
+
+impl RollbackArgs {
+    pub(crate) async fn run(self) -> Result<()> {
+        self.change
+            .end("rollback", ChangeState::RolledBack, &self.accept)
+            .await
+    }
+}
+
 impl EndChangeArgs {
     pub(crate) async fn promote(self) -> Result<()> {
-        self.end("promote", ChangeState::Promoted).await
+        self.end("promote", ChangeState::Promoted, &[]).await
     }
 
-    pub(crate) async fn roll_back(self) -> Result<()> {
-        self.end("rollback", ChangeState::RolledBack).await
-    }
-
-    async fn end(self, action: &str, goal: ChangeState) -> Result<()> {
+    async fn end(self, action: &str, goal: ChangeState, accept: &[String]) -> Result<()> {
         let (mut client, out) = self.client.open()?;
         let (account, number) = match self.number {
             Some(number) => (None, number),
@@ -105,7 +130,10 @@ impl EndChangeArgs {
             }
         };
 
-        let body = json!({"reason": self.reason});
+        let mut body = json!({"reason": self.reason});
+        if !accept.is_empty() {
+            body["accept"] = json!(accept);
+        }
         let endpoint = unit::endpoint(number).then(action);
         let send = async |client: &mut Client| client.post(endpoint, &body).await;
         let response = match in_account(&mut client, account.as_ref(), send).await {

@@ -68,8 +68,8 @@ struct RolloutArgs {
     /// Switch the routing at once, whatever rollout the file asks for
     #[arg(long)]
     now: bool,
-    /// Go on despite guard_exceeded, outage, mixed, stranded or shrunk, optionally with :NAME, or
-    /// allow a plugin's new permission; repeatable
+    /// Go on despite guard_exceeded, outage, mixed, stranded, exposed or shrunk, optionally with
+    /// :NAME, or allow a plugin's new permission; repeatable
     #[arg(long, value_name = "OBJECTION", value_parser = objection)]
     accept: Vec<String>,
 }
@@ -87,11 +87,13 @@ impl RolloutArgs {
 
 pub(super) fn objection(text: &str) -> Result<String, &'static str> {
     match text.split_once(':').map_or(text, |(code, _)| code) {
-        "guard_exceeded" | "outage" | "mixed" | "stranded" | SHRUNK => Ok(text.to_owned()),
+        "guard_exceeded" | "outage" | "mixed" | "stranded" | "exposed" | SHRUNK => {
+            Ok(text.to_owned())
+        }
         "world" | "import" | "destination" | "attribute" | "data" => Ok(text.to_owned()),
         _ => Err(
-            "the objections are guard_exceeded, outage, mixed, stranded and shrunk, or a plugin's \
-             new permission, such as import:wasi",
+            "the objections are guard_exceeded, outage, mixed, stranded, exposed and shrunk, or a \
+             plugin's new permission, such as import:wasi",
         ),
     }
 }

@@ -251,8 +251,18 @@ impl<'i> TrackedRollout<'i> {
     /// Describes how many events the guard still needs, which explains a rollout that does not
     /// advance.
     pub(super) async fn progress(&self, client: &mut Client) -> Option<String> {
+        let account = self.item.key.account.as_ref();
+        let get = async |client: &mut Client| match self.change {
+            Some(number) => client.get_as(unit::endpoint(number)).await.ok(),
+            None => self.change_to_redo(client).await,
+        };
+        let change: Option<ChangeStatus> = in_account(client, account, get).await;
+        if let Some(holdup) = change.as_ref().and_then(ChangeStatus::holdup) {
+            return Some(format!(" ({holdup})"));
+        }
+
         let get = async |client: &mut Client| self.step_events(client).await;
-        let (seen, needed) = in_account(client, self.item.key.account.as_ref(), get).await?;
+        let (seen, needed) = in_account(client, account, get).await?;
         (seen < needed).then(|| format!(" (its step has had {seen} of {needed} events)"))
     }
 
@@ -272,8 +282,15 @@ impl<'i> TrackedRollout<'i> {
     fn promoted_status(&self, client: &Client, change: Option<&ChangeStatus>) -> String {
         let Some(from) = &self.item.redo_from else {
             let is_worth_it = self.members.iter().all(|member| member.offers_redo);
-            let advice = self.redo_advice(client, change, is_worth_it);
-            return format!("the new version handles all events{advice}");
+            let mut status = "the new version handles all events".to_owned();
+            let unchecked = change.and_then(ChangeStatus::unchecked);
+            let interruptions = change.into_iter().flat_map(ChangeStatus::interruptions);
+            status.extend(
+                interruptions
+                    .chain(unchecked)
+                    .map(|line| format!("\n  {line}")),
+            );
+            return status + &self.redo_advice(client, change, is_worth_it);
         };
 
         // Below format 6 there are no changes, so the redo names the subscription.

@@ -94,14 +94,14 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::Space => bare(Reply::Space(node.remainder())),
         Request::Reserve { revision, bytes } => bare(reserve(node, revision, bytes).await?),
         Request::Links => bare(node_reports::own_links(node)),
-        Request::PushAttempts(queue) => bare(Reply::PushAttempts(
-            node.options().push_status.history(queue),
-        )),
+        Request::PushAttempts(queue) => bare(node_reports::own_push_attempts(node, queue)),
         Request::PushedEvents(queue) => bare(node_reports::own_pushed_events(node, queue)),
         Request::ResumePushes(queue) => bare(node_reports::resume_own_pushes(node, queue)),
         Request::Refusals => bare(Reply::Refusals(node_reports::own_request_refusals(node))),
         Request::KeyUses => bare(Reply::KeyUses(node.options().key_uses.latest())),
         Request::ChangeScore(step) => bare(node_reports::own_change_score(node, step)),
+        Request::MemberScores(step) => bare(node_reports::own_member_scores(node, step)),
+        Request::GuardScore(deployment) => bare(node_reports::own_guard_score(node, deployment)),
         Request::WebhookRefusals(topic) => bare(Reply::WebhookRefusals(
             node_reports::own_webhook_refusals(node, topic),
         )),

@@ -250,7 +250,7 @@ fn if_needed(member: Membership) -> Option<Arc<Membership>> {
 }
 
 /// Returns the cause of the deployments that a change's latest transition makes.
-fn cause(change: &RoutingChange) -> DeploymentDetails {
+pub(super) fn cause(change: &RoutingChange) -> DeploymentDetails {
     // A guard's reason can name a subscription that the reader of one member may not see.
     let reason = change.latest.by.as_ref().and(change.latest.reason.clone());
     DeploymentDetails {

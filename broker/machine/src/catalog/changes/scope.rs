@@ -103,14 +103,13 @@ impl CatalogEdit<'_> {
         })
     }
 
-    /// Prepares the rollback of a promoted change. `change` is the next state of `before`.
+    /// Prepares the rollback of a promoted change.
     pub(super) fn reopen(
         &self,
         change: &mut RoutingChange,
-        before: &RoutingChange,
         members: &[&MemberName],
     ) -> Result<(), Refusal> {
-        let mut added_topics = before
+        let mut added_topics = change
             .members
             .values()
             .filter(|member| member.old.is_none() && member.name.subscription.is_none());
@@ -118,11 +117,11 @@ impl CatalogEdit<'_> {
             let user = self.named_resource_to(DestinationRef::Topic(&member.name.topic))?;
             Some(format!("{user} uses the {} that it added", member.name))
         });
-        if let Some(obstacle) = self.catalog.obstacle_to_undo(before).or(topic_in_use) {
-            return Err(before.refuse_undo(&obstacle));
+        if let Some(obstacle) = topic_in_use {
+            return Err(change.refuse_undo(&obstacle));
         }
 
-        if !before.is_open {
+        if !change.is_open {
             change.entries = self.entry_topics(members);
             self.check_entries(&change.entries)?;
         }

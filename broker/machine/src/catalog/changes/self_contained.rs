@@ -2,8 +2,6 @@
 //! and the record follows it.
 
 use millrace_model::catalog::{ChangeMember, RoutingChange, StoredMember};
-use millrace_model::config::routing::Routing;
-use millrace_model::config::subscription::Canary;
 use millrace_model::rollout::change::{ChangeState, MemberConfig, MemberName, Rules, TrialTerms};
 use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{Feature, Name};
@@ -38,7 +36,7 @@ impl CatalogEdit<'_> {
         change.project = Some(project.clone());
         change.is_self_contained = true;
         change.entries = self.entry_topics(&[name]);
-        change.trial = after.config.canary().map(terms);
+        change.trial = after.config.canary().map(TrialTerms::of);
         change.is_open = change.trial.is_some();
         match change.trial {
             Some(_) => change.state = ChangeState::Running,
@@ -101,7 +99,7 @@ impl CatalogEdit<'_> {
         let verb = match latest.state {
             ChangeState::Running if canary.is_some() && canary == before.config.canary() => return,
             ChangeState::Running if tried == was_tried => {
-                change.trial = canary.map(terms);
+                change.trial = canary.map(TrialTerms::of);
                 "step"
             }
             ChangeState::Running if in_force == was_tried => {
@@ -132,20 +130,4 @@ fn newest_rules(config: &MemberConfig) -> Rules {
         rules.version = canary.routing(&rules.version);
     }
     rules
-}
-
-fn terms(canary: &Canary) -> TrialTerms {
-    TrialTerms {
-        canary: Canary {
-            fallback: canary.fallback,
-            steps: canary.steps.clone(),
-            ..Canary::of(
-                Routing::default(),
-                canary.share_percent,
-                canary.guard.clone(),
-            )
-        },
-        step_seconds_max: None,
-        accept: Vec::new(),
-    }
 }

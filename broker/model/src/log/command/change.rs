@@ -31,6 +31,10 @@ pub struct OpenChange {
     pub hand_over: Vec<MemberName>,
     /// The data groups that a new topic may be placed in; empty when there is only one.
     pub among: Vec<GroupId>,
+    /// For an urgent revert, the revision at which the open changes in its way were judged. It ends
+    /// them. Needs [`crate::Feature::Guards`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clears_way: Option<Revision>,
 }
 
 /// One resource on the new side. Its settings apart from the rules apply to both sides at once.
@@ -74,4 +78,7 @@ pub enum ChangeAction {
     RollBack,
     /// The other side is released. Cursors give their remaining events to the side in force.
     Close,
+    /// As `RollBack` of a promoted change, but it needs only its own members unchanged, and ends the
+    /// open changes in its way. That was judged at this revision. Needs [`crate::Feature::Guards`].
+    Undo(Revision),
 }

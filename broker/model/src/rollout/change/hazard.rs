@@ -92,3 +92,10 @@ pub fn is_accepted(accepted: &[String], consent: &str) -> bool {
     let code = consent.split_once(':').map_or(consent, |(code, _)| code);
     accepted.iter().any(|word| word == code || word == consent)
 }
+
+/// Whether an accepted word names an objection that a guard makes too.
+#[must_use]
+pub fn concerns_guard(word: &str) -> bool {
+    let code = word.split_once(':').map_or(word, |(code, _)| code);
+    ["guard_exceeded", "outage"].contains(&code)
+}

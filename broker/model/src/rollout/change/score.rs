@@ -77,7 +77,7 @@ pub struct ChangeScore {
     pub published: Score,
     /// The number of those on which only the new side failed, which [`Score`] does not serialize.
     pub newly_failed: u64,
-    /// For each cursor, the events of the new side that it took through a member.
+    /// For each cursor, the events of the new side that only it could run through a member.
     pub cursors: BTreeMap<SubscriptionId, Failures>,
     /// The events at each subscription, changed or not. A topic has its admission id.
     pub subscriptions: BTreeMap<SubscriptionId, Failures>,
@@ -85,14 +85,45 @@ pub struct ChangeScore {
     pub timers: BTreeMap<SubscriptionId, Failures>,
     /// The total losses among the published events.
     pub hazards: Hazards,
+    /// For each member, the events that it took on either side, with its own drift and
+    /// instructions. Peers send them beside the score, whose wire form is that of format 6.
+    #[serde(skip)]
+    pub members: BTreeMap<SubscriptionId, Score>,
 }
 
 impl ChangeScore {
+    /// The score of a deployment, as that of a change with one member.
+    #[must_use]
+    pub fn of_deployment(id: SubscriptionId, mut score: Score) -> Self {
+        let member = Score {
+            events: score.events,
+            ..Score::default()
+        };
+        Self {
+            newly_failed: score.newly_failed,
+            hazards: std::mem::take(&mut score.hazards),
+            members: [(id, member)].into(),
+            published: score,
+            ..Self::default()
+        }
+    }
+
+    /// The events that the new side has run at one subscription or admission.
+    #[must_use]
+    pub fn events_at(&self, id: SubscriptionId) -> u64 {
+        let taken = self.subscriptions.get(&id).map(|failures| failures.events);
+        let compared = self.members.get(&id).map(|score| score.events);
+        taken.max(compared).unwrap_or(0)
+    }
+
     /// Adds the counters of other events.
     pub fn add(&mut self, other: &Self) {
         self.published.add(&other.published);
         self.hazards.add(&other.hazards);
         self.newly_failed += other.newly_failed;
+        for (id, score) in &other.members {
+            self.members.entry(*id).or_default().add(score);
+        }
 
         for (sums, others) in [
             (&mut self.cursors, &other.cursors),

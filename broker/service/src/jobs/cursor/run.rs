@@ -5,6 +5,7 @@
 //! new leader resumes from the stored cursor and overlapping leaders cause no duplicates.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -244,6 +245,11 @@ impl Jobs<'_> {
             && let Some(memory) = &memory
         {
             memory.resume_canary(changes);
+        }
+
+        if let Some(memory) = memory.as_ref().filter(|_| sides.in_trial().is_some()) {
+            let copy = || Arc::new(memory.copied());
+            sides.copies.get_or_init(|| [copy(), copy()]);
         }
 
         let inputs = StepInputs {

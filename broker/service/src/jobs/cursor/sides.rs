@@ -2,21 +2,18 @@
 //! was published.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use millrace_model::catalog::{RoutingChange, Subscription};
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::log::query::RetainedEventRef;
-use millrace_model::messaging::memory::PluginStateAccess;
-use millrace_model::rollout::change::{Acceptance, ChangeScore};
-use millrace_model::router::{Plan, PlanScope, PlanSide};
+use millrace_model::rollout::change::Acceptance;
+use millrace_model::router::PlanSide;
 use millrace_model::{Catalog, Query};
 
 use crate::base::lookup::ResolvedSubscription;
-use crate::messaging::plugin_state::{has_timers, is_stateful};
-use crate::messaging::publish::{EventOutcome, count_path};
-use crate::messaging::replan::Slice;
+use crate::messaging::plugin_state::{StepMemory, has_timers, is_stateful};
 use crate::rollout::changes::is_handed_over;
 use crate::{Jobs, ServiceError};
 
@@ -33,6 +30,9 @@ pub(super) struct Sides {
     /// For each event of the step, whether it takes the other side. Empty if none can.
     takes_other: BTreeMap<u64, bool>,
     timers_take_other: bool,
+    is_on_trial: bool,
+    /// Copies of the plugin's state, on which the old and the new side of a trial are compared.
+    pub(super) copies: OnceLock<[Arc<StepMemory>; 2]>,
 }
 
 impl Sides {
@@ -55,6 +55,11 @@ impl Sides {
             let stages = side.subscription.settings.config.stages();
             (!has_timers(catalog, stages), !is_stateful(catalog, stages))
         })
+    }
+
+    /// Returns the old and the new side, if the cursor takes part in a trial.
+    pub(super) fn in_trial(&self) -> Option<[Option<&CursorSide>; 2]> {
+        self.is_on_trial.then(|| self.preferring(false))
     }
 
     fn preferring(&self, other: bool) -> [Option<&CursorSide>; 2] {
@@ -91,6 +96,8 @@ impl Jobs<'_> {
             other: None,
             takes_other: BTreeMap::new(),
             timers_take_other: false,
+            is_on_trial: false,
+            copies: OnceLock::new(),
         };
 
         // A replay uses the current routing, whatever side its events once took.
@@ -103,6 +110,7 @@ impl Jobs<'_> {
         };
 
         let trial = change.running_trial();
+        sides.is_on_trial = trial.is_some();
         sides.other = on(PlanSide {
             other_side_of: Some(change.number),
             is_traced: trial.is_some(),
@@ -130,103 +138,6 @@ impl Jobs<'_> {
             .iter()
             .all(|(event, _)| sides.takes_other.contains_key(&event.sequence));
         Ok(are_known.then_some(sides))
-    }
-
-    /// Plans events or timers, and counts them for the guard if they are on the new side of a
-    /// trial.
-    pub(super) async fn plan_and_score(
-        self,
-        resolved: ResolvedSubscription<'_>,
-        scope: PlanScope,
-        slice: Slice,
-        memory: Option<Arc<dyn PluginStateAccess>>,
-    ) -> Result<Vec<Plan>, ServiceError> {
-        let is_scored = slice.side.is_traced && matches!(scope, PlanScope::Follow(_));
-        let plans = self.messaging().replan(
-            resolved.catalog,
-            resolved.route,
-            scope,
-            slice.clone(),
-            memory,
-        );
-        let plans = plans.await?;
-        if is_scored {
-            Box::pin(self.score_plans(resolved, slice, &plans)).await;
-        }
-        Ok(plans)
-    }
-
-    async fn score_plans(self, resolved: ResolvedSubscription<'_>, slice: Slice, plans: &[Plan]) {
-        let topic = &resolved.route.topic;
-        let Some(change) = resolved.catalog.changes.open_at(topic.id) else {
-            return;
-        };
-        let outcomes = Vec::from_iter(plans.iter().map(EventOutcome::of_path));
-        let mut old_outcomes = Vec::new();
-        if outcomes.iter().any(|outcome| !outcome.failed.is_empty()) {
-            old_outcomes = self
-                .old_outcomes(resolved, slice.clone())
-                .await
-                .unwrap_or_default();
-        }
-        old_outcomes.resize_with(outcomes.len(), EventOutcome::default);
-
-        let mut score = ChangeScore::default();
-        let Subscription { id, versions, .. } = &**resolved.subscription;
-        let has_member_timers = slice.are_timers && change.members.contains_key(id);
-        for ((new, old), event) in outcomes.iter().zip(&old_outcomes).zip(&*slice.events) {
-            if new.meets(change) || topic.is_on_trial() {
-                let new_failures = new.new_failures(old);
-                count_path(&mut score, &new.reached, &new_failures);
-
-                let has_failed = !new_failures.is_empty();
-                score.cursors.entry(*id).or_default().count(has_failed);
-                // Timers also count apart, so that many events cannot hide their failures.
-                if has_member_timers && versions.origin_versions(event).contains(&versions.baseline)
-                {
-                    score.timers.entry(*id).or_default().count(has_failed);
-                }
-            }
-        }
-        self.messaging().add_score(change, &score);
-    }
-
-    /// Plans events on the old side, unless that would need a state or another admission. Without
-    /// this result, every failure counts as new.
-    async fn old_outcomes(
-        self,
-        resolved: ResolvedSubscription<'_>,
-        slice: Slice,
-    ) -> Option<Vec<EventOutcome>> {
-        let ResolvedSubscription {
-            catalog,
-            route,
-            subscription,
-        } = resolved;
-        let old = route.subscriptions.get(&subscription.name)?.on_side(None)?;
-        if route.topic.settings.config.admission_canary.is_some()
-            || slice.are_timers
-            || is_stateful(catalog, old.settings.config.stages())
-        {
-            return None;
-        }
-
-        let side = PlanSide {
-            other_side_of: None,
-            is_traced: true,
-        };
-        let slice = Slice { side, ..slice };
-        let plans = self
-            .messaging()
-            .replan(catalog, route, PlanScope::Repeat(old), slice, None);
-        Some(
-            plans
-                .await
-                .ok()?
-                .iter()
-                .map(EventOutcome::of_path)
-                .collect(),
-        )
     }
 }
 

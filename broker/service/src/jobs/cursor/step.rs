@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::draft::{Attempts, PlannedItem, Step, StepInputs};
 use super::pace::{self, Pace};
-use crate::messaging::plugin_state::StepMemory;
+use super::scoring::needs_copies;
 use crate::messaging::replan::{
     ParsedEvents, SLICE_EVENTS, Slice, delay_until, has_failed, parse_events, to_replanned,
 };
@@ -113,6 +113,7 @@ impl Jobs<'_> {
 
             // Events on a side that lacks the subscription are done without a plan.
             let Some(inputs) = inputs.for_event(first.sequence) else {
+                Box::pin(self.shadow_added(inputs, slice)).await?;
                 let (last, _) = &slice[slice.len() - 1];
                 step.upto = last.sequence;
                 continue;
@@ -159,6 +160,24 @@ impl Jobs<'_> {
         Ok(())
     }
 
+    /// Lets a shadow run a stateful subscription that only its new side has.
+    async fn shadow_added(
+        self,
+        inputs: StepInputs<'_>,
+        events: &[(RetainedEventRef, Bytes)],
+    ) -> Result<(), ServiceError> {
+        if !needs_copies(inputs) {
+            return Ok(());
+        }
+        let parsed = events
+            .iter()
+            .map(|(_, text)| Event::from_json(text.clone()));
+        let parsed = Arc::from_iter(parsed.flatten());
+        let accepted_at = events.first().map(|(event, _)| event.accepted_at);
+        self.compare_on_copies(inputs, &Slice::from_events(&parsed, accepted_at))
+            .await
+    }
+
     /// Plans events that were accepted at the same time, or whose time does not matter.
     async fn plan_together(
         self,
@@ -188,9 +207,8 @@ impl Jobs<'_> {
             side: inputs.side,
             ..Slice::from_events(&events, accepted_at)
         };
-        let lent = inputs.memory.map(StepMemory::lend);
         let plans = self
-            .plan_and_score(inputs.resolved(), scope, slice, lent)
+            .plan_and_score(inputs, scope, slice, inputs.memory)
             .await?;
 
         let now = self.context.clock().now();

@@ -235,10 +235,9 @@ impl StepTimers<'_> {
             PlanScope::Follow(Arc::clone(subscription))
         };
 
-        let memory = Some(self.memory.lend());
         let plans = self
             .jobs
-            .plan_and_score(inputs.resolved(), scope, slice, memory)
+            .plan_and_score(inputs, scope, slice, Some(self.memory))
             .await?;
         let now = self.jobs.context.clock().now();
 

@@ -1,18 +1,20 @@
 //! Runs the other side of a change on published events, in the background, and keeps score.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_lane::{Background, Tenant};
 use millrace_model::catalog::RoutingChange;
 use millrace_model::rollout::change::{ChangeScore, Side};
 use millrace_model::rollout::score::Both;
-use millrace_model::router::AdmissionBacktest;
-use millrace_model::{Account, Revision, SubscriptionId};
+use millrace_model::router::{AdmissionBacktest, PlanScope, PlanSide};
+use millrace_model::{Account, Event, Revision};
 use parking_lot::Mutex;
 
 use super::outcome::{EventOutcome, Routed};
+use super::scoring::{MemberScorer, count_event};
 use super::trial::{Pass, Trial};
+use crate::messaging::plugin_state::is_stateful_on_a_side;
 use crate::{Incoming, Messaging, ServiceError};
 
 /// The most events that are compared in one turn.
@@ -162,11 +164,6 @@ impl Messaging<'_> {
             return Ok(score);
         };
 
-        let other_side = if decider == Side::New {
-            Side::Old
-        } else {
-            Side::New
-        };
         let pass = Pass {
             explain: false,
             is_repeat: true,
@@ -174,26 +171,83 @@ impl Messaging<'_> {
         };
         let mut admission_fuel = self.admission_fuel(&trial, &events).await?.into_iter();
         let kinds = Vec::from_iter(events.iter().map(|incoming| incoming.event.kind.clone()));
-        let other_results = self.route_on(&trial, other_side, events, pass).await?;
+        let other_results = self.route_on(&trial, decider.other(), events, pass).await?;
+        let others = Vec::from_iter(other_results.iter().map(|routed| trial.outcome(routed)));
 
-        for ((decided, other_result), kind) in decided.into_iter().zip(&other_results).zip(&kinds) {
-            let mut sides = [decided, trial.outcome(other_result)];
-            if decider == Side::New {
-                sides.reverse();
-            }
-            let [mut old, mut new] = sides;
+        let (mut old_outcomes, mut new_outcomes) = match decider {
+            Side::Old => (decided, others),
+            Side::New => (others, decided),
+        };
+        self.add_cursors(&trial, Side::Old, &mut old_outcomes)
+            .await?;
+        self.add_cursors(&trial, Side::New, &mut new_outcomes)
+            .await?;
+
+        let whole_catalog = self.context.full_catalog();
+        let mut members = MemberScorer::new(&whole_catalog, &trial.change);
+        let admission = trial.route.topic.admission_id();
+        for ((mut old, mut new), kind) in old_outcomes.into_iter().zip(new_outcomes).zip(&kinds) {
             let fuel = admission_fuel.next().unwrap_or_default();
-            old.fuel += fuel.from;
-            new.fuel += fuel.to;
+            old.fuel.insert(admission, fuel.from);
+            new.fuel.insert(admission, fuel.to);
 
             new.count_hazards(&old, trial.route.topic.id, kind, &mut score.hazards);
             if old.meets(&trial.change) || new.meets(&trial.change) {
                 count_event(&mut score, &trial, &old, &new);
+                members.count(&mut score, &old, &new);
             }
             // Comparing may read megabytes for each event.
             tokio::task::yield_now().await;
         }
         Ok(score)
+    }
+
+    /// Adds what the stateless cursors of a change will do with events on one side. So the guard
+    /// sees their whole path, and need not wait for a cursor.
+    async fn add_cursors(
+        self,
+        trial: &Trial,
+        side: Side,
+        outcomes: &mut [EventOutcome],
+    ) -> Result<(), ServiceError> {
+        let Trial {
+            catalog,
+            route,
+            change,
+        } = trial;
+        let cursors = route.asynchronous_subscriptions().filter(|cursor| {
+            (change.cursors.contains_key(&cursor.id) || route.topic.is_on_trial())
+                && !is_stateful_on_a_side(catalog, cursor, change.number)
+        });
+        let other_side_of = change.select(side);
+        let cursors = Vec::from_iter(cursors.filter_map(|cursor| cursor.on_side(other_side_of)));
+        if cursors.is_empty() {
+            return Ok(());
+        }
+
+        let (mut accepted, events): (Vec<_>, Vec<_>) = outcomes
+            .iter_mut()
+            .filter_map(|outcome| {
+                let stored = outcome.retained()?.clone();
+                let event = Event::from_json(stored.clone()).ok()?;
+                Some(((outcome, stored), event))
+            })
+            .unzip();
+        let mut request = self.plan_request(catalog, route, events.into());
+        request.is_repeat = true;
+        request.side = PlanSide {
+            other_side_of,
+            is_traced: true,
+        };
+
+        for cursor in cursors {
+            request.scope = PlanScope::Repeat(Arc::clone(&cursor));
+            let plans = self.plan(request.clone()).await?;
+            for ((outcome, stored), plan) in accepted.iter_mut().zip(&plans) {
+                outcome.add_cursor_plan(cursor.id, plan, stored);
+            }
+        }
+        Ok(())
     }
 
     /// Measures the instructions of both admissions for each event, if the guard limits them.
@@ -226,63 +280,5 @@ impl Messaging<'_> {
         };
         let compared = self.context.router().backtest_admission(request).await?;
         Ok(compared.iter().map(|event| event.fuel).collect())
-    }
-}
-
-fn count_event(score: &mut ChangeScore, trial: &Trial, old: &EventOutcome, new: &EventOutcome) {
-    let mut new_failures = new.new_failures(old);
-    if old.refusal.is_none() && old.failed.is_empty() {
-        new_failures.extend(refusing_admission(trial, new));
-    }
-    count_path(score, &new.reached, &new_failures);
-    if !new_failures.is_empty() {
-        score.newly_failed += 1;
-    }
-
-    let old_fails = !old.failed.is_empty();
-    let new_fails = !new.failed.is_empty() || !new_failures.is_empty();
-    let published = &mut score.published;
-    published.events += 1;
-    if !old_fails && !new_fails && !old.has_same_messages(new) {
-        published.drifted += 1;
-    }
-
-    // A subscription that fails on both sides must not make all events prove nothing.
-    let fails_in_member = |outcome: &EventOutcome| {
-        outcome
-            .failed
-            .iter()
-            .any(|id| trial.change.members.contains_key(id))
-    };
-    published.from.failed += u64::from(fails_in_member(old));
-    published.to.failed += u64::from(fails_in_member(new) || !new_failures.is_empty());
-    for (tally, fuel) in [
-        (&mut published.from, old.fuel),
-        (&mut published.to, new.fuel),
-    ] {
-        if fuel > 0 {
-            tally.fuel.count(fuel);
-        }
-    }
-}
-
-/// Returns the topic's admission id if its new plugins have caused a refusal. A stricter schema is
-/// meant to refuse events, so that is no failure.
-fn refusing_admission(trial: &Trial, new: &EventOutcome) -> Option<SubscriptionId> {
-    let id = trial.route.topic.admission_id();
-    let is_by_plugin = new.refusal.as_ref()?.code() == "refused_by_admission";
-    (is_by_plugin || trial.change.members.get(&id)?.fields() == ["version"]).then_some(id)
-}
-
-/// Counts an event of the new side at each subscription that it has reached.
-pub(crate) fn count_path(
-    score: &mut ChangeScore,
-    reached: &BTreeSet<SubscriptionId>,
-    new_failures: &BTreeSet<SubscriptionId>,
-) {
-    for id in reached {
-        let failures = score.subscriptions.entry(*id).or_default();
-        failures.events += 1;
-        failures.newly_failed += u64::from(new_failures.contains(id));
     }
 }

@@ -1,6 +1,6 @@
 //! The outcome of an event on one side of a change, in the form in which the sides are compared.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use millrace_model::catalog::RoutingChange;
@@ -24,8 +24,8 @@ pub(crate) struct EventOutcome {
     pub(crate) failed: BTreeSet<SubscriptionId>,
     /// Why the topic's admission or rules refused it, if they did.
     pub(super) refusal: Option<ServiceError>,
-    /// The instructions that the plugins of subscriptions used.
-    pub(super) fuel: u64,
+    /// The instructions that the plugins of each subscription used.
+    pub(super) fuel: BTreeMap<SubscriptionId, u64>,
     /// The event as the topic retains it, and then each message with its queue and delay.
     pub(crate) messages: Vec<(Option<QueueId>, Option<u64>, Bytes)>,
     /// Whether the publisher gets an error, for whatever reason.
@@ -71,7 +71,7 @@ impl EventOutcome {
         let Some(trace) = &plan.trace else { return };
         for decision in &trace.decisions {
             self.reached.insert(decision.subscription);
-            self.fuel += decision.fuel;
+            *self.fuel.entry(decision.subscription).or_default() += decision.fuel;
         }
         self.failed.extend(trace.failed.iter().map(|(id, _)| id));
         self.unmatched += trace.unmatched;
@@ -90,6 +90,25 @@ impl EventOutcome {
             self.messages
                 .push((Some(delivery.queue), delivery.delay_ms, body.clone()));
         }
+    }
+
+    /// Adds the traced plan of a cursor. It parks an event for which a publish would be refused.
+    pub(crate) fn add_cursor_plan(&mut self, id: SubscriptionId, plan: &Plan, stored: &Bytes) {
+        match plan.rejection {
+            None => self.add_plan(plan, stored),
+            Some(Rejection::PlansTooLarge) => {}
+            Some(_) => {
+                self.add_path(plan);
+                self.reached.insert(id);
+                self.failed.insert(id);
+            }
+        }
+    }
+
+    /// Returns the event as its topic retains it, unless it was refused.
+    pub(super) fn retained(&self) -> Option<&Bytes> {
+        let (.., stored) = self.messages.first().filter(|_| !self.is_refused)?;
+        Some(stored)
     }
 
     /// Returns the queues that get the event, now or from a timer.
@@ -154,14 +173,23 @@ impl EventOutcome {
             .collect()
     }
 
-    /// Returns whether the same queues get messages of the same content.
-    pub(super) fn has_same_messages(&self, other: &Self) -> bool {
+    /// Returns whether the same queues get messages of the same content, among `queues` if they are
+    /// given.
+    pub(super) fn has_same_messages(
+        &self,
+        other: &Self,
+        queues: Option<&BTreeSet<QueueId>>,
+    ) -> bool {
+        let is_wanted = |queue: Option<QueueId>| {
+            queues.is_none_or(|queues| queue.is_some_and(|queue| queues.contains(&queue)))
+        };
         let contents = |outcome: &Self| {
-            let mut contents =
-                Vec::from_iter(outcome.messages.iter().map(|(queue, delay, body)| {
-                    let event = Event::from_json(body.clone()).ok();
-                    (*queue, *delay, event.as_ref().map(output::content))
-                }));
+            let messages = outcome.messages.iter();
+            let messages = messages.filter(|(queue, ..)| is_wanted(*queue));
+            let mut contents = Vec::from_iter(messages.map(|(queue, delay, body)| {
+                let event = Event::from_json(body.clone()).ok();
+                (*queue, *delay, event.as_ref().map(output::content))
+            }));
             contents.sort_unstable();
             contents
         };

@@ -10,7 +10,7 @@ use millrace_model::log::query::{EventRecord, EventsWanted};
 use millrace_model::observe::finding::{Cause, Evidence, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::rollout::change::{ChangeState, OUTAGE_EVENTS_MIN};
-use millrace_model::{Advice, Catalog, Query, QueueId};
+use millrace_model::{Advice, Catalog, Feature, Query, QueueId};
 
 use super::attention::{DiagnosisContext, EXAMINED_MAX, ExaminedFindings, WAIT_MAX};
 use super::findings::finding;
@@ -165,12 +165,13 @@ impl Observe<'_> {
 
     fn repair_advice(self, change: &RoutingChange) -> Advice {
         let number = change.number.to_string();
-        if self
-            .context
-            .full_catalog()
-            .obstacle_to_undo(change)
-            .is_some()
-        {
+        let catalog = self.context.full_catalog();
+        let can_roll_back = if catalog.has(Feature::Guards) {
+            catalog.members_to_undo(change).is_ok()
+        } else {
+            catalog.obstacle_to_undo(change).is_none()
+        };
+        if !can_roll_back {
             let text = "If that was not intended, fix what {} lists, and redo that fix.";
             return Advice::new(text, [self.command("changes", &[&number])]);
         }

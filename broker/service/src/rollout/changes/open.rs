@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_model::catalog::{Movable, ProjectRecord};
+use millrace_model::config::canary::accept_problems;
 use millrace_model::config::routing::{DestinationRef, Routing};
 use millrace_model::log::command::{CatalogCommand, Expect, MemberWrite, OpenChange};
 use millrace_model::rollout::change::{MemberConfig, MemberName, TrialOptions, TrialTerms};
-use millrace_model::{Catalog, Feature, Name, limit};
+use millrace_model::{Catalog, Feature, Name, Revision, limit};
 
 use super::{ChangeStatus, check_reason};
 use crate::auth::access::Action;
@@ -18,9 +19,6 @@ use crate::{Principal, Rollout, ServiceError};
 
 /// How long a request waits for new queues to move to their topics. The controller does the rest.
 const GATHER_MAX: Duration = Duration::from_secs(20);
-
-/// The accepted objections are stored with each step of a change.
-const ACCEPT_BYTES_MAX: u64 = 64 << 10;
 
 /// A request to open a change.
 #[derive(Debug)]
@@ -58,13 +56,7 @@ impl Rollout<'_> {
     /// # Errors
     /// A validation error.
     pub fn trial_terms(options: &TrialOptions) -> Result<Option<TrialTerms>, ServiceError> {
-        let accepted_bytes: usize = options.accept.iter().map(|word| word.len() + 1).sum();
-        ServiceError::check_range(
-            "/rollout/accept",
-            accepted_bytes as u64,
-            0,
-            ACCEPT_BYTES_MAX,
-        )?;
+        ServiceError::check(accept_problems("/rollout/accept", &options.accept))?;
 
         let terms =
             TrialSettings::of(&options.to_deployment()).map_err(|error| error.below("/rollout"))?;
@@ -147,6 +139,11 @@ impl Rollout<'_> {
             });
         }
         let topics = BTreeSet::from_iter(writes.iter().map(|write| write.name.topic.clone()));
+        let mut clears_way = None;
+        if request.rollout.urgent {
+            let judging = self.judge_urgent(&writes, trial.is_some(), &request.rollout.accept);
+            clears_way = Some(Box::pin(judging).await?);
+        }
 
         self.auth().store_shipped(principal, &plugins).await?;
         self.auth().await_plugins(plugins.iter().collect()).await;
@@ -160,6 +157,7 @@ impl Rollout<'_> {
             trial,
             hand_over: request.hand_over,
             among: self.context.placement_groups(),
+            clears_way,
         }));
         let revision = self.auth().commit_change(principal, command).await?;
 
@@ -167,12 +165,66 @@ impl Rollout<'_> {
         let catalog = self.context.fresh().await?;
         let number = catalog.changes.of(account).find_map(|change| {
             let revisions = [change.opened.revision, change.latest.revision];
-            revisions.contains(&revision).then_some(change.number)
+            (revisions.contains(&revision) && change.interruption.is_none())
+                .then_some(change.number)
         });
         let number = number.ok_or_else(|| ServiceError::bug("an opened change is kept"))?;
 
         let _ = tokio::time::timeout(GATHER_MAX, Box::pin(self.gather(added, topics))).await;
         self.change_status(principal, number).await
+    }
+
+    /// Checks that a switch is a revert, and may end the open changes in its way. Returns the
+    /// revision at which that held.
+    async fn judge_urgent(
+        self,
+        writes: &[MemberWrite],
+        is_trial: bool,
+        accept: &[String],
+    ) -> Result<Revision, ServiceError> {
+        let account = self.context.account();
+        let catalog = self.context.full_catalog();
+        check_feature(&catalog, Feature::Guards, "`urgent`")?;
+
+        let mut members = Vec::new();
+        for write in writes {
+            let name = MemberName::new(
+                &write.name.topic.full(account),
+                write.name.subscription.as_ref(),
+            );
+            let old = catalog.member(&name).and_then(|stored| stored.rules());
+            let mut new = write.config.as_ref().map(MemberConfig::rules);
+            if let Some(rules) = &mut new {
+                let expanded = account.expand(&mut rules.version);
+                expanded.map_err(|_| ServiceError::bug("the dry run has checked the names"))?;
+            }
+            members.push((name, old, new));
+        }
+        let sides = members.iter();
+        let sides = sides.map(|(name, old, new)| (name, old.as_ref(), new.as_ref()));
+        if is_trial || !catalog.is_revert(account, sides) {
+            let detail = "only a switch that reverts each of its members can be urgent";
+            let pointer = "/rollout/urgent";
+            return Err(ServiceError::problem(
+                pointer,
+                "conflicting_settings",
+                detail,
+            ));
+        }
+
+        // The exact revert of a change that is still closing rolls that back, and cuts no backlog.
+        let topics = members.iter().map(|(name, ..)| &name.topic);
+        let mut obstacles = catalog.open_changes_before(topics);
+        obstacles.retain(|open| {
+            let is_member = |name| members.iter().any(|(member, ..)| member == name);
+            open.running_trial().is_some()
+                || open.members.len() != members.len()
+                || !open.members.values().all(|member| is_member(&member.name))
+        });
+
+        let objections = self.objections_to_ending(&obstacles).await?;
+        objections.check(accept, "change_open", "the revert waits")?;
+        Ok(catalog.revision)
     }
 
     /// Places queues as the puts of single subscriptions would.

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use millrace_model::Feature;
 use millrace_model::config::guard::{Guard, MIN_EVENTS_DEFAULT};
 use millrace_model::rollout::change::{ChangeState, OUTAGE_EVENTS_MIN, Side};
 use millrace_model::rollout::deployment::Mode;
 use millrace_model::rollout::review::{ChosenRollout, RemarkCode, RolloutOptions, RolloutReason};
 
-use super::objections::names_objection;
-use super::subject::{Member, Remarks, Subject, count};
+use super::objections::{for_guard, names_objection};
+use super::subject::{Member, Progress, Remarks, Subject, count};
+use super::way_back::removes_field;
 
 /// With fewer events in the last hour, a guard would wait for days.
 const TRIAL_EVENTS_MIN: u64 = 200;
@@ -79,9 +81,11 @@ pub(super) fn for_deployment(subject: &Subject<'_>, member: &Member<'_>) -> Chos
         || trial(subject, wish.clone()),
         |reason| switch(subject, reason),
     );
-    if !wish.describes_trial() {
+    let has_terms = subject.current.has(Feature::Guards);
+    let is_default_trial = !wish.describes_trial() && rollout.options.is_trial();
+    if is_default_trial && !has_terms {
         let share = u64::from(shares(&rollout.options)[0]);
-        // A deployment has no time limit for a step, so it asks only for the events of that time.
+        // Without a time limit for a step, it asks only for the events of that time.
         let expected = subject.events_within(STEP_SECONDS_MAX) * share / 100;
         if let Some(guard) = &mut rollout.options.guard {
             guard.min_events = expected.clamp(1, MIN_EVENTS_DEFAULT);
@@ -93,14 +97,22 @@ pub(super) fn for_deployment(subject: &Subject<'_>, member: &Member<'_>) -> Chos
         rollout.options.fallback = None;
     }
 
-    // The deployment checks new permissions again, and knows no objections.
+    // The deployment checks new permissions again.
     let accepted = wish.accept.iter().chain(&subject.request.accept);
-    let permissions = accepted.filter(|word| !names_objection(word));
+    let mut accept = Vec::from_iter(accepted.filter(|word| !names_objection(word)).cloned());
+    if has_terms && rollout.options.is_trial() {
+        accept.extend(for_guard(subject));
+    }
+
+    let default_limit = is_default_trial.then_some(STEP_SECONDS_MAX);
     rollout.options = RolloutOptions {
-        step_seconds_max: None,
+        step_seconds_max: wish
+            .step_seconds_max
+            .or(default_limit)
+            .filter(|_| has_terms),
         state: wish.state,
         adopt_timers: wish.adopt_timers,
-        accept: permissions.cloned().collect(),
+        accept,
         ..rollout.options
     };
     rollout
@@ -358,7 +370,8 @@ pub(super) fn is_self_contained(subject: &Subject<'_>, rollout: &ChosenRollout) 
     subject.sides.entries.len() == 1 && member.below.is_empty() && !has_unmatched
 }
 
-/// Only the guard of a whole change finds an outage, or ends a step that gets few events.
+/// Returns whether the trial needs more evidence than a deployment has, which sees no further than
+/// its own destinations. Before format 7 it also finds no outage, and ends no quiet step.
 fn needs_whole_guard(subject: &Subject<'_>, member: &Member<'_>, rollout: &ChosenRollout) -> bool {
     let options = &rollout.options;
     let promotes_itself = options
@@ -368,18 +381,26 @@ fn needs_whole_guard(subject: &Subject<'_>, member: &Member<'_>, rollout: &Chose
     let may_hide_outage =
         member.changes_filter() && subject.tally.impact.reached < OUTAGE_EVENTS_MIN;
     let is_slow = options.step_seconds_max.is_some() && subject.traffic < TRIAL_EVENTS_MIN;
-    is_slow || (promotes_itself && may_hide_outage)
+
+    // The backlog of a cursor that does not run may be waiting for just this version.
+    let cursor = subject.cursors.get(&member.id);
+    let is_running = cursor.is_some_and(|cursor| cursor.progress == Progress::Running);
+    let has_readers = options.is_trial() && is_running && !member.below.is_empty();
+    is_slow || has_readers || (promotes_itself && may_hide_outage)
 }
 
 /// Warns of a trial that may not end, or that delays the removal of a field.
 pub(super) fn warn(subject: &Subject<'_>, rollout: &ChosenRollout, remarks: &mut Remarks) {
     let options = &rollout.options;
-    let removes_field = |member: &&Member<'_>| {
-        let report = subject.tally.reports.get(&member.id);
-        report.is_some_and(|report| report.edited.paths.iter().any(|edit| edit.op == "remove"))
+    let redacts = |member: &&Member<'_>| {
+        subject
+            .tally
+            .reports
+            .get(&member.id)
+            .is_some_and(removes_field)
     };
     if options.is_trial()
-        && let Some(member) = subject.members.iter().find(removes_field)
+        && let Some(member) = subject.members.iter().find(redacts)
     {
         let detail = "the old routing passes the removed fields on until the trial ends";
         remarks.warn(member, RemarkCode::Exposed, detail.to_owned());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::config::guard::Guard;
-use millrace_model::rollout::change::{Failures, MemberName, OUTAGE_EVENTS_MIN};
+use millrace_model::rollout::change::{Failures, MemberName, OUTAGE_EVENTS_MIN, concerns_guard};
 use millrace_model::rollout::impact::ChangeImpact;
 use millrace_model::rollout::review::RemarkCode;
 use millrace_model::{QueueId, SubscriptionId};
@@ -18,9 +18,12 @@ const OUTAGE: &str = "outage";
 /// With more accepted objections than this, the guard accepts every outage.
 const NAMED_MAX: usize = 100;
 
-pub(super) fn check(subject: &Subject<'_>, impact: &ChangeImpact, remarks: &mut Remarks) {
-    let waives_outage =
-        subject.is_revert() || subject.members.iter().all(|member| member.new.is_none());
+pub(super) fn check(
+    subject: &Subject<'_>,
+    impact: &ChangeImpact,
+    waives_outage: bool,
+    remarks: &mut Remarks,
+) {
     check_failures(subject, impact, remarks);
     check_refusals(subject, waives_outage, remarks);
     check_losses(subject, waives_outage, remarks);
@@ -36,6 +39,7 @@ pub(super) fn names_objection(word: &str) -> bool {
         OUTAGE,
         "mixed",
         "stranded",
+        "exposed",
         "shrunk",
         "unchecked",
     ]
@@ -50,7 +54,7 @@ pub(super) fn for_guard(subject: &Subject<'_>) -> Vec<String> {
         .iter()
         .flat_map(|member| &member.wish.rollout.accept);
     let mut accepted = BTreeSet::from_iter(in_members.chain(&subject.request.accept).cloned());
-    accepted.retain(|word| word.starts_with(GUARD_EXCEEDED) || word.starts_with(OUTAGE));
+    accepted.retain(|word| concerns_guard(word));
 
     let hazards = &subject.tally.hazards;
     let is_known = |losses: &Failures| {

@@ -6,9 +6,7 @@ use millrace_model::base::unknown::UnknownReason;
 use millrace_model::config::pipeline::label;
 use millrace_model::config::routing::Routing;
 use millrace_model::rollout::backtest::BacktestReport;
-use millrace_model::rollout::change::{
-    ChangeState, MemberConfig, MemberName, Rules, Side, is_accepted,
-};
+use millrace_model::rollout::change::{MemberConfig, MemberName, Rules, Side, is_accepted};
 use millrace_model::rollout::lookup_change::LookupChange;
 use millrace_model::rollout::review::{Remark, RemarkCode, ReviewRequest, ReviewedMember};
 use millrace_model::{Account, Catalog, Name, SubscriptionConfig, SubscriptionId};
@@ -213,50 +211,9 @@ impl Subject<'_> {
 
     /// Returns whether each member goes back to what it was before its last change.
     pub(super) fn is_revert(&self) -> bool {
-        let mut previous = BTreeMap::new();
-        for change in self
-            .current
-            .changes
-            .of(self.sides.account)
-            .filter(|change| change.state == ChangeState::Promoted)
-        {
-            for stored in change.members.values() {
-                previous.entry(&stored.name).or_insert(stored);
-            }
-        }
-
-        self.members
-            .iter()
-            .all(|member| match previous.get(&member.name) {
-                Some(stored) if stored.new == member.old => stored.old == member.new,
-                _ => {
-                    member.fields() == ["version"]
-                        && self.previous_version(member)
-                            == member.new.as_ref().map(|rules| &rules.version)
-                }
-            })
-    }
-
-    /// Returns the version that a member had before a deployment which is not on record as a
-    /// change.
-    fn previous_version(&self, member: &Member<'_>) -> Option<&Routing> {
-        let route = self.current.topics.get(&member.name.topic)?;
-        let (history, versions) = match &member.name.subscription {
-            Some(name) => route
-                .subscriptions
-                .get(name)
-                .map(|stored| (&stored.deployments, &stored.versions))?,
-            None => (&route.topic.deployments, &route.topic.versions),
-        };
-
-        // A return to a newer version would undo a rollback.
-        let last = history
-            .iter()
-            .rfind(|deployment| deployment.changes_version())?;
-        let number = last
-            .previous_version
-            .filter(|number| Some(*number) < last.version)?;
-        Some(&versions.get(number)?.routing)
+        let members = self.members.iter();
+        let sides = members.map(|member| (&member.name, member.old.as_ref(), member.new.as_ref()));
+        self.current.is_revert(self.sides.account, sides)
     }
 
     /// Returns whether the comparison covers the recent traffic.

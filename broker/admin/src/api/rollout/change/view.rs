@@ -59,7 +59,16 @@ pub(crate) struct ChangeView<'a> {
     member_count: usize,
     /// The members; in a list, the first ten.
     members: Vec<MemberView>,
-    /// The subscriptions that keep it open after its end, as `TOPIC/NAME`. Absent in a list.
+    /// Whether its trial was ended because it was in the way of a rollback or an urgent revert.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    interrupted: bool,
+    /// The trials that were in its own way. Absent in a list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    interrupts: Vec<InterruptedTrial>,
+    /// The asynchronous subscriptions that hold its step, or keep it open after its end, as
+    /// `TOPIC/NAME`. Absent in a list.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     waits_for: Vec<String>,
@@ -76,6 +85,25 @@ pub(crate) struct ChangeView<'a> {
     /// What its redos have done, if they have done anything.
     #[serde(skip_serializing_if = "Option::is_none")]
     redone: Option<RedoneView<'a>>,
+}
+
+/// A trial that a rollback or an urgent revert has ended.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct InterruptedTrial {
+    /// The number of its change.
+    number: u64,
+    /// Whether its asynchronous subscriptions could still have events of its new side, which then
+    /// got the routing in force.
+    cuts_backlog: bool,
+}
+
+impl InterruptedTrial {
+    fn of(change: &RoutingChange) -> Option<Self> {
+        Some(Self {
+            number: change.number,
+            cuts_backlog: change.interruption?.cuts_backlog,
+        })
+    }
 }
 
 /// The sums over all redos of a change.
@@ -180,6 +208,7 @@ impl<'a> ChangeView<'a> {
         members.sort_by_key(|member| &member.name);
         members.truncate(members_max);
         let final_score = if has_ended { change.score } else { None };
+        let interrupted = status.interrupted.iter();
         let attempts = status.attempts.iter();
         let mut corrected = Vec::from_iter(attempts.clone());
         corrected.retain(|attempt| change.shares_a_member(attempt));
@@ -213,6 +242,10 @@ impl<'a> ChangeView<'a> {
             members: members
                 .into_iter()
                 .map(|member| MemberView::new(change, member))
+                .collect(),
+            interrupted: change.interruption.is_some(),
+            interrupts: interrupted
+                .filter_map(|trial| InterruptedTrial::of(trial))
                 .collect(),
             waits_for: status.waits_for.iter().map(MemberName::path).collect(),
             attempts: attempts.map(|attempt| attempt.number).collect(),

@@ -25,6 +25,8 @@ pub(in crate::config::project) struct ChangeStatus {
     members: Vec<Member>,
     #[serde(default)]
     waits_for: Vec<String>,
+    #[serde(default)]
+    interrupts: Vec<InterruptedTrial>,
     /// The rolled-back changes that its redo includes. A list omits them.
     #[serde(default)]
     pub(super) attempts: Vec<u64>,
@@ -32,6 +34,12 @@ pub(in crate::config::project) struct ChangeStatus {
     #[serde(default)]
     pub(super) corrects: Vec<u64>,
     redone: Option<Redone>,
+}
+
+#[derive(Deserialize)]
+struct InterruptedTrial {
+    number: u64,
+    cuts_backlog: bool,
 }
 
 #[derive(Deserialize)]
@@ -177,7 +185,34 @@ impl ChangeStatus {
         self.state == ChangeState::Promoted || self.mode != "shadow"
     }
 
-    /// Says which cursors keep an ended change open.
+    /// Says which trials it has ended, a line each.
+    pub(in crate::config::project) fn interruptions(&self) -> Vec<String> {
+        let line = |trial: &InterruptedTrial| {
+            let backlog = if trial.cuts_backlog {
+                "; events that its asynchronous subscriptions had yet to process get the routing \
+                 in force"
+            } else {
+                ""
+            };
+            let number = trial.number;
+            format!("ended the trial of change {number}, which its owner can apply again{backlog}")
+        };
+        self.interrupts.iter().map(line).collect()
+    }
+
+    /// Returns the reason of its promotion, if that names unchecked members.
+    pub(in crate::config::project) fn unchecked(&self) -> Option<String> {
+        let reason = self.ended.as_ref()?.reason.as_ref()?;
+        let (_, members) = reason.split_once("; unchecked")?;
+        Some(format!("unchecked{}", one_line(members)))
+    }
+
+    /// Says which cursors hold the running step, if any do.
+    pub(in crate::config::project) fn holdup(&self) -> Option<String> {
+        (!self.waits_for.is_empty()).then(|| self.backlog())
+    }
+
+    /// Says which cursors hold the step, or keep an ended change open.
     pub(in crate::config::project) fn backlog(&self) -> String {
         let names = match self.waits_for.join(", ") {
             names if names.is_empty() => "asynchronous subscriptions".to_owned(),
@@ -243,6 +278,7 @@ impl ChangeStatus {
         if !self.waits_for.is_empty() {
             lines.push(self.backlog());
         }
+        lines.extend(self.interruptions());
 
         for Member {
             kind,
