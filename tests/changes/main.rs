@@ -48,7 +48,7 @@ use scenario::plants::PLANTS;
 use scenario::{Run, SCENARIOS, Scenario};
 use traffic::Promise;
 
-const DEFAULT_SEEDS: Range<usize> = 0..6;
+const DEFAULT_SEEDS: Range<usize> = 0..7;
 
 /// Starting brokers is costly, but so are plans among the resources of many earlier seeds.
 const SEEDS_PER_START: usize = 12;
@@ -146,7 +146,7 @@ impl Brokers {
                 old,
                 new,
             };
-            run.play(scenario);
+            run.play(scenario, &allowed);
 
             let evidence = await_messages(&run, &allowed, self.transit);
             totals.add_events(&evidence);

@@ -1,5 +1,6 @@
 //! The ways in which a broker goes from the old file to the new one, under traffic.
 
+mod guard;
 pub(crate) mod plants;
 mod redo;
 mod review;
@@ -11,6 +12,7 @@ use fastrand::Rng;
 use millrace_tests::{Client, Cluster};
 use serde_json::{Value, json};
 
+use self::guard::Harm;
 use crate::checks::{Allowed, Evidence, Side};
 use crate::generator::Pair;
 use crate::operator::Operator;
@@ -21,13 +23,14 @@ use crate::traffic::{Promise, SAMPLES, TIMEOUT, Traffic};
 pub(crate) type Scenario = fn(&mut Run<'_>);
 
 /// Seeds take these in turn.
-pub(crate) const SCENARIOS: [(&str, Scenario); 12] = [
+pub(crate) const SCENARIOS: [(&str, Scenario); 13] = [
     ("canary, promote", |run| run.promoted_canary()),
     ("canary, rollback", |run| run.rolled_back(Trial::Canary)),
     ("steps", |run| run.steps()),
     ("rollback after promotion", |run| run.undone_promotion()),
     ("killed apply", |run| run.killed_apply()),
     ("revert", |run| run.revert()),
+    ("real guard", |run| run.judged_by_guard()),
     ("switch", |run| run.switch()),
     ("shadow", |run| run.rolled_back(Trial::Shadow)),
     ("kill in a canary", |run| run.leader_killed_in_canary()),
@@ -67,6 +70,7 @@ pub(crate) struct Run<'a> {
     pair: &'a Pair,
     random: Rng,
     traffic: Traffic<'a>,
+    harm: Harm,
     is_lagging: bool,
     edited_from: Option<usize>,
     /// How long the first apply took. It scales the moments of kills to this machine.
@@ -90,6 +94,7 @@ impl<'a> Run<'a> {
             cluster,
             pair,
             random,
+            harm: Harm::None,
             is_lagging: false,
             edited_from: None,
             apply_time: Duration::ZERO,
@@ -100,7 +105,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    pub(crate) fn play(&mut self, scenario: Scenario) {
+    pub(crate) fn play(&mut self, scenario: Scenario, allowed: &Allowed) {
+        self.harm = Harm::of(allowed);
         self.write_old();
         let began = Instant::now();
         self.operator.run("apply").exits(0);

@@ -355,27 +355,7 @@ impl Generator {
 
     fn can_roll_back(&self, mistake: &Mistake) -> bool {
         let change = &self.timeline.changes[mistake.change];
-        self.timeline.is_in_force(change) && !self.is_superseded(change)
-    }
-
-    /// Whether `rollback` refuses a change, although its members are as it left them.
-    fn is_superseded(&self, change: &Change) -> bool {
-        let is_behind = |first: &Change, name: &String| {
-            first.new.contains_key(FEEDER) && self.timeline.subscription(name).topic != ENTRY
-        };
-        let leads_to = |first: &Change, second: &Change| {
-            let mut names = second.new.keys();
-            names.any(|name| first.new.contains_key(name) || is_behind(first, name))
-        };
-
-        let has_later_change = self.timeline.changes.iter().any(|other| {
-            let is_later = other.revision > change.revision && !other.is_rolled_back();
-            is_later && (leads_to(change, other) || leads_to(other, change))
-        });
-        let has_later_reader = self.timeline.today().keys().any(|name| {
-            is_behind(change, name) && !self.timeline.routings[change.revision].contains_key(name)
-        });
-        has_later_change || has_later_reader
+        self.timeline.is_in_force(change)
     }
 
     /// Applies the rolled-back file without its mistake, and with one more tag.

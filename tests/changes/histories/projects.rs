@@ -99,7 +99,8 @@ impl Projects {
 
     pub(super) fn roll_back(&mut self, change: usize) {
         let number = self.numbers[change];
-        self.operator.run(&format!("rollback {number}")).exits(0);
+        let line = format!("rollback {number} --accept outage --accept guard_exceeded");
+        self.operator.run(&line).exits(0);
         self.await_close(number);
     }
 

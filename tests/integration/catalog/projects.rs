@@ -3,6 +3,7 @@
 mod bad_files;
 mod changes;
 mod export;
+mod guards;
 mod handovers;
 mod impact;
 mod included;
@@ -19,6 +20,7 @@ mod rollouts;
 mod safety;
 mod tests;
 mod verdicts;
+mod way_back;
 
 use std::fs;
 

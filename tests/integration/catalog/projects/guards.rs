@@ -1,0 +1,109 @@
+//! One guard judges every change: the same edit gets the same verdict through every way in.
+//!
+//! By default each edit takes each way once. `GUARD_TABLE=whole` tries all combinations.
+
+mod case;
+mod members;
+
+use std::sync::Mutex;
+use std::thread;
+
+use millrace_tests::{Broker, Cluster};
+
+use case::{Case, Edit, Run, Trial, Way};
+
+/// The cases mostly wait for their guards.
+const JOBS: usize = 6;
+
+const WAYS: [Way; 5] = [
+    Way::ApplyAlone,
+    Way::ApplyBeside,
+    Way::Console,
+    Way::LookupPush,
+    Way::PluginDeploy,
+];
+const TRIALS: [Trial; 3] = [Trial::Shadow, Trial::Canary, Trial::GuardedSwitch];
+const RUNS: [Run; 2] = [Run::Synchronous, Run::Asynchronous];
+
+/// No retained event shows any of these faults, so only a guard can find them.
+const EDITS: [Edit; 7] = [
+    Edit::bad("fails", "failed on"),
+    Edit::bad("fails-a-type", "events of one type").with_events(500),
+    Edit::bad("drops", "lost all"),
+    Edit::bad("drifts", "had different results").with_drift(50),
+    Edit::bad("costs", "instructions").with_fuel(2),
+    Edit::good("drifts"),
+    Edit::good("harmless").with_drift(1).with_fuel(2),
+];
+
+fn cases(is_whole: bool) -> Vec<Case> {
+    let mut cases = Vec::new();
+    for (edit_index, edit) in EDITS.into_iter().enumerate() {
+        for (way_index, way) in WAYS.into_iter().enumerate() {
+            let kinds = TRIALS
+                .into_iter()
+                .flat_map(|trial| RUNS.map(|run| (trial, run)));
+            for (index, (trial, run)) in kinds.enumerate() {
+                if is_whole || index == (edit_index + way_index) % (TRIALS.len() * RUNS.len()) {
+                    let name = format!("c{}", cases.len());
+                    cases.push(Case {
+                        name,
+                        edit,
+                        way,
+                        trial,
+                        run,
+                    });
+                }
+            }
+        }
+    }
+    cases
+}
+
+/// Runs the cases, each on topics of its own, and reports all wrong verdicts.
+fn check(cases: Vec<Case>, urls: &[String]) {
+    let pending = Mutex::new(cases);
+    let next = || pending.lock().unwrap().pop();
+
+    let wrong = Mutex::new(Vec::new());
+    thread::scope(|scope| {
+        for _ in 0..JOBS {
+            scope.spawn(|| {
+                while let Some(case) = next() {
+                    let verdict = case.verdict(urls);
+                    if !case.is_right(&verdict) {
+                        wrong.lock().unwrap().push(format!("{case:?}: {verdict:?}"));
+                    }
+                }
+            });
+        }
+    });
+
+    let wrong = wrong.into_inner().unwrap();
+    assert!(
+        wrong.is_empty(),
+        "{} wrong verdicts:\n{}",
+        wrong.len(),
+        wrong.join("\n")
+    );
+}
+
+fn is_whole() -> bool {
+    std::env::var("GUARD_TABLE").is_ok_and(|size| size == "whole")
+}
+
+#[test]
+fn an_edit_gets_the_same_verdict_through_every_way_in() {
+    let broker = Broker::start();
+    check(cases(is_whole()), &[broker.url().to_owned()]);
+}
+
+#[test]
+fn on_three_nodes_an_edit_gets_the_same_verdict_through_every_way_in() {
+    let cluster = Cluster::start(3);
+
+    // These two ways cover the two kinds of scores that nodes exchange.
+    let mut cases = cases(is_whole());
+    cases.retain(|case| is_whole() || matches!(case.way, Way::ApplyBeside | Way::PluginDeploy));
+    check(cases, &cluster.urls());
+}
