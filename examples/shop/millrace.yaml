@@ -40,7 +40,7 @@ users:
 policies:
   backtest:
     statements:
-      - {effect: allow, actions: ["topic:peek", "plugin:use"], resources: ["*"]}
+      - {effect: allow, actions: ["topic:peek", "plugin:use", "lookup:use"], resources: ["*"]}
 
 # `millrace test` runs these in each environment. Queues that a test does not list must stay empty.
 tests:

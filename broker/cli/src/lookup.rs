@@ -86,8 +86,7 @@ pub(crate) async fn run(args: Group<LookupVerb>) -> Result<()> {
 }
 
 async fn list(client: &mut Client, out: Output, list: &ListArgs) -> Result<()> {
-    let endpoint = list.query(Endpoint::of(["v1", "lookups"]));
-    let mut page = client.get(endpoint).await?;
+    let mut page = list.fetch(client, Endpoint::of(["v1", "lookups"])).await?;
     if !out.is_json() {
         for item in page["items"].as_array_mut().into_iter().flatten() {
             *item = list_row(&decode(item)?);

@@ -12,7 +12,7 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::client::{Client, ClientArgs, Endpoint};
+use crate::client::{Client, ClientArgs, Endpoint, response};
 use crate::failure::{self, Usage};
 use crate::input::stages::shorthand::{self, Purpose};
 use crate::output::Output;
@@ -77,8 +77,17 @@ impl ListArgs {
         columns: &[&str],
         empty: &str,
     ) -> Result<()> {
-        let page = client.get(self.query(endpoint)).await?;
+        let page = self.fetch(client, endpoint).await?;
         out.items(&page, columns, &self.empty(empty))
+    }
+
+    /// Fetches the selected page of what the caller may list.
+    pub(crate) async fn fetch(&self, client: &mut Client, endpoint: Endpoint) -> Result<Value> {
+        let (page, is_partial) = response::visible_page(client, self.query(endpoint)).await?;
+        if is_partial {
+            crate::failure::note("showing only the names that you may list");
+        }
+        Ok(page)
     }
 
     /// Adds the options to `endpoint` as query parameters.

@@ -20,6 +20,7 @@ pub(crate) const ALL: Span<'_> = Span {
     after: "",
     limit: u32::MAX - 1,
     with_dormant: false,
+    only_visible: false,
 };
 
 type Lookup<T> = Result<Arc<T>, ServiceError>;

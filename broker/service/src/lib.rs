@@ -41,7 +41,7 @@ pub use admin::Admin;
 pub use admin::backup::Backup;
 pub use admin::members::NODE_MAX;
 pub use auth::Auth;
-pub use auth::access::{Principal, PrincipalId, SealingKeys, Signer};
+pub use auth::access::{Principal, PrincipalId, SealingKeys, Signer, Visibility};
 pub use auth::changes::CatalogEntry;
 pub use auth::cloud_policies;
 pub use auth::logins::{Identity, LoggedIn, Login, LoginId, Subject};

@@ -7,6 +7,7 @@ mod conditions;
 mod converted;
 mod diagnosis;
 mod matrix;
+mod partial_lists;
 mod policies;
 mod responses;
 mod revocation;

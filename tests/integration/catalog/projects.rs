@@ -18,6 +18,7 @@ mod repairs;
 mod rights;
 mod rollouts;
 mod safety;
+mod teams;
 mod tests;
 mod verdicts;
 mod way_back;

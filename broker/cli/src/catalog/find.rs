@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::search::{Conditions, Scan};
-use crate::client::response::{PAGE_ITEMS, Pages, decode};
+use crate::client::response::{Coverage, PAGE_ITEMS, Pages, decode};
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::failure::{self, Problem, Verdict};
 use crate::observe::explain;
@@ -135,11 +135,15 @@ impl FindArgs {
 
         let advice = "Without the right to list all topics, name them with --topic.";
         let with_advice = |error| failure::with_advice(error, "forbidden", advice);
-        let mut pages = Pages::new(Endpoint::of(["v1", "topics"]));
+        let mut pages = Pages::covering(Endpoint::of(["v1", "topics"]), Coverage::Visible);
         while let Some(page) = pages.next(client).await.map_err(with_advice)? {
             for topic in &page {
                 topics.push(decode(topic)?);
             }
+        }
+
+        if pages.is_partial() {
+            failure::note("searching only the topics that you may list");
         }
         Ok(topics)
     }

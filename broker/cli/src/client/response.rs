@@ -17,6 +17,7 @@ use crate::output::{self, log_line::LogLine};
 
 /// The largest page that the API returns.
 pub(crate) const PAGE_ITEMS: u32 = 1_000;
+use crate::failure;
 
 /// [`queues`] ignores the queues beyond this number.
 const QUEUES_MAX: usize = 100_000;
@@ -56,13 +57,57 @@ pub(crate) struct Page<T> {
 pub(crate) struct Pages {
     first: Endpoint,
     next: Option<Endpoint>,
+    coverage: Coverage,
+    is_partial: bool,
+}
+
+/// What a list does for a caller who may list only some of its names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    /// It fails.
+    Complete,
+    /// It has those names.
+    Visible,
+}
+
+/// Fetches a page of a list. If the caller may not list all of it, the page has the part that it
+/// may, and the second value is true.
+pub(crate) async fn visible_page(client: &mut Client, list: Endpoint) -> Result<(Value, bool)> {
+    let refusal = match client.get(list.clone()).await {
+        Err(error) if failure::has_code(&error, "forbidden") => error,
+        page => return Ok((page?, false)),
+    };
+
+    match client.get(only_visible(list)).await {
+        // Older brokers have only complete lists.
+        Err(error) if failure::has_code(&error, "unknown_parameter") => Err(refusal),
+        page => Ok((page?, true)),
+    }
+}
+
+fn only_visible(list: Endpoint) -> Endpoint {
+    list.query("visible", Some(true))
 }
 
 impl Pages {
     pub(crate) fn new(list: Endpoint) -> Self {
+        Self::covering(list, Coverage::Complete)
+    }
+
+    pub(crate) fn covering(list: Endpoint, coverage: Coverage) -> Self {
         let first = list.query("limit", Some(PAGE_ITEMS));
         let next = Some(first.clone());
-        Self { first, next }
+        Self {
+            first,
+            next,
+            coverage,
+            is_partial: false,
+        }
+    }
+
+    /// Whether the pages so far may have left out names that the caller may not list.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.is_partial
     }
 
     /// Returns the items of the next page, or `None` after the last one.
@@ -70,7 +115,18 @@ impl Pages {
         let Some(endpoint) = self.next.take() else {
             return Ok(None);
         };
-        let Page { items, next } = client.get_as(endpoint).await?;
+
+        let page = if self.coverage == Coverage::Complete {
+            client.get(endpoint).await?
+        } else if self.is_partial {
+            client.get(only_visible(endpoint)).await?
+        } else {
+            let (page, is_partial) = visible_page(client, endpoint).await?;
+            self.is_partial = is_partial;
+            page
+        };
+
+        let Page { items, next } = decode(&page)?;
         self.next = next.map(|after| self.first.clone().query("after", Some(after)));
         Ok(Some(items))
     }
@@ -119,10 +175,10 @@ pub(crate) struct Counters {
     pub(crate) oldest_ready_age_seconds: Option<u64>,
 }
 
-/// Lists queues with their counters.
+/// Lists the visible queues with their counters.
 pub(crate) async fn queues(client: &mut Client, prefix: Option<&str>) -> Result<Vec<Queue>> {
     let list = Endpoint::of(["v1", "queues"]).query("usage", Some(true));
-    let mut pages = Pages::new(list.query("prefix", prefix));
+    let mut pages = Pages::covering(list.query("prefix", prefix), Coverage::Visible);
     let mut queues = Vec::new();
     while queues.len() < QUEUES_MAX
         && let Some(items) = pages.next(client).await?

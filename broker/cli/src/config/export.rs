@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::document::Document;
 use super::listing::{self, ACCOUNTS, PAUSABLE, Resources, SUBSCRIPTIONS};
+use crate::client::response::Coverage;
 use crate::client::{Client, Endpoint, shipped};
 use crate::failure;
 use crate::input::stages;
@@ -38,14 +39,31 @@ pub(super) async fn export(
 ) -> Result<(Document, Vec<String>)> {
     let mut notes = Vec::new();
     let mut is_optional = |kind: &'static str, error: &anyhow::Error| {
-        let is_hidden = kind == ACCOUNTS && failure::has_code(error, "forbidden");
+        let may_skip = kind == ACCOUNTS || (project.is_some() && kind != "queues");
+        let is_hidden = may_skip && failure::has_code(error, "forbidden");
         if is_hidden {
-            let note = "other accounts are not exported: you lack permission to list them";
-            notes.push(note.to_owned());
+            let subject = if kind == ACCOUNTS {
+                "other accounts"
+            } else {
+                kind
+            };
+            notes.push(format!(
+                "{subject} are not exported: you lack permission to list them"
+            ));
         }
         is_hidden
     };
-    let mut own = listing::read_resources(client, &mut is_optional).await?;
+
+    // A project can be a part of the account, but a copy of the configuration must have all of it.
+    let coverage = match project {
+        Some(_) => Coverage::Visible,
+        None => Coverage::Complete,
+    };
+    let listed = listing::read_listed(client, &mut is_optional, coverage, false).await?;
+    let mut own = listed.resources;
+    if !listed.partial_kinds.is_empty() {
+        notes.push("only the names that you may list are exported".to_owned());
+    }
     let read_only = ReadOnly::fetch(client).await;
     let selected = listing::selected_account(client);
 

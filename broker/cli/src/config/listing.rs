@@ -1,11 +1,11 @@
 //! Reads the configuration of one account from a broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use serde_json::Value;
 
-use crate::client::response::{Named, Pages, decode};
+use crate::client::response::{Coverage, Named, Pages, decode};
 use crate::client::{Client, Endpoint};
 use crate::resource::ReadOnly;
 use crate::{KINDS, failure};
@@ -24,6 +24,13 @@ pub(super) const RESOURCE_POLICIES: [(&str, &str); 2] =
 
 /// Configurations by kind and name. The name of a subscription is `TOPIC/NAME`.
 pub(crate) type Resources = BTreeMap<String, BTreeMap<String, Value>>;
+
+/// The result of [`read_listed`].
+pub(super) struct Listing {
+    pub(super) resources: Resources,
+    /// The kinds of which the caller may list only some names.
+    pub(super) partial_kinds: BTreeSet<&'static str>,
+}
 
 /// Returns all kinds, in an order that satisfies most dependencies.
 pub(super) fn kinds() -> Vec<&'static str> {
@@ -68,23 +75,27 @@ pub(crate) async fn read_resources(
     client: &mut Client,
     is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
 ) -> Result<Resources> {
-    read_listed(client, is_optional, false).await
+    let listing = read_listed(client, is_optional, Coverage::Complete, false).await?;
+    Ok(listing.resources)
 }
 
 /// As [`read_resources`], optionally with dormant topics and subscriptions, which needs format 6.
 pub(super) async fn read_listed(
     client: &mut Client,
     is_optional: &mut impl FnMut(&'static str, &anyhow::Error) -> bool,
+    coverage: Coverage,
     with_dormant: bool,
-) -> Result<Resources> {
+) -> Result<Listing> {
     let dormant = with_dormant.then_some(true);
     let mut resources = Resources::new();
+    let mut partial_kinds = BTreeSet::new();
     for kind in KINDS {
         let mut endpoint = Endpoint::of(["v1", kind]);
         if kind == TOPICS {
             endpoint = endpoint.query("dormant", dormant);
         }
-        let configs = match list(client, &endpoint).await {
+        let mut pages = Pages::covering(endpoint, coverage);
+        let configs = match read_pages(client, &mut pages).await {
             // Older brokers have no links, and older policies do not allow listing them.
             Err(error) if kind == "links" && failure::has_code(&error, "not_found") => {
                 BTreeMap::new()
@@ -97,6 +108,9 @@ pub(super) async fn read_listed(
             configs => configs?,
         };
         resources.insert(kind.to_owned(), configs);
+        if pages.is_partial() {
+            partial_kinds.insert(kind);
+        }
     }
 
     // Leave out the built-in policies and alarms (version 0).
@@ -105,8 +119,17 @@ pub(super) async fn read_listed(
         resources.retain(|_, resource| resource["version"] != 0);
     }
 
-    let subscriptions = subscriptions(client, &resources[TOPICS], dormant).await?;
-    resources.insert(SUBSCRIPTIONS.to_owned(), subscriptions);
+    // A team that sees no topic may still have subscriptions on those of others.
+    let mut all_subscriptions = BTreeMap::new();
+    if !resources[TOPICS].is_empty() || partial_kinds.contains(TOPICS) {
+        let endpoint = Endpoint::of(["v1", SUBSCRIPTIONS]).query("dormant", dormant);
+        let mut pages = Pages::covering(endpoint, coverage);
+        all_subscriptions = subscriptions(client, &mut pages, &resources[TOPICS], dormant).await?;
+        if pages.is_partial() {
+            partial_kinds.insert(SUBSCRIPTIONS);
+        }
+    }
+    resources.insert(SUBSCRIPTIONS.to_owned(), all_subscriptions);
 
     for (kind, owner_kind) in RESOURCE_POLICIES {
         let mut policies = BTreeMap::new();
@@ -117,7 +140,10 @@ pub(super) async fn read_listed(
         }
         resources.insert(kind.to_owned(), policies);
     }
-    Ok(resources)
+    Ok(Listing {
+        resources,
+        partial_kinds,
+    })
 }
 
 /// The number of the default account.
@@ -131,18 +157,14 @@ pub(super) fn selected_account(client: &Client) -> Option<String> {
     account.map(str::to_owned)
 }
 
-/// Reads the subscriptions of `topics`, keyed by `TOPIC/NAME`.
+/// Reads the subscriptions in `pages`, or else those of `topics`, keyed by `TOPIC/NAME`.
 async fn subscriptions(
     client: &mut Client,
+    pages: &mut Pages,
     topics: &BTreeMap<String, Value>,
     dormant: Option<bool>,
 ) -> Result<BTreeMap<String, Value>> {
     let mut subscriptions = BTreeMap::new();
-    if topics.is_empty() {
-        return Ok(subscriptions);
-    }
-
-    let mut pages = Pages::new(Endpoint::of(["v1", SUBSCRIPTIONS]).query("dormant", dormant));
     loop {
         let items = match pages.next(client).await {
             Ok(Some(items)) => items,
@@ -232,7 +254,10 @@ pub(crate) async fn list(
     client: &mut Client,
     endpoint: &Endpoint,
 ) -> Result<BTreeMap<String, Value>> {
-    let mut pages = Pages::new(endpoint.clone());
+    read_pages(client, &mut Pages::new(endpoint.clone())).await
+}
+
+async fn read_pages(client: &mut Client, pages: &mut Pages) -> Result<BTreeMap<String, Value>> {
     let mut resources = BTreeMap::new();
     while let Some(items) = pages.next(client).await? {
         for item in items {

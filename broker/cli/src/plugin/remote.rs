@@ -94,9 +94,7 @@ struct PluginPage {
 
 /// Lists the stored plugins, and below them the shipped ones.
 pub(super) async fn list(client: &mut Client, out: Output, list: &ListArgs) -> Result<()> {
-    let page = client
-        .get(list.query(Endpoint::of(["v1", "plugins"])))
-        .await?;
+    let page = list.fetch(client, Endpoint::of(["v1", "plugins"])).await?;
     let PluginPage { items, shipped } = decode(&page)?;
     let has_stored = !items.is_empty();
     let empty = list.empty(NO_PLUGINS);

@@ -24,5 +24,6 @@ pub(super) fn span(after: &str) -> Span<'_> {
         after,
         limit: u32::try_from(PAGE).unwrap_or(u32::MAX),
         with_dormant: false,
+        only_visible: false,
     }
 }

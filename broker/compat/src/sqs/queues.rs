@@ -282,6 +282,7 @@ pub(super) async fn list(call: &Call) -> Result<Output, Fault> {
         after: &after,
         limit: page_size(None),
         with_dormant: false,
+        only_visible: false,
     };
     let mut queues = call.catalog().list::<Queue>(call.principal, span).await?;
 

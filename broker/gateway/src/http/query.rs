@@ -61,6 +61,12 @@ const USAGE: Param = Param {
     about: "Include counters, where they are currently available.",
 };
 
+const VISIBLE: Param = Param {
+    name: "visible",
+    kind: Kind::Flag,
+    about: "Omit what the caller may not list, instead of refusing the request.",
+};
+
 /// The parameter of the lists of topics and subscriptions.
 pub const DORMANT: Param = Param {
     name: "dormant",
@@ -69,17 +75,17 @@ pub const DORMANT: Param = Param {
 };
 
 /// The parameters of a list of subscriptions.
-pub const SUBSCRIPTION_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, USAGE, DORMANT];
+pub const SUBSCRIPTION_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, VISIBLE, USAGE, DORMANT];
 
 /// The parameters of a list that is ordered by name.
-pub const PAGE: &[Param] = &[PREFIX, LIMIT, AFTER];
+pub const PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, VISIBLE];
 
 /// Like [`PAGE`], for resources that have counters.
-pub const COUNTED_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, USAGE];
+pub const COUNTED_PAGE: &[Param] = &[PREFIX, LIMIT, AFTER, VISIBLE, USAGE];
 
 /// Returns [`COUNTED_PAGE`] with parameters to search the list and to sort it by one of `orders`.
 #[must_use]
-pub const fn ranked_page(orders: &'static [&'static str]) -> [Param; 6] {
+pub const fn ranked_page(orders: &'static [&'static str]) -> [Param; 7] {
     let contains = Param {
         name: "contains",
         kind: Kind::Text,
@@ -91,7 +97,7 @@ pub const fn ranked_page(orders: &'static [&'static str]) -> [Param; 6] {
         about: "The order; only `name` has a `next` page. Numbers come largest \
                 first; a leading `-` reverses the order.",
     };
-    [PREFIX, LIMIT, AFTER, USAGE, contains, sort]
+    [PREFIX, LIMIT, AFTER, VISIBLE, USAGE, contains, sort]
 }
 
 /// The parameters for reading one resource that has counters.
@@ -173,6 +179,7 @@ impl Query {
             after: self.get("after").unwrap_or(""),
             limit: self.limit(),
             with_dormant: self.flag(DORMANT.name),
+            only_visible: self.flag(VISIBLE.name),
         }
     }
 

@@ -285,6 +285,8 @@ pub struct AccessRequest<'a> {
     pub is_tls: bool,
     /// Account and name of a topic, if the request only makes that topic send to the resource.
     pub for_topic: Option<(Account, &'a str)>,
+    /// Whether a name with a wildcard asks for any resource that it matches, instead of all.
+    pub is_on_any: bool,
 }
 
 impl<'a> AccessRequest<'a> {
@@ -325,7 +327,9 @@ impl<'a> AccessRequest<'a> {
         Self::of(action, kind, name)
     }
 
-    fn of(action: Action, kind: Kind, name: Cow<'a, str>) -> Self {
+    /// A request for `action` on the resource, or the pattern, that policies call `name`.
+    #[must_use]
+    pub fn of(action: Action, kind: Kind, name: Cow<'a, str>) -> Self {
         Self {
             action,
             kind,
@@ -335,6 +339,17 @@ impl<'a> AccessRequest<'a> {
             from: None,
             is_tls: true,
             for_topic: None,
+            is_on_any: false,
+        }
+    }
+
+    /// The same request for at least one of the resources that its name matches. It tells whether
+    /// it is worth asking for single resources, and grants none of them.
+    #[must_use]
+    pub fn on_any(self) -> Self {
+        Self {
+            is_on_any: true,
+            ..self
         }
     }
 

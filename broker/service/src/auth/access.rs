@@ -6,6 +6,7 @@ mod lease;
 mod links;
 mod revocation;
 mod signer;
+mod visibility;
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -24,6 +25,7 @@ pub(crate) use evaluation::{OwnerConsent, enabled, key_is_allowed, may_user, pol
 pub(crate) use lease::AuthLease;
 pub(crate) use signer::SharedSecrets;
 pub use signer::{SealingKeys, Signer};
+pub use visibility::Visibility;
 
 /// The prefix of user tokens. The number of the key follows it.
 const TOKEN: &str = "mrt_";

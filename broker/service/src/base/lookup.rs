@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use millrace_model::Revision;
-use millrace_model::catalog::{Queue, SharedMap, Subscription, TopicRoute};
+use millrace_model::catalog::{Queue, Subscription, TopicRoute};
 use millrace_model::{Catalog, GroupId, Name, Refusal};
 
 use crate::ServiceError;
@@ -29,9 +29,11 @@ pub struct Span<'a> {
     pub limit: u32,
     /// Whether to include dormant topics and subscriptions.
     pub with_dormant: bool,
+    /// Whether to omit what the caller may not list, instead of refusing the request.
+    pub only_visible: bool,
 }
 
-impl Span<'_> {
+impl<'a> Span<'a> {
     /// Returns whether a list omits a subscription. Those of links never appear.
     pub(crate) fn hides(&self, subscription: &Subscription) -> bool {
         subscription.owner.is_some() || (subscription.is_dormant() && !self.with_dormant)
@@ -41,28 +43,13 @@ impl Span<'_> {
         route.topic.is_dormant() && !self.with_dormant
     }
 
-    /// The wanted part of `map`, and one item more if there is one: it tells that the list goes on.
-    pub(crate) fn of<V: Clone>(&self, map: &SharedMap<Name, V>) -> Vec<V> {
-        self.without(map, |_| false)
-    }
-
-    /// As [`Self::of`], without the hidden values.
-    pub(crate) fn without<V: Clone>(
-        &self,
-        map: &SharedMap<Name, V>,
-        is_hidden: impl Fn(&V) -> bool,
-    ) -> Vec<V> {
-        let start = if self.after >= self.prefix && !self.after.is_empty() {
+    /// Returns where the wanted names begin.
+    pub(crate) fn start(&self) -> Bound<&'a str> {
+        if self.after >= self.prefix && !self.after.is_empty() {
             Bound::Excluded(self.after)
         } else {
             Bound::Included(self.prefix)
-        };
-        let rest = map.range::<_, str>((start, Bound::Unbounded));
-        rest.take_while(|(name, _)| name.as_str().starts_with(self.prefix))
-            .filter(|(_, value)| !is_hidden(value))
-            .take(self.limit as usize + 1)
-            .map(|(_, value)| value.clone())
-            .collect()
+        }
     }
 }
 

@@ -77,15 +77,17 @@ impl CatalogApi<'_> {
         principal: Principal,
         span: Span<'_>,
     ) -> Result<Vec<LookupStatus>, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::List, Resource::Lookup(span.prefix))
+        let visible = self
+            .auth()
+            .authorize_span(principal, Action::List, Resource::Lookup(span.prefix), span)
             .await?;
         let catalog = self.context.fresh().await?;
 
         let names = catalog.lookups.keys().map(|(name, _)| name);
         let by_name = SharedMap::<Name, &Name>::from_iter(names.map(|name| (name.clone(), name)));
         let uses = catalog.lookup_uses();
-        let statuses = span.of(&by_name).into_iter().filter_map(|name| {
+        let page = visible.page(&by_name, span, |_| true);
+        let statuses = page.into_iter().filter_map(|name| {
             self.lookup_status(principal, &catalog, name, &uses, LISTED_USERS_MAX)
         });
         Ok(statuses.collect())

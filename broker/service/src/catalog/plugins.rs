@@ -54,8 +54,9 @@ impl CatalogApi<'_> {
         principal: Principal,
         span: Span<'_>,
     ) -> Result<PluginList, ServiceError> {
-        self.auth()
-            .authorize(principal, Action::List, Resource::Plugin(span.prefix))
+        let visible = self
+            .auth()
+            .authorize_span(principal, Action::List, Resource::Plugin(span.prefix), span)
             .await?;
         let catalog = self.context.fresh().await?;
 
@@ -78,7 +79,8 @@ impl CatalogApi<'_> {
             .map(|plugin| &plugin.version)
             .filter(|shipped| catalog.has(Feature::Lookups) || !shipped.description.has_lookups())
             .filter(|shipped| {
-                span.after.is_empty() && shipped.name.as_str().starts_with(span.prefix)
+                let name = shipped.name.as_str();
+                span.after.is_empty() && name.starts_with(span.prefix) && visible.shows(name)
             })
             .filter_map(|shipped| {
                 // A stored version with another digest has replaced the shipped one.
@@ -89,7 +91,7 @@ impl CatalogApi<'_> {
             });
 
         Ok(PluginList {
-            stored: span.of(&plugins),
+            stored: visible.page(&plugins, span, |_| true),
             shipped: shipped.collect(),
         })
     }

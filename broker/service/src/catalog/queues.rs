@@ -11,7 +11,7 @@ use millrace_model::{
     Catalog, Feature, GroupId, Name, Push, Query, QueueConfig, Refusal, Versioned,
 };
 
-use crate::auth::access::{Action, Resource};
+use crate::auth::access::{Action, Resource, Visibility};
 use crate::base::feature::check_feature;
 use crate::catalog::resource::{AuthorizedPut, NamedResource, Stored};
 use crate::context::commit::GroupResult;
@@ -50,8 +50,8 @@ impl Stored for Queue {
         catalog.queues.get(name).cloned()
     }
 
-    fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
-        span.without(&catalog.queues, |queue| queue.owner.is_some())
+    fn page(catalog: &Catalog, span: Span<'_>, visible: Visibility<'_>) -> Vec<Arc<Self>> {
+        visible.page(&catalog.queues, span, |queue| queue.owner.is_none())
     }
 
     fn put_command(

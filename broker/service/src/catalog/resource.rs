@@ -12,7 +12,7 @@ use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::{Catalog, Feature, Name, NamedConfig, Refusal, Versioned};
 
 use super::CatalogApi;
-use crate::auth::access::{Action, Resource};
+use crate::auth::access::{Action, Resource, Visibility};
 use crate::auth::changes::CatalogEntry;
 use crate::base::feature::check_feature;
 use crate::base::lookup;
@@ -45,8 +45,8 @@ pub trait Stored: CatalogEntry + Send + Sync + 'static {
     /// Looks up one resource.
     fn find(catalog: &Catalog, name: &str) -> Option<Arc<Self>>;
 
-    /// Returns the resources in `span`, and one more if the list continues.
-    fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>>;
+    /// Returns the visible resources in `span`, and one more if the list continues.
+    fn page(catalog: &Catalog, span: Span<'_>, visible: Visibility<'_>) -> Vec<Arc<Self>>;
 
     /// Returns the command that creates or updates the resource.
     ///
@@ -183,13 +183,18 @@ impl CatalogApi<'_> {
     ) -> Result<Vec<Arc<R>>, ServiceError> {
         let prefix = R::stored_prefix(span.prefix);
         let after = R::stored_prefix(span.after);
-        let catalog = self.read(principal, Action::List, R::resource(&prefix), R::IS_GLOBAL);
         let span = Span {
             prefix: &prefix,
             after: &after,
             ..span
         };
-        let page = R::page(&*catalog.await?, span);
+        let visible = self
+            .auth()
+            .authorize_span(principal, Action::List, R::resource(&prefix), span)
+            .await?;
+
+        let catalog = self.owner(R::IS_GLOBAL).fresh().await?;
+        let page = R::page(&catalog, span, visible);
         Ok(page.into_iter().map(R::shown).collect())
     }
 
@@ -203,8 +208,12 @@ impl CatalogApi<'_> {
         name: &str,
     ) -> Result<Arc<R>, ServiceError> {
         let stored = R::stored_prefix(name);
-        let catalog = self.read(principal, Action::Get, R::resource(&stored), R::IS_GLOBAL);
-        let resource = R::find(&*catalog.await?, &stored);
+        self.auth()
+            .authorize(principal, Action::Get, R::resource(&stored))
+            .await?;
+
+        let catalog = self.owner(R::IS_GLOBAL).fresh().await?;
+        let resource = R::find(&catalog, &stored);
         resource.map(R::shown).ok_or_else(|| R::not_found(name))
     }
 
@@ -306,18 +315,6 @@ impl CatalogApi<'_> {
         Ok(name)
     }
 
-    /// Authorizes a read, and returns the current catalog.
-    async fn read(
-        self,
-        principal: Principal,
-        action: Action,
-        resource: Resource<'_>,
-        is_global: bool,
-    ) -> Result<Arc<Catalog>, ServiceError> {
-        self.auth().authorize(principal, action, resource).await?;
-        self.owner(is_global).fresh().await
-    }
-
     /// Returns the context whose catalog holds a resource.
     fn owner(self, is_global: bool) -> Context {
         if is_global {
@@ -364,8 +361,8 @@ where
         C::listed(catalog).get(name).cloned()
     }
 
-    fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
-        span.of(&C::listed(catalog))
+    fn page(catalog: &Catalog, span: Span<'_>, visible: Visibility<'_>) -> Vec<Arc<Self>> {
+        visible.page(&C::listed(catalog), span, |_| true)
     }
 
     fn put_command(

@@ -1,5 +1,6 @@
 //! Lists, checks, stores and deletes subscriptions.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Movable, Subscription};
@@ -44,18 +45,23 @@ impl CatalogApi<'_> {
         span: Span<'_>,
     ) -> Result<Vec<Subscribed>, ServiceError> {
         let resource = Resource::Subscription(topic, span.prefix);
-        self.auth()
-            .authorize(principal, Action::List, resource)
+        let visible = self
+            .auth()
+            .authorize_span(principal, Action::List, resource, span)
             .await?;
 
         let catalog = self.context.fresh().await?;
         let route = lookup::topic(&catalog, topic)?;
-        let page = span.without(&route.subscriptions, |subscription| {
-            span.hides(subscription)
-        });
+        let page = route
+            .subscriptions
+            .range::<_, str>((span.start(), Bound::Unbounded))
+            .take_while(|(name, _)| name.as_str().starts_with(span.prefix))
+            .filter(|(name, subscription)| {
+                !span.hides(subscription) && visible.shows_subscription(&route.topic.name, name)
+            })
+            .take(span.limit as usize + 1);
         Ok(page
-            .into_iter()
-            .map(|subscription| (Arc::clone(route), subscription))
+            .map(|(_, subscription)| (Arc::clone(route), Arc::clone(subscription)))
             .collect())
     }
 

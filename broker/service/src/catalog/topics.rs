@@ -10,7 +10,7 @@ use millrace_model::log::command::{CatalogCommand, Expect};
 use millrace_model::rollout::deployment::DeploymentDetails;
 use millrace_model::{Catalog, Feature, Name, Pipeline, Refusal, TopicConfig, Versioned, problem};
 
-use crate::auth::access::{Action, Resource};
+use crate::auth::access::{Action, Resource, Visibility};
 use crate::base::feature::check_feature;
 use crate::catalog::deployable::{DeploymentTarget, check_guard};
 use crate::catalog::phase;
@@ -42,8 +42,8 @@ impl Stored for Topic {
             .map(|route| Arc::clone(&route.topic))
     }
 
-    fn page(catalog: &Catalog, span: Span<'_>) -> Vec<Arc<Self>> {
-        let routes = span.without(&catalog.topics, |route| span.hides_topic(route));
+    fn page(catalog: &Catalog, span: Span<'_>, visible: Visibility<'_>) -> Vec<Arc<Self>> {
+        let routes = visible.page(&catalog.topics, span, |route| !span.hides_topic(route));
         routes
             .iter()
             .map(|route| Arc::clone(&route.topic))

@@ -2,7 +2,7 @@
 //!
 //! Each resource takes one query, and the queries run concurrently. A resource that cannot be
 //! counted now gets no count and does not delay the list: it was deleted or is moving, or its group
-//! has no leader.
+//! has no leader. Nor does one that the caller may list, but not read.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -15,7 +15,7 @@ use millrace_model::config::queue::QueueCounters;
 use millrace_model::log::query::ParkedEvent;
 use millrace_model::{Catalog, GroupId, Query, Refusal, limit};
 
-use crate::auth::access::{Action, Resource};
+use crate::auth::access::{Action, Resource, Visibility};
 use crate::context::commit::GroupResult;
 use crate::messaging::retained::SequenceRange;
 use crate::{CatalogApi, Principal, ServiceError, Span};
@@ -36,45 +36,51 @@ pub struct TopicUsage {
 pub type Subscribed = (Arc<TopicRoute>, Arc<Subscription>);
 
 impl CatalogApi<'_> {
-    /// Counts the entries of `queues`, which must come from a list with `prefix`.
+    /// Counts the entries of `queues`, which must come from the list of `span`.
     ///
     /// # Errors
     /// `forbidden`, or an availability error.
     pub async fn queue_usage(
         self,
         principal: Principal,
-        prefix: &str,
+        span: Span<'_>,
         queues: &[Arc<Queue>],
     ) -> Result<Vec<Option<QueueCounters>>, ServiceError> {
-        let pattern = format!("{prefix}*");
-        self.auth()
-            .authorize(principal, Action::Get, Resource::Queue(&pattern))
+        let pattern = format!("{}*", span.prefix);
+        let readable = self
+            .auth()
+            .authorize_span(principal, Action::Get, Resource::Queue(&pattern), span)
             .await?;
+
+        let group = |queue: &Arc<Queue>| readable.shows(queue.name.as_str()).then_some(queue.group);
         let count = |queue: Arc<Queue>| async move { self.count(&queue).await };
-        Ok(count_each(queues, |queue| queue.group, count).await)
+        Ok(count_each(queues, group, count).await)
     }
 
-    /// Counts the events of `topics`, which must come from a list with `prefix`.
+    /// Counts the events of `topics`, which must come from the list of `span`.
     ///
     /// # Errors
     /// As [`Self::queue_usage`].
     pub async fn topic_usage(
         self,
         principal: Principal,
-        prefix: &str,
+        span: Span<'_>,
         topics: &[Arc<Topic>],
     ) -> Result<Vec<Option<TopicUsage>>, ServiceError> {
-        let pattern = format!("{prefix}*");
-        self.auth()
-            .authorize(principal, Action::Get, Resource::Topic(&pattern))
+        let pattern = format!("{}*", span.prefix);
+        let readable = self
+            .auth()
+            .authorize_span(principal, Action::Get, Resource::Topic(&pattern), span)
             .await?;
+
+        let group = |topic: &Arc<Topic>| readable.shows(topic.name.as_str()).then_some(topic.group);
         let count = |topic: Arc<Topic>| async move {
             if topic.arriving_from().is_some() {
                 return Ok(Err(Refusal::TopicMoving));
             }
             Ok(Ok(self.events_of(&topic).await?))
         };
-        Ok(count_each(topics, |topic| topic.group, count).await)
+        Ok(count_each(topics, group, count).await)
     }
 
     /// Counts the events of one topic.
@@ -99,8 +105,8 @@ impl CatalogApi<'_> {
     }
 
     /// Counts the parked events of each of `subscriptions`, up to [`limit::PAGE_ITEMS_MAX`]. They
-    /// must come from a list with `prefix`, which applies to subscription names if `topic` is set,
-    /// and to topic names otherwise.
+    /// must come from the list of `span`, whose prefix applies to subscription names if `topic` is
+    /// set, and to topic names otherwise.
     ///
     /// # Errors
     /// As [`Self::queue_usage`].
@@ -108,17 +114,23 @@ impl CatalogApi<'_> {
         self,
         principal: Principal,
         topic: Option<&str>,
-        prefix: &str,
+        span: Span<'_>,
         subscriptions: &[Subscribed],
     ) -> Result<Vec<Option<u64>>, ServiceError> {
-        let names = format!("{prefix}*");
+        let names = format!("{}*", span.prefix);
         let resource = match topic {
             Some(topic) => Resource::Subscription(topic, &names),
             None => Resource::Subscription(&names, "*"),
         };
-        self.auth()
-            .authorize(principal, Action::Get, resource)
+        let readable = self
+            .auth()
+            .authorize_span(principal, Action::Get, resource, span)
             .await?;
+
+        let group = |(route, subscription): &Subscribed| {
+            let is_readable = readable.shows_subscription(&route.topic.name, &subscription.name);
+            is_readable.then_some(route.topic.group)
+        };
         let count = |(route, subscription): Subscribed| async move {
             let query = Query::Parked {
                 subscription: subscription.id,
@@ -129,7 +141,7 @@ impl CatalogApi<'_> {
                 self.context.read(route.topic.group, query).await?;
             Ok(parked.map(|events| events.len() as u64))
         };
-        Ok(count_each(subscriptions, |(route, _)| route.topic.group, count).await)
+        Ok(count_each(subscriptions, group, count).await)
     }
 
     /// Lists the subscriptions of all topics by topic and name, one more than [`Span::limit`] if
@@ -143,19 +155,20 @@ impl CatalogApi<'_> {
         span: Span<'_>,
     ) -> Result<Vec<Subscribed>, ServiceError> {
         let topics = format!("{}*", span.prefix);
-        self.auth()
-            .authorize(principal, Action::List, Resource::Subscription(&topics, ""))
+        let resources = Resource::Subscription(&topics, "");
+        let visible = self
+            .auth()
+            .authorize_span(principal, Action::List, resources, span)
             .await?;
-        Ok(subscribed(&*self.context.fresh().await?, span))
+        Ok(subscribed(&*self.context.fresh().await?, span, visible))
     }
 }
 
 /// Returns the page `span` of the subscriptions of all topics.
-fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
+fn subscribed(catalog: &Catalog, span: Span<'_>, visible: Visibility<'_>) -> Vec<Subscribed> {
     let (topic, name) = span.after.split_once('/').unwrap_or((span.after, ""));
     let from = Bound::Included(topic.max(span.prefix));
-    let topics = catalog.topics.range::<_, str>((from, Bound::Unbounded));
-    let topics = topics.take_while(|(name, _)| name.as_str().starts_with(span.prefix));
+    let topics = visible.candidates(&catalog.topics, span.prefix, from);
 
     let subscriptions = topics.flat_map(|(topic_name, route)| {
         let after = if topic_name.as_str() == topic {
@@ -169,16 +182,17 @@ fn subscribed(catalog: &Catalog, span: Span<'_>) -> Vec<Subscribed> {
             .range::<_, str>((after, Bound::Unbounded));
         subscriptions
             .filter(move |(_, subscription)| !span.hides(subscription))
+            .filter(move |(name, _)| visible.shows_subscription(topic_name, name))
             .map(|(_, subscription)| (Arc::clone(route), Arc::clone(subscription)))
     });
     subscriptions.take(span.limit as usize + 1).collect()
 }
 
-/// Counts each of `resources`. After a group has failed to respond, its other resources are
-/// skipped.
+/// Counts each of `resources` for which `group` returns the group to ask. After a group has failed
+/// to respond, its other resources are skipped.
 async fn count_each<T: Clone, C, F>(
     resources: &[T],
-    group: impl Fn(&T) -> GroupId,
+    group: impl Fn(&T) -> Option<GroupId>,
     count: impl Fn(T) -> F,
 ) -> Vec<Option<C>>
 where
@@ -188,12 +202,13 @@ where
     let mut unavailable = BTreeSet::new();
     for chunk in resources.chunks(CONCURRENT_QUERIES_MAX) {
         let queries = chunk.iter().map(|resource| {
-            let query = (!unavailable.contains(&group(resource))).then(|| count(resource.clone()));
+            let is_counted = group(resource).is_some_and(|group| !unavailable.contains(&group));
+            let query = is_counted.then(|| count(resource.clone()));
             async move { Some(query?.await) }
         });
         for (resource, result) in chunk.iter().zip(join_all(queries).await) {
             if matches!(result, Some(Err(_))) {
-                unavailable.insert(group(resource));
+                unavailable.extend(group(resource));
             }
             counts.push(result.and_then(Result::ok).and_then(Result::ok));
         }

@@ -3,6 +3,7 @@
 mod subject;
 
 use std::borrow::Cow;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use millrace_model::base::name::fits;
@@ -199,27 +200,36 @@ impl Observe<'_> {
 
     /// Resolves a name like `queue:orders` or `queues`, if the caller may see it.
     async fn subject(self, principal: Principal, object: &str) -> Result<Subject, ServiceError> {
-        let key = self.stats_key(principal, object).await?;
-
-        // The broker's own sums cover all accounts. Other callers get the sum of their account.
-        let sees_all = || {
-            self.context.account().is_default()
-                && (self.context.full_catalog().accounts.is_empty()
-                    || self.auth().may_get(principal, Resource::Cluster))
+        let (key, resources) = match object.trim_end_matches(':') {
+            "queues" => (StatsKey::Queues, Resource::Queue("*")),
+            "topics" => (StatsKey::Topics, Resource::Topic("*")),
+            _ => {
+                let key = self.stats_key(principal, object).await?;
+                return Ok(Subject { key, parts: None });
+            }
         };
-        if !matches!(key, StatsKey::Queues | StatsKey::Topics) || sees_all() {
+        let readable = self
+            .auth()
+            .authorize_some(principal, Action::Get, resources)
+            .await?;
+
+        // The broker's own sums cover all accounts. Other callers get the sum of what they may read
+        // in their account.
+        let sees_all = readable.is_complete()
+            && self.context.account().is_default()
+            && (self.context.full_catalog().accounts.is_empty()
+                || self.auth().may_get(principal, Resource::Cluster));
+        if sees_all {
             return Ok(Subject { key, parts: None });
         }
 
         let catalog = self.context.log().catalog();
-        let queues = catalog
-            .queues
-            .values()
-            .map(|queue| StatsKey::Queue(queue.id));
-        let topics = catalog
-            .topics
-            .values()
-            .map(|route| StatsKey::Topic(route.topic.id));
+        let queues = readable
+            .entries(&catalog.queues, "", Bound::Unbounded)
+            .map(|(_, queue)| StatsKey::Queue(queue.id));
+        let topics = readable
+            .entries(&catalog.topics, "", Bound::Unbounded)
+            .map(|(_, route)| StatsKey::Topic(route.topic.id));
         let max = limit::ACCOUNT_SUMS_MAX;
         let parts: Vec<_> = match key {
             StatsKey::Queues => queues.take(max + 1).collect(),
@@ -241,14 +251,6 @@ impl Observe<'_> {
         let authorize = |resource| self.auth().authorize(principal, Action::Get, resource);
 
         match object.split_once(':').unwrap_or((object, "")) {
-            ("queues", "") => {
-                authorize(Resource::Queue("*")).await?;
-                Ok(StatsKey::Queues)
-            }
-            ("topics", "") => {
-                authorize(Resource::Topic("*")).await?;
-                Ok(StatsKey::Topics)
-            }
             ("queue", name) => {
                 authorize(Resource::Queue(name)).await?;
                 Ok(StatsKey::Queue(self.context.queue(name).await?.id))

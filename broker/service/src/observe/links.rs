@@ -18,10 +18,10 @@ use millrace_model::{Account, Advice, CliCommand, Feature, Timestamp};
 use tokio::time::timeout;
 
 use super::Observe;
-use crate::CursorStatus;
 use crate::auth::access::Principal;
 use crate::base::error::ServiceError;
 use crate::jobs::cursor::is_advisory;
+use crate::{CursorStatus, Span};
 
 /// A group without a leader must not hold up the other counters.
 const COUNT_WAIT: Duration = Duration::from_secs(1);
@@ -30,20 +30,42 @@ const COUNT_WAIT: Duration = Duration::from_secs(1);
 const EXPIRY_WARNING_MS: u64 = 24 * 3_600_000;
 
 impl Observe<'_> {
-    /// The counters of `links`, whose names match `pattern`.
+    /// The counters of a link.
     ///
     /// # Errors
     /// `forbidden`.
     pub async fn link_counters(
         self,
         principal: Principal,
-        pattern: &str,
-        links: &[Arc<Link>],
-    ) -> Result<Vec<LinkCounters>, ServiceError> {
+        link: Arc<Link>,
+    ) -> Result<Option<LinkCounters>, ServiceError> {
         self.auth()
-            .authorize(principal, Action::Get, Resource::Link(pattern))
+            .authorize(principal, Action::Get, Resource::Link(link.name.as_str()))
             .await?;
-        Ok(self.count_links(principal, links).await)
+        Ok(self.count_links(principal, &[link]).await.pop())
+    }
+
+    /// The counters of those `links` that the caller may read. They must come from the list of
+    /// `span`.
+    ///
+    /// # Errors
+    /// `forbidden`.
+    pub async fn link_usage(
+        self,
+        principal: Principal,
+        span: Span<'_>,
+        links: &[Arc<Link>],
+    ) -> Result<Vec<Option<LinkCounters>>, ServiceError> {
+        let pattern = format!("{}*", span.prefix);
+        let readable = self
+            .auth()
+            .authorize_span(principal, Action::Get, Resource::Link(&pattern), span)
+            .await?;
+
+        let counted = links.iter().zip(self.count_links(principal, links).await);
+        Ok(counted
+            .map(|(link, counters)| readable.shows(link.name.as_str()).then_some(counters))
+            .collect())
     }
 
     /// The counters of `links`, in the same order. The caller has authorized them.

@@ -7,7 +7,7 @@ use millrace_model::catalog::{Queue, Topic};
 use millrace_model::{Catalog, Name};
 
 use super::survey::Survey;
-use crate::auth::access::{Action, Resource};
+use crate::auth::access::{Action, Resource, Visibility};
 use crate::{Observe, Principal, ServiceError, Span};
 
 /// The selection and order of a list.
@@ -84,7 +84,17 @@ impl Ranking<'_> {
     }
 }
 
-impl Observe<'_> {
+/// What a ranked list is made from.
+struct RankingInputs<'a> {
+    catalog: Arc<Catalog>,
+    /// Empty for an order by name.
+    survey: Arc<Survey>,
+    visible: Visibility<'a>,
+    /// The resources whose stats count. The others have the value 0, since an order reveals them.
+    readable: Visibility<'a>,
+}
+
+impl<'a> Observe<'a> {
     /// Lists queues in the order of `ranking`.
     ///
     /// # Errors
@@ -95,13 +105,22 @@ impl Observe<'_> {
         span: Span<'_>,
         ranking: Ranking<'_>,
     ) -> Result<Vec<Arc<Queue>>, ServiceError> {
-        let (catalog, survey) = self
+        let RankingInputs {
+            catalog,
+            survey,
+            visible,
+            readable,
+        } = self
             .ranking_inputs(principal, span, ranking, |name| Resource::Queue(name))
             .await?;
         let key = ranking.key();
-        let value = |queue: &Arc<Queue>| queue_value(&survey, queue, key);
+        let listed = visible.entries(&catalog.queues, span.prefix, span.start());
+        let value = |queue: &Arc<Queue>| match queue_value(&survey, queue, key) {
+            value if value != 0 && readable.shows(queue.name.as_str()) => value,
+            _ => 0,
+        };
         if key == "name" {
-            let selected = ranking.select(span, catalog.queues.iter(), value);
+            let selected = ranking.select(span, listed, value);
             return Ok(selected.into_iter().cloned().collect());
         }
 
@@ -110,11 +129,9 @@ impl Observe<'_> {
         let nonzero = survey
             .queues
             .values()
-            .filter(|row| value(&row.queue) != 0)
+            .filter(|row| value(&row.queue) != 0 && visible.shows(row.queue.name.as_str()))
             .filter_map(|row| catalog.queues.get_key_value(&row.queue.name));
-        let first_zero = catalog
-            .queues
-            .iter()
+        let first_zero = listed
             .filter(|(name, queue)| ranking.includes(span, name.as_str()) && value(queue) == 0)
             .take(span.limit as usize);
         let candidates = BTreeMap::from_iter(nonzero.chain(first_zero));
@@ -133,16 +150,23 @@ impl Observe<'_> {
         span: Span<'_>,
         ranking: Ranking<'_>,
     ) -> Result<Vec<Arc<Topic>>, ServiceError> {
-        let (catalog, survey) = self
+        let RankingInputs {
+            catalog,
+            survey,
+            visible,
+            readable,
+        } = self
             .ranking_inputs(principal, span, ranking, |name| Resource::Topic(name))
             .await?;
         let key = ranking.key();
 
-        let listed = catalog
-            .topics
-            .iter()
+        let listed = visible
+            .entries(&catalog.topics, span.prefix, span.start())
             .filter(|(_, route)| !span.hides_topic(route));
         let selected = ranking.select(span, listed, |route| {
+            if !readable.shows(route.topic.name.as_str()) {
+                return 0;
+            }
             i128::from(match (key, survey.topics.get(&route.topic.id)) {
                 ("subscriptions", _) => route.subscriptions.len() as u64,
                 ("rate", Some(row)) => row.recent,
@@ -158,17 +182,17 @@ impl Observe<'_> {
             .collect())
     }
 
-    /// Authorizes a list, and returns the catalog and the stats. Those are empty for an order by
-    /// name.
+    /// Authorizes a list, and reads what it needs.
     async fn ranking_inputs(
         self,
         principal: Principal,
         span: Span<'_>,
         ranking: Ranking<'_>,
         resource: fn(&str) -> Resource<'_>,
-    ) -> Result<(Arc<Catalog>, Arc<Survey>), ServiceError> {
-        self.auth()
-            .authorize(principal, Action::List, resource(span.prefix))
+    ) -> Result<RankingInputs<'a>, ServiceError> {
+        let visible = self
+            .auth()
+            .authorize_span(principal, Action::List, resource(span.prefix), span)
             .await?;
         if ranking.sort.is_some() && !span.after.is_empty() {
             let detail =
@@ -178,15 +202,25 @@ impl Observe<'_> {
 
         let catalog = self.context.fresh().await?;
         if ranking.key() == "name" {
-            return Ok((catalog, Arc::default()));
+            return Ok(RankingInputs {
+                catalog,
+                survey: Arc::default(),
+                visible,
+                readable: visible,
+            });
         }
 
-        // The order reveals the stats.
         let pattern = format!("{}*", span.prefix);
-        self.auth()
-            .authorize(principal, Action::Get, resource(&pattern))
+        let readable = self
+            .auth()
+            .authorize_span(principal, Action::Get, resource(&pattern), span)
             .await?;
-        Ok((catalog, self.survey().await?))
+        Ok(RankingInputs {
+            catalog,
+            survey: self.survey().await?,
+            visible,
+            readable,
+        })
     }
 }
 

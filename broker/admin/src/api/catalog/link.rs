@@ -14,6 +14,7 @@ use millrace_gateway::problem::Failure;
 use millrace_model::Name;
 use millrace_model::catalog::Link;
 use millrace_model::config::link::{LinkConfig, LinkCounters};
+use millrace_service::Span;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -43,17 +44,17 @@ impl Endpoint for Link {
 
     async fn count(
         call: &Call,
-        prefix: &str,
+        span: Span<'_>,
         listed: &[Arc<Self>],
     ) -> Result<Vec<Option<Counters>>, Failure> {
         let counters = call
             .service()
             .observe()
-            .link_counters(call.principal, &format!("{prefix}*"), listed)
+            .link_usage(call.principal, span, listed)
             .await?;
         Ok(counters
             .into_iter()
-            .map(|counters| Some(Counters::Link(counters)))
+            .map(|counters| counters.map(Counters::Link))
             .collect())
     }
 
@@ -62,19 +63,15 @@ impl Endpoint for Link {
         if etag::is_not_modified(&call.head.headers, self.settings.version)? {
             return Ok(json::not_modified(self.settings.version));
         }
-        let mut counters = call
+        let counters = call
             .service()
             .observe()
-            .link_counters(
-                call.principal,
-                self.name.as_str(),
-                &[Arc::new(self.clone())],
-            )
+            .link_counters(call.principal, Arc::new(self.clone()))
             .await?;
         Ok(self
             .view(call)
             .await
-            .counted(counters.pop().map(Counters::Link))
+            .counted(counters.map(Counters::Link))
             .response(StatusCode::OK))
     }
 }

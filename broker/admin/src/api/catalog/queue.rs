@@ -13,7 +13,7 @@ use millrace_gateway::problem::Failure;
 use millrace_model::catalog::Queue;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::{Name, QueueConfig};
-use millrace_service::{Precondition, Ranking};
+use millrace_service::{Precondition, Ranking, Span};
 
 use crate::api::catalog::resource::Endpoint;
 use crate::api::catalog::usage::Counters;
@@ -77,11 +77,11 @@ impl Endpoint for Queue {
 
     async fn count(
         call: &Call,
-        prefix: &str,
+        span: Span<'_>,
         listed: &[Arc<Self>],
     ) -> Result<Vec<Option<Counters>>, Failure> {
         let catalog = call.service().catalog();
-        let usage = catalog.queue_usage(call.principal, prefix, listed).await?;
+        let usage = catalog.queue_usage(call.principal, span, listed).await?;
         Ok(usage
             .into_iter()
             .map(|counters| counters.map(Into::into))

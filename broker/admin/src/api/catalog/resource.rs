@@ -10,7 +10,7 @@ use millrace_gateway::http::route::{self, READ_ERRORS, Route};
 use millrace_gateway::http::{etag, json};
 use millrace_gateway::problem::Failure;
 use millrace_model::Name;
-use millrace_service::{NamedResource, Precondition, Ranking};
+use millrace_service::{NamedResource, Precondition, Ranking, Span};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -66,7 +66,7 @@ pub(crate) trait Endpoint:
     /// The counters of listed resources, for `?usage=true`.
     fn count(
         _call: &Call,
-        _prefix: &str,
+        _span: Span<'_>,
         _listed: &[Arc<Self>],
     ) -> impl Future<Output = Result<Vec<Option<Counters>>, Failure>> + Send {
         ready(Ok(Vec::new()))
@@ -139,7 +139,7 @@ async fn list<R: Endpoint>(call: Call) -> Reply {
     let mut counters = Vec::new();
     if query.flag("usage") {
         let on_page = &resources[..resources.len().min(span.limit as usize)];
-        counters = R::count(&call, span.prefix, on_page).await?;
+        counters = R::count(&call, span, on_page).await?;
     }
 
     let mut counters = counters.into_iter();

@@ -52,9 +52,7 @@ pub(crate) async fn list(call: Call) -> Reply {
     let mut parked = Vec::new();
     if query.flag("usage") {
         let listed = &subscriptions[..subscriptions.len().min(span.limit as usize)];
-        parked = catalog
-            .parked_usage(principal, topic, span.prefix, listed)
-            .await?;
+        parked = catalog.parked_usage(principal, topic, span, listed).await?;
     }
     parked.resize(subscriptions.len(), None);
 

@@ -13,7 +13,7 @@ use millrace_gateway::problem::Failure;
 use millrace_model::auth::access::{Action, Resource};
 use millrace_model::catalog::Topic;
 use millrace_model::{Name, TopicConfig};
-use millrace_service::{Precondition, Ranking};
+use millrace_service::{Precondition, Ranking, Span};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -47,8 +47,11 @@ impl Kind for TopicConfig {
 impl Endpoint for Topic {
     const COLLECTION: &'static str = "topics";
     const LIST_PARAMS: Option<&'static [Param]> = Some(&{
-        let [prefix, limit, after, usage, contains, sort] = ranked_page(Ranking::TOPIC_ORDERS);
-        [prefix, limit, after, usage, contains, sort, DORMANT]
+        let [prefix, limit, after, visible, usage, contains, sort] =
+            ranked_page(Ranking::TOPIC_ORDERS);
+        [
+            prefix, limit, after, visible, usage, contains, sort, DORMANT,
+        ]
     });
     const GET_PARAMS: &'static [Param] = COUNTED;
     const DELETE_PARAMS: &'static [Param] = &[param::flag(
@@ -100,11 +103,11 @@ impl Endpoint for Topic {
 
     async fn count(
         call: &Call,
-        prefix: &str,
+        span: Span<'_>,
         listed: &[Arc<Self>],
     ) -> Result<Vec<Option<Counters>>, Failure> {
         let catalog = call.service().catalog();
-        let usage = catalog.topic_usage(call.principal, prefix, listed).await?;
+        let usage = catalog.topic_usage(call.principal, span, listed).await?;
         Ok(usage
             .into_iter()
             .map(|counters| counters.map(Into::into))

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::finding::{Finding, Severity};
-use crate::client::response::{Binding, Pages, decode};
+use crate::client::response::{Binding, Coverage, Pages, decode};
 use crate::client::{Client, Endpoint, Hints, shipped};
 use crate::input::stages;
 use crate::input::trial::Trial;
@@ -47,7 +47,7 @@ pub(super) async fn check(client: &mut Client) -> Vec<Finding> {
 
         let mut findings = Vec::new();
         for kind in ["subscriptions", "links"] {
-            let mut pages = Pages::new(Endpoint::of(["v1", kind]));
+            let mut pages = Pages::covering(Endpoint::of(["v1", kind]), Coverage::Visible);
             while let Ok(Some(page)) = pages.next(client).await {
                 let to_finding = |config| faulty.finding(kind, config, &client.hints);
                 findings.extend(page.iter().filter_map(to_finding));

@@ -124,13 +124,15 @@ impl Statement {
 
     /// Whether the statement's effect applies to a request.
     fn names(&self, access: &AccessRequest<'_>) -> bool {
+        let applies = |resource: &ResourcePattern| match (self.effect, access.is_on_any) {
+            // All resources need an allow that covers them, and any one needs that no deny does.
+            (Effect::Allow, false) | (Effect::Deny, true) => resource.matches(access),
+            // A deny of one resource refuses all, or else a list would reveal it.
+            (Effect::Deny, false) | (Effect::Allow, true) => resource.touches(access),
+        };
         is_near(&self.from, access)
             && self.actions.iter().any(|action| action.matches(access))
-            && self.resources.iter().any(|resource| match self.effect {
-                Effect::Allow => resource.matches(access),
-                // Otherwise a list would reveal denied resources.
-                Effect::Deny => resource.touches(access),
-            })
+            && self.resources.iter().any(applies)
     }
 }
 

@@ -112,8 +112,9 @@ impl Observe<'_> {
         wanted: AlarmStatesQuery<'_>,
     ) -> Result<AlarmStates, ServiceError> {
         let resource = Resource::Alarm(wanted.alarm.unwrap_or("*"));
-        self.auth()
-            .authorize(principal, Action::Get, resource)
+        let readable = self
+            .auth()
+            .authorize_some(principal, Action::Get, resource)
             .await?;
 
         let catalog = self.context.fresh().await?;
@@ -126,7 +127,9 @@ impl Observe<'_> {
             None => catalog.alarms.values().cloned().collect(),
         };
         let (after_alarm, after_object) = wanted.after.unwrap_or_default();
-        alarms.retain(|alarm| alarm.name.as_str() >= after_alarm);
+        alarms.retain(|alarm| {
+            alarm.name.as_str() >= after_alarm && readable.shows(alarm.name.as_str())
+        });
 
         // With many queues this takes a moment, so it runs on a blocking thread.
         let after_alarm = after_alarm.to_owned();
@@ -269,8 +272,9 @@ impl Observe<'_> {
         limit: usize,
     ) -> Result<Vec<Arc<AlarmLogEntry>>, ServiceError> {
         let resource = Resource::Alarm(alarm.unwrap_or("*"));
-        self.auth()
-            .authorize(principal, Action::Get, resource)
+        let readable = self
+            .auth()
+            .authorize_some(principal, Action::Get, resource)
             .await?;
 
         let catalog = self.context.fresh().await?;
@@ -280,6 +284,7 @@ impl Observe<'_> {
             .rev()
             .map(|(_, entry)| entry)
             .filter(|entry| alarm.is_none_or(|alarm| entry.alarm.as_str() == alarm))
+            .filter(|entry| readable.shows(entry.alarm.as_str()))
             .take(limit);
         Ok(entries
             .map(|entry| self.redact_log_entry(principal, entry))

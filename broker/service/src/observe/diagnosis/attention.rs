@@ -43,7 +43,7 @@ impl Observe<'_> {
     /// Ranks what needs attention among the resources that the caller may see. It needs no quorum.
     ///
     /// # Errors
-    /// `forbidden`, unless the caller may list all queues or read the cluster.
+    /// `forbidden`, unless the caller may list some queues or read the cluster.
     pub async fn diagnose_account(self, principal: Principal) -> Result<Diagnosis, ServiceError> {
         let auth = self.auth();
         let sees_cluster = auth.may_get(principal, Resource::Cluster);
@@ -53,7 +53,7 @@ impl Observe<'_> {
         } else {
             (Action::List, Resource::Queue(""))
         };
-        auth.authorize(principal, action, resource).await?;
+        auth.authorize_some(principal, action, resource).await?;
 
         let status = self.state.cluster.cluster_status().await;
         let leaderless = status.groups.iter().filter(|group| group.leader.is_none());

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millrace_model::config::subscription::OnFailure;
+use millrace_model::config::subscription::{OnFailure, PluginBinding};
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
 use millrace_model::{Advice, SubscriptionId};
@@ -54,17 +54,50 @@ impl Observe<'_> {
                 continue;
             }
 
+            // The counts of a shared plugin include the failures of other teams.
+            let is_shared = self.has_hidden_user(scope, plugin.as_str(), version);
+            let failing = match (is_shared, losing.is_empty()) {
+                (false, _) => failure(failures, events, losing),
+                (true, false) => uncounted_failure(losing),
+                (true, true) => continue,
+            };
+
             let fix = Advice::new(
                 "{} shows its log, and `explain` the error for one event.",
                 [self.command("plugin logs", &[&label])],
             );
-            let failing = failure(failures, events, losing).with(fix);
-            findings.push(failing.about(Object::Plugin, &label));
+            findings.push(failing.with(fix).about(Object::Plugin, &label));
             if findings.len() == EXAMINED_MAX {
                 break;
             }
         }
         findings
+    }
+
+    /// Whether a topic or subscription that the caller may not read runs this plugin. Those who may
+    /// read all plugins are told of their failures, whoever runs them.
+    fn has_hidden_user(self, scope: DiagnosisContext<'_>, plugin: &str, version: &str) -> bool {
+        let is_hidden = |resource| !self.auth().may_get(scope.principal, resource);
+        if !is_hidden(Resource::Plugin("*")) {
+            return false;
+        }
+
+        let is_plugin =
+            |stage: &PluginBinding| stage.name.as_str() == plugin && stage.version == version;
+        for (topic, route) in &scope.catalog.topics {
+            let mut admission = route.topic.settings.config.all_plugins();
+            if admission.any(is_plugin) && is_hidden(Resource::Topic(topic.as_str())) {
+                return true;
+            }
+            for (name, subscription) in &route.subscriptions {
+                let mut stages = subscription.settings.config.all_plugins();
+                let resource = Resource::Subscription(topic.as_str(), name.as_str());
+                if stages.any(is_plugin) && is_hidden(resource) {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// The first of the subscriptions `ids` that skip or reject an event on which this plugin
@@ -97,6 +130,20 @@ impl Observe<'_> {
             .map(|(topic, subscription)| format!("{topic}/{}", subscription.name))
             .collect()
     }
+}
+
+fn uncounted_failure(losing: Vec<String>) -> Finding {
+    let text = format!(
+        "The plugin failed within {RECENT} s. Subscriptions that dropped or rejected events \
+         meanwhile include {}.",
+        losing.join(", ")
+    );
+    let evidence = Evidence {
+        seconds: Some(RECENT),
+        names: losing,
+        ..Evidence::default()
+    };
+    finding(Cause::PluginFails, Severity::Warn, text, evidence)
 }
 
 fn failure(failures: u64, events: u64, losing: Vec<String>) -> Finding {

@@ -8,7 +8,7 @@ use millrace_model::{Watch, with_stats};
 /// The object whose stats are read.
 pub(super) struct Subject {
     pub(super) key: StatsKey,
-    /// The queues or topics of one account, to be summed: `key` alone would cover all accounts.
+    /// The queues or topics to be summed, if the caller may not see all that `key` covers.
     pub(super) parts: Option<Vec<StatsKey>>,
 }
 

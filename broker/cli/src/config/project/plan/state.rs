@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::client::lookups::{self, Lookup};
-use crate::client::response::decode;
+use crate::client::response::{Coverage, decode};
 use crate::client::{Client, Endpoint};
 use crate::config::fields::Fields;
 use crate::config::key::{Key, in_account};
@@ -274,18 +274,57 @@ impl BrokerState {
             may_skip && !required_kinds.contains(kind)
         };
         let list = async |client: &mut Client| {
-            listing::read_listed(client, &mut is_optional, with_dormant).await
+            listing::read_listed(client, &mut is_optional, Coverage::Visible, with_dormant).await
         };
         let mut listing = in_account(client, account, list).await?;
         if account.is_some() || listing::selected_account(client).is_some() {
             // An operator can list the accounts from any account, but they belong to none.
-            listing.remove(ACCOUNTS);
+            listing.resources.remove(ACCOUNTS);
         }
 
-        for (kind, responses) in &listing {
+        for (kind, responses) in &listing.resources {
             for (name, response) in responses {
                 let key = Key::new(account.map(String::as_str), kind, name);
                 self.add_resource(project, key, response)?;
+            }
+        }
+        self.load_unlisted(client, project, account, &listing.partial_kinds)
+            .await
+    }
+
+    /// Reads by name what the project has or subscribes to, where a partial list lacks it. The plan
+    /// would otherwise take a hidden resource for a new one, and a hidden topic for one that no
+    /// event has reached.
+    async fn load_unlisted(
+        &mut self,
+        client: &mut Client,
+        project: &Project,
+        account: Option<&String>,
+        partial_kinds: &BTreeSet<&str>,
+    ) -> Result<()> {
+        let mut unlisted = BTreeSet::new();
+        let keys = project.resources.keys().chain(self.owned_by(project));
+        for key in keys.filter(|key| key.account.as_ref() == account) {
+            let parent = parent_of(key);
+            for key in parent.iter().chain([key]) {
+                let may_be_hidden = partial_kinds.contains(key.kind.as_str())
+                    || parent
+                        .as_ref()
+                        .is_some_and(|parent| partial_kinds.contains(parent.kind.as_str()));
+                if may_be_hidden && !self.resources.contains_key(key) {
+                    unlisted.insert(key.clone());
+                }
+            }
+        }
+
+        for key in unlisted {
+            let get = async |client: &mut Client| client.get(key.endpoint()).await;
+            match in_account(client, account, get).await {
+                // Version 0 is built in.
+                Ok(response) if response["version"] == 0 => {}
+                Ok(response) => self.add_resource(project, key, &response)?,
+                Err(error) if failure::code(&error).ends_with("_not_found") => {}
+                Err(error) => return Err(error.context(format!("cannot read {key}"))),
             }
         }
         Ok(())
@@ -397,6 +436,16 @@ fn required_kinds<'p>(project: &'p Project, account: Option<&String>) -> BTreeSe
         }
     }
     kinds
+}
+
+/// Returns the topic of a subscription, or the owner of a resource policy.
+fn parent_of(key: &Key) -> Option<Key> {
+    let mut parent_kinds = RESOURCE_POLICIES
+        .into_iter()
+        .chain([(SUBSCRIPTIONS, TOPICS)]);
+    let (_, parent_kind) = parent_kinds.find(|(kind, _)| *kind == key.kind)?;
+    let name = key.name.split('/').next()?;
+    Some(Key::new(key.account.as_deref(), parent_kind, name))
 }
 
 /// Returns whether the change with this number was opened by `lookup push`.
