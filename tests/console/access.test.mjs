@@ -141,3 +141,64 @@ test('a user who is disabled is asked for another token', async () => {
   await page.getByRole('heading', { name: 'orders' }).waitFor()
   await tab.assertClean()
 })
+
+test('a team with rights by prefix uses the pages, and sees nothing of another team', async () => {
+  const asOperator = (method, path, body) => ask(method, `/v1/${path}`, body, authorization)
+  for (const team of ['shop', 'rival']) {
+    await asOperator('PUT', `queues/${team}-mail`, { max_entries: 1 })
+    await asOperator('PUT', `topics/${team}-orders`, {})
+    const plugin = { name: 'jq', version: '1.1.0', config: { expression: '.' } }
+    const subscription = { plugin, to: { queue: `${team}-mail` } }
+    await asOperator('PUT', `topics/${team}-orders/subscriptions/${team}-copy`, subscription)
+    await asOperator('POST', `topics/${team}-orders/messages`, { total: 1 })
+  }
+  const kinds = ['topic', 'subscription', 'queue', 'lookup', 'plugin', 'schedule', 'link', 'alarm']
+  const statements = [
+    { actions: ['*'], resources: kinds.map((kind) => `${kind}/shop-*`) },
+    { actions: ['plugin:list', 'plugin:get', 'plugin:use'], resources: ['plugin/jq'] },
+  ]
+  await asOperator('PUT', 'policies/shop', { statements })
+  await asOperator('PUT', 'users/sam', { policies: ['shop'] })
+  const { token } = await asOperator('POST', 'users/sam/keys', {})
+
+  const team = await open()
+  const bodies = []
+  team.page.on('response', (response) => {
+    if (response.url().includes('/v1/')) bodies.push(response.text().catch(() => ''))
+  })
+  await team.page.goto(`${server}/console/`)
+  await team.page.getByLabel('Token').fill(token)
+  await team.page.getByRole('button', { name: 'Sign in', exact: true }).click()
+  await team.page.getByRole('button', { name: 'Sign out' }).waitFor()
+
+  const pages = {
+    '': 'shop-mail',
+    topology: 'shop-orders',
+    topics: 'shop-orders',
+    'topics/shop-orders': 'shop-copy',
+    'topics/shop-orders/shop-copy': 'shop-mail',
+    queues: 'shop-mail',
+    'queues/shop-mail?tab=ways': 'shop-orders',
+    plugins: 'jq',
+    'plugins/jq': 'shop-copy',
+    'plugins?tab=lookups': 'Lookups',
+    changes: 'Changes',
+    schedules: 'Schedules',
+    links: 'Links',
+    alarms: 'Alarms',
+  }
+  const main = team.page.getByRole('main')
+  for (const [path, text] of Object.entries(pages)) {
+    await team.page.goto('about:blank')
+    await team.page.goto(`${server}/console/#/${path}`, { waitUntil: 'networkidle' })
+    await main.getByText(text).filter({ visible: true }).first().waitFor()
+    assert.doesNotMatch(await main.innerText(), /Permission denied/, path)
+  }
+
+  await team.page.keyboard.press('/')
+  await team.page.keyboard.type('mail')
+  await team.page.getByRole('option', { name: /shop-mail/ }).waitFor()
+
+  assert.doesNotMatch((await Promise.all(bodies)).join(), /rival/)
+  await team.assertClean()
+})

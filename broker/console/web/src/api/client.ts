@@ -173,8 +173,18 @@ export async function text(path: Known<'get'>, signal?: AbortSignal): Promise<st
   return (await send('get', path, { signal })).text()
 }
 
+/** The lists that take `visible`. */
+const LIST =
+  /\/(queues|topics|subscriptions|plugins|lookups|links|schedules|alarms|notifiers|silences|users|teams|policies|collaborators|accounts)$/
+
+/** Whether a list was refused. Only then is `visible` sent, which older nodes would reject. */
+let isRestricted = false
+
 async function send(method: Method, path: string, options: AnyOptions): Promise<Response> {
   const { body, signal, patience = PATIENCE } = options
+  const isList = method === 'get' && LIST.test(path)
+  const visible = (isList && isRestricted) || undefined
+  const url = address(path, { ...options, query: { ...options.query, visible } })
   const headers: Record<string, string> = { ...options.headers }
   if (session.key) headers['millrace-session'] ??= session.key
   if (session.account) headers['millrace-account'] = session.account
@@ -192,13 +202,17 @@ async function send(method: Method, path: string, options: AnyOptions): Promise<
     // broker wants a token.
     credentials: 'millrace-session' in headers ? 'same-origin' : 'omit',
   }
-  const response = await fetch(address(path, options), request).catch((error: Error) => {
+  const response = await fetch(url, request).catch((error: Error) => {
     if (signal?.aborted) throw error
     throw new Problem(0, late.aborted ? 'no_answer' : 'unreachable', error.message)
   })
   if (response.ok) {
     if (method !== 'get' && !options.isQuestion && !options.isPart) session.changes += 1
     return response
+  }
+  if (response.status === 403 && isList && !visible) {
+    isRestricted = true
+    return send(method, path, options)
   }
   if (response.status === 401) session.refuse()
   // Somebody else has changed the thing: the page shows an old one.

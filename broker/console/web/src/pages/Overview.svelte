@@ -133,9 +133,9 @@
         <State of={allTopics} height={200}>
           {#snippet children(found)}<Leading kind="topics" items={found.items} />{/snippet}
         </State>
-      {/if}<State of={cluster} height={80}>
-        {#snippet children(found)}<Nodes cluster={found} />{/snippet}
-      </State>
+      {/if}{#if cluster.problem?.status !== 403}<State of={cluster} height={80}>
+          {#snippet children(found)}<Nodes cluster={found} />{/snippet}
+        </State>{/if}
     </div>
   </div>
 {/if}
