@@ -69,7 +69,7 @@ impl UnknownReason {
                 "events that need `topic:peek`, and `plugin:use` for the plugins (`lookup:use` for \
                  their lookups)"
             }
-            Self::Hidden => "queues and subscriptions that you may not read",
+            Self::Hidden => "resources that you may not read",
             Self::Deleted => "events that need a deleted queue, topic or plugin",
             Self::OtherAccount => "events that go on into another account",
             Self::ForeignSource => "topics of other accounts that send events here",

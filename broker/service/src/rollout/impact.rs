@@ -86,7 +86,17 @@ impl Rollout<'_> {
             let range = unscoped.messaging().retained_range(topic).await?;
             let retained = range.last + 1 - range.first;
             let is_allowed = may_run && self.may_peek(principal, &topic.name);
-            unscoped.count_dropped(topic, range, &mut tally).await?;
+            let dropped = unscoped.count_dropped(topic, range, &mut tally).await?;
+            if self.is_hidden_topic(principal, &topic.name) {
+                tally.impact.unknown.add(UnknownReason::Hidden, 1);
+                tally.recent_unchecked += unscoped.events_last_hour(topic).await?;
+                continue;
+            }
+
+            tally
+                .impact
+                .unknown
+                .add(UnknownReason::NotRetained, dropped);
             if let Some(reason) = obstacle.or((!is_allowed).then_some(UnknownReason::Forbidden)) {
                 tally.impact.unknown.add(reason, retained);
                 tally.recent_unchecked += unscoped.events_last_hour(topic).await?;
@@ -128,22 +138,18 @@ impl Rollout<'_> {
         topic: &Topic,
         range: SequenceRange,
         tally: &mut Tally,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<u64, ServiceError> {
         let dropped = range.first - 1;
         let retained = range.last - dropped;
         if dropped == 0 || self.events_last_hour(topic).await? < retained {
-            return Ok(());
+            return Ok(0);
         }
 
-        tally
-            .impact
-            .unknown
-            .add(UnknownReason::NotRetained, dropped);
         // For an older topic, only the series say whether they were recent.
         if topic.settings.created_at >= tally.hour_ago {
             tally.recent_unchecked += dropped;
         }
-        Ok(())
+        Ok(dropped)
     }
 
     pub(super) fn may_peek(self, principal: Principal, topic: &Name) -> bool {
@@ -152,6 +158,13 @@ impl Rollout<'_> {
             principal,
             AccessRequest::new(Action::Peek, Resource::Topic(topic.as_str())),
         )
+    }
+
+    /// Whether the caller may not even know how many events a topic has.
+    fn is_hidden_topic(self, principal: Principal, topic: &Name) -> bool {
+        let short_name = topic.short(self.context.account());
+        let resource = Resource::Topic(short_name.as_str());
+        !self.auth().may_get(principal, resource) && !self.may_peek(principal, topic)
     }
 
     fn may_run_members(self, principal: Principal, sides: &Sides) -> bool {

@@ -143,6 +143,23 @@ fn a_team_by_prefix_deletes_nothing_that_a_hidden_subscription_feeds() {
 }
 
 #[test]
+fn a_team_by_prefix_is_told_of_a_hidden_source_without_its_events() {
+    let team = Team::start();
+    let client = team.broker.client();
+    let feeder = json!({"to": {"topic": "store-orders"}});
+    client.create("/v1/topics/rival-in/subscriptions/feed", &feeder);
+    publish(&client, "rival-in");
+
+    team.project.edit(&STORE.replace(RULE, "."));
+    let plan = team.run("plan").ok();
+    assert_contains_all(
+        &plan,
+        &["not checked", "resources that you may not read: 1"],
+    );
+    assert!(!plan.contains(": 120"), "{plan}");
+}
+
+#[test]
 fn a_team_by_prefix_takes_no_hidden_resource_for_a_new_one() {
     let team = Team::start();
     let client = team.broker.client();

@@ -219,8 +219,9 @@ impl Subject<'_> {
     /// Returns whether the comparison covers the recent traffic.
     pub(super) fn is_checked(&self) -> bool {
         let impact = &self.tally.impact;
-        let has_dropped_traffic =
-            impact.unknown.has(UnknownReason::NotRetained) && self.traffic > self.tally.recent;
+        let may_have_dropped = impact.unknown.has(UnknownReason::NotRetained)
+            || impact.unknown.has(UnknownReason::Hidden);
+        let has_dropped_traffic = may_have_dropped && self.traffic > self.tally.recent;
         impact.reached > 0
             && !has_dropped_traffic
             && self.tally.recent_unchecked == 0
