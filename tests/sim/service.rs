@@ -14,6 +14,7 @@ use millrace_model::log::command::Settle;
 use millrace_model::log::command::{Delivery, Park, Receive};
 use millrace_model::messaging::decision::Verdict;
 use millrace_model::observe::board::StatsKey;
+use millrace_model::observe::printout::Printouts;
 use millrace_model::ports::{CatalogCopy, ClusterStatus, LeasedEvent, Relay};
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
@@ -132,6 +133,10 @@ impl Router for Plugins {
         _: Vec<String>,
     ) -> BoxFuture<'_, Result<Wishes, ConfigureError>> {
         Box::pin(async { Ok(Wishes::default()) })
+    }
+
+    fn isolated(&self, _: Printouts) -> Arc<dyn Router> {
+        Arc::new(Self)
     }
 
     fn trial(&self, _: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {

@@ -6,6 +6,7 @@
 mod cells;
 mod escape;
 pub(crate) mod log_line;
+pub(crate) mod printed;
 pub(crate) mod unknown;
 mod verbatim;
 

@@ -421,6 +421,12 @@ pub const BACKTESTS_RUNNING_MAX: usize = 4;
 /// Most finished backtests that a node keeps.
 pub const BACKTESTS_KEPT_MAX: usize = 16;
 
+/// Most lines of plugins that a plan, backtest, preview or trial returns.
+pub const PRINTED_LINES_MAX: usize = 100;
+
+/// Most bytes of these lines.
+pub const PRINTED_BYTES_MAX: usize = 64 << 10;
+
 /// Most deployments in the history of a subscription.
 pub const DEPLOYMENTS_KEPT_MAX: usize = 100;
 

@@ -9,6 +9,7 @@ pub mod histogram;
 pub mod key_uses;
 pub mod metric;
 pub mod plugin_log;
+pub mod printout;
 pub mod push_status;
 pub mod refusals;
 pub mod report;

@@ -16,6 +16,7 @@ use millrace_model::{Event, Name, Timestamp};
 
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
+use crate::observe::owner::Purpose;
 use crate::pipeline::admitted::{AdmissionCheck, apply_decision, is_same_form};
 use crate::pipeline::chain::{Chain, Run};
 use crate::pipeline::comparison::{Check, Comparison};
@@ -47,7 +48,7 @@ pub(crate) async fn run(
     let admitter = Admitter {
         accepted_at,
         budget: shared.plan_budget(),
-        audits: !routes.is_isolated,
+        audits: !routes.is_isolated(),
         check: rules.map(|rules| AdmissionCheck { rules, accepted_at }),
     };
     let Some((trial, comparison)) = &admission.trial else {
@@ -209,8 +210,20 @@ pub(crate) async fn backtest(
     let topic = &request.route.topic;
     let accepted_at = request.accepted_at;
     let [current_stages, new_stages] = &request.versions;
-    let current = bind(shared, topic, &request.catalog, current_stages, None)?;
-    let new = bind(shared, topic, &request.catalog, new_stages, None)?;
+    let current = bind(
+        shared,
+        topic,
+        &request.catalog,
+        current_stages,
+        &Purpose::Looking(None),
+    )?;
+    let new = bind(
+        shared,
+        topic,
+        &request.catalog,
+        new_stages,
+        &Purpose::Looking(None),
+    )?;
     let rules = request.rules.clone();
     let [current_check, new_check] = rules.map(|rules| AdmissionCheck { rules, accepted_at });
 

@@ -8,6 +8,7 @@ use millrace_model::catalog::Catalog;
 use millrace_model::config::plugin::{PluginVersion, Wishes};
 use millrace_model::config::subscription::PluginBinding;
 use millrace_model::jobs::cursor::BlockReason;
+use millrace_model::observe::printout::Printouts;
 use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
@@ -30,6 +31,7 @@ use crate::compile::prepared::Prepared;
 use crate::compile::process::Compilation;
 use crate::limits::Limits;
 use crate::observe::log_ring::LogRing;
+use crate::observe::owner::Purpose;
 use crate::observe::score::ScoreBoard;
 use crate::plan::planner::Planner;
 use crate::plan::ready_route::Routes;
@@ -161,7 +163,7 @@ impl Host {
             config,
             binding.lookups,
             destinations,
-            None,
+            Purpose::Looking(None),
         );
 
         match binding.try_out().await {
@@ -259,13 +261,13 @@ impl Router for Host {
         Box::pin(async move { migration::run(&self.shared, &self.routes, &request).await })
     }
 
-    fn isolated(&self) -> Option<Arc<dyn Router>> {
-        Some(Arc::new(Self {
+    fn isolated(&self, printouts: Printouts) -> Arc<dyn Router> {
+        Arc::new(Self {
             shared: Arc::clone(&self.shared),
-            routes: Routes::isolated(),
+            routes: Routes::isolated(printouts),
             prepared: Prepared::default(),
             cleaned_at: AtomicU64::new(0),
-        }))
+        })
     }
 
     fn note_refused(&self, topic: TopicId, events: u64) {

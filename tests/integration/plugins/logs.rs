@@ -190,10 +190,8 @@ fn any_node_shows_the_lines_and_backtests_of_all_and_names_those_that_are_away()
     });
     clients[0].get(&place).expect(200);
     let lines = log_without(&clients[0], &json!([3]));
-    // The node that ran the backtest has the lines of that, too.
-    let mut told = nodes(&lines);
-    told.dedup();
-    assert_eq!(told, [1, 2]);
+    // The backtest has added no line.
+    assert_eq!(nodes(&lines), [1, 2]);
 }
 
 /// The lines, once exactly these nodes are `missing`. A node that responds late is missing too.

@@ -10,6 +10,7 @@ use millrace_model::document::JsonDocument;
 use millrace_model::event::Attribute;
 use millrace_model::log::command::{Delivery, Park};
 use millrace_model::messaging::decision::{Decision, Verdict};
+use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::trial::{PluginAnswer, TrialOutcome, TrialRequest};
 use millrace_model::router::{
     Admitted, BacktestRequest, Compared, ConfigureError, Explained, Inspection, InvalidComponent,
@@ -94,6 +95,10 @@ impl Router for TestPlanner {
             }
             Ok(compared)
         })
+    }
+
+    fn isolated(&self, _: Printouts) -> Arc<dyn Router> {
+        Arc::new(Self)
     }
 
     fn trial(&self, request: TrialRequest) -> BoxFuture<'_, Result<Vec<TrialOutcome>, PlanError>> {

@@ -23,6 +23,7 @@ use crate::failure::Usage;
 use crate::input::stages::pins::{self, Pin};
 use crate::input::values::{JsonArg, PluginChoice, PluginVersion};
 use crate::input::{json_error, stages};
+use crate::output::printed::Printed;
 use crate::output::{self, Output, Verbatim};
 
 #[derive(Debug, Args)]
@@ -118,6 +119,7 @@ impl TryArgs {
         };
 
         out.event_rows(&response, "results", &COLUMNS, "there are no events")?;
+        show_printed(out, &response)?;
         let results = response.into_items("results");
         if self.update
             && let Some(file) = &self.file
@@ -152,6 +154,19 @@ impl TryArgs {
             json!({"topic": self.topic, "from_sequence": self.from_sequence, "limit": self.limit});
         json!({"config": config, "destinations": self.destination, "stored": stored})
     }
+}
+
+/// Shows what the plugin has printed. JSON output already has it.
+fn show_printed(out: Output, response: &Verbatim) -> Result<()> {
+    if let Some(printed) = response.member("printed")
+        && !out.is_json()
+    {
+        let printed: Printed = decode(&printed.view())?;
+        for line in printed.lines() {
+            output::eprint_line(&line);
+        }
+    }
+    Ok(())
 }
 
 /// Copies the plugin to a temporary broker, so that the inline lookups never reach the user's.

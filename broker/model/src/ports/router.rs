@@ -19,6 +19,7 @@ use crate::messaging::decision::{Decision, Verdict};
 use crate::messaging::memory::PluginStateAccess;
 use crate::messaging::output::Output;
 use crate::messaging::state::{Entry, Write, Writes};
+use crate::observe::printout::Printouts;
 use crate::problem::Problem;
 use crate::rollout::change::Trace;
 use crate::rollout::score::Both;
@@ -108,12 +109,10 @@ pub trait Router: Send + Sync + 'static {
         Box::pin(async { Err(PlanError::Unavailable(place)) })
     }
 
-    /// A router for one catalog that need not be in force. It has its own plugin instances, and
-    /// logs and counts nothing. Its traced plans explain each decision of the trace, and keep all
-    /// bodies. It takes full names. The default implementation has none.
-    fn isolated(&self) -> Option<Arc<dyn Router>> {
-        None
-    }
+    /// A router for runs that only look at events, on one catalog that need not be in force. It has
+    /// its own plugin instances, and logs and counts nothing: what they print goes to `printouts`.
+    /// Its traced plans explain each decision of the trace, and keep all bodies.
+    fn isolated(&self, printouts: Printouts) -> Arc<dyn Router>;
 
     /// Counts events for which publishers got an error, for the topic's stats. The default
     /// implementation does nothing.

@@ -4,6 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::base::unknown::Unknowns;
+use crate::observe::printout::Printed;
 use crate::time::Timestamp;
 
 /// The outcomes of retained events under the old and the new routing.
@@ -34,6 +35,10 @@ pub struct ChangeImpact {
     pub paths: Vec<PathImpact>,
     /// What the figures leave out.
     pub unknown: Unknowns,
+    /// What the new side of the members has printed, for those whose topic the caller may peek.
+    #[serde(skip_serializing_if = "Printed::is_empty")]
+    #[schema(required = false)]
+    pub printed: Printed,
 }
 
 /// The messages that the compared events put into one queue.

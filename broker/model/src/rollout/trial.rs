@@ -14,6 +14,7 @@ use crate::document::{self, JsonDocument};
 use crate::event::Event;
 use crate::messaging::memory::PluginStateAccess;
 use crate::messaging::state::Entry;
+use crate::observe::printout::Printout;
 use crate::time::Timestamp;
 
 /// The input of a plugin trial. A plugin's test file has the same format.
@@ -95,6 +96,8 @@ pub struct TrialRequest {
     pub memory: Option<Arc<dyn PluginStateAccess>>,
     /// The state that the plugin migrates first: keys with their values, in order.
     pub old_state: Vec<Entry>,
+    /// Gets the lines that the plugin prints. They are in no log.
+    pub printout: Option<Printout>,
 }
 
 /// A plugin's results for one event.

@@ -318,6 +318,7 @@ impl CatalogApi<'_> {
             accepted_at,
             memory: None,
             old_state: Vec::new(),
+            printout: None,
         };
 
         let trial = self.context.router().trial(request);

@@ -17,6 +17,7 @@ use millrace_model::log::command::Settle;
 use millrace_model::log::command::{CatalogCommand, Receive};
 use millrace_model::messaging::dead_letter::DeadLetterOrigin;
 use millrace_model::observe::plugin_log::{LogQuery, NodeLog};
+use millrace_model::observe::printout::Printouts;
 use millrace_model::ports::{ByNode, CatalogCopy, ClusterStatus, LeasedEvent, Relay};
 use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
@@ -402,8 +403,9 @@ impl Router for AccountScope {
         self.router.migrate(request)
     }
 
-    fn isolated(&self) -> Option<Arc<dyn Router>> {
-        self.router.isolated()
+    fn isolated(&self, printouts: Printouts) -> Arc<dyn Router> {
+        let router = self.router.isolated(printouts);
+        Arc::new(Self::new(self.account, Arc::clone(&self.log), router))
     }
 
     fn note_refused(&self, topic: TopicId, events: u64) {

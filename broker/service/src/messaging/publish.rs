@@ -24,7 +24,8 @@ use millrace_model::log::command::Delivery;
 use millrace_model::log::outcome::Accepted;
 use millrace_model::router::{Explained, PlanScope, PlanSide};
 use millrace_model::{
-    Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, QueueId, Refusal, limit,
+    Catalog, DeduplicationKey, Event, GroupId, KeyScope, Plan, PlanRequest, QueueId, Refusal,
+    Router, limit,
 };
 
 use super::ordered::{self, keep_order};
@@ -457,10 +458,19 @@ impl Messaging<'_> {
 
     /// Returns exactly one plan for each event of `request`.
     pub(super) async fn plan(self, request: PlanRequest) -> Result<Vec<Plan>, ServiceError> {
+        self.plan_with(self.context.router(), request).await
+    }
+
+    /// As [`Self::plan`], with another router than that of real traffic.
+    pub(super) async fn plan_with(
+        self,
+        router: &dyn Router,
+        request: PlanRequest,
+    ) -> Result<Vec<Plan>, ServiceError> {
         let count = request.events.len();
         let catalog = Arc::clone(&request.catalog);
         let home = request.route.topic.group;
-        let mut plans = self.context.router().plan(request).await?;
+        let mut plans = router.plan(request).await?;
         if plans.len() != count {
             return Err(ServiceError::bug(
                 "the number of plans differs from the number of events",

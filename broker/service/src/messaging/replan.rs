@@ -10,7 +10,7 @@ use millrace_model::log::command::{Park, Replanned, TimerChanges};
 use millrace_model::messaging::memory::PluginStateAccess;
 use millrace_model::messaging::timer;
 use millrace_model::router::{Plan, PlanRequest, PlanScope, PlanSide, Rejection};
-use millrace_model::{Event, SubscriptionId, Timestamp, limit};
+use millrace_model::{Event, Router, SubscriptionId, Timestamp, limit};
 use tokio::time::Instant;
 
 use crate::base::lookup::ResolvedSubscription;
@@ -122,6 +122,20 @@ impl Messaging<'_> {
         slice: Slice,
         memory: Option<Arc<dyn PluginStateAccess>>,
     ) -> Result<Vec<Plan>, ServiceError> {
+        self.replan_with(self.context.router(), catalog, route, scope, slice, memory)
+            .await
+    }
+
+    /// As [`Self::replan`], with another router than that of real traffic.
+    pub(crate) async fn replan_with(
+        self,
+        router: &dyn Router,
+        catalog: &Arc<Catalog>,
+        route: &Arc<TopicRoute>,
+        scope: PlanScope,
+        slice: Slice,
+        memory: Option<Arc<dyn PluginStateAccess>>,
+    ) -> Result<Vec<Plan>, ServiceError> {
         let events = slice.events;
         if events.is_empty() {
             return Ok(Vec::new());
@@ -150,7 +164,7 @@ impl Messaging<'_> {
             memory,
         };
 
-        let mut plans = self.plan(request).await?;
+        let mut plans = self.plan_with(router, request).await?;
         for (plan, input) in plans
             .iter_mut()
             .zip(link_inputs.as_deref().unwrap_or_default())

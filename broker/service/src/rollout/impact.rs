@@ -15,6 +15,7 @@ use std::time::Duration;
 use millrace_model::auth::access::AccessRequest;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Topic;
+use millrace_model::observe::printout::{Printout, Printouts};
 use millrace_model::rollout::change::MemberName;
 use millrace_model::rollout::impact::{ChangeImpact, ImpactCount, PathImpact, QueueImpact};
 use millrace_model::{Name, QueueId, SubscriptionId, Timestamp};
@@ -107,7 +108,9 @@ impl Rollout<'_> {
 
         // Small topics come first, and leave the rest of their time to the large ones.
         sources.sort_by_key(|(_, range)| range.last - range.first);
-        let mut routings = Routings::new(&context, sides)?;
+        let printout = Printout::default();
+        let printouts = self.member_printouts(principal, sides, &printout);
+        let mut routings = Routings::new(&context, sides, printouts);
         for (index, (topic, range)) in sources.iter().enumerate() {
             let topics_left = u32::try_from(sources.len() - index).unwrap_or(u32::MAX);
             let own_deadline =
@@ -129,7 +132,28 @@ impl Rollout<'_> {
         }
 
         tally.finish();
+        tally.impact.printed = printout.printed();
         Ok(tally)
+    }
+
+    /// Selects the members whose printed lines the caller gets. Other subscriptions run too, but
+    /// the caller may lack the rights to their lookups.
+    fn member_printouts(
+        self,
+        principal: Principal,
+        sides: &Sides,
+        printout: &Printout,
+    ) -> Printouts {
+        let mut printouts = Printouts::new();
+        for (id, name) in &sides.members {
+            let short_name = name.short();
+            if self.may_peek(principal, &name.topic)
+                && self.auth().may_get(principal, short_name.resource())
+            {
+                printouts.insert(*id, printout.for_member(short_name.path()));
+            }
+        }
+        printouts
     }
 
     /// Counts the events that a topic has dropped, unless it retains more than the last hour.

@@ -1,4 +1,5 @@
-//! Rehearsals: stored events run through a whole routing, and nothing is delivered or counted.
+//! Rehearsals: stored events run through a whole routing, and nothing is delivered, counted or
+//! logged.
 
 pub(super) mod reach;
 pub(super) mod sides;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 
 use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::messaging::timer::Timer;
+use millrace_model::observe::printout::Printouts;
 use millrace_model::router::{Admitted, Plan, PlanRequest, PlanScope, PlanSide, Rejection};
 use millrace_model::{Account, Catalog, Event, Router, SubscriptionId, Timestamp, limit};
 use parking_lot::Mutex;
@@ -61,13 +63,18 @@ pub(super) struct Batch<'b> {
 }
 
 impl Rehearsal {
-    pub(super) fn new(context: &Context, catalog: Arc<Catalog>) -> Result<Self, ServiceError> {
-        let router = context.router().isolated();
-        Ok(Self {
+    /// `catalog` has full names. What the plugins print goes to `printouts`, and to no log.
+    pub(super) fn new(context: &Context, catalog: Arc<Catalog>, printouts: Printouts) -> Self {
+        Self {
             catalog,
-            router: router.ok_or_else(|| ServiceError::bug("the router cannot rehearse"))?,
+            router: context.unscoped().router().isolated(printouts),
             states: BTreeMap::new(),
-        })
+        }
+    }
+
+    /// Returns a rehearsal whose printed lines nobody gets.
+    pub(super) fn silent(context: &Context, catalog: Arc<Catalog>) -> Self {
+        Self::new(context, catalog, Printouts::new())
     }
 
     fn request(&self, batch: Batch<'_>, events: &[Event], scope: &PlanScope) -> PlanRequest {

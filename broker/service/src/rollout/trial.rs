@@ -11,6 +11,7 @@ use millrace_model::config::subscription::PluginBinding;
 use millrace_model::document::JsonDocument;
 use millrace_model::exact::lossless;
 use millrace_model::messaging::state::{self, Entry};
+use millrace_model::observe::printout::{Printed, Printout};
 use millrace_model::rollout::trial::{StoredEvents, Trial, TrialCase, TrialOutcome, TrialRequest};
 use millrace_model::router::ConfigureError;
 use millrace_model::{Event, Name, PluginVersion, Problem, Timestamp, limit, problem};
@@ -49,6 +50,7 @@ struct TrialInput {
 
 impl Rollout<'_> {
     /// Runs a plugin version on the events of a trial: all at once, and again one by one.
+    /// Returns the results, and what the plugin has printed in the first pass.
     ///
     /// # Errors
     /// `plugin_not_found`, `invalid_version`, a validation error, `plugin_refused_config`,
@@ -59,7 +61,7 @@ impl Rollout<'_> {
         name: &Name,
         version: &str,
         trial: Trial,
-    ) -> Result<Vec<TrialResult>, ServiceError> {
+    ) -> Result<(Vec<TrialResult>, Printed), ServiceError> {
         self.auth()
             .authorize(principal, Action::Use, Resource::Plugin(name.as_str()))
             .await?;
@@ -90,6 +92,7 @@ impl Rollout<'_> {
         let input = self.trial_events(principal, trial, now).await?;
         let (events, cases): (Vec<_>, Vec<_>) = input.events.into_iter().unzip();
         let is_stateful = version.description.world == World::Stateful;
+        let printout = Printout::default();
         let request = TrialRequest {
             memory: is_stateful.then(|| Arc::new(StepMemory::empty()) as _),
             version,
@@ -99,15 +102,15 @@ impl Rollout<'_> {
             events: events.clone(),
             accepted_at: input.accepted_at,
             old_state,
+            printout: Some(printout.clone()),
         };
         let tried = tokio::time::timeout(TRIAL_MAX, router.trial(request)).await;
         let too_long = "the plugin took longer than 5 seconds: use fewer events";
         let tried =
             tried.map_err(|_| ServiceError::problem("/cases", "out_of_range", too_long))??;
         let results = tried.into_iter().zip(events).zip(cases);
-        Ok(results
-            .map(|((tried, event), case)| to_result(tried, event, case))
-            .collect())
+        let results = results.map(|((tried, event), case)| to_result(tried, event, case));
+        Ok((results.collect(), printout.printed()))
     }
 
     /// Checks the lookups of a trial. Without any, the plugin runs at every format, since it runs

@@ -24,9 +24,8 @@ use crate::call::isolation::Isolation;
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::observe::fuel_account::FuelAccount;
-use crate::observe::log_ring::Source;
 use crate::observe::log_writer::LogWriter;
-use crate::observe::owner::Owner;
+use crate::observe::owner::Purpose;
 use crate::observe::stats::Stats;
 use crate::runtime::configured::Configured;
 use crate::runtime::contract::Problem;
@@ -115,34 +114,35 @@ enum NotReady {
 }
 
 impl Binding {
-    /// A binding that loads its component when it is first used. A binding without an owner only
-    /// tries a version out. It counts in no metric, because alarms are about real traffic.
+    /// A binding that loads its component when it is first used.
     pub(crate) fn new(
         shared: &Arc<Shared>,
         version: Arc<PluginVersion>,
         config: String,
         lookups: Pins,
         destinations: Vec<String>,
-        owner: Option<Owner>,
+        purpose: Purpose,
     ) -> Self {
         let limits = &shared.sandbox.limits;
         let plugin = format!("{}@{}", version.name, version.version);
-        let stats = match &owner {
+        let owner = purpose.owner();
+        let stats = match owner {
             Some(owner) => shared.stats.of(&plugin, owner),
             None => Arc::default(),
         };
 
-        let account = owner.as_ref().map(|owner| Arc::clone(&owner.account));
+        let account = owner.map(|owner| Arc::clone(&owner.account));
         let account = account.unwrap_or_else(|| Arc::new(FuelAccount::new(None)));
         // The plugins of a subscription share its fuel account.
         let tenant = Tenant::of(&version.name, Arc::as_ptr(&account).addr() as u64);
 
-        let withholds = withheld::applies(&version, owner.as_ref());
-        let source = Source {
-            plugin: plugin.clone(),
-            subscription: owner.map(|owner| (owner.topic, owner.subscription)),
-        };
-        let mut log = LogWriter::new(&shared.sandbox.log, source, Arc::clone(&stats));
+        let withholds = withheld::applies(&version, owner);
+        let mut log = LogWriter::new(
+            &shared.sandbox.log,
+            plugin.clone(),
+            purpose,
+            Arc::clone(&stats),
+        );
         log.withholds = withholds;
 
         Self {
@@ -424,19 +424,14 @@ impl Binding {
 
     /// A copy of the binding with separate instances, no metrics and no log.
     pub(crate) fn for_audit(&self) -> Self {
-        let mut other = Self::new(
+        Self::new(
             &self.shared,
             Arc::clone(&self.version),
             self.config.clone(),
             self.lookups.clone(),
             self.destinations.clone(),
-            None,
-        );
-        // The plugin's log lines were already written in the original run.
-        if let Some(log) = Arc::get_mut(&mut other.log) {
-            log.mute();
-        }
-        other
+            Purpose::Looking(None),
+        )
     }
 
     /// Gives each event a new instance from now on, because `event` had a different result alone.

@@ -11,8 +11,8 @@ use millrace_model::router::Inspection;
 
 use crate::call::shared::Shared;
 use crate::compile::shape::Shape;
-use crate::observe::log_ring::Source;
 use crate::observe::log_writer::LogWriter;
+use crate::observe::owner::Purpose;
 use crate::runtime::compiled::Compiled;
 use crate::runtime::contract;
 use crate::runtime::failure::CallError;
@@ -41,11 +41,14 @@ pub(crate) async fn inspect(
     digest: String,
 ) -> Result<Inspection, InspectError> {
     let described = async {
-        let source = Source {
-            plugin: "inspection".to_owned(),
-            subscription: None,
-        };
-        let log = Arc::new(LogWriter::new(&shared.sandbox.log, source, Arc::default()));
+        let plugin = "inspection".to_owned();
+        let purpose = Purpose::Looking(None);
+        let log = Arc::new(LogWriter::new(
+            &shared.sandbox.log,
+            plugin,
+            purpose,
+            Arc::default(),
+        ));
         let started = shared.instance(compiled, &log, Tenant::default(), 0, Claim::First);
         let mut instance = started.await?.ok_or(CallError::Busy)?;
         instance.describe().await

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use millrace_model::Event;
 use millrace_model::observe::plugin_log::Level;
+use millrace_model::observe::printout::{PrintedLine, Printout};
+use millrace_model::{Account, Event};
 use parking_lot::Mutex;
 
 use crate::observe::log_ring::{CallEvents, LogRing, Source};
+use crate::observe::owner::Purpose;
 use crate::observe::stats::Stats;
 
 /// Lines a second that a plugin may write for one subscription.
@@ -16,16 +18,23 @@ const LINES_PER_SECOND: f64 = 100.0;
 /// Lines that it may write in one burst.
 const BURST_LINES: f64 = 1_000.0;
 
-/// Writes the lines of one source to the node's ring and to the broker's log.
+/// Writes the lines of one source to where its [`Purpose`] allows.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
-    /// `None` if the writer is muted.
-    ring: Option<Arc<LogRing>>,
+    sink: Sink,
     source: Arc<Source>,
     stats: Arc<Stats>,
     allowance: Mutex<Allowance>,
     /// Whether the lines of calls are replaced by a notice.
     pub(crate) withholds: bool,
+}
+
+#[derive(Debug)]
+enum Sink {
+    /// The node's ring, and the broker's log.
+    Logs(Arc<LogRing>),
+    Caller(Printout),
+    Nowhere,
 }
 
 /// A token bucket of log lines.
@@ -38,10 +47,27 @@ struct Allowance {
 }
 
 impl LogWriter {
-    pub(crate) fn new(ring: &Arc<LogRing>, source: Source, stats: Arc<Stats>) -> Self {
+    /// `plugin` is `name@version`.
+    pub(crate) fn new(
+        ring: &Arc<LogRing>,
+        plugin: String,
+        purpose: Purpose,
+        stats: Arc<Stats>,
+    ) -> Self {
+        let (sink, subscription) = match purpose {
+            Purpose::Live(owner) => (
+                Sink::Logs(Arc::clone(ring)),
+                Some((owner.topic, owner.subscription)),
+            ),
+            Purpose::Looking(Some(printout)) => (Sink::Caller(printout), None),
+            Purpose::Looking(None) => (Sink::Nowhere, None),
+        };
         Self {
-            ring: Some(Arc::clone(ring)),
-            source: Arc::new(source),
+            sink,
+            source: Arc::new(Source {
+                plugin,
+                subscription,
+            }),
             stats,
             allowance: Mutex::new(Allowance {
                 lines: BURST_LINES,
@@ -52,15 +78,37 @@ impl LogWriter {
         }
     }
 
-    /// Discards all further lines.
-    pub(crate) fn mute(&mut self) {
-        self.ring = None;
+    /// Writes the lines of one call, of which `lost` more were cut off.
+    pub(crate) fn write(&self, lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
+        match &self.sink {
+            Sink::Logs(ring) => self.log(ring, lines, lost, events),
+            Sink::Caller(printout) => {
+                let lines = lines.into_iter();
+                printout.add(
+                    lines.map(|(level, text)| self.printed_line(level, text, events)),
+                    lost,
+                );
+            }
+            Sink::Nowhere => {}
+        }
     }
 
-    /// Writes the lines of one call, of which `lost` more were cut off. A loss is reported in a
-    /// line of its own.
-    pub(crate) fn write(&self, mut lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
-        let Some(ring) = &self.ring else { return };
+    fn printed_line(&self, level: Level, text: String, events: &[&Event]) -> PrintedLine {
+        let (_, plugin) = Account::split(&self.source.plugin);
+        PrintedLine {
+            member: None,
+            plugin: plugin.to_owned(),
+            level: level.as_str().to_owned(),
+            event: match events {
+                [event] => Some(event.id.clone()),
+                _ => None,
+            },
+            text,
+        }
+    }
+
+    /// Logs as many lines as the rate allows. A loss is reported in a line of its own.
+    fn log(&self, ring: &LogRing, mut lines: Vec<(Level, String)>, lost: u32, events: &[&Event]) {
         if self.withholds && !events.is_empty() {
             let notice = "lines that a filter or transform logs at admission are withheld, since \
                           they could quote an event: see them with `millrace plugin try`";

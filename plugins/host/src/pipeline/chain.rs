@@ -22,7 +22,7 @@ pub(crate) use self::piece::SubscriptionContext;
 use crate::call::binding::{Binding, PluginResult, StateAt};
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
-use crate::observe::owner::Owner;
+use crate::observe::owner::Purpose;
 use crate::runtime::failure::{Failure, QUEUE_GONE};
 use crate::runtime::instance::Decision;
 
@@ -52,7 +52,7 @@ pub(crate) struct Run<'r> {
 }
 
 impl Chain {
-    /// Binds the stages. Without an owner they count in no metric.
+    /// Binds the stages.
     ///
     /// # Errors
     /// [`PlanError::Unavailable`] when a plugin is not in the catalog.
@@ -61,7 +61,7 @@ impl Chain {
         catalog: &Catalog,
         stages: &[PluginBinding],
         site: SubscriptionContext,
-        owner: Option<&Owner>,
+        purpose: &Purpose,
     ) -> Result<Self, PlanError> {
         let mut bindings = Vec::with_capacity(stages.len());
         for (index, stage) in stages.iter().enumerate() {
@@ -75,7 +75,7 @@ impl Chain {
                 stage.config.0.to_string(),
                 stage.lookups.clone(),
                 site.destinations.clone(),
-                owner.cloned(),
+                purpose.clone(),
             );
             binding.waits_for_fuel = index == 0;
             bindings.push(Arc::new(binding));

@@ -105,7 +105,7 @@ impl<'p> Planner<'p> {
             PlanScope::Follow(_) => true,
             PlanScope::Redrive(_) | PlanScope::Repeat(_) => false,
         };
-        is_first && !self.request.is_repeat
+        is_first && !self.is_repeat()
     }
 
     /// The trace of an event, if the request asks for one.
@@ -116,9 +116,11 @@ impl<'p> Planner<'p> {
             .then(|| self.drafts[routed.index].trace())
     }
 
-    /// Whether the events were planned, and counted, before.
+    /// Whether the events were planned, and counted, before. An isolated router treats all so.
     pub(crate) fn is_repeat(&self) -> bool {
-        matches!(self.request.scope, PlanScope::Repeat(_)) || self.request.is_repeat
+        matches!(self.request.scope, PlanScope::Repeat(_))
+            || self.request.is_repeat
+            || self.routes.is_isolated()
     }
 
     /// Whether the events at `route` are timers. At a later topic they are ordinary events.
@@ -152,7 +154,7 @@ impl<'p> Planner<'p> {
             }
         }
 
-        if self.routes.is_isolated {
+        if self.routes.is_isolated() {
             return Ok(self.drafts.into_iter().map(Draft::into_rehearsal).collect());
         }
         Ok(self.drafts.into_iter().map(Draft::finish).collect())
@@ -160,7 +162,7 @@ impl<'p> Planner<'p> {
 
     /// Whether each decision is explained, apart from those of filters.
     pub(crate) fn explains_decisions(&self) -> bool {
-        self.request.explain || self.routes.is_isolated
+        self.request.explain || self.routes.is_isolated()
     }
 
     /// Hashes the unedited events that arrive at a topic beside edited forms. Records from before
@@ -404,7 +406,7 @@ impl<'p> Planner<'p> {
         let run = Run {
             accepted_at: request.accepted_at,
             memory: request.memory.as_ref(),
-            audits: !self.routes.is_isolated,
+            audits: !self.routes.is_isolated(),
             are_timers: self.are_timers(route),
         };
 

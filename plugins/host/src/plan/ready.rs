@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
+use millrace_model::catalog::{Catalog, Subscription};
 use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::config::subscription::Canary;
 use millrace_model::filter::{Absence, Filter, FilterConfig};
+use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::deployment::Deployment;
 use millrace_model::rollout::version::Version;
 use millrace_model::router::PlanError;
@@ -13,7 +14,7 @@ use millrace_model::{Event, Name, Notification};
 
 use crate::call::shared::Shared;
 use crate::observe::fuel_account::FuelAccount;
-use crate::observe::owner::Owner;
+use crate::observe::owner::{Owner, Purpose};
 use crate::observe::tally::DecisionCounters;
 use crate::output::targets::{BothTargets, Targets};
 use crate::pipeline::chain::{Chain, SubscriptionContext};
@@ -65,8 +66,8 @@ struct Earlier {
 struct Binder<'b> {
     shared: &'b Arc<Shared>,
     topic: &'b Name,
-    /// Whether logs and metrics name the subscription.
-    is_live: bool,
+    /// Set in an isolated router, where plugins only look at events.
+    isolation: Option<&'b Printouts>,
     subscription: &'b Subscription,
     catalog: &'b Catalog,
 }
@@ -79,17 +80,20 @@ impl Binder<'_> {
         targets: &Targets,
         account: &Arc<FuelAccount>,
     ) -> Result<Chain, PlanError> {
-        let owner = self.is_live.then(|| Owner {
-            topic: self.topic.to_string(),
-            subscription: self.subscription.name.to_string(),
-            account: Arc::clone(account),
-        });
+        let purpose = match self.isolation {
+            Some(printouts) => Purpose::looking_at(self.subscription.id, printouts),
+            None => Purpose::Live(Owner {
+                topic: self.topic.to_string(),
+                subscription: self.subscription.name.to_string(),
+                account: Arc::clone(account),
+            }),
+        };
         let site = SubscriptionContext {
             topic: self.topic.clone(),
             subscription: self.subscription.name.clone(),
             destinations: targets.names(),
         };
-        Chain::new(self.shared, self.catalog, stages, site, owner.as_ref())
+        Chain::new(self.shared, self.catalog, stages, site, &purpose)
     }
 
     /// Compiles a filter. `absence` applies unless the filter has a setting of its own.
@@ -238,7 +242,7 @@ impl Binder<'_> {
 }
 
 impl CompiledSubscription {
-    /// Prepares a subscription. With `route`, the plugin's log and metrics name the subscription.
+    /// Prepares a subscription. With `isolation`, its plugins appear in no log or metric.
     /// `before` is the same subscription as compiled at an older revision, if its configuration did
     /// not change. Its plugins are reused, so that their instances keep running.
     ///
@@ -247,7 +251,7 @@ impl CompiledSubscription {
     pub(super) fn new(
         shared: &Arc<Shared>,
         topic: &Name,
-        route: Option<&TopicRoute>,
+        isolation: Option<&Printouts>,
         subscription: &Arc<Subscription>,
         catalog: &Catalog,
         before: Option<&Self>,
@@ -255,7 +259,7 @@ impl CompiledSubscription {
         let binder = Binder {
             shared,
             topic,
-            is_live: route.is_some(),
+            isolation,
             subscription,
             catalog,
         };

@@ -6,12 +6,13 @@ use millrace_model::Event;
 use millrace_model::catalog::{Catalog, Topic};
 use millrace_model::config::plugin::World;
 use millrace_model::config::subscription::PluginBinding;
+use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::deployment::Deployment;
 use millrace_model::router::PlanError;
 
 use crate::call::shared::Shared;
 use crate::observe::fuel_account::FuelAccount;
-use crate::observe::owner::Owner;
+use crate::observe::owner::{Owner, Purpose};
 use crate::pipeline::chain::{Chain, SubscriptionContext};
 use crate::pipeline::comparison::Comparison;
 use crate::pipeline::versions::PerVersion;
@@ -52,12 +53,12 @@ impl ReadyAdmission {
             return Ok(Some(Arc::clone(before)));
         }
 
-        let owner = Owner {
+        let purpose = Purpose::Live(Owner {
             topic: topic.name.to_string(),
             subscription: Owner::ADMISSION.to_owned(),
             account: Arc::new(FuelAccount::new(None)),
-        };
-        let bind = |stages| bind(shared, topic, catalog, stages, Some(&owner)).map(Arc::new);
+        });
+        let bind = |stages| bind(shared, topic, catalog, stages, &purpose).map(Arc::new);
         let current = bind(config.stages())?;
 
         let mut trial = None;
@@ -87,14 +88,16 @@ impl ReadyAdmission {
         shared: &Arc<Shared>,
         topic: &Arc<Topic>,
         catalog: &Catalog,
+        printouts: &Printouts,
     ) -> Result<Option<Arc<Self>>, PlanError> {
+        let purpose = Purpose::looking_at(topic.admission_id(), printouts);
         let stages = topic.settings.config.stages();
         if stages.is_empty() {
             return Ok(None);
         }
         Ok(Some(Arc::new(Self {
             topic: Arc::clone(topic),
-            current: Arc::new(bind(shared, topic, catalog, stages, None)?),
+            current: Arc::new(bind(shared, topic, catalog, stages, &purpose)?),
             trial: None,
         })))
     }
@@ -112,7 +115,7 @@ impl ReadyAdmission {
     }
 }
 
-/// Binds a version of a topic's admission. Without an owner it counts in no metric.
+/// Binds a version of a topic's admission.
 ///
 /// # Errors
 /// As [`Chain::new`].
@@ -121,7 +124,7 @@ pub(crate) fn bind(
     topic: &Topic,
     catalog: &Catalog,
     stages: &[PluginBinding],
-    owner: Option<&Owner>,
+    purpose: &Purpose,
 ) -> Result<Chain, PlanError> {
     let site = SubscriptionContext {
         topic: topic.name.clone(),
@@ -132,5 +135,5 @@ pub(crate) fn bind(
         let version = catalog.plugin(&stage.name, &stage.version);
         version.is_some_and(|version| version.description.world == World::Transform)
     });
-    Ok(Chain::new(shared, catalog, stages, site, owner)?.at_admission(has_transform))
+    Ok(Chain::new(shared, catalog, stages, site, purpose)?.at_admission(has_transform))
 }

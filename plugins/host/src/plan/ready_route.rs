@@ -9,6 +9,7 @@ use millrace_lane::Lane;
 use millrace_model::base::id::{Revision, TopicId};
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::filter::PropertyPaths;
+use millrace_model::observe::printout::Printouts;
 use millrace_model::router::{PlanError, PlanSide};
 use millrace_model::{FormatVersion, Name};
 use parking_lot::Mutex;
@@ -50,22 +51,28 @@ pub(crate) struct ReadyRoute {
     pub(crate) arrivals: Arc<Arrivals>,
     /// If the topic has members of an open change: its number, and the side that is not active.
     other_side: Option<(u64, Arc<Self>)>,
+    /// As [`Routes::isolation`].
+    isolation: Option<Arc<Printouts>>,
 }
 
 /// The routes in use: for each topic, the newest one that was requested.
 #[derive(Clone, Default)]
 pub(crate) struct Routes {
     by_topic: Arc<Mutex<HashMap<TopicId, Arc<ReadyRoute>>>>,
-    /// Whether they belong to a [`millrace_model::Router::isolated`].
-    pub(crate) is_isolated: bool,
+    /// The printouts, if the routes belong to a [`millrace_model::Router::isolated`].
+    pub(crate) isolation: Option<Arc<Printouts>>,
 }
 
 impl Routes {
-    pub(crate) fn isolated() -> Self {
+    pub(crate) fn isolated(printouts: Printouts) -> Self {
         Self {
-            is_isolated: true,
+            isolation: Some(Arc::new(printouts)),
             ..Self::default()
         }
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.isolation.is_some()
     }
 
     /// The route of a topic of `catalog`. It is rebuilt only when the topic or its subscriptions
@@ -156,10 +163,9 @@ impl Routes {
             return Ok(Arc::clone(cached));
         }
 
-        let fresh = Arc::new(if self.is_isolated {
-            ReadyRoute::isolated(shared, route, catalog)?
-        } else {
-            ReadyRoute::new(shared, route, catalog, cached.as_deref())?
+        let fresh = Arc::new(match &self.isolation {
+            Some(printouts) => ReadyRoute::isolated(shared, route, catalog, printouts)?,
+            None => ReadyRoute::new(shared, route, catalog, cached.as_deref())?,
         });
 
         // A request with an old catalog must not replace a newer route.
@@ -230,6 +236,7 @@ impl ReadyRoute {
         shared: &Arc<Shared>,
         route: &Arc<TopicRoute>,
         catalog: &Catalog,
+        printouts: &Arc<Printouts>,
     ) -> Result<Self, PlanError> {
         let mut asynchronous = Vec::new();
         let mut subscriptions = Vec::new();
@@ -237,7 +244,7 @@ impl ReadyRoute {
             let ready = CompiledSubscription::new(
                 shared,
                 &route.topic.name,
-                None,
+                Some(printouts),
                 subscription,
                 catalog,
                 None,
@@ -251,7 +258,8 @@ impl ReadyRoute {
 
         Ok(Self {
             asynchronous,
-            admission: ReadyAdmission::isolated(shared, &route.topic, catalog)?,
+            admission: ReadyAdmission::isolated(shared, &route.topic, catalog, printouts)?,
+            isolation: Some(Arc::clone(printouts)),
             ..Self::of(route, catalog, subscriptions)
         })
     }
@@ -277,14 +285,8 @@ impl ReadyRoute {
             let before = reusable(subscription.open_change().is_some());
             let before = before.and_then(|before| before.find(&subscription));
             let topic = &route.topic.name;
-            let mut ready = CompiledSubscription::new(
-                shared,
-                topic,
-                Some(route),
-                &subscription,
-                catalog,
-                before,
-            )?;
+            let mut ready =
+                CompiledSubscription::new(shared, topic, None, &subscription, catalog, before)?;
 
             if subscription.is_asynchronous() {
                 tallies.remove_synchronous(subscription.id);
@@ -327,6 +329,7 @@ impl ReadyRoute {
             arrivals: Arc::default(),
             asynchronous: Vec::new(),
             other_side: None,
+            isolation: None,
             subscriptions,
         }
     }
@@ -375,9 +378,15 @@ impl ReadyRoute {
         catalog: &Catalog,
     ) -> Result<Self, PlanError> {
         let before = self.find(subscription);
-        let route = Some(&*self.route);
-        let ready =
-            CompiledSubscription::new(shared, self.topic(), route, subscription, catalog, before)?;
+        let isolation = self.isolation.as_deref();
+        let ready = CompiledSubscription::new(
+            shared,
+            self.topic(),
+            isolation,
+            subscription,
+            catalog,
+            before,
+        )?;
         Ok(Self::of(&self.route, catalog, vec![Arc::new(ready)]))
     }
 
@@ -411,7 +420,14 @@ impl ReadyRoute {
         catalog: &Catalog,
     ) -> Result<Self, PlanError> {
         let topic = &route.topic.name;
-        let ready = CompiledSubscription::new(shared, topic, None, subscription, catalog, None)?;
+        let ready = CompiledSubscription::new(
+            shared,
+            topic,
+            Some(&Printouts::new()),
+            subscription,
+            catalog,
+            None,
+        )?;
         Ok(Self::of(route, catalog, vec![Arc::new(ready)]))
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use millrace_model::Event;
 use millrace_model::limit::EVENT_FORMS_BYTES_MAX;
+use millrace_model::observe::printout::Printout;
 use millrace_model::rollout::trial::{
     OutputData, PluginAnswer, PluginOutput, PluginReason, TrialOutcome, TrialRequest,
 };
@@ -11,6 +12,7 @@ use millrace_model::router::PlanError;
 
 use crate::call::binding::{Binding, PluginResult, StateAt};
 use crate::call::shared::Shared;
+use crate::observe::owner::Purpose;
 use crate::output::check::{self, Position};
 use crate::output::edit;
 use crate::runtime::contract::{Output, Payload};
@@ -26,8 +28,8 @@ pub(crate) async fn run(
     shared: &Arc<Shared>,
     request: &TrialRequest,
 ) -> Result<Vec<TrialOutcome>, PlanError> {
-    let together = binding(shared, request);
-    let single = binding(shared, request);
+    let together = binding(shared, request, request.printout.clone());
+    let single = binding(shared, request, None);
     let budget = shared.plan_budget();
     let events: Vec<&Event> = request.events.iter().collect();
 
@@ -87,14 +89,14 @@ async fn migrate(
     Ok(None)
 }
 
-fn binding(shared: &Arc<Shared>, request: &TrialRequest) -> Binding {
+fn binding(shared: &Arc<Shared>, request: &TrialRequest, printout: Option<Printout>) -> Binding {
     Binding::new(
         shared,
         Arc::clone(&request.version),
         request.config.0.to_string(),
         request.lookups.clone(),
         request.destinations.clone(),
-        None,
+        Purpose::Looking(printout),
     )
 }
 

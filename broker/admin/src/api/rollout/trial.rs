@@ -4,6 +4,7 @@
 use millrace_gateway::http::call::Call;
 use millrace_gateway::http::json;
 use millrace_model::limit;
+use millrace_model::observe::printout::Printed;
 use millrace_model::rollout::trial::{PluginAnswer, Trial};
 use millrace_service::TrialResult;
 use serde::Serialize;
@@ -20,6 +21,10 @@ pub(crate) struct TrialAnswer<'a> {
     failed: usize,
     /// Each event, in order.
     results: Vec<TrialResultView<'a>>,
+    /// What the plugin has printed.
+    #[serde(skip_serializing_if = "Printed::is_empty")]
+    #[schema(required = false)]
+    printed: Printed,
 }
 
 /// The result of a plugin trial for one event.
@@ -65,7 +70,7 @@ pub(crate) async fn run(mut call: Call) -> Reply {
 
     let service = call.service();
     let rollout = service.rollout();
-    let results = rollout
+    let (results, printed) = rollout
         .try_plugin(call.principal, plugin, version, trial)
         .await?;
 
@@ -79,6 +84,7 @@ pub(crate) async fn run(mut call: Call) -> Reply {
         passed: count(true),
         failed: count(false),
         results: results.iter().map(TrialResultView::from).collect(),
+        printed,
     };
 
     let text = json::text(&response, 0);

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::output::count;
+use crate::output::printed::Printed;
 use crate::output::unknown::Unknowns;
 
 pub(super) const COLUMNS: [&str; 6] = ["queue", "before", "after", "gained", "lost", "edited"];
@@ -23,6 +24,9 @@ pub(super) struct Outcomes {
     refused: Vec<CountRow>,
     nowhere: u64,
     pub(super) unknown: Unknowns,
+    /// It can quote events, so only the text has it: Markdown and JSON are posted and stored.
+    #[serde(default, skip_serializing)]
+    printed: Printed,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -57,6 +61,7 @@ impl Outcomes {
         self.nowhere += other.nowhere;
         self.since = self.since.iter().chain(&other.since).min().cloned();
         self.unknown.add(&other.unknown);
+        self.printed.add(&other.printed);
 
         let rename = |row: &CountRow| CountRow {
             name: full(&row.name),
@@ -160,6 +165,7 @@ impl Outcomes {
         let mut lines = vec![self.heading()];
         lines.extend(table(&COLUMNS, self.rows()));
         lines.extend(self.remarks());
+        lines.extend(self.printed.lines());
         lines.join("\n  ") + "\n"
     }
 }

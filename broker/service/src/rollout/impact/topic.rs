@@ -7,6 +7,7 @@ use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Topic;
 use millrace_model::messaging::output;
+use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::change::Side;
 use millrace_model::router::{Rejection, TopicRules};
 use millrace_model::{Event, Timestamp};
@@ -36,17 +37,16 @@ pub(super) struct Routings {
 }
 
 impl Routings {
-    pub(super) fn new(context: &Context, sides: &Sides) -> Result<Self, ServiceError> {
-        let needed = |side| {
-            Rehearsal::new(
-                context,
-                sides.unpaused(side, |id| sides.needed.contains(&id)),
-            )
-        };
-        Ok(Self {
-            sides: [needed(Side::Old)?, needed(Side::New)?],
-            complete: Rehearsal::new(context, sides.unpaused(Side::New, |_| true))?,
-        })
+    /// `printouts` get what the new side prints.
+    pub(super) fn new(context: &Context, sides: &Sides, printouts: Printouts) -> Self {
+        let needed = |side| sides.unpaused(side, |id| sides.needed.contains(&id));
+        Self {
+            sides: [
+                Rehearsal::silent(context, needed(Side::Old)),
+                Rehearsal::new(context, needed(Side::New), printouts),
+            ],
+            complete: Rehearsal::silent(context, sides.unpaused(Side::New, |_| true)),
+        }
     }
 
     fn all(&mut self) -> impl Iterator<Item = &mut Rehearsal> {

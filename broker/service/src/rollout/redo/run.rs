@@ -18,10 +18,11 @@ use millrace_model::log::command::{Redo, RedoDetails, Replanned, StopRedo};
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::{DeliveryRecordQuery, DeliveryRecords, RetainedEventRef};
 use millrace_model::messaging::decision::{EventOutputs, RecordedStatus};
+use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::redo::{Corrected, RedoTask};
 use millrace_model::router::{PlanScope, Rejection};
 use millrace_model::{
-    Event, Feature, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision,
+    Event, Feature, GroupId, PayloadRef, Proposal, Query, QueueId, Refusal, Revision, Router,
     SubscriptionId, config::digest, limit,
 };
 use tokio::time::Instant;
@@ -65,6 +66,8 @@ struct StepInputs<'h> {
     subscription: &'h Arc<Subscription>,
     task: &'h RedoTask,
     retractions: &'h Retractions,
+    /// Set in a dry run, whose plugins must appear in no log or metric.
+    isolated: Option<&'h dyn Router>,
 }
 
 /// A step while its plans are collected.
@@ -113,12 +116,15 @@ impl Rollout<'_> {
             }
         };
 
+        let is_dry = task.mode.is_dry();
+        let isolated = is_dry.then(|| self.context.router().isolated(Printouts::new()));
         let inputs = StepInputs {
             catalog: &catalog,
             route,
             subscription: &subscription,
             task,
             retractions,
+            isolated: isolated.as_deref(),
         };
         let mut step = self.plan_redo(inputs, size).await?;
         if step.next == task.next && step.obstacle == task.obstacle {
@@ -146,7 +152,7 @@ impl Rollout<'_> {
         let committed = self.context.commit(id.group, proposal).await;
 
         // The retractions in other groups have happened even if the commit has failed.
-        if !task.mode.is_dry() {
+        if !is_dry {
             let is_refused = matches!(committed, Ok(Err(_)));
             retractions.note(settled, remote_counts, is_refused);
         }
@@ -338,9 +344,10 @@ impl Rollout<'_> {
         let accepted_at = batch.first().map(|matched| matched.retained.accepted_at);
         let scope = PlanScope::Redrive(Arc::clone(inputs.subscription));
         let accepted = Slice::from_events(&events, accepted_at);
+        let router = inputs.isolated.unwrap_or(self.context.router());
         let plans = self
             .messaging()
-            .replan(inputs.catalog, inputs.route, scope, accepted, None)
+            .replan_with(router, inputs.catalog, inputs.route, scope, accepted, None)
             .await?;
 
         let now = self.context.clock().now();

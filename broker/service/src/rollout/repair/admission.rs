@@ -223,7 +223,7 @@ impl<'a> Admissions<'a> {
         let known = self.rehearsals.iter().position(|(of, _)| of[..] == *stages);
         let index = known.unwrap_or(self.rehearsals.len());
         if known.is_none() {
-            let rehearsal = Rehearsal::new(self.context, Arc::new(self.catalog_with(stages)))?;
+            let rehearsal = Rehearsal::silent(self.context, Arc::new(self.catalog_with(stages)));
             self.rehearsals.push((stages.into(), rehearsal));
         }
 

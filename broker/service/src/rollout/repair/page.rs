@@ -97,7 +97,7 @@ impl<'r> TopicRedo<'r> {
             route,
             first,
             reach: reach_of(&own),
-            today: Today::new(rollout, scope, route)?,
+            today: Today::new(rollout, scope, route),
             selector,
             asynchronous,
             cursors: BTreeMap::new(),

@@ -177,7 +177,7 @@ impl<'r> Routings<'r> {
             if self.rehearsals.len() >= REHEARSALS_MAX {
                 self.rehearsals.clear();
             }
-            let rehearsal = Rehearsal::new(self.context, Arc::new(self.catalog(routing)))?;
+            let rehearsal = Rehearsal::silent(self.context, Arc::new(self.catalog(routing)));
             self.rehearsals.insert(routing.clone(), rehearsal);
         }
 

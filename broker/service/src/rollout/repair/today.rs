@@ -53,11 +53,7 @@ pub(super) struct Today<'t> {
 }
 
 impl<'t> Today<'t> {
-    pub(super) fn new(
-        rollout: Rollout<'t>,
-        scope: &Scope,
-        route: &TopicRoute,
-    ) -> Result<Self, ServiceError> {
+    pub(super) fn new(rollout: Rollout<'t>, scope: &Scope, route: &TopicRoute) -> Self {
         let mut catalog = Catalog::clone(&scope.catalog);
         let mut names = BTreeMap::new();
         let entry = [route.topic.name.clone()].into();
@@ -76,13 +72,13 @@ impl<'t> Today<'t> {
         let route = Arc::clone(&catalog.topics[&route.topic.name]);
         let catalog = Arc::new(catalog);
         let messaging = rollout.messaging();
-        Ok(Self {
+        Self {
             rollout,
             rules: messaging.rules_with(&Schemas::default(), &catalog, &route.topic),
-            rehearsal: Rehearsal::new(rollout.context, catalog)?,
+            rehearsal: Rehearsal::silent(rollout.context, catalog),
             route,
             paused,
-        })
+        }
     }
 
     /// Plans `input` as a publish does, and as each stateless cursor that does not lag.

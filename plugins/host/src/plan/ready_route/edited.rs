@@ -41,14 +41,8 @@ impl ReadyRoute {
             }
             if let Some(new) = new.and_then(|one| one.on_side(None)) {
                 let before = self.find(&new);
-                let mut ready = CompiledSubscription::new(
-                    shared,
-                    self.topic(),
-                    Some(route),
-                    &new,
-                    catalog,
-                    before,
-                )?;
+                let mut ready =
+                    CompiledSubscription::new(shared, self.topic(), None, &new, catalog, before)?;
                 ready.tally = shared.scores.tallies.synchronous(new.id, &self.seen);
                 places = places.and(ready.filters());
                 plugin_users += usize::from(ready.runs_plugin());

@@ -160,14 +160,18 @@ test('JSON is converted and its digits are kept by native code', async () => {
   assert.ok(fuel < 600_000, `a kilobyte took ${fuel} fuel`);
 });
 
-test("a stack trace names the plugin's file and line, with a log line for each frame", async () => {
+test("a stack trace names the plugin's file and line, with a line for each frame", async () => {
   const source = readFileSync(new URL('plugin.js', import.meta.url), 'utf8').split('\n');
   const lineOf = (code) => source.findIndex((line) => line.includes(code)) + 1;
 
-  await evaluate('fail()');
-  const { items } = await (await fetch(`${PLUGIN_URL}/logs`)).json();
+  const response = await fetch(`${PLUGIN_URL}/try`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ cases: [{ event: { subject: 'fail()', data_base64: '' } }] }),
+  });
+  const { printed } = await response.json();
   // `<input>` is the evaluated expression.
-  const lines = items.map(({ text }) => text).filter((text) => !text.includes('<input>'));
+  const lines = printed.lines.map(({ text }) => text).filter((text) => !text.includes('<input>'));
   assert.deepEqual(lines.slice(-3), [
     'RangeError: this failure is intended',
     `    at fail (plugin.js:${lineOf('throw new RangeError')})`,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use millrace_lane::StepSize;
 use millrace_model::messaging::decision::RecordedStatus;
+use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::redo::{RedoMode, RedoOptions, RedoTask, RedoVersion};
 use millrace_model::{Catalog, Name};
 use tokio::time::Instant;
@@ -79,12 +80,14 @@ impl Rollout<'_> {
             obstacle: None,
             ..last_redo
         };
+        let isolated = self.context.router().isolated(Printouts::new());
         let inputs = StepInputs {
             catalog: &catalog,
             route,
             subscription: &redo_subscription(&catalog, route, subscription, &task)?,
             task: &task,
             retractions: &Retractions::default(),
+            isolated: Some(&*isolated),
         };
 
         let mut step = Step::new(inputs);
