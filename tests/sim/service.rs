@@ -18,8 +18,8 @@ use millrace_model::observe::printout::Printouts;
 use millrace_model::ports::{CatalogCopy, ClusterStatus, LeasedEvent, Relay};
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
-    Admitted, BacktestRequest, Compared, ConfigureError, Inspection, InvalidComponent, PlanError,
-    PlanScope, Rejection, TopicRules,
+    Admitted, ConfigureError, Inspection, InvalidComponent, PlanError, PlanScope, Rejection,
+    TopicRules,
 };
 use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{
@@ -116,10 +116,6 @@ impl Router for Plugins {
     ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>> {
         let admitted = request.events.iter().map(|_| Ok(None)).collect();
         Box::pin(async { Ok(admitted) })
-    }
-
-    fn backtest(&self, _: BacktestRequest) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
-        Box::pin(async { Ok(Vec::new()) })
     }
 
     fn inspect(&self, _: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {

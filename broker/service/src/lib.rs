@@ -108,7 +108,6 @@ pub use observe::push_attempts::MergedPushHistory;
 pub use observe::ranking::Ranking;
 pub use observe::webhook_refusals::MergedRefusals;
 pub use rollout::Rollout;
-pub use rollout::backtest::impact::Impact;
 pub use rollout::backtest::preview::{Preview, PreviewOutput, PreviewResult, PreviewedEvent};
 pub use rollout::backtest::registry::Backtests;
 pub use rollout::changes::ChangeStatus;
@@ -116,6 +115,7 @@ pub use rollout::changes::open::{ChangeRequest, RequestedMember};
 pub use rollout::deployments::{
     Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, EndDeploymentRequest,
 };
+pub use rollout::planned_impact::Impact;
 pub use rollout::redo::{ConsumedEvent, ConsumedPage, RedoRequest, RedoStatus};
 pub use rollout::trial::TrialResult;
 pub use service::dry_run::DryRunRights;

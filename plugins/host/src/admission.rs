@@ -8,22 +8,18 @@ use std::iter;
 use std::sync::Arc;
 
 use millrace_model::messaging::decision::Verdict as Outcome;
-use millrace_model::router::{
-    AdmissionBacktest, Admitted, Compared, Explained, Plan, PlanError, PlanRequest, Rejection,
-    TopicRules,
-};
-use millrace_model::{Event, Name, Timestamp};
+use millrace_model::router::{Admitted, Cost, PlanError, PlanRequest, Rejection, TopicRules};
+use millrace_model::{Event, Timestamp};
 
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::observe::owner::Purpose;
-use crate::pipeline::admitted::{AdmissionCheck, apply_decision, is_same_form};
+use crate::pipeline::admitted::{AdmissionCheck, apply_decision};
 use crate::pipeline::chain::{Chain, Run};
 use crate::pipeline::comparison::{Check, Comparison};
 use crate::plan::ready_admission::{ReadyAdmission, bind};
 use crate::plan::ready_route::Routes;
 use crate::plan::shares::decide;
-use crate::rollout::backtest::costs;
 use crate::runtime::failure::Failure;
 
 /// Admits the events of a request. Returns one result for each, in order: `Ok(None)` accepts the
@@ -198,106 +194,44 @@ fn failure_for_publisher(chain: &Chain, stage_index: usize, mut failure: Failure
     chain.blame(stage_index, failure)
 }
 
-/// Runs the current version and a new one on retained events, and compares their results for each
-/// event. Both run in instances of their own, so publishes and metrics are not affected.
+/// Runs one side's admission in instances of its own, so that publishes, logs and metrics are not
+/// affected. Returns the result and the cost for each event.
 ///
 /// # Errors
 /// As [`run`].
-pub(crate) async fn backtest(
+pub(crate) async fn measure(
     shared: &Arc<Shared>,
-    request: AdmissionBacktest,
-) -> Result<Vec<Compared>, PlanError> {
-    let topic = &request.route.topic;
-    let accepted_at = request.accepted_at;
-    let [current_stages, new_stages] = &request.versions;
-    let current = bind(
-        shared,
-        topic,
-        &request.catalog,
-        current_stages,
-        &Purpose::Looking(None),
-    )?;
-    let new = bind(
-        shared,
-        topic,
-        &request.catalog,
-        new_stages,
-        &Purpose::Looking(None),
-    )?;
-    let rules = request.rules.clone();
-    let [current_check, new_check] = rules.map(|rules| AdmissionCheck { rules, accepted_at });
+    routes: &Routes,
+    request: &PlanRequest,
+) -> Result<Vec<(Admitted, Cost)>, PlanError> {
+    let topic = request.route.topic.on_side(request.side.other_side_of);
+    let purpose = match &routes.isolation {
+        Some(printouts) => Purpose::looking_at(topic.admission_id(), printouts),
+        None => Purpose::Looking(None),
+    };
+    let stages = topic.settings.config.stages();
+    let version = bind(shared, &topic, &request.catalog, stages, &purpose)?;
 
-    let batch_size = shared.sandbox.limits.batch_events_max;
-    let mut comparisons = Vec::with_capacity(request.events.len());
-    for batch in request.events.chunks(batch_size) {
+    let mut results = Vec::with_capacity(request.events.len());
+    for batch in request
+        .events
+        .chunks(shared.sandbox.limits.batch_events_max)
+    {
         let events = Vec::from_iter(batch);
         let budget = shared.plan_budget();
-        let current_verdicts = current.run(&events, accepted_at, &budget).await?;
-        let new_verdicts = new.run(&events, accepted_at, &budget).await?;
+        let verdicts = version.run(&events, request.accepted_at, &budget).await?;
 
-        let verdicts = current_verdicts.into_iter().zip(new_verdicts);
-        for (event, (current_verdict, new_verdict)) in batch.iter().zip(verdicts) {
-            let results = [
-                current_check.result(event, &current_verdict).await,
-                new_check.result(event, &new_verdict).await,
-            ];
-            let differs = results_differ(event, &results);
-
-            // The report has the plans only where the versions differ, unless all are requested.
-            let mut compared = costs(&current_verdict, &new_verdict);
-            if differs || request.plans_all {
-                let plans = results.map(|result| into_plan(&topic.name, result));
-                compared.plans = Some(Box::new(plans));
-                compared.are_plans_alike = !differs;
-            }
-            comparisons.push(compared);
+        for (event, verdict) in batch.iter().zip(verdicts) {
+            let cost = Cost {
+                fuel: verdict.fuel,
+                time: verdict.time,
+            };
+            results.push((
+                apply_decision(event, verdict.result, |failure| failure),
+                cost,
+            ));
             tokio::task::coop::consume_budget().await;
         }
     }
-    Ok(comparisons)
-}
-
-/// Whether the results of the current and the new version differ. Two refusals count as equal,
-/// unless one is due to the memory budget: reporting a difference has that event run again.
-fn results_differ(event: &Event, results: &[Admitted; 2]) -> bool {
-    match results {
-        [Ok(current), Ok(new)] => !is_same_form(event, current.as_ref(), new.as_ref()),
-        [Err(current), Err(new)] => [current, new].contains(&&Rejection::PlansTooLarge),
-        _ => true,
-    }
-}
-
-/// Converts an admission's result to a plan, so that a backtest reports it as it does that of a
-/// subscription. An accepted event appears as one delivery to the topic.
-fn into_plan(topic: &Name, admitted: Admitted) -> Plan {
-    let changed = match admitted {
-        Ok(changed) => changed,
-        Err(rejection) => {
-            return Plan {
-                rejection: Some(rejection),
-                ..Plan::default()
-            };
-        }
-    };
-
-    // Payload 0 is the event as published, and payload 1 is the first of the plan's `bodies`.
-    let payload = if changed.is_some() { 1 } else { 0 };
-    let (_, name) = millrace_model::Account::split(topic.as_str());
-    let explained = Explained {
-        topic: None,
-        name: name.to_owned(),
-        outcome: Outcome::Delivered,
-        to: vec![name.to_owned()],
-        forms: vec![(payload, None)],
-        fuel: 0,
-        plugin: None,
-        config_digest: None,
-        lookups: Vec::new(),
-        reason: None,
-    };
-    Plan {
-        bodies: Vec::from_iter(changed.as_ref().map(Event::stored)),
-        explained: vec![explained],
-        ..Plan::default()
-    }
+    Ok(results)
 }

@@ -13,8 +13,8 @@ use millrace_model::ports::LocalPlugins;
 use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
-    AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
-    InvalidComponent, MigrateRequest, Migrated, Plan, PlanError, PlanRequest, TopicRules,
+    Admitted, ConfigureError, Cost, Inspection, InvalidComponent, MigrateRequest, Migrated, Plan,
+    PlanError, PlanRequest, TopicRules,
 };
 use millrace_model::{BoxFuture, Fault, Router, TopicId, limit};
 
@@ -35,7 +35,6 @@ use crate::observe::owner::Purpose;
 use crate::observe::score::ScoreBoard;
 use crate::plan::planner::Planner;
 use crate::plan::ready_route::Routes;
-use crate::rollout::backtest;
 use crate::rollout::migration;
 use crate::rollout::trial;
 use crate::runtime::failure::problem;
@@ -223,18 +222,11 @@ impl Router for Host {
         Box::pin(async move { admission::run(&self.shared, &self.routes, &request, rules).await })
     }
 
-    fn backtest_admission(
+    fn measure_admission(
         &self,
-        request: AdmissionBacktest,
-    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
-        Box::pin(admission::backtest(&self.shared, request))
-    }
-
-    fn backtest(
-        &self,
-        request: BacktestRequest,
-    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
-        Box::pin(backtest::run(&self.shared, &self.routes, request))
+        request: PlanRequest,
+    ) -> BoxFuture<'_, Result<Vec<(Admitted, Cost)>, PlanError>> {
+        Box::pin(async move { admission::measure(&self.shared, &self.routes, &request).await })
     }
 
     fn inspect(&self, component: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {

@@ -15,7 +15,7 @@
 //! | `output` | validates outputs, and turns them into events and deliveries |
 //! | `pipeline` | runs the stages of a version; compares two versions |
 //! | `plan` | follows events through topics, filters and pipelines |
-//! | `rollout` | trials, backtests and state migrations |
+//! | `rollout` | trials and state migrations |
 //!
 //! `admission` runs a topic's admission plugin, before anything is planned. `runtime` and `call`
 //! describe what bounds a plugin, and `plan` what bounds a plan.

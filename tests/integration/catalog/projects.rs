@@ -10,6 +10,7 @@ mod included;
 mod lookups;
 mod overwriting;
 mod prediction;
+mod printing;
 mod pushes;
 mod rebuilds;
 mod redo_advice;

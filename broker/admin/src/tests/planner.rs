@@ -13,8 +13,8 @@ use millrace_model::messaging::decision::{Decision, Verdict};
 use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::trial::{PluginAnswer, TrialOutcome, TrialRequest};
 use millrace_model::router::{
-    Admitted, BacktestRequest, Compared, ConfigureError, Explained, Inspection, InvalidComponent,
-    Plan, PlanError, PlanRequest, PlanScope, Rejection, TopicRules,
+    Admitted, ConfigureError, Explained, Inspection, InvalidComponent, Plan, PlanError,
+    PlanRequest, PlanScope, Rejection, TopicRules,
 };
 use millrace_model::{BoxFuture, Event, Filter, PluginVersion, Problem, Router, base::digest};
 use serde_json::json;
@@ -27,6 +27,15 @@ pub(super) struct TestPlanner;
 
 impl Router for TestPlanner {
     fn plan(&self, request: PlanRequest) -> BoxFuture<'_, Result<Vec<Plan>, PlanError>> {
+        // Only a backtest traces a redrive.
+        if let PlanScope::Redrive(version) = &request.scope
+            && let [plugin] = version.settings.config.stages()
+            && plugin.config.0["do"] == "defer"
+            && request.side.is_traced
+        {
+            return Box::pin(std::future::pending());
+        }
+
         let plan = |event| {
             let mut plan = Plan::default();
             for subscription in request.route.subscriptions.values() {
@@ -78,23 +87,6 @@ impl Router for TestPlanner {
         };
         let admitted = request.events.iter().map(admit).collect();
         Box::pin(async move { Ok(admitted) })
-    }
-
-    fn backtest(
-        &self,
-        request: BacktestRequest,
-    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
-        let plugin = request.versions[1].settings.config.plugin.as_ref();
-        let order = plugin.and_then(|plugin| plugin.config.0["do"].as_str());
-        let is_endless = order == Some("defer");
-        assert_ne!(order, Some("panic"), "the plugin host has a bug");
-        let compared = vec![Compared::default(); request.events.len()];
-        Box::pin(async move {
-            if is_endless {
-                std::future::pending::<()>().await;
-            }
-            Ok(compared)
-        })
     }
 
     fn isolated(&self, _: Printouts) -> Arc<dyn Router> {

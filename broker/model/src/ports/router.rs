@@ -2,13 +2,13 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::base::future::BoxFuture;
 use crate::base::id::{Revision, TopicId};
 use crate::catalog::{Catalog, Subscription, TopicRoute};
-use crate::config::pipeline::Pipeline;
 use crate::config::plugin::{Description, PluginVersion, Wishes};
 use crate::config::subscription::PluginBinding;
 use crate::event::Event;
@@ -17,12 +17,10 @@ use crate::limit;
 use crate::log::command::{Delivery, Park};
 use crate::messaging::decision::{Decision, Verdict};
 use crate::messaging::memory::PluginStateAccess;
-use crate::messaging::output::Output;
 use crate::messaging::state::{Entry, Write, Writes};
 use crate::observe::printout::Printouts;
 use crate::problem::Problem;
 use crate::rollout::change::Trace;
-use crate::rollout::score::Both;
 use crate::rollout::trial::{TrialOutcome, TrialRequest};
 use crate::time::Timestamp;
 
@@ -47,28 +45,18 @@ pub trait Router: Send + Sync + 'static {
         rules: Option<Arc<dyn TopicRules>>,
     ) -> BoxFuture<'_, Result<Vec<Admitted>, PlanError>>;
 
-    /// As [`Router::backtest`], for two versions of a topic's admission. The plan of an accepted
-    /// event has the topic as its only destination.
+    /// Runs the admission of the request's side only to look: one result per event, with its cost.
+    /// The plugins have their own instances, and log and count nothing.
     ///
     /// # Errors
     /// As [`Router::plan`]. The default implementation always fails.
-    fn backtest_admission(
+    fn measure_admission(
         &self,
-        request: AdmissionBacktest,
-    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
+        request: PlanRequest,
+    ) -> BoxFuture<'_, Result<Vec<(Admitted, Cost)>, PlanError>> {
         let topic = request.route.topic.name.to_string();
         Box::pin(async { Err(PlanError::Unavailable(topic)) })
     }
-
-    /// Runs two versions of a subscription on the same events, and delivers nothing: one
-    /// [`Compared`] per event, in order. With [`BacktestRequest::scratch`] timers have results
-    /// between the events, and it may stop after any result. The states then have the writes of
-    /// exactly these results.
-    ///
-    /// # Errors
-    /// As [`Router::plan`].
-    fn backtest(&self, request: BacktestRequest)
-    -> BoxFuture<'_, Result<Vec<Compared>, PlanError>>;
 
     /// Compiles a component and reads its description, in a sandbox. Bounded in time and memory.
     ///
@@ -136,23 +124,13 @@ pub trait TopicRules: Debug + Send + Sync {
     fn refusal(&self, event: Event) -> BoxFuture<'_, Option<Problem>>;
 }
 
-/// Events on which two versions of a topic's admission are compared.
-#[derive(Clone, Debug)]
-pub struct AdmissionBacktest {
-    /// The catalog that has the plugins.
-    pub catalog: Arc<Catalog>,
-    /// The topic.
-    pub route: Arc<TopicRoute>,
-    /// The current version and the new one.
-    pub versions: [Pipeline; 2],
-    /// The events, as the topic has stored them.
-    pub events: Arc<[Event]>,
-    /// When the broker accepted them.
-    pub accepted_at: Timestamp,
-    /// The checks for the results of each version.
-    pub rules: [Arc<dyn TopicRules>; 2],
-    /// Whether events on which the versions agree get [`Compared::plans`] too.
-    pub plans_all: bool,
+/// What plugins have spent on one event.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cost {
+    /// WebAssembly instructions.
+    pub fuel: u64,
+    /// The event's share of the calls, including waits.
+    pub time: Duration,
 }
 
 /// Events of one topic to be planned.
@@ -232,57 +210,6 @@ pub enum PlanScope {
     Repeat(Arc<Subscription>),
 }
 
-/// Events on which two versions of a subscription are compared.
-#[derive(Clone, Debug)]
-pub struct BacktestRequest {
-    /// The catalog to plan against.
-    pub catalog: Arc<Catalog>,
-    /// The topic with its subscriptions.
-    pub route: Arc<TopicRoute>,
-    /// The subscription with its current plugin, and with the candidate. Filters and destinations
-    /// may differ.
-    pub versions: [Arc<Subscription>; 2],
-    /// The events.
-    pub events: Arc<[Event]>,
-    /// When the broker accepted each of them. A redo uses the same times.
-    pub accepted_at: Vec<Timestamp>,
-    /// A temporary state for each of `versions`, if either is stateful.
-    pub scratch: Option<[Arc<dyn PluginStateAccess>; 2]>,
-    /// After the last event, the timers in `scratch` fire up to this time. With [`Timestamp::MAX`]
-    /// each fires once: the timers that it sets are dropped.
-    pub until: Option<Timestamp>,
-    /// Whether events on which the versions agree get [`Compared::plans`] too.
-    pub plans_all: bool,
-}
-
-/// A subscription's results for one event, with its current plugin and with the candidate.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Compared {
-    /// Whether the event matches the filter of either version. If not, no plugin ran.
-    pub is_taken: bool,
-    /// Whether only the current version's filter takes it.
-    pub is_excluded: bool,
-    /// Whether only the candidate's filter takes it.
-    pub is_included: bool,
-    /// Whether a version set or cancelled a timer, and neither has an output.
-    pub is_stored: bool,
-    /// Instructions that each plugin used for it.
-    pub fuel: Both,
-    /// Each plugin's time for it, in nanoseconds: its share of the call, including waiting.
-    pub time_ns: Both,
-    /// The plans of both plugins, in this order; `None` if they decided the same. Events forwarded
-    /// to a topic are planned no further.
-    pub plans: Option<Box<[Plan; 2]>>,
-    /// Set if the plugins decided the same, and `plans` exist only because all were requested.
-    pub are_plans_alike: bool,
-    /// The outputs of the candidate; `None` if it failed.
-    pub outputs: Option<Vec<Output>>,
-    /// Set if these are the results for a timer: 1 for each version in which it fired.
-    pub fired: Option<Both>,
-    /// The key of that timer.
-    pub timer_key: Option<String>,
-}
-
 /// The decisions of filters and plugins for one event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
@@ -298,7 +225,7 @@ pub struct Plan {
     /// The decisions of the subscriptions that matched the event, in order; empty if the topic
     /// retains no events.
     pub decisions: Vec<Decision>,
-    /// [`Output::byte_hash`] of the first deliveries, if they were edited. Only in a
+    /// The byte hashes of the first deliveries, if they were edited. Only in a
     /// [`PlanScope::Redrive`].
     pub byte_hashes: Vec<u64>,
     /// The last revision that changed the subscriptions of a topic that the event reached.

@@ -13,6 +13,7 @@ use crate::base::unknown::Unknowns;
 use crate::config::routing::{Destinations, OwnFilter};
 use crate::decimal::Decimal;
 use crate::filter::FilterConfig;
+use crate::observe::printout::Printed;
 use crate::rollout::deployment::{Candidate, Candidates, VersionRequest};
 use crate::rollout::score::Both;
 
@@ -151,6 +152,10 @@ pub struct BacktestReport {
     #[serde(default, skip_serializing_if = "Unknowns::is_empty")]
     #[schema(required = false)]
     pub unknown: Unknowns,
+    /// What the new version has printed. Absent if the caller may not use its lookups.
+    #[serde(default, skip_serializing_if = "Printed::is_empty")]
+    #[schema(required = false)]
+    pub printed: Printed,
 }
 
 /// The temporary states of a backtest. The subscription's stored state is neither read nor changed.

@@ -22,8 +22,8 @@ use millrace_model::ports::{ByNode, CatalogCopy, ClusterStatus, LeasedEvent, Rel
 use millrace_model::rollout::change::Trace;
 use millrace_model::rollout::trial::{TrialOutcome, TrialRequest};
 use millrace_model::router::{
-    AdmissionBacktest, Admitted, BacktestRequest, Compared, ConfigureError, Inspection,
-    InvalidComponent, MigrateRequest, Migrated, PlanError, PlanScope, TopicRules,
+    Admitted, ConfigureError, Cost, Inspection, InvalidComponent, MigrateRequest, Migrated,
+    PlanError, PlanScope, TopicRules,
 };
 use millrace_model::{
     Account, BoxFuture, Catalog, Command, GroupId, NodeReports, Outcome, PayloadRef, Plan,
@@ -336,39 +336,12 @@ impl Router for AccountScope {
         self.router.admit(request, rules)
     }
 
-    fn backtest_admission(
+    fn measure_admission(
         &self,
-        mut request: AdmissionBacktest,
-    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
+        mut request: PlanRequest,
+    ) -> BoxFuture<'_, Result<Vec<(Admitted, Cost)>, PlanError>> {
         self.whole(&mut request.catalog, &mut request.route, &mut []);
-        for plugin in request
-            .versions
-            .iter_mut()
-            .flat_map(|stages| stages.iter_mut())
-        {
-            plugin.name = plugin.name.full(self.account);
-        }
-        self.router.backtest_admission(request)
-    }
-
-    fn backtest(
-        &self,
-        mut request: BacktestRequest,
-    ) -> BoxFuture<'_, Result<Vec<Compared>, PlanError>> {
-        let versions = &mut request.versions;
-        self.whole(&mut request.catalog, &mut request.route, versions);
-        let compared = self.router.backtest(request);
-        if self.account.is_default() {
-            return compared;
-        }
-        Box::pin(async move {
-            let mut compared = compared.await?;
-            let plans = compared.iter_mut().filter_map(|one| one.plans.as_mut());
-            plans
-                .flat_map(|plans| plans.iter_mut())
-                .for_each(|plan| self.shorten_plan(plan));
-            Ok(compared)
-        })
+        self.router.measure_admission(request)
     }
 
     fn inspect(&self, component: Bytes) -> BoxFuture<'_, Result<Inspection, InvalidComponent>> {

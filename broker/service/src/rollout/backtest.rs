@@ -4,39 +4,37 @@
 
 pub(super) mod comparison;
 mod forecast;
-pub(crate) mod impact;
 pub(super) mod paths;
 pub(crate) mod preview;
-mod redo_start;
 pub(crate) mod registry;
-mod run;
-pub(super) mod scratch;
+pub(super) mod run;
+pub(super) mod versions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::run::BacktestRun;
-use self::scratch::ScratchStates;
-use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::config::pipeline::{PluginBinding, SEPARATOR, label};
+use millrace_model::auth::access::AccessRequest;
+use millrace_model::catalog::TopicRoute;
+use millrace_model::config::pipeline::{SEPARATOR, label};
 use millrace_model::config::routing::Routing;
-use millrace_model::config::subscription::{DestinationRef, Destinations, OnFailure};
+use millrace_model::config::subscription::{DestinationRef, Destinations};
 use millrace_model::decimal::Decimal;
+use millrace_model::observe::printout::Printed;
 use millrace_model::rollout::backtest::{
     Backtest, BacktestReport, BacktestState, BacktestTask, BacktestsWanted, RedoForecast,
 };
-use millrace_model::rollout::version;
-use millrace_model::{Catalog, Feature, Pipeline, Timestamp, Unavailable};
+use millrace_model::{Catalog, Feature, Name, Timestamp, Unavailable};
 use tokio::time::Instant;
 
+use self::versions::with_routing;
+use super::rehearsal::READ_BYTES;
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
 use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
 use crate::messaging::retained::SequenceRange;
-use crate::schema::Schemas;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
 /// The default number of events to compare.
@@ -48,66 +46,59 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a following client gets an update, even if nothing has changed.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The current version and the new one.
-enum Versions {
-    /// A subscription as it is, and as it would be.
-    Subscription([Arc<Subscription>; 2]),
-    /// Two versions of a topic's admission.
-    Admission([Pipeline; 2]),
-}
-
-impl Versions {
-    fn new(
-        catalog: &Catalog,
-        current: &DeploymentTarget,
-        candidate: &Proposed,
-    ) -> Result<Self, ServiceError> {
-        let active = current.active(catalog);
-        let new = candidate.routing();
-        let Some(subscription) = &current.subscription else {
-            return Ok(Self::Admission([active.stages, new.stages]));
-        };
-
-        let active = with_routing(subscription, active);
-        let new = with_routing(subscription, new);
-        // A configuration that cannot be deployed need not be compared.
-        ServiceError::check(new.settings.config.problems())?;
-        Ok(Self::Subscription([active, new]))
-    }
+/// The inputs of a backtest.
+pub(super) struct BacktestRun {
+    catalog: Arc<Catalog>,
+    pub(super) route: Arc<TopicRoute>,
+    present: DeploymentTarget,
+    /// The current version and the new one.
+    versions: [Routing; 2],
+    wanted: Backtest,
+    is_stateful: bool,
 }
 
 impl BacktestRun {
-    /// `stages` are those of the new version.
-    fn new(
+    pub(super) fn new(
         catalog: Arc<Catalog>,
-        route: Arc<TopicRoute>,
         present: DeploymentTarget,
-        versions: Versions,
-        stages: &[PluginBinding],
+        candidate: &Proposed,
         wanted: Backtest,
     ) -> Result<Self, ServiceError> {
-        let active = present.active(&catalog);
+        // A configuration that cannot be deployed need not be compared.
+        if let Some(subscription) = &present.subscription {
+            let new = with_routing(subscription, candidate.routing());
+            ServiceError::check(new.settings.config.problems())?;
+        }
+
+        let versions = [present.active(&catalog), candidate.routing()];
+        let is_stateful = versions
+            .iter()
+            .any(|version| is_stateful(&catalog, &version.stages));
+        if is_stateful && wanted.sample.is_some() {
+            let detail =
+                "a stateful plugin needs every event of the range: use `last` to compare fewer";
+            return Err(ServiceError::problem(
+                "/sample",
+                "conflicting_settings",
+                detail,
+            ));
+        }
+
         Ok(Self {
-            scratch: scratch_states(&catalog, [&active.stages, stages], &wanted)?,
-            schemas: Schemas::default(),
-            plans_all: false,
+            route: Arc::clone(lookup::topic(&catalog, present.target().topic)?),
             catalog,
-            route,
             present,
             versions,
             wanted,
+            is_stateful,
         })
     }
 
-    /// Completes the empty report for `range` with the labels of both versions.
-    fn first_report(&self, stages: &[PluginBinding], range: BacktestReport) -> BacktestReport {
-        let active = self.present.active(&self.catalog).stages;
-        BacktestReport {
-            from: (!active.is_empty()).then(|| label(&active)),
-            to: label(stages),
-            state: self.scratch.as_ref().map(|_| BacktestState::default()),
-            ..range
-        }
+    fn subscription_name(&self) -> Option<&Name> {
+        self.present
+            .subscription
+            .as_ref()
+            .map(|subscription| &subscription.name)
     }
 }
 
@@ -149,32 +140,31 @@ impl Rollout<'_> {
             .check_stages(&catalog, &proposed, current.destinations())
             .await?;
 
-        let versions = Versions::new(&catalog, &current, &proposed)?;
-        if let Versions::Subscription([_, new]) = &versions
-            && (named.to.is_some() || named.number.is_some())
+        let number_of = |routing: Routing| current.versions(&catalog).ok()?.number_of(&routing);
+        let from_version = number_of(current.active(&catalog));
+        let to_version = named.number.or_else(|| number_of(proposed.routing()));
+        let may_redirect = named.to.is_some() || named.number.is_some();
+        let mut run = BacktestRun::new(catalog, current, &proposed, wanted)?;
+
+        if let Some(subscription) = &run.present.subscription
+            && may_redirect
         {
+            let new = with_routing(subscription, proposed.routing());
             let config = &new.settings.config;
             self.auth()
                 .authorize_destinations(principal, target.topic, config)
                 .await?;
-            check_exist(&catalog, &config.to)?;
+            check_exist(&run.catalog, &config.to)?;
         }
 
-        let number_of = |routing: Routing| current.versions(&catalog).ok()?.number_of(&routing);
-        let from_version = number_of(current.active(&catalog));
-        let to_version = named.number.or_else(|| number_of(proposed.routing()));
-        let route = Arc::clone(lookup::topic(&catalog, target.topic)?);
-        let mut run = BacktestRun::new(catalog, route, current, versions, stages, wanted)?;
-
         let has_redo = target.subscription.is_some()
-            && run.scratch.is_none()
+            && !run.is_stateful
             && run.catalog.has(Feature::DeliveryRecord);
-        let range = self.range(&run.route, &run.wanted).await?;
         let report = BacktestReport {
             from_version,
             to_version,
             redo: has_redo.then(RedoForecast::default),
-            ..run.first_report(stages, range)
+            ..self.first_report(&run).await?
         };
 
         run.catalog = self.auth().store_shipped(principal, stages).await?;
@@ -183,22 +173,33 @@ impl Rollout<'_> {
     }
 
     /// Registers a backtest on this node, and runs it in the background.
-    fn launch(
+    pub(super) fn launch(
         self,
         run: BacktestRun,
         report: BacktestReport,
     ) -> Result<BacktestTask, ServiceError> {
         let node = self.context.log().status().node;
         let now = self.context.clock().now();
+        let stages = run.versions[1].stages.iter();
+        let lookups = stages
+            .flat_map(|stage| stage.lookups.keys().cloned())
+            .collect();
         let tasks = &*self.state.backtests;
         let task = tasks
-            .begin(node, now, self.context.account(), run.present.id(), report)
+            .begin(
+                node,
+                now,
+                self.context.account(),
+                run.present.id(),
+                report,
+                lookups,
+            )
             .ok_or(ServiceError::Overloaded(
                 "too many backtests on this node: wait for one to finish, or cancel one",
             ))?;
 
         // A separate memory budget keeps slow clients from stalling the backtest.
-        let context = self.context.isolated(run::READ_BYTES);
+        let context = self.context.isolated(READ_BYTES);
         let owned = self.with(&context).owned();
         let started = task.clone();
         tokio::spawn(async move { owned.part().run_backtest(started, run).await });
@@ -304,11 +305,23 @@ impl Rollout<'_> {
             id,
             cancelled_at,
         };
-        Ok(self.state.reports.backtests(wanted).await)
+        let mut nodes = self.state.reports.backtests(wanted).await;
+
+        // Whoever may peek can read the backtests of others.
+        let may_use = |lookup: &Name| {
+            let request = AccessRequest::new(Action::Use, Resource::Lookup(lookup.as_str()));
+            self.auth().may_do(principal, request)
+        };
+        for task in nodes.values_mut().flatten().flatten() {
+            if !task.lookups.iter().all(may_use) {
+                task.report.printed = Printed::default();
+            }
+        }
+        Ok(nodes)
     }
 
     /// Authorizes access to backtests. Reports quote events, so this includes `topic:peek`.
-    async fn authorize_backtest(
+    pub(super) async fn authorize_backtest(
         self,
         principal: Principal,
         target: PluginTarget<'_>,
@@ -322,12 +335,12 @@ impl Rollout<'_> {
     }
 
     /// Returns an empty report for the requested events that the topic still retains.
-    async fn range(
+    pub(super) async fn first_report(
         self,
-        route: &TopicRoute,
-        wanted: &Backtest,
+        run: &BacktestRun,
     ) -> Result<BacktestReport, ServiceError> {
-        let topic = &route.topic;
+        let topic = &run.route.topic;
+        let wanted = &run.wanted;
         if wanted.last == Some(0) {
             return Err(ServiceError::problem(
                 "/last",
@@ -355,9 +368,14 @@ impl Rollout<'_> {
             let detail = format!("topic {name} retains none of the requested events");
             return Err(ServiceError::problem("", "event_not_kept", detail));
         }
+
+        let [current, new] = &run.versions;
         Ok(BacktestReport {
+            from: (!current.stages.is_empty()).then(|| label(&current.stages)),
+            to: label(&new.stages),
             from_sequence,
             to_sequence,
+            state: run.is_stateful.then(BacktestState::default),
             ..BacktestReport::default()
         })
     }
@@ -384,20 +402,6 @@ fn find_backtest(
     Err(ServiceError::problem("", "backtest_not_found", detail))
 }
 
-/// Returns the subscription with only this version. It parks on failure, so that failures show in
-/// the plan.
-pub(crate) fn with_routing(current: &Subscription, routing: Routing) -> Arc<Subscription> {
-    let mut subscription = current.clone();
-    subscription.versions = version::Versions::default();
-
-    let config = &mut subscription.settings.config;
-    config.set_routing(routing);
-    config.canary = None;
-    config.paused = false;
-    config.on_failure = OnFailure::Park;
-    Arc::new(subscription)
-}
-
 /// Refuses missing destinations of the account, whose messages a backtest would not count.
 pub(super) fn check_exist(catalog: &Catalog, to: &Destinations) -> Result<(), ServiceError> {
     to.iter().try_for_each(|(_, to)| match to {
@@ -409,25 +413,4 @@ pub(super) fn check_exist(catalog: &Catalog, to: &Destinations) -> Result<(), Se
         }
         _ => Ok(()),
     })
-}
-
-/// Creates the temporary states of a backtest, if a version is stateful.
-fn scratch_states(
-    catalog: &Catalog,
-    versions: [&[PluginBinding]; 2],
-    wanted: &Backtest,
-) -> Result<Option<ScratchStates>, ServiceError> {
-    if !versions.iter().any(|stages| is_stateful(catalog, stages)) {
-        return Ok(None);
-    }
-    if wanted.sample.is_some() {
-        let detail =
-            "a stateful plugin needs every event of the range: use `last` to compare fewer";
-        return Err(ServiceError::problem(
-            "/sample",
-            "conflicting_settings",
-            detail,
-        ));
-    }
-    Ok(Some(ScratchStates::new()))
 }

@@ -3,7 +3,6 @@
 //! The work belongs to one request, and runs in short turns in the lane of searches. It ends when
 //! the client leaves, and reports what it had no time for.
 
-mod passage;
 mod sample;
 pub(super) mod tally;
 mod topic;
@@ -15,6 +14,7 @@ use std::time::Duration;
 use millrace_model::auth::access::AccessRequest;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Topic;
+use millrace_model::log::query::EventsWanted;
 use millrace_model::observe::printout::{Printout, Printouts};
 use millrace_model::rollout::change::MemberName;
 use millrace_model::rollout::impact::{ChangeImpact, ImpactCount, PathImpact, QueueImpact};
@@ -23,13 +23,14 @@ use tokio::time::Instant;
 
 use self::tally::Tally;
 use self::topic::{Routings, TopicRun};
-use super::backtest::impact::HOUR_MS;
 use super::rehearsal::READ_BYTES;
 use super::rehearsal::sides::Sides;
 use crate::auth::access::{Action, Resource};
 use crate::messaging::retained::SequenceRange;
 use crate::messaging::scan::SCAN_TIME;
 use crate::{Messaging, Principal, Rollout, ServiceError};
+
+pub(in crate::rollout) const HOUR_MS: u64 = 3_600_000;
 
 /// How long one comparison may take. Proxies commonly end a request after a minute.
 const TIME_MAX: Duration = Duration::from_secs(45);
@@ -174,6 +175,17 @@ impl Rollout<'_> {
             tally.recent_unchecked += dropped;
         }
         Ok(dropped)
+    }
+
+    pub(in crate::rollout) async fn events_last_hour(
+        self,
+        topic: &Topic,
+    ) -> Result<u64, ServiceError> {
+        let since = Timestamp(self.context.clock().now().0.saturating_sub(HOUR_MS));
+        let wanted = EventsWanted::Since(since);
+        let page = self.messaging().retained_page(topic, wanted, 1).await?;
+        let first = page.events.first();
+        Ok(first.map_or(0, |event| (page.last + 1).saturating_sub(event.sequence)))
     }
 
     pub(super) fn may_peek(self, principal: Principal, topic: &Name) -> bool {

@@ -10,7 +10,6 @@ use millrace_model::catalog::{Subscription, TopicRoute};
 use millrace_model::config::routing::Routing;
 use millrace_model::jobs::cursor::Start;
 use millrace_model::log::command::{StartRedo, StopRedo};
-use millrace_model::log::query::EventsWanted;
 use millrace_model::messaging::timer::TimerSelection;
 use millrace_model::rollout::deployment::{Candidate, Candidates, Deployment, VersionRequest};
 use millrace_model::rollout::lookup_change::LookupChange;
@@ -27,7 +26,8 @@ use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
 use crate::messaging::plugin_state::{has_timers, is_stateful};
 use crate::messaging::retained::SequenceRange;
-use crate::rollout::backtest::{check_exist, with_routing};
+use crate::rollout::backtest::check_exist;
+use crate::rollout::backtest::versions::with_routing;
 use crate::{IdempotencyKey, Principal, Rollout, ServiceError, SubscriptionName};
 
 pub use run::consumed::{ConsumedEvent, ConsumedPage};
@@ -331,15 +331,8 @@ impl Rollout<'_> {
         };
         let replaced_at = successor.map_or(Timestamp::MAX, |deployment| deployment.at);
 
-        let page = self
-            .messaging()
-            .read_retained(&route.topic, EventsWanted::From(from), 1)
-            .await?;
-        if page
-            .items
-            .first()
-            .is_none_or(|(event, _)| event.accepted_at > replaced_at)
-        {
+        let accepted_at = self.accepted_at(&route.topic, from).await?;
+        if accepted_at.is_none_or(|accepted_at| accepted_at > replaced_at) {
             return Ok(());
         }
 

@@ -1,6 +1,7 @@
 //! Rehearsals: stored events run through a whole routing, and nothing is delivered, counted or
 //! logged.
 
+pub(super) mod passage;
 pub(super) mod reach;
 pub(super) mod sides;
 
@@ -8,20 +9,26 @@ use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use millrace_model::catalog::{Subscription, TopicRoute};
-use millrace_model::messaging::timer::Timer;
+use millrace_model::messaging::timer::{Timer, TimerId};
 use millrace_model::observe::printout::Printouts;
-use millrace_model::router::{Admitted, Plan, PlanRequest, PlanScope, PlanSide, Rejection};
-use millrace_model::{Account, Catalog, Event, Router, SubscriptionId, Timestamp, limit};
+use millrace_model::router::{Admitted, Cost, Plan, PlanRequest, PlanScope, PlanSide, Rejection};
+use millrace_model::{Account, Catalog, Event, Name, Router, SubscriptionId, Timestamp, limit};
 use parking_lot::Mutex;
 
-use super::backtest::scratch::{KEY_OVERHEAD_BYTES, STATE_BYTES_MAX};
 use crate::messaging::plugin_state::{StepMemory, is_stateful};
 use crate::messaging::replan::has_failed;
 use crate::{Context, ServiceError};
 
 /// The memory budget for one page of events.
 pub(super) const READ_BYTES: usize = 16 << 20;
+
+/// The memory limit for the states of one rehearsal.
+pub(super) const STATE_BYTES_MAX: u64 = 32 << 20;
+
+/// The estimated memory of a state's entry besides its key and value.
+const KEY_OVERHEAD_BYTES: u64 = 128;
 
 /// Limits the requests that rehearse on this node, as for backtests.
 #[derive(Default)]
@@ -57,9 +64,20 @@ pub(super) struct Rehearsal {
 /// Events that a topic accepted at one time.
 #[derive(Clone, Copy)]
 pub(super) struct Batch<'b> {
-    pub(super) route: &'b Arc<TopicRoute>,
+    /// The full name of a topic of the rehearsal's catalog.
+    pub(super) topic: &'b Name,
     pub(super) events: &'b [Event],
     pub(super) accepted_at: Timestamp,
+}
+
+impl<'b> Batch<'b> {
+    pub(super) fn of_one(topic: &'b Name, event: &'b Event, accepted_at: Timestamp) -> Self {
+        Self {
+            topic,
+            events: slice::from_ref(event),
+            accepted_at,
+        }
+    }
 }
 
 impl Rehearsal {
@@ -77,10 +95,14 @@ impl Rehearsal {
         Self::new(context, catalog, Printouts::new())
     }
 
+    pub(super) fn route(&self, topic: &Name) -> Arc<TopicRoute> {
+        Arc::clone(&self.catalog.topics[topic])
+    }
+
     fn request(&self, batch: Batch<'_>, events: &[Event], scope: &PlanScope) -> PlanRequest {
         PlanRequest {
             catalog: Arc::clone(&self.catalog),
-            route: Arc::clone(batch.route),
+            route: self.route(batch.topic),
             scope: scope.clone(),
             events: events.into(),
             accepted_at: batch.accepted_at,
@@ -95,32 +117,58 @@ impl Rehearsal {
         }
     }
 
-    /// Runs the topic's admission plugins on one event.
-    pub(super) async fn admit(
-        &self,
-        batch: Batch<'_>,
-        event: &Event,
-    ) -> Result<Admitted, ServiceError> {
-        let request = self.request(batch, slice::from_ref(event), &PlanScope::Topic);
+    /// Runs the topic's admission plugins on a batch of one event.
+    pub(super) async fn admit(&self, batch: Batch<'_>) -> Result<Admitted, ServiceError> {
+        let request = self.request(batch, batch.events, &PlanScope::Topic);
         only(self.router.admit(request, None).await?)
     }
 
-    /// Plans each event as a publish does, or as the cursor of an `asynchronous` subscription.
+    /// Runs the topic's admission plugins on a batch, and returns each result with its cost.
+    pub(super) async fn measure_admission(
+        &self,
+        batch: Batch<'_>,
+    ) -> Result<Vec<(Admitted, Cost)>, ServiceError> {
+        let request = |events| self.request(batch, events, &PlanScope::Topic);
+        let mut results = self.router.measure_admission(request(batch.events)).await?;
+        for (result, event) in results.iter_mut().zip(batch.events) {
+            if matches!(result, (Err(Rejection::PlansTooLarge), _)) {
+                let alone = request(slice::from_ref(event));
+                *result = only(self.router.measure_admission(alone).await?)?;
+            }
+        }
+        Ok(results)
+    }
+
+    /// Plans a batch of one event as a publish does, and then as each cursor that `runs`.
+    pub(super) async fn plan_with_cursors(
+        &mut self,
+        batch: Batch<'_>,
+        runs: impl Fn(&Subscription) -> bool,
+    ) -> Result<Vec<Plan>, ServiceError> {
+        let route = self.route(batch.topic);
+        let mut plans = self.plan(batch, PlanScope::Topic).await?;
+        for subscription in route.asynchronous_subscriptions() {
+            if runs(subscription) {
+                let scope = PlanScope::Repeat(Arc::clone(subscription));
+                plans.extend(self.plan(batch, scope).await?);
+            }
+        }
+        Ok(plans)
+    }
+
+    /// Plans each event for the subscriptions of `scope`.
     pub(super) async fn plan(
         &mut self,
         batch: Batch<'_>,
-        asynchronous: Option<&Arc<Subscription>>,
+        scope: PlanScope,
     ) -> Result<Vec<Plan>, ServiceError> {
-        let scope = asynchronous
-            .cloned()
-            .map_or(PlanScope::Topic, PlanScope::Repeat);
-        if let Some(asynchronous) = asynchronous
-            && is_stateful(&self.catalog, asynchronous.settings.config.stages())
+        if let PlanScope::Repeat(subscription) | PlanScope::Redrive(subscription) = &scope
+            && is_stateful(&self.catalog, subscription.settings.config.stages())
         {
             let mut plans = Vec::new();
             for event in batch.events {
                 let request = self.request(batch, slice::from_ref(event), &scope);
-                plans.push(self.plan_with_state(asynchronous.id, request).await?);
+                plans.push(self.plan_with_state(subscription.id, request, None).await?);
             }
             return Ok(plans);
         }
@@ -138,10 +186,12 @@ impl Rehearsal {
         Ok(plans)
     }
 
+    /// Plans one event, or that of the timer with the key `fired`.
     async fn plan_with_state(
         &mut self,
         id: SubscriptionId,
         mut request: PlanRequest,
+        fired: Option<&str>,
     ) -> Result<Plan, ServiceError> {
         let state = self
             .states
@@ -150,10 +200,19 @@ impl Rehearsal {
             .lend();
         request.memory = Some(Arc::clone(&state));
 
-        state.save();
+        let begin = || {
+            state.save();
+            if let Some(key) = fired {
+                state.remove_timer(key);
+            }
+        };
+
+        begin();
         let plan = only(self.router.plan(request).await?)?;
         if has_failed(&plan) {
+            // A failure changes nothing, but a timer fires only once.
             state.undo();
+            begin();
         }
         Ok(plan)
     }
@@ -167,55 +226,109 @@ impl Rehearsal {
         timers.min_by(|(_, one), (_, other)| one.id.cmp(&other.id))
     }
 
-    /// Fires a timer, and returns its event and plan. Unless it `renews`, the timers that it sets
+    /// Fires a timer, and returns its stored event and plan. Unless it `renews`, the timers that it sets
     /// are dropped, so that a rehearsal ends.
-    pub(super) async fn fire(
+    async fn fire(
         &mut self,
-        route: &Arc<TopicRoute>,
+        topic: &Name,
         id: SubscriptionId,
         timer: &Timer,
         renews: bool,
-    ) -> Result<(Event, Plan), ServiceError> {
-        let subscription = route
-            .asynchronous_subscriptions()
-            .find(|subscription| subscription.id == id);
-        let subscription = subscription.expect("only asynchronous subscriptions have a state");
-        let event = timer.event(&route.topic.name, &subscription.name);
-        let batch = Batch {
-            route,
-            events: slice::from_ref(&event),
-            accepted_at: timer.id.due,
-        };
-        let mut request = self.request(
-            batch,
-            batch.events,
-            &PlanScope::Repeat(Arc::clone(subscription)),
-        );
+    ) -> Result<(Bytes, Plan), ServiceError> {
+        let route = self.route(topic);
+        let mut subscriptions = route.subscriptions.values();
+        let subscription = subscriptions.find(|subscription| subscription.id == id);
+        let subscription = subscription.expect("a state belongs to a subscription of the topic");
+        let event = timer.event(topic, &subscription.name);
+        let batch = Batch::of_one(topic, &event, timer.id.due);
+        let scope = PlanScope::Repeat(Arc::clone(subscription));
+        let mut request = self.request(batch, batch.events, &scope);
         request.are_timers = true;
 
-        let state = self.states[&id].lend();
-        state.remove_timer(&timer.id.key);
-        let plan = self.plan_with_state(id, request).await?;
+        let plan = self
+            .plan_with_state(id, request, Some(&timer.id.key))
+            .await?;
         if !renews {
+            let state = self.states[&id].lend();
             for renewed in &plan.writes.timers {
                 state.remove_timer(&renewed.key);
             }
         }
-        Ok((event, plan))
+        Ok((event.stored(), plan))
     }
 
-    /// Frees expired values, and returns whether the states still exceed their memory.
-    pub(super) fn is_full(&self) -> bool {
-        let sizes = self.states.values().map(|state| state.compact());
-        let parts = sizes.flat_map(|size| [size.values, size.timers]);
-        let bytes: u64 = parts
-            .map(|part| part.bytes + part.keys * KEY_OVERHEAD_BYTES)
-            .sum();
-        bytes > STATE_BYTES_MAX
+    pub(super) fn states(&self) -> impl Iterator<Item = &StepMemory> {
+        self.states.values().map(|state| &**state)
     }
 
     pub(super) fn reset_states(&mut self) {
         self.states.clear();
+    }
+}
+
+/// The size of temporary states.
+#[derive(Clone, Copy, Default)]
+pub(super) struct StateSize {
+    pub(super) keys: u64,
+    pub(super) timers: u64,
+    pub(super) bytes: u64,
+}
+
+impl StateSize {
+    /// Frees the expired and deleted values, and measures the rest.
+    pub(super) fn of<'s>(states: impl Iterator<Item = &'s StepMemory>) -> Self {
+        let mut total = Self::default();
+        for size in states.map(StepMemory::compact) {
+            total.keys += size.values.keys;
+            total.timers += size.timers.keys;
+            total.bytes += size.values.bytes + size.timers.bytes;
+        }
+        total
+    }
+
+    pub(super) fn is_too_large(self) -> bool {
+        self.bytes + (self.keys + self.timers) * KEY_OVERHEAD_BYTES > STATE_BYTES_MAX
+    }
+}
+
+/// The earliest timer of two rehearsals.
+pub(super) struct NextTimer {
+    pub(super) owner: SubscriptionId,
+    pub(super) id: TimerId,
+    /// The timer on each side that has it. Their data may differ.
+    timers: [Option<Timer>; 2],
+}
+
+impl NextTimer {
+    /// Returns it if it is due by `until`.
+    pub(super) fn of(sides: &[Rehearsal; 2], until: Timestamp) -> Option<Self> {
+        let earliest = sides.each_ref().map(Rehearsal::next_timer);
+        let candidates = earliest.iter().flatten();
+        let (id, owner) = candidates
+            .map(|(owner, timer)| (timer.id.clone(), *owner))
+            .min()?;
+
+        let timers = earliest.map(|candidate| {
+            let (its_owner, timer) = candidate?;
+            (its_owner == owner && timer.id == id).then_some(timer)
+        });
+        (id.due <= until).then_some(Self { owner, id, timers })
+    }
+
+    /// Fires it on each side that has it, as [`Rehearsal::fire`] does.
+    pub(super) async fn fire(
+        &self,
+        sides: &mut [Rehearsal; 2],
+        topic: &Name,
+        renews: bool,
+    ) -> Result<[Option<(Bytes, Plan)>; 2], ServiceError> {
+        let mut fired = [None, None];
+        for (side, rehearsal) in sides.iter_mut().enumerate() {
+            if let Some(timer) = &self.timers[side] {
+                fired[side] = Some(rehearsal.fire(topic, self.owner, timer, renews).await?);
+            }
+        }
+        Ok(fired)
     }
 }
 

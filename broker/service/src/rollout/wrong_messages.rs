@@ -14,6 +14,7 @@
 //! Equal messages of one queue are interchangeable, but each entry is claimed for only one of them.
 
 mod claim;
+mod comparison;
 mod index;
 mod window;
 
@@ -22,16 +23,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::catalog::{Catalog, Queue};
-use millrace_model::log::command::MessageLocation;
-use millrace_model::log::delivered::{Difference, RecordedDelivery};
-use millrace_model::log::query::{EntryState, EventRecord, PeekedEntry, RetainedEventRef, States};
-use millrace_model::messaging::decision::EventOutputs;
+use millrace_model::log::command::{MessageLocation, Purge};
+use millrace_model::log::delivered::RecordedDelivery;
+use millrace_model::log::query::{EntryState, EventRecord, PeekedEntry, States};
 use millrace_model::messaging::output::{self, Original, UNTOUCHED};
 use millrace_model::{
-    Event, Feature, GroupId, Name, QueueId, Refusal, Timestamp, TopicId, limit,
+    Event, Feature, GroupId, Name, Proposal, QueueId, Refusal, Timestamp, TopicId, limit,
     messaging::partition,
 };
 
+pub(super) use self::comparison::Comparison;
 use self::index::Indexes;
 use crate::limits::memory::{response_bytes, truncate_to_response_limit};
 use crate::messaging::peek::PeekRequest;
@@ -81,44 +82,6 @@ pub(super) struct Search {
     /// The last message that was found by its time, in each queue.
     last_found: BTreeMap<QueueId, u64>,
     indexes: Indexes,
-}
-
-/// The messages of an event, compared with those of a new plan.
-pub(super) struct Comparison<'c> {
-    pub(super) kept: &'c RetainedEventRef,
-    pub(super) event: &'c Event,
-    /// The topic's records of the event's deliveries.
-    pub(super) made: &'c EventOutputs,
-    /// The messages that were delivered.
-    pub(super) record: Vec<RecordedDelivery>,
-    /// The messages of the new plan.
-    pub(super) wanted: Vec<RecordedDelivery>,
-    /// The difference between the two lists, as indexes into them.
-    pub(super) difference: Difference,
-}
-
-impl Comparison<'_> {
-    /// Returns the delivered messages that the new plan does not have.
-    pub(super) fn wrong(&self) -> impl Iterator<Item = &RecordedDelivery> {
-        self.difference
-            .wrong
-            .iter()
-            .map(|index| &self.record[*index])
-    }
-
-    /// Returns whether a wrong message is in a queue of another account. That account has only
-    /// allowed the topic to send, so a redo may neither delete the message nor reveal its state.
-    pub(super) fn reaches_other_account(&self, catalog: &Catalog, topic: &Name) -> bool {
-        // An account's view of the catalog lacks the queues of others.
-        let (catalog, topic_account) = match &catalog.whole {
-            Some(whole) => (&*whole.catalog, whole.account),
-            None => (catalog, topic.account().unwrap_or_default()),
-        };
-        let mut queues = self
-            .wrong()
-            .filter_map(|message| catalog.queue(message.queue));
-        queues.any(|queue| queue.name.account().unwrap_or_default() != topic_account)
-    }
 }
 
 impl WrongMessage {
@@ -269,6 +232,28 @@ struct QueueSearch<'q> {
 }
 
 impl Rollout<'_> {
+    /// Deletes a message if it still waits. Returns 1 if so, else 0.
+    pub(in crate::rollout) async fn retract_message(
+        self,
+        queue: &str,
+        sequence: u64,
+    ) -> Result<u64, ServiceError> {
+        let purged = self.context.locate(queue, move |_, queue| async move {
+            let queue = queue.partition_with(sequence);
+            let purge = Purge {
+                queue: queue.id,
+                sequence: Some(sequence),
+            };
+            let purged = self.context.commit(queue.group, Proposal::bare(purge));
+            Ok(match purged.await? {
+                // A consumer was faster.
+                Err(Refusal::MessageLeased(_)) => Ok(0),
+                purged => purged,
+            })
+        });
+        purged.await
+    }
+
     /// Sets `waits_at` for each wrong message that still waits in a queue. The others are leased,
     /// consumed, still in transit to another group, or [unknown](WrongMessage::is_unknown).
     pub(super) async fn find_waiting(

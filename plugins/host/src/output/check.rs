@@ -239,8 +239,8 @@ pub(crate) fn check_delay(delay_ms: Option<u64>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Computes what a subscription would send for a decision, without planning it. Guards and
-/// backtests need this for both versions.
+/// Computes what a subscription would send for a decision, without planning it. Guards need this
+/// for both versions.
 pub(crate) struct OutputCheck {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) topic: Name,

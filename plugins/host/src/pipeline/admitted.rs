@@ -64,7 +64,7 @@ pub(crate) struct AdmissionCheck {
 
 impl AdmissionCheck {
     /// As [`apply_decision`], but an event that the topic's rules then refuse counts as refused.
-    pub(crate) async fn result(&self, event: &Event, verdict: &PluginResult) -> Admitted {
+    async fn result(&self, event: &Event, verdict: &PluginResult) -> Admitted {
         let changed = apply_decision(event, verdict.result.clone(), |failure| failure)?;
         let accepted = changed.as_ref().unwrap_or(event).clone();
         match self.rules.refusal(accepted).await {
@@ -122,7 +122,7 @@ impl AdmissionCheck {
 }
 
 /// Whether two versions accept an event in the same form. `None` is the unchanged event.
-pub(crate) fn is_same_form(event: &Event, one: Option<&Event>, other: Option<&Event>) -> bool {
+fn is_same_form(event: &Event, one: Option<&Event>, other: Option<&Event>) -> bool {
     (one.is_none() && other.is_none())
         || content(one.unwrap_or(event)) == content(other.unwrap_or(event))
 }

@@ -81,6 +81,12 @@ impl Planner<'_> {
             return Ok(());
         }
 
+        if self.routes.is_isolated()
+            && let Some(trace) = self.trace(here.routed)
+        {
+            trace.plugin_time += verdict.time;
+        }
+
         match verdict.result {
             Ok(Decision::Keep(true)) => self.deliver_unchanged(here, Vec::new()),
             Ok(Decision::To(names)) if !names.is_empty() => self.deliver_unchanged(here, names),

@@ -15,7 +15,6 @@ use millrace_model::messaging::timer;
 use millrace_model::rollout::change::{Trace, TracedTopic};
 use millrace_model::router::{Plan, PlanError, PlanRequest, PlanScope, Rejection};
 
-use crate::call::binding::PluginResult;
 use crate::call::plan_budget::PlanBudget;
 use crate::call::shared::Shared;
 use crate::output::draft::{Draft, RoutedEvent};
@@ -32,7 +31,7 @@ use crate::plan::yielding::Yielder;
 /// planned there in the next hop.
 pub(crate) struct Planner<'p> {
     shared: &'p Arc<Shared>,
-    routes: &'p Routes,
+    pub(crate) routes: &'p Routes,
     pub(crate) request: &'p PlanRequest,
     /// One draft for each event.
     pub(crate) drafts: Vec<Draft>,
@@ -61,7 +60,7 @@ pub(crate) struct EventAtSubscription<'h> {
     pub(crate) routed: &'h RoutedEvent,
     /// Instructions that the subscription's plugin used for the event.
     pub(crate) fuel: u64,
-    /// The last stage that got the event ([`PluginResult::stage`]).
+    /// The last stage that got the event ([`crate::call::binding::PluginResult::stage`]).
     pub(crate) stage: usize,
     /// The version that handles the event.
     pub(crate) slot: Slot,
@@ -176,30 +175,6 @@ impl<'p> Planner<'p> {
                 routed.content = output::content(routed.event(&self.request.events));
             }
         }
-    }
-
-    /// Plans an event for the only subscription of `route`, given this verdict. An event that is
-    /// forwarded to a topic is planned no further.
-    ///
-    /// # Errors
-    /// As [`Planner::plan`].
-    pub(crate) fn rehearse(
-        &mut self,
-        route: &ReadyRoute,
-        index: usize,
-        verdict: PluginResult,
-    ) -> Result<Plan, PlanError> {
-        let here = EventAtSubscription {
-            route,
-            ready: &route.subscriptions[0],
-            routed: &RoutedEvent::published(index),
-            fuel: 0,
-            stage: 0,
-            slot: Slot::Present,
-        };
-        self.apply_verdict(here, verdict)?;
-        self.onward.clear();
-        Ok(std::mem::take(&mut self.drafts[index]).into_rehearsal())
     }
 
     async fn plan_first_topic(&mut self, routed_events: Vec<RoutedEvent>) -> Result<(), PlanError> {

@@ -408,29 +408,6 @@ impl ReadyRoute {
         Ok(route)
     }
 
-    /// The route with only a backtest's subscription. Its plugin runs in separate instances, so it
-    /// neither delays the topic's events nor writes to the subscription's log.
-    ///
-    /// # Errors
-    /// As [`CompiledSubscription::new`].
-    pub(crate) fn in_backtest(
-        shared: &Arc<Shared>,
-        route: &Arc<TopicRoute>,
-        subscription: &Arc<Subscription>,
-        catalog: &Catalog,
-    ) -> Result<Self, PlanError> {
-        let topic = &route.topic.name;
-        let ready = CompiledSubscription::new(
-            shared,
-            topic,
-            Some(&Printouts::new()),
-            subscription,
-            catalog,
-            None,
-        )?;
-        Ok(Self::of(route, catalog, vec![Arc::new(ready)]))
-    }
-
     /// The ready form of exactly this subscription, at exactly this version.
     fn find(&self, subscription: &Subscription) -> Option<&CompiledSubscription> {
         let candidates = if subscription.is_asynchronous() {

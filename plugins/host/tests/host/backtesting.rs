@@ -1,32 +1,19 @@
-//! A subscription is compared with itself under another plugin.
+//! An isolated router plans events as a backtest needs it: with their costs, and with all bodies.
 
-use std::sync::Arc;
+use std::time::Duration;
 
-use millrace_model::Router;
 use millrace_model::event::Event;
-use millrace_model::rollout::score::Both;
-use millrace_model::router::{BacktestRequest, Compared};
+use millrace_model::observe::printout::Printouts;
+use millrace_model::{Plan, Router};
 use serde_json::{Value, json};
 
-use crate::support::{World, event, events, fixture, guest, name};
+use crate::support::{World, event, events, fixture, guest};
 
-/// What the subscription `route` makes of events with its own plugin, and with this one.
-async fn compared(world: &World, plugin: Value, events: Vec<Event>) -> Vec<Compared> {
-    let asked = world.request("orders", events);
-    let own = Arc::clone(&asked.route.subscriptions[&name("route")]);
-    let mut other = (*own).clone();
-    other.settings.config.plugin = serde_json::from_value(plugin).unwrap();
-    let request = BacktestRequest {
-        catalog: asked.catalog,
-        route: asked.route,
-        versions: [own, Arc::new(other)],
-        accepted_at: vec![asked.accepted_at; asked.events.len()],
-        events: asked.events,
-        scratch: None,
-        until: None,
-        plans_all: false,
-    };
-    world.host.backtest(request).await.unwrap()
+async fn rehearse(world: &World, events: Vec<Event>) -> Vec<Plan> {
+    let mut request = world.request("orders", events);
+    request.side.is_traced = true;
+    let router = world.host.isolated(Printouts::new());
+    router.plan(request).await.unwrap()
 }
 
 /// A router that sends orders of these countries to `eu`, and all others to `rest`.
@@ -37,13 +24,13 @@ fn router(countries: &[&str]) -> Value {
 }
 
 #[tokio::test]
-async fn only_events_that_change_are_planned() {
+async fn a_rehearsal_has_the_destinations_and_costs_of_each_taken_event() {
     let mut world = World::new();
     world.push("content-router", guest("content-router")).await;
     world.queues(&["eu", "rest"]);
     let config = json!({
         "filter": {"match": {"country": [{"anything-but": ["xx"]}]}, "scope": "data"},
-        "plugin": router(&["fr", "de"]),
+        "plugin": router(&["fr"]),
         "to": {"destinations": {"eu": {"queue": "eu"}, "rest": {"queue": "rest"}}},
     });
     world.subscribe("orders", "route", config);
@@ -51,30 +38,34 @@ async fn only_events_that_change_are_planned() {
         let country = ["fr", "xx", "de"][at % 3];
         event("order", &json!({"country": country}))
     };
-    let compared = compared(&world, router(&["fr"]), (0..300).map(order).collect()).await;
-    for (at, one) in compared.iter().enumerate() {
-        let told = (one.is_taken, one.plans.is_some());
-        assert_eq!(told, (at % 3 != 1, at % 3 == 2), "{at}: {one:?}");
-        let fuel = one.fuel;
-        assert_eq!(fuel.from > 0 && fuel.to > 0, one.is_taken, "{fuel:?}");
+    let plans = rehearse(&world, (0..300).map(order).collect()).await;
+    for (at, plan) in plans.iter().enumerate() {
+        let to = Vec::from_iter(plan.explained.iter().flat_map(|explained| &explained.to));
+        let expected: &[&str] = [&["eu"][..], &[], &["rest"]][at % 3];
+        assert_eq!(to, expected, "{at}: {plan:?}");
+
+        let trace = plan.trace.as_ref().unwrap();
+        let has_fuel = trace.decisions.iter().any(|decision| decision.fuel > 0);
+        assert_eq!(has_fuel, !to.is_empty(), "{trace:?}");
+        assert_eq!(trace.plugin_time > Duration::ZERO, has_fuel, "{trace:?}");
     }
-    assert_eq!(compared[1].time_ns, Both::default());
-    let plans = compared[2].plans.as_ref().unwrap();
-    let to = plans.each_ref().map(|plan| &plan.explained[0].to[0]);
-    assert_eq!(to, ["eu", "rest"]);
 }
 
 #[tokio::test]
-async fn a_backtest_reports_edited_events_that_go_on_to_a_topic() {
+async fn a_rehearsal_keeps_edited_events_that_go_on_to_a_topic() {
     let mut world = World::new();
     world.push("splits", fixture("splits")).await;
+    let takes_none = json!({"to": {"queue": "q"}, "filter": {"match": {"type": ["other"]}}});
     world.queue("q");
-    world.subscribe("later", "all", json!({"to": {"queue": "q"}}));
-    world.subscribe("orders", "route", json!({"to": {"topic": "later"}}));
+    world.subscribe("later", "none", takes_none);
     let splits = json!({"name": "splits", "version": "1"});
-    let compared = compared(&world, splits, events(&["a"])).await;
-    let [own, other] = &**compared[0].plans.as_ref().unwrap();
-    assert_eq!(own.explained[0].forms, [(0, None)]);
-    assert_eq!(other.explained[0].forms, [(1, None), (2, None)]);
-    assert_eq!(other.bodies.len(), 2, "{other:?}");
+    world.subscribe(
+        "orders",
+        "route",
+        json!({"to": {"topic": "later"}, "plugin": splits}),
+    );
+
+    let plan = rehearse(&world, events(&["a"])).await.remove(0);
+    assert_eq!(plan.explained[0].forms, [(1, None), (2, None)]);
+    assert_eq!(plan.bodies.len(), 2, "{plan:?}");
 }

@@ -4,6 +4,7 @@ use millrace_gateway::http::call::Call;
 use millrace_gateway::http::shape::CloudEvent;
 use millrace_gateway::http::{json, page, rfc3339};
 use millrace_gateway::problem::Failure;
+use millrace_model::observe::printout::Printed;
 use millrace_model::rollout::backtest::Backtest;
 use millrace_service::{PreviewOutput, PreviewResult, PreviewedEvent};
 use serde::Serialize;
@@ -21,6 +22,10 @@ pub(crate) struct PreviewView<'a> {
     items: Vec<EventView<'a>>,
     /// The events that were examined, including those that neither filter takes.
     examined: u64,
+    /// What the new version has printed.
+    #[serde(skip_serializing_if = "Printed::is_empty")]
+    #[schema(required = false)]
+    printed: Printed,
 }
 
 /// A retained event with the result of each version.
@@ -149,6 +154,7 @@ pub(crate) async fn run(mut call: Call) -> Reply {
     let view = PreviewView {
         items: items.collect::<Result<_, _>>()?,
         examined: preview.examined,
+        printed: preview.printed,
     };
     let text = json::text(&view, 0);
     let charge = call.service().context().charge(text.len()).await?;

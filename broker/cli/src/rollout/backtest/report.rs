@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::client::response::{Versions, decode, numbered_name};
 use crate::input::values::Subscription;
+use crate::output::printed::Printed;
 use crate::output::unknown::Unknowns;
 use crate::output::{self, Output, Verbatim};
 
@@ -44,6 +45,8 @@ pub(super) struct Report {
     redo: Option<Forecast>,
     #[serde(default)]
     unknown: Unknowns,
+    #[serde(default)]
+    printed: Printed,
 }
 
 #[derive(Deserialize)]
@@ -155,6 +158,13 @@ pub(crate) fn show(out: Output, on: &Subscription, view: &Value) -> Result<()> {
             "\nretained events have already passed admission; refused events were never stored";
     }
     summary.extend(report.unknown.lines().map(|line| format!("\n{line}")));
+    summary.extend(
+        report
+            .printed
+            .lines()
+            .iter()
+            .map(|line| format!("\n{line}")),
+    );
     let columns = ["change", "events", "examples"];
     let json = Verbatim::from_report(view);
     out.headed_rows(&summary, &changes(&report), &columns, &json)

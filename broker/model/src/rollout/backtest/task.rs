@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::BacktestReport;
 use crate::base::id::SubscriptionId;
+use crate::base::name::Name;
 use crate::jobs::cursor::BlockReason;
 use crate::jobs::job::{JobState, long_job};
 use crate::time::Timestamp;
@@ -34,6 +35,9 @@ pub struct BacktestTask {
     pub obstacle: Option<BlockReason>,
     /// The findings so far.
     pub report: BacktestReport,
+    /// The lookups of the new version, whose rows it may have printed.
+    #[serde(default)]
+    pub lookups: Vec<Name>,
 }
 
 long_job!(BacktestTask);

@@ -1,6 +1,7 @@
 //! What the guard of a change knows: the traces of events, and their sums.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,8 @@ pub struct Trace {
     pub failed: Vec<(SubscriptionId, String)>,
     /// How many `unmatched` subscriptions took it.
     pub unmatched: usize,
+    /// Its share of all plugin calls, including waits. Only an isolated router measures it.
+    pub plugin_time: Duration,
 }
 
 /// An event at a topic.

@@ -7,7 +7,7 @@ use millrace_lane::{Background, Tenant};
 use millrace_model::catalog::RoutingChange;
 use millrace_model::rollout::change::{ChangeScore, Side};
 use millrace_model::rollout::score::Both;
-use millrace_model::router::{AdmissionBacktest, PlanScope, PlanSide};
+use millrace_model::router::{PlanScope, PlanSide};
 use millrace_model::{Account, Event, Revision};
 use parking_lot::Mutex;
 
@@ -260,25 +260,20 @@ impl Messaging<'_> {
             return Ok(Vec::new());
         }
 
-        let sides =
-            [Side::Old, Side::New].map(|side| trial.route.topic.on_side(trial.change.select(side)));
-        let request = AdmissionBacktest {
-            catalog: Arc::clone(&trial.catalog),
-            route: Arc::clone(&trial.route),
-            versions: sides
-                .each_ref()
-                .map(|topic| topic.settings.config.stages().into()),
-            events: events
-                .iter()
-                .map(|incoming| incoming.event.clone())
-                .collect(),
-            accepted_at: self.context.clock().now(),
-            rules: sides
-                .each_ref()
-                .map(|topic| self.topic_rules(&trial.catalog, topic)),
-            plans_all: false,
+        let events = events.iter().map(|incoming| incoming.event.clone());
+        let request = self.plan_request(&trial.catalog, &trial.route, events.collect());
+        let measure = |side| {
+            let mut request = request.clone();
+            request.side.other_side_of = trial.change.select(side);
+            self.context.router().measure_admission(request)
         };
-        let compared = self.context.router().backtest_admission(request).await?;
-        Ok(compared.iter().map(|event| event.fuel).collect())
+
+        let old = measure(Side::Old).await?;
+        let new = measure(Side::New).await?;
+        let fuel = old.iter().zip(&new).map(|((_, old), (_, new))| Both {
+            from: old.fuel,
+            to: new.fuel,
+        });
+        Ok(fuel.collect())
     }
 }

@@ -1,29 +1,20 @@
-//! Compares the plans of two plugin versions for one event, and adds the differences to a report.
+//! Adds what two versions did with one event to a report, for backtests and the members of plans.
 
-use bytes::Bytes;
 use millrace_model::exact::lossless;
 use millrace_model::rollout::backtest::{
     BacktestReport, Costs, Edit, FailureReason, Failures, Reroute, Reroutes,
 };
 use millrace_model::rollout::score::{Both, CostHistogram};
-use millrace_model::router::{Compared, Plan, Rejection};
+use millrace_model::router::Cost;
 use millrace_model::{depth, limit};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::paths::{self, EXAMPLES_MAX, Example, GROUPS_MAX, NAMES_BYTES_MAX, Sent};
+use super::paths::{self, EXAMPLES_MAX, Example, GROUPS_MAX, NAMES_BYTES_MAX};
+use crate::rollout::rehearsal::passage::{Sent, Visit};
 
 /// The maximum size of the changes that are reported for one event.
 const CHANGES_BYTES_MAX: usize = 4 << 10;
-
-/// How one version handled an event.
-#[derive(Debug, PartialEq)]
-pub(in crate::rollout) enum Handling<'p> {
-    /// The plugin failed, with this code and reason.
-    Failed(&'p str, String),
-    /// The outputs, sorted by destination.
-    Sent(Vec<Sent<'p>>),
-}
 
 /// The distributions of fuel and time per event, for both versions.
 #[derive(Clone, Debug, Default)]
@@ -39,10 +30,9 @@ struct Spreads {
 }
 
 impl CostSamples {
-    pub(super) fn add(&mut self, compared: &Compared) {
-        let Compared { fuel, time_ns, .. } = compared;
-        self.from.add(fuel.from, time_ns.from);
-        self.to.add(fuel.to, time_ns.to);
+    pub(super) fn add(&mut self, [from, to]: [Cost; 2]) {
+        self.from.add(from);
+        self.to.add(to);
     }
 
     /// Returns the percentiles for a report.
@@ -61,104 +51,79 @@ impl CostSamples {
 }
 
 impl Spreads {
-    fn add(&mut self, fuel: u64, time_ns: u64) {
+    fn add(&mut self, Cost { fuel, time }: Cost) {
         // Without fuel, no plugin has run.
         if fuel > 0 {
             self.fuel.count(fuel);
-            self.time_ns.count(time_ns);
+            self.time_ns
+                .count(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
         }
     }
 }
 
-/// Adds the comparison of one event to the report.
-pub(super) fn add(report: &mut BacktestReport, sequence: u64, stored: &Bytes, compared: &Compared) {
-    report.events += 1;
-    if !compared.is_taken {
-        report.filtered += 1;
-        return;
-    }
-
-    if compared.is_excluded {
-        report.excluded += 1;
-    }
-    if compared.is_included {
-        report.included += 1;
-    }
-    report.fuel.from += compared.fuel.from;
-    report.fuel.to += compared.fuel.to;
-
-    let timer = compared.timer_key.as_deref();
-    let example = Example { sequence, timer };
-    if let Some([old, new]) = compared.plans.as_deref()
-        && differ(
-            report,
-            example,
-            handling(old, stored),
-            handling(new, stored),
-        )
-    {
+/// Counts an event or timer that at least one version has taken.
+pub(in crate::rollout) fn count(
+    report: &mut BacktestReport,
+    event: Example<'_>,
+    [old, new]: [Option<&Visit>; 2],
+    is_changed: bool,
+) {
+    if is_changed {
         report.changed += 1;
     } else {
         report.same += 1;
     }
+
+    if event.timer.is_some() {
+        let state = report.state.get_or_insert_default();
+        let timers = state.timers.get_or_insert_default();
+        timers.compared += 1;
+        timers.fired.from += u64::from(old.is_some());
+        timers.fired.to += u64::from(new.is_some());
+    } else {
+        report.included += u64::from(old.is_none());
+        report.excluded += u64::from(new.is_none());
+    }
 }
 
-/// Reports the differences between two results. Returns false if both versions failed.
-pub(in crate::rollout) fn differ(
+/// Describes how two results differ.
+pub(in crate::rollout) fn describe(
     report: &mut BacktestReport,
     event: Example<'_>,
-    old: Handling<'_>,
-    new: Handling<'_>,
-) -> bool {
-    match (old, new) {
-        (Handling::Failed(..), Handling::Failed(..)) => false,
-        (_, Handling::Failed(code, detail)) => {
-            add_failure(&mut report.newly_failing, event, code, detail);
-            true
-        }
-        (Handling::Failed(code, detail), _) => {
-            add_failure(&mut report.newly_passing, event, code, detail);
-            true
-        }
-        (Handling::Sent(from), Handling::Sent(to)) => {
+    old: &Visit,
+    new: &Visit,
+) {
+    match (&old.failure, &new.failure) {
+        (_, Some(failure)) => add_failure(&mut report.newly_failing, event, failure),
+        (Some(failure), None) => add_failure(&mut report.newly_passing, event, failure),
+        (None, None) => {
+            let [from, to] = [old, new].map(Visit::sent);
             paths::add(&mut report.edited, event, &from, &to);
             add_difference(report, event, &from, &to);
-            true
         }
     }
 }
 
-/// Reads from a plan how its version handled the event `stored`.
-pub(super) fn handling<'p>(plan: &'p Plan, stored: &'p Bytes) -> Handling<'p> {
-    match &plan.rejection {
-        Some(Rejection::ByAdmission(why)) => {
-            return Handling::Failed(&why.code, format!("refused: {}", why.detail));
-        }
-        Some(Rejection::AdmissionFailed { code, detail }) => {
-            return Handling::Failed(code, detail.clone());
-        }
-        Some(rejection) => return Handling::Failed(rejection.code(), rejection.to_string()),
-        None => {}
-    }
-    if let Some(park) = plan.parked.first() {
-        return Handling::Failed(&park.code, park.detail.clone());
+/// Adds an event or timer of a backtest. Returns whether the versions differ on it.
+pub(super) fn add(
+    report: &mut BacktestReport,
+    event: Example<'_>,
+    visits: [Option<&Visit>; 2],
+) -> bool {
+    report.events += 1;
+    if visits.iter().all(Option::is_none) {
+        report.filtered += 1;
+        return false;
     }
 
-    let body = |payload: u32| match payload {
-        0 => stored,
-        changed => &plan.bodies[changed as usize - 1],
-    };
-    let explained = plan.explained.iter().take(1);
-    let outputs = explained.flat_map(|explained| explained.to.iter().zip(&explained.forms));
-    let sent = outputs.map(|(to, (payload, delay_ms))| Sent {
-        to,
-        event: body(*payload),
-        delay_ms: *delay_ms,
-    });
-    let mut sent: Vec<_> = sent.collect();
-    // The order in which a plugin names destinations is irrelevant.
-    sent.sort_by_key(|output| output.to);
-    Handling::Sent(sent)
+    let absent = Visit::default();
+    let [old, new] = visits.map(|visit| visit.unwrap_or(&absent));
+    let is_changed = !old.is_like(new);
+    count(report, event, visits, is_changed);
+    if is_changed {
+        describe(report, event, old, new);
+    }
+    is_changed
 }
 
 /// Adds an event whose outputs differ.
@@ -248,19 +213,19 @@ fn add_reroute(reroutes: &mut Reroutes, event: Example<'_>, from: &[String], to:
     event.count(&mut group.count, &mut group.examples, &mut group.timers);
 }
 
-fn add_failure(failures: &mut Failures, event: Example<'_>, code: &str, detail: String) {
+fn add_failure(failures: &mut Failures, event: Example<'_>, (code, detail): &(String, String)) {
     failures.count += 1;
 
     let reasons = &mut failures.reasons;
-    let existing = reasons.iter().position(|reason| reason.code == code);
+    let existing = reasons.iter().position(|reason| reason.code == *code);
     let index = existing.unwrap_or(reasons.len());
     if index == GROUPS_MAX {
         return;
     }
     if existing.is_none() {
         reasons.push(FailureReason {
-            code: code.to_owned(),
-            detail,
+            code: code.clone(),
+            detail: detail.clone(),
             ..FailureReason::default()
         });
     }
@@ -271,10 +236,7 @@ fn add_failure(failures: &mut Failures, event: Example<'_>, code: &str, detail: 
 
 #[cfg(test)]
 mod tests {
-    use millrace_model::SubscriptionId;
-    use millrace_model::log::command::Park;
-    use millrace_model::messaging::decision::Verdict;
-    use millrace_model::router::Explained;
+    use bytes::Bytes;
 
     use super::*;
 
@@ -282,8 +244,8 @@ mod tests {
     fn a_change_that_is_nested_too_deeply_is_left_out() {
         let nested = |levels: usize| (0..levels).fold(json!(1), |it, _| json!([it]));
         let count = |levels: usize| {
-            let body = nested(levels).to_string();
-            let report = compared(&[(plan(&[("a", None)]), plan(&[("a", Some(&body))]))]);
+            let body = json!({"data": nested(levels)}).to_string();
+            let report = compared(&[(sends(&[("a", None)]), sends(&[("a", Some(&body))]))]);
             report.edited.examples[0].changes.len()
         };
         assert_eq!((count(10), count(limit::DATA_LEVELS_MAX)), (1, 0));
@@ -292,69 +254,54 @@ mod tests {
     #[test]
     fn a_change_of_the_last_digit_of_a_long_number_is_found() {
         let [from, to] = [1, 2].map(|digit| format!(r#"{{"data":12345678901234567890{digit}}}"#));
-        let report = compared(&[(plan(&[("a", Some(&from))]), plan(&[("a", Some(&to))]))]);
+        let report = compared(&[(sends(&[("a", Some(&from))]), sends(&[("a", Some(&to))]))]);
         let change = r#"{"op":"replace","path":"/0/event/data","value":123456789012345678902}"#;
         assert_eq!(report.edited.examples[0].changes[0].get(), change);
     }
 
     const STORED: &str = r#"{"id":"1","data":{"n":1}}"#;
 
-    /// Builds a plan that sends the event to these destinations, each with an optional changed
-    /// body.
-    fn plan(to: &[(&str, Option<&str>)]) -> Plan {
-        let mut plan = Plan::default();
-        let mut forms = Vec::new();
-        for (_, body) in to {
-            let changed = body.map(|body| plan.bodies.push(Bytes::from(body.to_owned())));
-            forms.push((changed.map_or(0, |()| plan.bodies.len() as u32), None));
-        }
-        plan.explained = vec![Explained {
-            topic: None,
-            name: "s".to_owned(),
-            outcome: Verdict::Delivered,
-            to: to.iter().map(|(name, _)| (*name).to_owned()).collect(),
-            forms,
-            fuel: 0,
-            plugin: None,
-            config_digest: None,
-            lookups: Vec::new(),
-            reason: None,
-        }];
-        plan
+    /// Completes a JSON object to an event, since only events can be compared by their content.
+    fn event(members: &str) -> Bytes {
+        let attributes = r#"{"specversion":"1.0","source":"/","type":"t","id":"1","#;
+        Bytes::from(
+            members
+                .replacen(r#""id":"1","#, "", 1)
+                .replacen('{', attributes, 1),
+        )
     }
 
-    fn fails(code: &str) -> Plan {
-        let park = Park::new(
-            SubscriptionId(1),
-            0,
-            code.to_owned(),
-            "why".to_owned(),
-            None,
-        );
-        Plan {
-            parked: vec![park],
-            ..Plan::default()
+    /// Sends the event to these destinations, each with an optional changed body.
+    fn sends(to: &[(&str, Option<&str>)]) -> Visit {
+        let mut visit = Visit::default();
+        for (name, body) in to {
+            let body = event(body.unwrap_or(STORED));
+            visit.outputs.insert((*name).to_owned(), vec![(None, body)]);
+        }
+        visit
+    }
+
+    fn fails(code: &str) -> Visit {
+        Visit {
+            failure: Some((code.to_owned(), "why".to_owned())),
+            ..Visit::default()
         }
     }
 
-    /// Builds the report for these pairs of plans. Adds an unchanged event before them, and a
+    /// Builds the report for these pairs of results. Adds an unchanged event before them, and a
     /// filtered one after them.
-    fn compared(plans: &[(Plan, Plan)]) -> BacktestReport {
-        let fuel = Both { from: 100, to: 200 };
-        let matched = |plans| Compared {
-            is_taken: true,
-            fuel,
-            plans,
-            ..Compared::default()
-        };
-        let plans = plans.iter().cloned();
-        let plans = plans.map(|(current, candidate)| matched(Some(Box::new([current, candidate]))));
-        let all = [matched(None)].into_iter().chain(plans);
+    fn compared(results: &[(Visit, Visit)]) -> BacktestReport {
+        let unchanged = sends(&[("eu", None)]);
+        let mut events = vec![[Some(&unchanged); 2]];
+        events.extend(results.iter().map(|(old, new)| [Some(old), Some(new)]));
+        events.push([None; 2]);
+
         let mut report = BacktestReport::default();
-        for (sequence, compared) in (0..).zip(all.chain([Compared::default()])) {
-            let stored = Bytes::from_static(STORED.as_bytes());
-            add(&mut report, sequence, &stored, &compared);
+        for (sequence, visits) in (0..).zip(events) {
+            let timer = None;
+            add(&mut report, Example { sequence, timer }, visits);
         }
+
         assert_eq!(report.filtered, 1);
         let kinds = [
             report.rerouted.count,
@@ -372,19 +319,18 @@ mod tests {
     fn two_failures_are_no_change() {
         let report = compared(&[(fails("one"), fails("other"))]);
         assert_eq!((report.same, report.changed), (2, 0), "{report:?}");
-        assert_eq!((report.fuel.from, report.fuel.to), (200, 400));
     }
 
     #[test]
     fn each_kind_of_change_is_reported_with_examples() {
         let edited = r#"{"id":"1","data":{"n":2}}"#;
         let report = compared(&[
-            (plan(&[("eu", None)]), plan(&[("us", None)])),
-            (plan(&[("eu", None)]), plan(&[("us", None)])),
-            (plan(&[("eu", None)]), plan(&[])),
-            (plan(&[("eu", None)]), plan(&[("eu", Some(edited))])),
-            (plan(&[("eu", None)]), fails("bad_order")),
-            (fails("bad_order"), plan(&[("eu", None)])),
+            (sends(&[("eu", None)]), sends(&[("us", None)])),
+            (sends(&[("eu", None)]), sends(&[("us", None)])),
+            (sends(&[("eu", None)]), sends(&[])),
+            (sends(&[("eu", None)]), sends(&[("eu", Some(edited))])),
+            (sends(&[("eu", None)]), fails("bad_order")),
+            (fails("bad_order"), sends(&[("eu", None)])),
         ]);
         assert_eq!(report.rerouted.routes[0].examples, [1, 2]);
         assert_eq!(report.rerouted.routes[0].to, ["us"]);
@@ -399,12 +345,12 @@ mod tests {
     fn edits_are_grouped_by_path_also_for_rerouted_events() {
         let before = r#"{"data":{"card":"4","7":1,"items":[{"p":1},{"p":2}]}}"#;
         let after = r#"{"data":{"7":2,"items":[{"p":3},{"p":4}],"a/b":0}}"#;
-        let old = || plan(&[("eu", Some(before))]);
+        let old = || sends(&[("eu", Some(before))]);
         let report = compared(&[
-            (old(), plan(&[("eu", Some(after))])),
-            (old(), plan(&[("us", Some(after))])),
-            (old(), plan(&[("us", Some(before))])),
-            (old(), plan(&[])),
+            (old(), sends(&[("eu", Some(after))])),
+            (old(), sends(&[("us", Some(after))])),
+            (old(), sends(&[("us", Some(before))])),
+            (old(), sends(&[])),
         ]);
         let paths = report.edited.paths.iter();
         let found = Vec::from_iter(paths.map(|it| format!("{} {} {}", it.op, it.path, it.count)));
@@ -419,12 +365,12 @@ mod tests {
 
     #[test]
     fn a_report_has_bounds() {
-        let away = |at: usize| (plan(&[("eu", None)]), plan(&[(&format!("q{at}"), None)]));
-        let mut plans: Vec<_> = (0..GROUPS_MAX + 5).map(away).collect();
-        plans.extend((0..EXAMPLES_MAX + 5).map(|_| away(0)));
+        let away = |at: usize| (sends(&[("eu", None)]), sends(&[(&format!("q{at}"), None)]));
+        let mut results: Vec<_> = (0..GROUPS_MAX + 5).map(away).collect();
+        results.extend((0..EXAMPLES_MAX + 5).map(|_| away(0)));
         let long = format!(r#"{{"id":"1","data":"{}"}}"#, "x".repeat(CHANGES_BYTES_MAX));
-        plans.push((plan(&[("eu", None)]), plan(&[("eu", Some(&long))])));
-        let report = compared(&plans);
+        results.push((sends(&[("eu", None)]), sends(&[("eu", Some(&long))])));
+        let report = compared(&results);
         assert_eq!(
             report.rerouted.count as usize,
             GROUPS_MAX + EXAMPLES_MAX + 10
@@ -435,7 +381,10 @@ mod tests {
         let long = |at: usize| format!("{at}{}", "q".repeat(1_000));
         let many: Vec<_> = (0..200).map(long).collect();
         let many: Vec<_> = many.iter().map(|name| (&**name, None)).collect();
-        let report = compared(&[(plan(&many), plan(&[])), (plan(&[("eu", None)]), plan(&[]))]);
+        let report = compared(&[
+            (sends(&many), sends(&[])),
+            (sends(&[("eu", None)]), sends(&[])),
+        ]);
         let explained = (report.rerouted.count, report.rerouted.routes.len());
         assert_eq!(explained, (2, 1), "the names of the first one are too long");
     }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use json_patch::PatchOperation;
 use millrace_model::exact::lossless;
 use millrace_model::rollout::backtest::{Edits, PathEdit};
 use serde_json::Value;
+
+use crate::rollout::rehearsal::passage::Sent;
 
 /// The maximum number of examples in a group.
 pub(super) const EXAMPLES_MAX: usize = 10;
@@ -17,14 +18,6 @@ pub(super) const GROUPS_MAX: usize = 100;
 /// The maximum size of the names in all groups of one kind. A plugin may name hundreds of
 /// destinations.
 pub(super) const NAMES_BYTES_MAX: usize = 64 << 10;
-
-/// An event at one destination.
-#[derive(Debug, PartialEq)]
-pub(in crate::rollout) struct Sent<'p> {
-    pub(in crate::rollout) to: &'p str,
-    pub(in crate::rollout) event: &'p Bytes,
-    pub(in crate::rollout) delay_ms: Option<u64>,
-}
 
 /// An event, or a timer that fired after it.
 #[derive(Clone, Copy)]

@@ -5,13 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_lane::Tenant;
 use millrace_model::log::query::{EventsWanted, RetainedEventRef};
-use millrace_model::rollout::backtest::{Backtest, BacktestReport, BacktestTimers};
-use millrace_model::router::Plan;
+use millrace_model::observe::printout::Printed;
+use millrace_model::rollout::backtest::{Backtest, BacktestReport};
 use tokio::time::Instant;
 
-use super::comparison::{Handling, handling};
-use super::run::{BacktestRun, events};
-use super::scratch::ScratchStates;
+use super::BacktestRun;
+use super::run::events;
+use super::versions::{Retained, Versions};
+use crate::rollout::rehearsal::Rehearsal;
+use crate::rollout::rehearsal::passage::Visit;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
 /// The most events in a preview.
@@ -36,6 +38,8 @@ pub struct Preview {
     pub items: Vec<PreviewedEvent>,
     /// How many events were examined, including those that neither filter takes.
     pub examined: u64,
+    /// What the new version has printed.
+    pub printed: Printed,
 }
 
 /// An event with the result of each version.
@@ -86,16 +90,21 @@ pub struct PreviewOutput {
 }
 
 impl PreviewResult {
-    fn of(plan: &Plan, stored: &Bytes, has_timers: bool) -> Self {
-        let sent = match handling(plan, stored) {
-            Handling::Failed(code, detail) => {
-                let code = code.to_owned();
-                return Self::Failed { code, detail };
-            }
-            Handling::Sent(sent) if sent.is_empty() && has_timers => return Self::Held,
-            Handling::Sent(sent) if sent.is_empty() => return Self::Dropped,
-            Handling::Sent(sent) => sent,
+    fn of(visit: Option<&Visit>, stored: &Bytes, has_timers: bool) -> Self {
+        let Some(visit) = visit else {
+            return Self::Filtered;
         };
+        if let Some((code, detail)) = visit.failure.clone() {
+            return Self::Failed { code, detail };
+        }
+        let sent = visit.sent();
+        if sent.is_empty() {
+            return if has_timers {
+                Self::Held
+            } else {
+                Self::Dropped
+            };
+        }
 
         let mut outputs = Vec::new();
         let mut bytes = 0;
@@ -138,19 +147,22 @@ impl Rollout<'_> {
             ));
         }
 
-        let (mut run, range) = self.prepare_backtest(principal, target, wanted).await?;
-        run.plans_all = true;
+        let (run, range) = self.prepare_backtest(principal, target, wanted).await?;
+        let mut versions = Versions::new(self.messaging(), &run);
 
         // The previews of an account take turns with each other, and with the pages of backtests.
         let tenant = Tenant::of(&run.route.topic.name, 0);
-        let search = Box::pin(self.preview_newest(&mut run, &range));
-        self.state.backtest_turns.run(tenant, search).await.0
+        let search = Box::pin(self.preview_newest(&run, &mut versions, &range));
+        let mut preview = self.state.backtest_turns.run(tenant, search).await.0?;
+        preview.printed = versions.printout.printed();
+        Ok(preview)
     }
 
     /// Reads the range backwards in pages, until it has previewed enough events or its time is up.
     async fn preview_newest(
         self,
-        run: &mut BacktestRun,
+        run: &BacktestRun,
+        versions: &mut Versions,
         range: &BacktestReport,
     ) -> Result<Preview, ServiceError> {
         let deadline = Instant::now() + SEARCH_MAX;
@@ -182,7 +194,7 @@ impl Rollout<'_> {
 
             for stored in page.items.drain(..).rev() {
                 preview.examined += 1;
-                match self.preview_event(run, stored).await? {
+                match preview_event(run, versions, stored).await? {
                     Some(item) => preview.items.push(item),
                     // Only the search is timed: a busy node still shows the events that match.
                     None if Instant::now() >= deadline => return Ok(preview),
@@ -196,44 +208,34 @@ impl Rollout<'_> {
         }
         Ok(preview)
     }
+}
 
-    /// Returns `None` if the sample or both filters exclude the event.
-    async fn preview_event(
-        self,
-        run: &mut BacktestRun,
-        stored: (RetainedEventRef, Bytes),
-    ) -> Result<Option<PreviewedEvent>, ServiceError> {
-        if !run.wanted.takes(stored.0.sequence) {
-            return Ok(None);
-        }
-
-        run.scratch = run.scratch.take().map(|_| ScratchStates::new());
-        let batch = std::slice::from_ref(&stored);
-        let compared = self.run_both_versions(run, batch, events(batch).await?, None);
-        let compared = compared.await?.into_iter().next().unwrap_or_default();
-        let Some([from, to]) = compared.plans.as_deref() else {
-            return Ok(None);
-        };
-
-        let state = run.scratch.as_ref();
-        let timers = state.and_then(|states| states.compact(BacktestTimers::default()).timers);
-        let pending = timers.unwrap_or_default().pending;
-        let result = |plan, is_filtered, timers: u64| {
-            if is_filtered {
-                PreviewResult::Filtered
-            } else {
-                PreviewResult::of(plan, &stored.1, timers > 0)
-            }
-        };
-        let results = [
-            result(from, compared.is_included, pending.from),
-            result(to, compared.is_excluded, pending.to),
-        ];
-
-        Ok(Some(PreviewedEvent {
-            stored,
-            is_changed: !compared.are_plans_alike,
-            results,
-        }))
+/// Returns `None` if the sample or both filters exclude the event.
+async fn preview_event(
+    run: &BacktestRun,
+    versions: &mut Versions,
+    stored: Retained,
+) -> Result<Option<PreviewedEvent>, ServiceError> {
+    if !run.wanted.takes(stored.0.sequence) {
+        return Ok(None);
     }
+
+    versions.sides.iter_mut().for_each(Rehearsal::reset_states);
+    let batch = std::slice::from_ref(&stored);
+    let tested = versions.run(batch, &events(batch).await?).await?.pop();
+    let visits = tested.unwrap_or_default().map(|tested| tested.visit);
+    if visits.iter().all(Option::is_none) {
+        return Ok(None);
+    }
+
+    let results = [0, 1].map(|side| {
+        let has_timers = versions.sides[side].next_timer().is_some();
+        PreviewResult::of(visits[side].as_ref(), &stored.1, has_timers)
+    });
+    let [old, new] = visits.map(Option::unwrap_or_default);
+    Ok(Some(PreviewedEvent {
+        stored,
+        is_changed: !old.is_like(&new),
+        results,
+    }))
 }

@@ -7,7 +7,7 @@ use millrace_model::jobs::job::JobState;
 use millrace_model::rollout::backtest::{
     BacktestReport, BacktestTask, BacktestsWanted, LocalBacktests,
 };
-use millrace_model::{Account, SubscriptionId, Timestamp, limit};
+use millrace_model::{Account, Name, SubscriptionId, Timestamp, limit};
 use parking_lot::Mutex;
 
 /// The hard limit on running backtests, including the one that each account may start beyond the
@@ -34,6 +34,7 @@ impl Backtests {
         account: Account,
         subscription: SubscriptionId,
         report: BacktestReport,
+        lookups: Vec<Name>,
     ) -> Option<BacktestTask> {
         /// An id ends with the node's number, so that ids of the same millisecond differ.
         const NODES: u64 = 1_000;
@@ -63,6 +64,7 @@ impl Backtests {
             ended_at: None,
             obstacle: None,
             report,
+            lookups,
         };
         accounts.insert(task.id, account);
         tasks.push(task.clone());
@@ -174,6 +176,7 @@ mod tests {
                 Account::DEFAULT,
                 SubscriptionId(1),
                 report(),
+                Vec::new(),
             );
             task.expect("a slot is free").id
         };
@@ -198,6 +201,7 @@ mod tests {
                 Account::DEFAULT,
                 SubscriptionId(subscription),
                 report(),
+                Vec::new(),
             );
             begun.map(|task| task.id)
         };
@@ -208,7 +212,16 @@ mod tests {
         }
         assert_eq!(begin(2), None);
         let other = "111111111111".parse().expect("a number");
-        let begin_other = || all.begin(2, Timestamp(5), other, SubscriptionId(3), report());
+        let begin_other = || {
+            all.begin(
+                2,
+                Timestamp(5),
+                other,
+                SubscriptionId(3),
+                report(),
+                Vec::new(),
+            )
+        };
         let beyond = begin_other().expect("another account is not locked out");
         assert!(begin_other().is_none());
         all.end(beyond.id, Timestamp(6), None);
@@ -233,7 +246,14 @@ mod tests {
     fn the_obstacle_of_a_wait_ends_with_progress_or_cancellation() {
         let (backtests, at) = (Backtests::default(), Timestamp(1));
         let id = backtests
-            .begin(1, at, Account::default(), SubscriptionId(1), report())
+            .begin(
+                1,
+                at,
+                Account::default(),
+                SubscriptionId(1),
+                report(),
+                Vec::new(),
+            )
             .expect("begun")
             .id;
         let block_reason = BlockReason {

@@ -3,35 +3,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use millrace_lane::{StepSize, Tenant};
 use millrace_model::base::unknown::UnknownReason;
-use millrace_model::catalog::TopicRoute;
 use millrace_model::config::pipeline::NO_PLUGIN;
 use millrace_model::jobs::cursor::BlockReason;
-use millrace_model::log::query::{EventsWanted, RetainedEventRef};
+use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::backtest::{
-    Backtest, BacktestReport, BacktestState, BacktestTask, BacktestTimers, BacktestsWanted,
-    LocalBacktests as _,
+    BacktestReport, BacktestTask, BacktestTimers, BacktestsWanted, LocalBacktests as _,
 };
 use millrace_model::rollout::score::Both;
-use millrace_model::router::{AdmissionBacktest, BacktestRequest, Compared, Rejection};
-use millrace_model::{Catalog, Event, Refusal, Timestamp, limit};
+use millrace_model::{Event, Refusal, Timestamp, limit};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::comparison::{self, CostSamples};
 use super::forecast::Forecast;
-use super::scratch::{ScratchStates, check_size};
-use super::{POLL_INTERVAL, Versions};
-use crate::base::lookup::ResolvedSubscription;
-use crate::catalog::deployable::DeploymentTarget;
+use super::paths::Example;
+use super::versions::{Retained, Tested, Versions, check_size};
+use super::{BacktestRun, POLL_INTERVAL};
+use crate::rollout::rehearsal::{NextTimer, StateSize};
 use crate::rollout::wrong_messages::Search;
-use crate::schema::Schemas;
 use crate::{Rollout, ServiceError};
-
-/// The memory budget of a backtest: one page of events, with their envelopes.
-pub(super) const READ_BYTES: usize = 16 << 20;
 
 /// The number of events that are parsed before the task yields.
 const READ_AT_ONCE: usize = 128;
@@ -45,20 +37,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The maximum number of retries of a page.
 const ATTEMPTS_MAX: usize = 60;
 
-/// The inputs of a backtest.
-pub(super) struct BacktestRun {
-    pub(super) catalog: Arc<Catalog>,
-    pub(super) route: Arc<TopicRoute>,
-    pub(super) present: DeploymentTarget,
-    pub(super) versions: Versions,
-    pub(super) wanted: Backtest,
-    /// Set if a version is stateful.
-    pub(super) scratch: Option<ScratchStates>,
-    /// For the topic of `route`. A planned schema must stay out of the cache that publishes use.
-    pub(super) schemas: Schemas,
-    /// Whether the results of unchanged events are needed too, as in a preview.
-    pub(super) plans_all: bool,
-}
+/// A page ends after this many bytes of writes or timers, so that the limits can be checked.
+const PAGE_WRITTEN_BYTES_MAX: usize = 4 << 20;
+const PAGE_TIMERS_MAX: usize = 1_000;
 
 /// The progress and findings of a backtest.
 #[derive(Clone, Default)]
@@ -70,12 +51,11 @@ struct Progress {
     size: StepSize,
     /// The sequence of the next event.
     next: u64,
-    /// The time up to which timers fire after the last event, once it is known.
+    /// The time up to which timers fire after the last event, once it is known. It becomes
+    /// [`Timestamp::MAX`] for `fire_pending`.
     until: Option<Timestamp>,
-    /// Whether all timers up to `until` have fired.
-    has_fired_all: bool,
-    /// The states at `until`, saved while the timers that were not yet due are fired too.
-    at_end: Option<BacktestState>,
+    page_written_bytes: usize,
+    page_timers: usize,
 }
 
 impl Progress {
@@ -84,55 +64,88 @@ impl Progress {
         state.and_then(|state| state.timers).unwrap_or_default()
     }
 
-    fn is_done(&self) -> bool {
-        let has_timers = self.timers().pending != Both::default() && !self.has_fired_all;
-        self.next > self.report.to_sequence && !has_timers
+    fn set_timers(&mut self, timers: BacktestTimers) {
+        let state = self.report.state.get_or_insert_default();
+        state.timers = (timers != BacktestTimers::default()).then_some(timers);
     }
 
-    /// Starts or ends the phase that fires the timers which are not yet due. The report keeps the
-    /// states from before that phase.
-    fn fire_pending(&mut self) {
-        let current = self.timers();
-        if let Some(mut state) = self.at_end.take() {
-            state.timers = state.timers.map(|saved| BacktestTimers {
-                pending: saved.pending,
-                fired_pending: true,
-                ..current
-            });
-            self.report.state = Some(state);
-            self.has_fired_all = true;
-        } else if current.pending != Both::default() {
-            self.at_end.clone_from(&self.report.state);
-            self.until = Some(Timestamp::MAX);
-            self.has_fired_all = false;
+    fn is_page_full(&self) -> bool {
+        self.page_written_bytes >= PAGE_WRITTEN_BYTES_MAX || self.page_timers >= PAGE_TIMERS_MAX
+    }
+
+    fn add(&mut self, event: Example<'_>, tested: &[Tested; 2]) {
+        let visits = tested.each_ref().map(|tested| tested.visit.as_ref());
+        let is_changed = comparison::add(&mut self.report, event, visits);
+
+        let [old, new] = tested;
+        self.report.fuel.from += old.cost.fuel;
+        self.report.fuel.to += new.cost.fuel;
+        self.spent.add([old.cost, new.cost]);
+
+        for write in old.plan.writes.iter().chain(new.plan.writes.iter()) {
+            let value_bytes = write.value.as_ref().map_or(0, |value| value.bytes.len());
+            self.page_written_bytes += write.key.len() + value_bytes;
+        }
+
+        let sets_timer = tested
+            .iter()
+            .any(|tested| !tested.plan.writes.timers.is_empty());
+        let has_output = visits
+            .iter()
+            .flatten()
+            .any(|visit| !visit.outputs.is_empty());
+        if event.timer.is_none() && sets_timer && !has_output && !is_changed {
+            let mut timers = self.timers();
+            timers.stored += 1;
+            self.set_timers(timers);
         }
     }
 
-    /// Adds the results for timers among `compared`, and returns those for events. The first event
-    /// has the sequence `next`.
-    fn add_timers(
+    /// Fires the next timer if it is due by `until`, and returns whether it was.
+    async fn fire_next(
         &mut self,
-        states: &ScratchStates,
-        mut next: u64,
-        mut compared: Vec<Compared>,
-    ) -> Vec<Compared> {
-        let mut timers = self.timers();
-        compared.retain(|compared| {
-            let Some(fired) = compared.fired else {
-                next += 1;
-                timers.stored += u64::from(compared.is_stored);
-                return true;
-            };
+        versions: &mut Versions,
+        until: Timestamp,
+    ) -> Result<bool, ServiceError> {
+        let Some(timer) = NextTimer::of(&versions.sides, until) else {
+            return Ok(false);
+        };
 
-            timers.compared += 1;
-            timers.fired.from += fired.from;
-            timers.fired.to += fired.to;
-            comparison::add(&mut self.report, next - 1, &Bytes::new(), compared);
-            self.spent.add(compared);
-            false
-        });
-        self.report.state = Some(states.compact(timers));
-        compared
+        let tested = versions.fire(&timer, until < Timestamp::MAX).await?;
+        let example = Example {
+            sequence: self.next - 1,
+            timer: Some(&timer.id.key),
+        };
+        self.add(example, &tested);
+        self.page_timers += 1;
+        Ok(true)
+    }
+
+    /// Completes the report after a page, and returns the sizes of the states.
+    fn end_page(&mut self, versions: &Versions) -> [StateSize; 2] {
+        self.page_written_bytes = 0;
+        self.page_timers = 0;
+        self.report.costs = self.spent.costs();
+        self.report.printed = versions.printout.printed();
+
+        // While pending timers fire early, the report keeps the states from before.
+        let [old, new] = versions
+            .sides
+            .each_ref()
+            .map(|side| StateSize::of(side.states()));
+        if let Some(state) = &mut self.report.state
+            && self.until != Some(Timestamp::MAX)
+        {
+            let both = |from, to| Both { from, to };
+            state.keys = both(old.keys, new.keys);
+            state.bytes = both(old.bytes, new.bytes);
+            let pending = both(old.timers, new.timers);
+            self.set_timers(BacktestTimers {
+                pending,
+                ..self.timers()
+            });
+        }
+        [old, new]
     }
 }
 
@@ -147,13 +160,12 @@ impl Rollout<'_> {
             () = self.context.stopped() => return,
         };
 
-        let block_reason = compared.err().map(|error| BlockReason {
-            code: error.code().to_owned(),
-            detail: error.to_string(),
+        let obstacle = compared.err().map(|error| BlockReason {
             plugin: Some(task.report.to.clone()).filter(|label| label != NO_PLUGIN),
+            ..block_reason(&error)
         });
         let tasks = &*self.state.backtests;
-        tasks.end(task.id, self.context.clock().now(), block_reason);
+        tasks.end(task.id, self.context.clock().now(), obstacle);
     }
 
     /// Resolves soon after a backtest is cancelled. Fails if its subscription or topic is deleted.
@@ -179,30 +191,30 @@ impl Rollout<'_> {
             ..Progress::default()
         };
         let tenant = Tenant::of(&run.route.topic.name, task.id);
+        let mut versions = Versions::new(self.messaging(), run);
         let mut attempt = 0;
 
-        while !progress.is_done() {
-            let page = Box::pin(self.compare_next(run, progress.clone()));
+        loop {
+            // A forecast must repeat a whole page. States cannot, so they go on where they stopped.
+            let before = (!run.is_stateful).then(|| progress.clone());
+            let page = Box::pin(self.compare_next(run, &mut versions, &mut progress));
             let turns = &self.state.backtest_turns;
             let (compared, mut pause) = turns.run(tenant, page).await;
             turns.skip_if_idle(&mut pause, self.messaging().traffic());
+            if let (Err(_), Some(before)) = (&compared, before) {
+                progress = before;
+            }
 
-            match compared {
-                Ok(advanced) => {
-                    progress = advanced;
-                    attempt = 0;
-                }
+            let is_done = match compared {
+                Ok(is_done) => is_done,
                 // A move can take long, so waiting for it does not count as an attempt.
                 Err(
                     error @ ServiceError::Refused(Refusal::QueueMoving(_) | Refusal::TopicMoving),
                 ) => {
                     drop(pause);
-                    let block_reason = BlockReason {
-                        code: error.code().to_owned(),
-                        detail: error.to_string(),
-                        plugin: None,
-                    };
-                    self.state.backtests.note_wait(task.id, block_reason);
+                    self.state
+                        .backtests
+                        .note_wait(task.id, block_reason(&error));
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
@@ -213,37 +225,32 @@ impl Rollout<'_> {
                     continue;
                 }
                 Err(error) => return Err(error),
-            }
+            };
+            attempt = 0;
 
+            let sizes = progress.end_page(&versions);
             let processed = progress.next - task.report.from_sequence;
             let tasks = &*self.state.backtests;
-            if !tasks.note(task.id, processed, &progress.report) {
+            if !tasks.note(task.id, processed, &progress.report) || is_done {
                 return Ok(());
             }
-
-            if !progress.is_done() {
-                if let Some(state) = &progress.report.state {
-                    check_size(state, progress.next - 1)?;
-                }
-                pause.wait().await;
-            }
+            check_size(sizes, progress.timers().compared, progress.next - 1)?;
+            pause.wait().await;
         }
-        Ok(())
     }
 
-    /// Compares the next page of events.
+    /// Compares the next page of events or timers. Returns whether it was the last.
     async fn compare_next(
         self,
         run: &BacktestRun,
-        mut progress: Progress,
-    ) -> Result<Progress, ServiceError> {
+        versions: &mut Versions,
+        progress: &mut Progress,
+    ) -> Result<bool, ServiceError> {
         self.check_backtested(run)?;
         let next = progress.next;
         let last = progress.report.to_sequence;
-        if next > last
-            && let Some(states) = &run.scratch
-        {
-            return self.compare_last_timers(run, states, progress).await;
+        if next > last {
+            return self.compare_last_timers(run, versions, progress).await;
         }
 
         let remaining = u32::try_from(last - next + 1).unwrap_or(u32::MAX);
@@ -257,122 +264,77 @@ impl Rollout<'_> {
         page.items.retain(|(event, _)| event.sequence <= last);
 
         // Events of the page's range that the topic no longer retains count as gone.
-        let last_read = page.items.last().map(|(event, _)| event.sequence);
-        progress.next = last_read.unwrap_or(last) + 1;
-        let gone = progress.next - next - page.items.len() as u64;
-        progress.report.gone += gone;
-        progress
-            .report
-            .unknown
-            .add(UnknownReason::NotRetained, gone);
+        let end = page.items.last().map_or(last, |(event, _)| event.sequence) + 1;
+        let gone = end - next - page.items.len() as u64;
+        let report = &mut progress.report;
+        report.gone += gone;
+        report.unknown.add(UnknownReason::NotRetained, gone);
 
         page.items
             .retain(|(event, _)| run.wanted.takes(event.sequence));
-        if matches!(&run.versions, Versions::Admission([old, _]) if !old.is_empty()) {
-            progress
-                .report
+        if run.present.subscription.is_none() && !run.versions[0].stages.is_empty() {
+            report
                 .unknown
                 .add(UnknownReason::AfterAdmission, page.items.len() as u64);
         }
 
         let mut forecast = None;
-        if let (Some(total), Versions::Subscription([_, candidate])) =
-            (progress.report.redo.take(), &run.versions)
-        {
-            let candidate = ResolvedSubscription {
-                catalog: &run.catalog,
-                route: &run.route,
-                subscription: candidate,
-            };
-            let begun = self.begin_forecast(candidate, total, next, max);
-            forecast = Some(begun.await?);
+        if let Some(total) = report.redo.take() {
+            forecast = Some(self.begin_forecast(run, total, next, max).await?);
         }
 
-        let busy = self
-            .compare_events(run, page.items, &mut progress, &mut forecast)
-            .await?;
-        progress.size.record((progress.next - next) as usize, busy);
+        let began = Instant::now();
+        compare_events(versions, &page.items, end, progress, &mut forecast).await?;
+        progress
+            .size
+            .record((progress.next - next) as usize, began.elapsed());
 
         // The search reads messages within the same budget.
-        drop(page.charge);
+        drop(page);
         if let Some(forecast) = forecast {
             let mut search = progress.search.lock().await;
             progress.report.redo = self
                 .finish_forecast(forecast, &mut search, &mut progress.report.unknown)
                 .await?;
         }
-        progress.report.costs = progress.spent.costs();
-        Ok(progress)
+        Ok(progress.next > last && NextTimer::of(&versions.sides, Timestamp::MAX).is_none())
     }
 
-    /// Compares events, and splits them if their plans are too large. Returns the time in plugins.
-    async fn compare_events(
-        self,
-        run: &BacktestRun,
-        stored: Vec<(RetainedEventRef, Bytes)>,
-        progress: &mut Progress,
-        forecast: &mut Option<Forecast<'_>>,
-    ) -> Result<Duration, ServiceError> {
-        let mut parts = vec![stored];
-        let mut busy = Duration::ZERO;
-        while let Some(mut part) = parts.pop() {
-            if part.is_empty() {
-                continue;
-            }
-            let events = events(&part).await?;
-            let began = Instant::now();
-            let mut compared = self
-                .run_both_versions(run, &part, Arc::clone(&events), None)
-                .await?;
-            busy += began.elapsed();
-
-            if let Some(states) = &run.scratch {
-                compared = progress.add_timers(states, part[0].0.sequence, compared);
-                // The states have the writes of these events, so none of them may run again.
-                let next = part.get(compared.len());
-                progress.next = next.map_or(progress.next, |(event, _)| event.sequence);
-            } else if part.len() > 1 && compared.iter().any(exceeds_plan_memory) {
-                let rest = part.split_off(part.len() / 2);
-                parts.extend([rest, part]);
-                continue;
-            }
-
-            for (((kept, stored), compared), event) in part.iter().zip(&compared).zip(&*events) {
-                comparison::add(&mut progress.report, kept.sequence, stored, compared);
-                progress.spent.add(compared);
-                if let Some(forecast) = forecast {
-                    self.forecast_event(forecast, kept, event, compared).await?;
-                }
-            }
-        }
-        Ok(busy)
-    }
-
-    /// Fires some of the timers that are due before the event after the range, or by now.
+    /// Fires some of the timers that are due before the event after the range, or by now. With
+    /// `fire_pending`, the others follow. Returns whether none remains.
     async fn compare_last_timers(
         self,
         run: &BacktestRun,
-        states: &ScratchStates,
-        mut progress: Progress,
-    ) -> Result<Progress, ServiceError> {
-        if progress.until.is_none() {
+        versions: &mut Versions,
+        progress: &mut Progress,
+    ) -> Result<bool, ServiceError> {
+        let until = if let Some(until) = progress.until {
+            until
+        } else {
             let now = self.messaging().group_time(run.route.topic.group).await?;
-            let wanted = EventsWanted::From(progress.next);
-            let page = self.messaging().read_retained(&run.route.topic, wanted, 1);
-            let next = page.await?.items.pop();
-            progress.until = Some(next.map_or(now, |(event, _)| event.accepted_at));
+            let next = self.accepted_at(&run.route.topic, progress.next).await?;
+            *progress.until.insert(next.unwrap_or(now))
+        };
+
+        while progress.fire_next(versions, until).await? {
+            if progress.is_page_full() {
+                return Ok(false);
+            }
         }
 
-        let compared = self
-            .run_both_versions(run, &[], Arc::new([]), progress.until)
-            .await?;
-        progress.has_fired_all = compared.is_empty();
-        progress.add_timers(states, progress.next, compared);
-        if run.wanted.fire_pending && progress.is_done() {
-            progress.fire_pending();
+        if until == Timestamp::MAX {
+            progress.set_timers(BacktestTimers {
+                fired_pending: true,
+                ..progress.timers()
+            });
+        } else if run.wanted.fire_pending
+            && NextTimer::of(&versions.sides, Timestamp::MAX).is_some()
+        {
+            progress.end_page(versions);
+            progress.until = Some(Timestamp::MAX);
+            return Ok(false);
         }
-        progress.report.costs = progress.spent.costs();
-        Ok(progress)
+        Ok(true)
     }
 
     /// Fails if the backtest's subscription or topic has been deleted.
@@ -392,68 +354,55 @@ impl Rollout<'_> {
         }
         Ok(())
     }
+}
 
-    /// Runs both versions on stored events, and returns a result for each. Stateful versions also
-    /// have results for timers, up to `until` after the last event, and may stop after any result.
-    pub(super) async fn run_both_versions(
-        self,
-        run: &BacktestRun,
-        stored: &[(RetainedEventRef, Bytes)],
-        events: Arc<[Event]>,
-        until: Option<Timestamp>,
-    ) -> Result<Vec<Compared>, ServiceError> {
-        let event_count = events.len();
-        let results_min = if run.scratch.is_some() {
-            event_count.min(1)
-        } else {
-            event_count
-        };
+/// Compares the events of a page, which ends before the sequence `end`, and the timers between them.
+async fn compare_events(
+    versions: &mut Versions,
+    retained: &[Retained],
+    end: u64,
+    progress: &mut Progress,
+    forecast: &mut Option<Forecast<'_>>,
+) -> Result<(), ServiceError> {
+    let sequence_at = |index: usize| retained.get(index).map_or(end, |(kept, _)| kept.sequence);
+    progress.next = sequence_at(0);
+    let events = events(retained).await?;
 
-        let catalog = Arc::clone(&run.catalog);
-        let route = Arc::clone(&run.route);
-        let router = self.context.router();
-        let compared = match &run.versions {
-            Versions::Subscription(versions) => router.backtest(BacktestRequest {
-                catalog,
-                route,
-                versions: versions.clone(),
-                events,
-                accepted_at: stored.iter().map(|(kept, _)| kept.accepted_at).collect(),
-                scratch: run.scratch.as_ref().map(ScratchStates::lend),
-                until,
-                plans_all: run.plans_all,
-            }),
-            Versions::Admission(versions) => router.backtest_admission(AdmissionBacktest {
-                rules: [
-                    self.messaging().topic_rules(&catalog, &run.present.topic),
-                    self.messaging()
-                        .rules_with(&run.schemas, &catalog, &route.topic),
-                ],
-                catalog,
-                route,
-                versions: versions.clone(),
-                events,
-                accepted_at: stored[0].0.accepted_at,
-                plans_all: run.plans_all,
-            }),
-        };
-
-        let compared = compared.await?;
-        let event_results = compared
-            .iter()
-            .filter(|result| result.fired.is_none())
-            .count();
-        if compared.len() < results_min || event_results > event_count {
-            return Err(ServiceError::bug("expected one result for each event"));
+    let mut done = 0;
+    while done < retained.len() && !progress.is_page_full() {
+        tokio::task::coop::consume_budget().await;
+        if progress
+            .fire_next(versions, retained[done].0.accepted_at)
+            .await?
+        {
+            continue;
         }
-        Ok(compared)
+
+        let batch = done..done + versions.batch_size(&retained[done..]);
+        for tested in versions
+            .run(&retained[batch.clone()], &events[batch])
+            .await?
+        {
+            let (kept, _) = &retained[done];
+            let example = Example {
+                sequence: kept.sequence,
+                timer: None,
+            };
+            progress.add(example, &tested);
+            if let Some(forecast) = forecast {
+                forecast
+                    .add(versions, kept.sequence, &events[done], &tested[1])
+                    .await?;
+            }
+            done += 1;
+        }
+        progress.next = sequence_at(done);
     }
+    Ok(())
 }
 
 /// Parses stored events, and yields to other tasks between chunks.
-pub(super) async fn events(
-    stored: &[(RetainedEventRef, Bytes)],
-) -> Result<Arc<[Event]>, ServiceError> {
+pub(in crate::rollout) async fn events(stored: &[Retained]) -> Result<Vec<Event>, ServiceError> {
     let mut events = Vec::with_capacity(stored.len());
     for chunk in stored.chunks(READ_AT_ONCE) {
         for (_, text) in chunk {
@@ -462,13 +411,7 @@ pub(super) async fn events(
         }
         tokio::task::yield_now().await;
     }
-    Ok(events.into())
-}
-
-/// Returns whether the plans of a batch exceeded their memory limit. A smaller batch may fit.
-fn exceeds_plan_memory(compared: &Compared) -> bool {
-    let mut plans = compared.plans.as_deref().into_iter().flatten();
-    plans.any(|plan| matches!(plan.rejection, Some(Rejection::PlansTooLarge)))
+    Ok(events)
 }
 
 /// Returns whether a retry may succeed soon.
@@ -477,4 +420,13 @@ fn is_transient(error: &ServiceError) -> bool {
         error,
         ServiceError::Unavailable(_) | ServiceError::Planning(_) | ServiceError::Overloaded(_)
     )
+}
+
+/// Converts an error to the obstacle of a backtest or redo.
+pub(in crate::rollout) fn block_reason(error: &ServiceError) -> BlockReason {
+    BlockReason {
+        code: error.code().to_owned(),
+        detail: error.to_string(),
+        plugin: None,
+    }
 }

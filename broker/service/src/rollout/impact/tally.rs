@@ -11,12 +11,17 @@ use millrace_model::rollout::change::{Hazards, MemberName};
 use millrace_model::rollout::impact::{ChangeImpact, QueueImpact};
 use millrace_model::{Name, QueueId, QueueKind, SubscriptionId, Timestamp, TopicId};
 
-use super::passage::{Form, Passage, Visit, unpaired};
 use super::sample::Sampled;
-use crate::rollout::backtest::comparison::differ;
-use crate::rollout::backtest::impact::{EVENTS_PER_KEY_MIN, KEY_SAMPLE};
+use crate::rollout::backtest::comparison;
 use crate::rollout::backtest::paths::Example;
+use crate::rollout::rehearsal::passage::{Form, Passage, Visit, unpaired};
 use crate::rollout::rehearsal::sides::Sides;
+
+/// The number of recent events whose partition keys are counted.
+pub(in crate::rollout) const KEY_SAMPLE: u32 = 200;
+
+/// With this many events per key, the sample has at most 50 keys. A canary of 10 % may select none.
+pub(in crate::rollout) const EVENTS_PER_KEY_MIN: usize = 4;
 
 /// The events that a guard would count at one subscription or admission.
 #[derive(Clone, Copy, Default)]
@@ -295,14 +300,10 @@ impl Tally {
             }
 
             let report = self.reports.entry(id).or_default();
-            if is_changed {
-                report.changed += 1;
-            } else {
-                report.same += 1;
-            }
-            count_input(report, example, visits.map(|visit| visit.is_some()));
+            comparison::count(report, example, visits, is_changed);
+            note_input(report, example);
             if is_changed && (!is_regrouped || new.failure.is_some()) {
-                differ(report, example, old.handling(), new.handling());
+                comparison::describe(report, example, old, new);
             }
             // Each example has kilobytes of event data.
             if self.sides.members.len() > 1 {
@@ -374,23 +375,13 @@ fn visited(passages: &[Passage; 2]) -> BTreeSet<SubscriptionId> {
         .collect()
 }
 
-/// Notes an event or timer that a member has taken on one side, or on both.
-fn count_input(report: &mut BacktestReport, example: Example<'_>, [on_old, on_new]: [bool; 2]) {
+/// Adds a timer to the events of a report, or extends its range to an event.
+fn note_input(report: &mut BacktestReport, example: Example<'_>) {
     if example.timer.is_some() {
-        let timers = report
-            .state
-            .get_or_insert_default()
-            .timers
-            .get_or_insert_default();
-        timers.compared += 1;
-        timers.fired.from += u64::from(on_old);
-        timers.fired.to += u64::from(on_new);
         report.events += 1;
         return;
     }
 
-    report.included += u64::from(!on_old);
-    report.excluded += u64::from(!on_new);
     report.to_sequence = report.to_sequence.max(example.sequence);
     if report.from_sequence == 0 || example.sequence < report.from_sequence {
         report.from_sequence = example.sequence;

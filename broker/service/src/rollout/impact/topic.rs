@@ -3,31 +3,27 @@
 use std::slice;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::Topic;
 use millrace_model::messaging::output;
 use millrace_model::observe::printout::Printouts;
 use millrace_model::rollout::change::Side;
-use millrace_model::router::{Rejection, TopicRules};
-use millrace_model::{Event, Timestamp};
+use millrace_model::router::{PlanScope, Rejection, TopicRules};
+use millrace_model::{Problem, Timestamp};
 
-use super::passage::{Passage, Visit};
 use super::sample::{Sample, Sampled};
 use super::tally::Tally;
 use crate::messaging::replan::SLICE_EVENTS;
 use crate::messaging::retained::SequenceRange;
+use crate::rollout::rehearsal::passage::{Accepted, Passage, Visit, accept};
 use crate::rollout::rehearsal::reach::Reach;
 use crate::rollout::rehearsal::sides::{Sides, direct_queues, onward_topics};
-use crate::rollout::rehearsal::{Batch, Rehearsal};
+use crate::rollout::rehearsal::{Batch, NextTimer, Rehearsal, StateSize};
 use crate::schema::Schemas;
 use crate::{Context, Messaging, ServiceError};
 
 /// The size of the states is checked after this many events and timers.
 const CHECK_INTERVAL: usize = 256;
-
-/// An event as its topic would store it, or the code and message of its refusal.
-type Accepted = Result<(Event, Bytes), (String, String)>;
 
 pub(super) struct Routings {
     /// The old and the new side, with only the plugins that the comparison needs.
@@ -126,7 +122,9 @@ impl TopicRun {
     ) -> Result<(), ServiceError> {
         if self.since_check >= CHECK_INTERVAL {
             self.since_check = 0;
-            self.is_out_of_memory = routings.all().any(|rehearsal| rehearsal.is_full());
+            self.is_out_of_memory = routings
+                .all()
+                .any(|rehearsal| StateSize::of(rehearsal.states()).is_too_large());
             self.is_done = self.is_out_of_memory;
             return Ok(());
         }
@@ -184,15 +182,7 @@ impl TopicRun {
         tally: &mut Tally,
         until: Option<Timestamp>,
     ) -> Result<bool, ServiceError> {
-        let timers = routings.sides.each_ref().map(Rehearsal::next_timer);
-        let earliest = timers
-            .iter()
-            .flatten()
-            .map(|(id, timer)| (&timer.id, *id))
-            .min();
-        let Some((first, owner)) =
-            earliest.filter(|(first, _)| until.is_none_or(|until| first.due <= until))
-        else {
+        let Some(timer) = NextTimer::of(&routings.sides, until.unwrap_or(Timestamp::MAX)) else {
             return Ok(false);
         };
 
@@ -201,19 +191,23 @@ impl TopicRun {
         } else {
             self.latest.1
         };
-        let renews = first.due <= until.unwrap_or(window_end);
-        let mut passages: [Passage; 2] = Default::default();
-        for (side, rehearsal) in routings.sides.iter_mut().enumerate() {
-            if let Some((id, timer)) = &timers[side]
-                && (&timer.id, *id) == (first, owner)
-            {
-                let route = Arc::clone(&rehearsal.catalog.topics[&self.topic.name]);
-                let (event, plan) = rehearsal.fire(&route, owner, timer, renews).await?;
-                passages[side].add_plan(self.sides.account, &plan, &event.stored());
+        let renews = timer.id.due <= until.unwrap_or(window_end);
+        let fired = timer.fire(&mut routings.sides, &self.topic.name, renews);
+        let passages = fired.await?.map(|fired| {
+            let mut passage = Passage::default();
+            if let Some((stored, plan)) = fired {
+                passage.add_plan(self.sides.account, &plan, &stored);
             }
-        }
+            passage
+        });
 
-        tally.add_timer(self.topic.id, owner, self.latest.0, &first.key, &passages);
+        tally.add_timer(
+            self.topic.id,
+            timer.owner,
+            self.latest.0,
+            &timer.id.key,
+            &passages,
+        );
         Ok(true)
     }
 
@@ -277,52 +271,24 @@ impl TopicRun {
         side: Side,
         sampled: &Sampled,
     ) -> Result<Accepted, ServiceError> {
-        let Some(route) = rehearsal.catalog.topics.get(&self.topic.name) else {
-            return Ok(Err((
-                "topic_not_found".to_owned(),
-                "the change removes the topic".to_owned(),
-            )));
-        };
+        let topic = &self.topic.name;
+        if !rehearsal.catalog.topics.contains_key(topic) {
+            let why = Problem::new("", "topic_not_found", "the change removes the topic");
+            return Ok(Err(Rejection::ByAdmission(why)));
+        }
 
-        let mut event = sampled.event.clone();
-        let mut stored = sampled.stored.clone();
+        let mut admitted = Ok(None);
         if self.readmits {
-            let batch = Batch {
-                route,
-                events: &[],
-                accepted_at: sampled.accepted_at,
-            };
-            match rehearsal.admit(batch, &event).await? {
-                Ok(None) => {}
-                Ok(Some(changed)) => {
-                    stored = changed.stored();
-                    event = changed;
-                }
-                Err(Rejection::ByAdmission(why)) => return Ok(Err((why.code, why.detail))),
-                Err(Rejection::AdmissionFailed { code, detail }) => return Ok(Err((code, detail))),
-                Err(other) => return Ok(Err((other.code().to_owned(), other.to_string()))),
-            }
+            let batch = Batch::of_one(topic, &sampled.event, sampled.accepted_at);
+            admitted = rehearsal.admit(batch).await?;
         }
-
-        if let Some(rules) = &self.rules[side as usize]
-            && let Some(why) = rules.refusal(event.clone()).await
-        {
-            return Ok(Err((why.code, why.detail)));
-        }
-        Ok(Ok((event, stored)))
+        let rules = self.rules[side as usize].as_deref();
+        Ok(accept(admitted, (&sampled.event, &sampled.stored), rules).await)
     }
 
     /// Returns a passage that has only the decision of the topic itself.
     fn begin(&self, input: &Accepted) -> Passage {
-        let mut visit = Visit::default();
-        match input {
-            Ok((_, stored)) => {
-                let name = self.topic.name.short(self.sides.account).to_string();
-                visit.outputs.insert(name, vec![(None, stored.clone())]);
-            }
-            Err(refusal) => visit.failure = Some(refusal.clone()),
-        }
-
+        let visit = Visit::of_admission(&self.topic.name.short(self.sides.account), input);
         let mut passage = Passage::default();
         passage.outcome.is_refused = input.is_err();
         passage.visits.insert(self.topic.admission_id(), visit);
@@ -357,16 +323,15 @@ impl TopicRun {
                 }
             }
 
-            let plans = rehearsal
-                .plan(
-                    Batch {
-                        route,
-                        events: &events,
-                        accepted_at,
-                    },
-                    asynchronous,
-                )
-                .await?;
+            let batch = Batch {
+                topic: &self.topic.name,
+                events: &events,
+                accepted_at,
+            };
+            let scope = asynchronous
+                .cloned()
+                .map_or(PlanScope::Topic, PlanScope::Repeat);
+            let plans = rehearsal.plan(batch, scope).await?;
             for ((passage, stored), plan) in open.into_iter().zip(plans) {
                 passage.add_plan(self.sides.account, &plan, stored);
 

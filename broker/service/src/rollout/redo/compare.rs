@@ -1,11 +1,9 @@
-//! Compares the new plan of an event with the record of what was delivered.
+//! Prepares the new plan of an event for the state machine, which compares it with the record.
 
-use millrace_model::log::delivered::{self, Difference, RecordedDelivery};
 use millrace_model::log::query::RetainedEventRef;
 use millrace_model::messaging::decision::{EventOutputs, RecordedStatus};
-use millrace_model::messaging::output::{Destination, Original, Output};
 use millrace_model::rollout::redo::RedoMode;
-use millrace_model::{Event, Plan, limit};
+use millrace_model::{Event, Plan};
 
 use crate::rollout::wrong_messages::Comparison;
 
@@ -22,47 +20,12 @@ pub(super) fn compare<'c>(
     suffix: Option<&str>,
     mode: RedoMode,
 ) -> Option<Comparison<'c>> {
-    let decision = plan.decisions.first()?;
-    let has_succeeded = plan.parked.is_empty() && plan.rejection.is_none();
-    let is_recordable =
-        decision.topics.is_empty() && plan.deliveries.len() <= limit::DECISIONS_KEPT_MAX;
-    if !(has_succeeded && is_recordable && made.is_complete()) {
-        return None;
-    }
-
-    let record = made.messages();
-    let mut wanted = decision.planned(&plan.deliveries);
-    if suffix.is_some() {
-        let outputs = outputs(&wanted, &plan.byte_hashes);
-        delivered::align(&Original::new(event), &record, &outputs, &mut wanted);
-    }
-
-    let mut compared = Comparison {
-        kept,
-        event,
-        made,
-        difference: Difference::between(&record, &wanted),
-        record,
-        wanted,
-    };
+    let mut compared = Comparison::of(kept, made, event, plan, suffix.is_some())?;
     if let Some(suffix) = suffix {
         rename(&mut compared, plan, suffix, mode);
         plan.decisions[0].set_messages(&compared.wanted);
     }
     Some(compared)
-}
-
-fn outputs(messages: &[RecordedDelivery], byte_hashes: &[u64]) -> Vec<Output> {
-    let outputs = messages.iter().enumerate().map(|(index, message)| Output {
-        to: Destination::Queue(message.queue),
-        content: message.content_hash,
-        delay_ms: message.detail.delay_ms,
-        byte_hash: byte_hashes
-            .get(index)
-            .copied()
-            .unwrap_or(message.content_hash),
-    });
-    outputs.collect()
 }
 
 /// Gives a new id to each missing message that a consumer could drop as a duplicate, or to all of

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use millrace_model::QueueId;
 use millrace_model::catalog::Catalog;
-use millrace_model::log::command::Purge;
 use millrace_model::rollout::redo::Corrected;
-use millrace_model::{Proposal, QueueId, Refusal};
 use tokio::sync::Mutex;
 
 use crate::rollout::wrong_messages::Search;
@@ -87,28 +86,6 @@ impl Rollout<'_> {
             counts.consumed += 1 - recalled;
         }
         Ok(counts.into_iter().collect())
-    }
-
-    /// Deletes a message if it still waits. Returns 1 if so, else 0.
-    pub(in crate::rollout) async fn retract_message(
-        self,
-        queue: &str,
-        sequence: u64,
-    ) -> Result<u64, ServiceError> {
-        let purged = self.context.locate(queue, move |_, queue| async move {
-            let queue = queue.partition_with(sequence);
-            let purge = Purge {
-                queue: queue.id,
-                sequence: Some(sequence),
-            };
-            let purged = self.context.commit(queue.group, Proposal::bare(purge));
-            Ok(match purged.await? {
-                // A consumer was faster.
-                Err(Refusal::MessageLeased(_)) => Ok(0),
-                purged => purged,
-            })
-        });
-        purged.await
     }
 }
 

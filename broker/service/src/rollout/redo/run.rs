@@ -35,6 +35,7 @@ use crate::messaging::cross_group;
 use crate::messaging::replan::{
     ParsedEvents, Slice, delay_until, parked_plan, parse_events, to_replanned,
 };
+use crate::rollout::backtest::run::block_reason;
 use crate::rollout::wrong_messages::{Comparison, WrongMessages};
 use crate::{Holder, Rollout, ServiceError};
 
@@ -594,13 +595,4 @@ fn is_remote(inputs: StepInputs<'_>, id: QueueId, sequence: u64) -> bool {
         queue.is_some_and(|queue| queue.delivered_to() != inputs.route.topic.group)
     };
     sequence == 0 || is_elsewhere()
-}
-
-/// Converts an error to the obstacle of a redo.
-fn block_reason(error: &ServiceError) -> BlockReason {
-    BlockReason {
-        code: error.code().to_owned(),
-        detail: error.to_string(),
-        plugin: None,
-    }
 }

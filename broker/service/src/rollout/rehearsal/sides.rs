@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_model::catalog::{ChangeMember, RoutingChange, Subscription, TopicRoute, Versioned};
+use millrace_model::config::admission::Admission;
 use millrace_model::config::routing::{DestinationRef, Destinations};
 use millrace_model::config::subscription::OnFailure;
 use millrace_model::jobs::cursor::Run;
 use millrace_model::rollout::change::{MemberConfig, MemberName, Side};
 use millrace_model::rollout::version::Versions;
-use millrace_model::{Account, Catalog, Name, Pipeline, QueueId, SubscriptionId};
+use millrace_model::{
+    Account, Catalog, Name, Pipeline, QueueId, SubscriptionConfig, SubscriptionId,
+};
 
 use crate::messaging::plugin_state::is_stateful;
 
@@ -230,8 +233,7 @@ impl Sides {
             .any(|name| self.catalogs.iter().any(|catalog| lacks(catalog, name)))
     }
 
-    /// Returns one side without pauses. A subscription that does not `run` keeps only its filter,
-    /// on which `unmatched` depends.
+    /// Returns one side without pauses. A subscription that does not `run` is muted.
     pub(in crate::rollout) fn unpaused(
         &self,
         side: Side,
@@ -249,9 +251,7 @@ impl Sides {
             let config = &mut Arc::make_mut(stored).settings.config;
             config.paused = false;
             if !runs(*id) {
-                config.set_pipeline(Pipeline::default());
-                config.to = Destinations::Destinations(BTreeMap::new());
-                config.notification = None;
+                mute(config);
             }
         }
         Arc::new(catalog)
@@ -298,6 +298,55 @@ pub(in crate::rollout) fn subscription_mut<'c>(
     route_mut(catalog, &name.topic)?
         .subscriptions
         .get_mut(name.subscription.as_ref()?)
+}
+
+/// Leaves a subscription only its filter, on which `unmatched` depends.
+pub(in crate::rollout) fn mute(config: &mut SubscriptionConfig) {
+    config.set_pipeline(Pipeline::default());
+    config.to = Destinations::Destinations(BTreeMap::new());
+    config.notification = None;
+}
+
+/// Takes a topic out of its change or trial, and removes its subscriptions.
+pub(in crate::rollout) fn isolate(route: &mut TopicRoute) {
+    route.subscriptions.clear();
+    let topic = Arc::make_mut(&mut route.topic);
+    topic.membership = None;
+    topic.settings.config.admission_canary = None;
+}
+
+/// Returns the catalog in which `topic` has only this admission.
+pub(in crate::rollout) fn with_admission(
+    catalog: &Catalog,
+    topic: &Name,
+    stages: Pipeline,
+) -> Arc<Catalog> {
+    let mut catalog = catalog.clone();
+    if let Some(route) = route_mut(&mut catalog, topic) {
+        isolate(route);
+        Arc::make_mut(&mut route.topic).settings.config.admission = Admission::of(stages);
+    }
+    Arc::new(catalog)
+}
+
+/// Returns the catalog in which the events of `topic` meet only this subscription.
+pub(in crate::rollout) fn with_subscription(
+    catalog: &Catalog,
+    topic: &Name,
+    subscription: &Arc<Subscription>,
+) -> Arc<Catalog> {
+    let mut catalog = catalog.clone();
+    for name in onward_topics(subscription).chain([topic]) {
+        if let Some(route) = route_mut(&mut catalog, name) {
+            isolate(route);
+        }
+    }
+    if let Some(route) = route_mut(&mut catalog, topic) {
+        route
+            .subscriptions
+            .insert(subscription.name.clone(), Arc::clone(subscription));
+    }
+    Arc::new(catalog)
 }
 
 /// Removes a resource, or else wakes it if it is dormant.

@@ -4,17 +4,17 @@
 use std::sync::Arc;
 
 use millrace_model::catalog::{RoutingChange, TopicRoute};
-use millrace_model::config::admission::Admission;
 use millrace_model::config::canary::Canary;
 use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::rollout::change::{Acceptance, AdmissionChoice, ChangeState, Side};
 use millrace_model::router::Admitted;
-use millrace_model::{Catalog, Pipeline};
+use millrace_model::Pipeline;
 
 use super::history::Published;
 use super::outputs::Input;
 use super::scope::Scope;
+use crate::rollout::rehearsal::sides::with_admission;
 use crate::rollout::rehearsal::{Batch, Rehearsal};
 use crate::{Context, ServiceError};
 
@@ -220,32 +220,18 @@ impl<'a> Admissions<'a> {
             return Ok(Ok(None));
         }
 
+        let topic = &self.route.topic.name;
         let known = self.rehearsals.iter().position(|(of, _)| of[..] == *stages);
         let index = known.unwrap_or(self.rehearsals.len());
         if known.is_none() {
-            let rehearsal = Rehearsal::silent(self.context, Arc::new(self.catalog_with(stages)));
+            let catalog = with_admission(&self.scope.catalog, topic, stages.into());
+            let rehearsal = Rehearsal::silent(self.context, catalog);
             self.rehearsals.push((stages.into(), rehearsal));
         }
 
         let (_, rehearsal) = &self.rehearsals[index];
-        let batch = Batch {
-            route: &rehearsal.catalog.topics[&self.route.topic.name],
-            events: &[],
-            accepted_at: published.at,
-        };
-        rehearsal.admit(batch, published.event).await
-    }
-
-    fn catalog_with(&self, stages: &[PluginBinding]) -> Catalog {
-        let mut route = TopicRoute::clone(self.route);
-        let topic = Arc::make_mut(&mut route.topic);
-        topic.membership = None;
-        topic.deployments.clear();
-        topic.settings.config.admission_canary = None;
-        topic.settings.config.admission = Admission::of(stages.into());
-
-        let mut catalog = Catalog::clone(&self.scope.catalog);
-        catalog.topics.insert(topic.name.clone(), Arc::new(route));
-        catalog
+        rehearsal
+            .admit(Batch::of_one(topic, published.event, published.at))
+            .await
     }
 }

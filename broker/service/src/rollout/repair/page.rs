@@ -59,7 +59,7 @@ impl<'r> TopicRedo<'r> {
         (scope, rights): (&'r Scope, &'r Rights),
         route: &'r Arc<TopicRoute>,
         first: u64,
-    ) -> Result<Self, ServiceError> {
+    ) -> Self {
         let selector = Selector::new(rollout.context, scope, route);
         let reach_of = |indexes: &[usize]| {
             let runnables = &selector.routings.runnables;
@@ -90,7 +90,7 @@ impl<'r> TopicRedo<'r> {
             }
         }
 
-        Ok(Self {
+        Self {
             rollout,
             scope,
             rights,
@@ -101,7 +101,7 @@ impl<'r> TopicRedo<'r> {
             selector,
             asynchronous,
             cursors: BTreeMap::new(),
-        })
+        }
     }
 
     /// Corrects the first events of `unread`, and removes those that are done. Returns why the next

@@ -1,20 +1,18 @@
 //! Rehearses events under routings of the past, and under mixtures of them.
 
-use std::collections::{BTreeMap, HashMap};
-use std::slice;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use millrace_model::catalog::{Partitioning, Queue, Subscription, TopicRoute, Versioned};
 use millrace_model::config::pipeline::PluginBinding;
-use millrace_model::config::routing::{DestinationRef, Destinations};
+use millrace_model::config::routing::DestinationRef;
 use millrace_model::rollout::change::Rules;
-use millrace_model::{
-    Catalog, Event, Name, Pipeline, Plan, QueueConfig, QueueId, Timestamp, TopicId,
-};
+use millrace_model::{Catalog, Event, Name, Plan, QueueConfig, QueueId, Timestamp, TopicId};
 
 use super::history::{Role, Timeline};
 use super::scope::{Members, Scope};
 use crate::messaging::plugin_state::is_stateful;
+use crate::rollout::rehearsal::sides::{isolate, mute};
 use crate::rollout::rehearsal::{Batch, Rehearsal};
 use crate::{Context, ServiceError};
 
@@ -98,9 +96,7 @@ impl Runnable {
 
     fn muted(&self) -> Arc<Subscription> {
         let mut subscription = Subscription::clone(&self.subscription);
-        let config = &mut subscription.settings.config;
-        config.set_pipeline(Pipeline::default());
-        config.to = Destinations::Destinations(BTreeMap::new());
+        mute(&mut subscription.settings.config);
         Arc::new(subscription)
     }
 }
@@ -182,20 +178,9 @@ impl<'r> Routings<'r> {
         }
 
         let rehearsal = self.rehearsals.get_mut(routing).expect("it was added");
-        let route = Arc::clone(&rehearsal.catalog.topics[self.topic]);
-        let batch = Batch {
-            route: &route,
-            events: slice::from_ref(event),
-            accepted_at: at,
-        };
-
-        let mut plans = rehearsal.plan(batch, None).await?;
-        for subscription in route.asynchronous_subscriptions() {
-            if subscription.settings.config.to.iter().next().is_some() {
-                plans.extend(rehearsal.plan(batch, Some(subscription)).await?);
-            }
-        }
-        Ok(plans)
+        let batch = Batch::of_one(self.topic, event, at);
+        let delivers = |cursor: &Subscription| cursor.settings.config.to.iter().next().is_some();
+        rehearsal.plan_with_cursors(batch, delivers).await
     }
 
     fn catalog(&self, routing: &Routing) -> Catalog {
@@ -242,12 +227,9 @@ fn empty_catalog(scope: &Scope, entry: &TopicRoute) -> Catalog {
     for (index, name) in (1..).zip(topics) {
         let stored = scope.catalog.topics.get(name);
         let mut route = stored.map_or(entry, |route| route).clone();
-        route.subscriptions.clear();
-
-        let topic = Arc::make_mut(&mut route.topic);
-        topic.membership = None;
-        topic.settings.config.admission_canary = None;
+        isolate(&mut route);
         if stored.is_none() {
+            let topic = Arc::make_mut(&mut route.topic);
             let former_id = scope.history.deleted_topics.get(name).copied();
             topic.id = former_id.unwrap_or(TopicId(u32::MAX / 2 - index));
             topic.name = name.clone();

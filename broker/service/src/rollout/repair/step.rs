@@ -221,10 +221,7 @@ impl<'s> Step<'s> {
         first: u64,
         unread: &mut Range<u64>,
     ) -> Option<Stop> {
-        let mut redo = match TopicRedo::new(self.rollout, (self.scope, self.rights), route, first) {
-            Ok(redo) => redo,
-            Err(error) => return Some(Stop::Error(error)),
-        };
+        let mut redo = TopicRedo::new(self.rollout, (self.scope, self.rights), route, first);
         let key = (route.topic.id, focus);
         let mut pass = Pass {
             focus,

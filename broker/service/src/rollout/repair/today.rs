@@ -94,19 +94,12 @@ impl<'t> Today<'t> {
             return Ok(Err(Left::Fails));
         }
 
-        let route = Arc::clone(&self.route);
-        let batch = Batch {
-            route: &route,
-            events: slice::from_ref(&input.event),
-            accepted_at,
-        };
-        let mut plans = self.rehearsal.plan(batch, None).await?;
-        for subscription in route.asynchronous_subscriptions() {
-            let stages = subscription.settings.config.stages();
-            if !is_stateful(&self.rehearsal.catalog, stages) && !lags(subscription.id) {
-                plans.extend(self.rehearsal.plan(batch, Some(subscription)).await?);
-            }
-        }
+        let catalog = Arc::clone(&self.rehearsal.catalog);
+        let batch = Batch::of_one(&self.route.topic.name, &input.event, accepted_at);
+        let plans = self.rehearsal.plan_with_cursors(batch, |cursor| {
+            !is_stateful(&catalog, cursor.settings.config.stages()) && !lags(cursor.id)
+        });
+        let plans = plans.await?;
 
         let mut planned = Planned::default();
         for (index, mut plan) in plans.into_iter().enumerate() {

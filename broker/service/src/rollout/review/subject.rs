@@ -12,9 +12,8 @@ use millrace_model::rollout::review::{Remark, RemarkCode, ReviewRequest, Reviewe
 use millrace_model::{Account, Catalog, Name, SubscriptionConfig, SubscriptionId};
 
 use crate::ServiceError;
-use crate::rollout::backtest::impact::HOUR_MS;
-use crate::rollout::impact::VisibleNames;
 use crate::rollout::impact::tally::Tally;
+use crate::rollout::impact::{HOUR_MS, VisibleNames};
 use crate::rollout::rehearsal::sides::Sides;
 
 pub(super) struct Subject<'s> {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use millrace_model::Revision;
 use millrace_model::catalog::{Catalog, Subscription, TopicRoute};
 use millrace_model::jobs::cursor::BlockReason;
 use millrace_model::rollout::deployment::{Deployment, State};
@@ -12,7 +11,8 @@ use super::block_reason;
 use crate::ServiceError;
 use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::phase::Phase;
-use crate::rollout::backtest::{check_exist, with_routing};
+use crate::rollout::backtest::check_exist;
+use crate::rollout::backtest::versions::{unfiltered, with_routing};
 
 /// Returns the subscription with the version of a redo. It has no filter, because the record
 /// already says which events matched.
@@ -36,15 +36,7 @@ pub(super) fn redo_subscription(
         Phase::of(catalog, current).routing_for(&task.pipeline)
     };
 
-    let mut subscription = with_routing(current, routing);
-    let settings = &mut Arc::make_mut(&mut subscription).settings;
-    // Use a revision that no stored version has, so that nodes do not reuse the plugins that they
-    // have prepared for the stored subscription.
-    settings.version = Revision(0);
-    settings.config.filter = None;
-    settings.config.unmatched = false;
-    settings.config.fuel_per_second = None;
-    Ok(subscription)
+    Ok(unfiltered(with_routing(current, routing)))
 }
 
 /// Returns the failure of a redo whose plugin or lookup was deleted.

@@ -1,37 +1,46 @@
-//! The way of one event through one side of a change.
+//! The way of one event through one side of a change or backtest.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_model::messaging::output;
-use millrace_model::router::Plan;
-use millrace_model::{Account, Event, QueueId, SubscriptionId};
+use millrace_model::router::{Admitted, Plan, Rejection, TopicRules};
+use millrace_model::{Account, Event, Name, QueueId, SubscriptionId};
 
 use crate::messaging::publish::EventOutcome;
-use crate::rollout::backtest::comparison::Handling;
-use crate::rollout::backtest::paths::Sent;
 
 /// The delay and the stored form of a message.
-pub(super) type Form = (Option<u64>, Bytes);
+pub(in crate::rollout) type Form = (Option<u64>, Bytes);
 
-#[derive(Default)]
-pub(super) struct Passage {
-    pub(super) outcome: EventOutcome,
-    /// What each subscription that took the event did. A topic has its admission id.
-    pub(super) visits: BTreeMap<SubscriptionId, Visit>,
+/// An event as its topic would store it, or its refusal.
+pub(in crate::rollout) type Accepted = Result<(Event, Bytes), Rejection>;
+
+/// An event at one destination.
+#[derive(Debug, PartialEq)]
+pub(in crate::rollout) struct Sent<'v> {
+    pub(in crate::rollout) to: &'v str,
+    pub(in crate::rollout) event: &'v Bytes,
+    pub(in crate::rollout) delay_ms: Option<u64>,
 }
 
 #[derive(Default)]
-pub(super) struct Visit {
+pub(in crate::rollout) struct Passage {
+    pub(in crate::rollout) outcome: EventOutcome,
+    /// What each subscription that took the event did. A topic has its admission id.
+    pub(in crate::rollout) visits: BTreeMap<SubscriptionId, Visit>,
+}
+
+#[derive(Default)]
+pub(in crate::rollout) struct Visit {
     /// The code and the message of a failure or refusal.
-    pub(super) failure: Option<(String, String)>,
+    pub(in crate::rollout) failure: Option<(String, String)>,
     /// By the short name of the queue or topic.
-    pub(super) outputs: BTreeMap<String, Vec<Form>>,
+    pub(in crate::rollout) outputs: BTreeMap<String, Vec<Form>>,
 }
 
 impl Passage {
     /// Adds a rehearsed plan of the event `stored`.
-    pub(super) fn add_plan(&mut self, account: Account, plan: &Plan, stored: &Bytes) {
+    pub(in crate::rollout) fn add_plan(&mut self, account: Account, plan: &Plan, stored: &Bytes) {
         self.outcome.add_plan(plan, stored);
         let Some(trace) = &plan.trace else { return };
 
@@ -57,18 +66,36 @@ impl Passage {
         }
     }
 
-    pub(super) fn messages(&self) -> impl Iterator<Item = (QueueId, Form)> {
+    pub(in crate::rollout) fn messages(&self) -> impl Iterator<Item = (QueueId, Form)> {
         let messages = self.outcome.messages.iter();
         messages.filter_map(|(queue, delay_ms, body)| Some(((*queue)?, (*delay_ms, body.clone()))))
     }
 }
 
 impl Visit {
-    pub(super) fn handling(&self) -> Handling<'_> {
-        if let Some((code, detail)) = &self.failure {
-            return Handling::Failed(code, detail.clone());
+    /// The decision of a topic, which has itself as its only destination.
+    pub(in crate::rollout) fn of_admission(topic: &Name, accepted: &Accepted) -> Self {
+        let mut visit = Self::default();
+        match accepted {
+            Ok((_, stored)) => {
+                let outputs = vec![(None, stored.clone())];
+                visit.outputs.insert(topic.to_string(), outputs);
+            }
+            Err(rejection) => visit.fail(rejection),
         }
+        visit
+    }
 
+    pub(in crate::rollout) fn fail(&mut self, rejection: &Rejection) {
+        self.failure = Some(match rejection {
+            Rejection::ByAdmission(why) => (why.code.clone(), format!("refused: {}", why.detail)),
+            Rejection::AdmissionFailed { code, detail } => (code.clone(), detail.clone()),
+            other => (other.code().to_owned(), other.to_string()),
+        });
+    }
+
+    /// Returns the outputs, sorted by destination.
+    pub(in crate::rollout) fn sent(&self) -> Vec<Sent<'_>> {
         let mut sent = Vec::new();
         for (to, forms) in &self.outputs {
             sent.extend(forms.iter().map(|(delay_ms, event)| Sent {
@@ -77,11 +104,11 @@ impl Visit {
                 delay_ms: *delay_ms,
             }));
         }
-        Handling::Sent(sent)
+        sent
     }
 
     /// Returns whether both have the same outputs, or both have failed.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
+    pub(in crate::rollout) fn is_like(&self, other: &Self) -> bool {
         if self.failure.is_some() || other.failure.is_some() {
             return self.failure.is_some() == other.failure.is_some();
         }
@@ -92,8 +119,28 @@ impl Visit {
     }
 }
 
+/// Applies an admission's result to a retained event, and then the topic's `rules`.
+pub(in crate::rollout) async fn accept(
+    admitted: Admitted,
+    (event, stored): (&Event, &Bytes),
+    rules: Option<&dyn TopicRules>,
+) -> Accepted {
+    let changed = admitted?;
+    let stored = changed
+        .as_ref()
+        .map_or_else(|| stored.clone(), Event::stored);
+    let event = changed.unwrap_or_else(|| event.clone());
+
+    if let Some(rules) = rules
+        && let Some(why) = rules.refusal(event.clone()).await
+    {
+        return Err(Rejection::ByAdmission(why));
+    }
+    Ok((event, stored))
+}
+
 /// Counts the messages of each side for which the other has none of equal content and delay.
-pub(super) fn unpaired(old: &[Form], new: &[Form]) -> [u64; 2] {
+pub(in crate::rollout) fn unpaired(old: &[Form], new: &[Form]) -> [u64; 2] {
     if old == new {
         return [0, 0];
     }

@@ -9,20 +9,13 @@ use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::backtest::{Backtest, BacktestTask};
 use millrace_model::{Catalog, Event, Timestamp};
 
-use super::Versions;
-use crate::base::lookup;
+use super::backtest::BacktestRun;
+use super::backtest::run::events;
+use super::impact::tally::{EVENTS_PER_KEY_MIN, KEY_SAMPLE};
 use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
-
-pub(in crate::rollout) const HOUR_MS: u64 = 3_600_000;
-
-/// The number of recent events whose partition keys are counted.
-pub(in crate::rollout) const KEY_SAMPLE: u32 = 200;
-
-/// With this many events per key, the sample has at most 50 keys. A canary of 10 % may select none.
-pub(in crate::rollout) const EVENTS_PER_KEY_MIN: usize = 4;
 
 /// The facts by which a client decides how to roll a change out.
 #[derive(Debug)]
@@ -94,22 +87,11 @@ impl Rollout<'_> {
         let wanted = EventsWanted::From(last.checked_sub(u64::from(KEY_SAMPLE) - 1)?.max(1));
         let page = self.messaging().read_retained(topic, wanted, KEY_SAMPLE);
         let page = page.await.ok()?;
-        let sample = super::run::events(&page.items).await.ok()?;
+        let sample = events(&page.items).await.ok()?;
 
         let keys = sample.iter().map(Event::partition_key);
         let count = keys.collect::<Option<BTreeSet<_>>>()?.len();
         (count > 0 && count * EVENTS_PER_KEY_MIN <= sample.len()).then_some(count)
-    }
-
-    pub(in crate::rollout) async fn events_last_hour(
-        self,
-        topic: &Topic,
-    ) -> Result<u64, ServiceError> {
-        let since = Timestamp(self.context.clock().now().0.saturating_sub(HOUR_MS));
-        let wanted = EventsWanted::Since(since);
-        let page = self.messaging().retained_page(topic, wanted, 1).await?;
-        let first = page.events.first();
-        Ok(first.map_or(0, |event| (page.last + 1).saturating_sub(event.sequence)))
     }
 
     async fn backtest_planned(
@@ -130,19 +112,12 @@ impl Rollout<'_> {
             fire_pending: true,
             ..Backtest::default()
         };
-        let route = Arc::clone(lookup::topic(&planned, target.topic)?);
-        let versions = Versions::new(&planned, &current, proposed)?;
+        let run = BacktestRun::new(planned, current, proposed, wanted)?;
+        let report = self.first_report(&run).await?;
 
-        let range = self.range(&route, &wanted).await?;
-        let first_event = EventsWanted::From(range.from_sequence);
-        let page = self
-            .messaging()
-            .retained_page(&route.topic, first_event, 1)
+        let since = self
+            .accepted_at(&run.route.topic, report.from_sequence)
             .await?;
-        let since = page.events.first().map(|event| event.accepted_at);
-
-        let run = super::BacktestRun::new(planned, route, current, versions, stages, wanted)?;
-        let report = run.first_report(stages, range);
         Ok((self.launch(run, report)?, since))
     }
 }
