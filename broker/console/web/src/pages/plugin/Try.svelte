@@ -13,6 +13,7 @@
   import Refusal from '../../ui/Refusal.svelte'
   import Pins from '../lookup/Pins.svelte'
   import { COMPILING } from './catalog'
+  import Printed from './Printed.svelte'
 
   interface Props {
     plugin: string
@@ -31,7 +32,7 @@
     version.imports.some((name) => name.startsWith('millrace:plugin/lookups')),
   )
   const pinning = $derived(canPin ? stage : undefined)
-  const trial = new Preview<Schemas['TrialResult']>(() => [
+  const trial = new Preview<Schemas['TrialResult'] & { printed?: Schemas['Printed'] }>(() => [
     draft,
     config,
     destinations,
@@ -66,7 +67,7 @@
         isExact: true,
         patience: COMPILING,
       })
-      return told.results[0]
+      return { ...told.results[0]!, printed: told.printed }
     })
   }
 </script>
@@ -99,6 +100,7 @@
         <p class="warn">{text.impure}</p>
         <Json value={result.alone} />
       {/if}
+      <Printed printed={result.printed} />
       <p class="small muted">{language.text.verdicts.fuel(whole(result.fuel))}</p>
     {:else}
       <p class="muted">{trial.isOutdated ? language.text.state.inputChanged : text.tryWhat}</p>

@@ -23,6 +23,7 @@
   import Refusal from '../../ui/Refusal.svelte'
   import Impact from '../change/Impact.svelte'
   import { COMPILING, pause } from '../plugin/catalog'
+  import Printed from '../plugin/Printed.svelte'
   import { faultsOf, isSameRouting, requestOf } from './draft.svelte'
   import Examples from './Examples.svelte'
   import Form from './Form.svelte'
@@ -89,7 +90,8 @@
     try {
       const pages = await Promise.all((ranges ?? [{ to_sequence: last }]).map(ask))
       if (!ranges) last ??= pages[0]!.items[0]?.sequence
-      return { asked, items: pages.flatMap((page) => page.items), examined: pages[0]!.examined }
+      const { examined, printed } = pages[0]!
+      return { asked, items: pages.flatMap((page) => page.items), examined, printed }
     } catch (problem) {
       return { asked, problem: problem as Problem }
     }
@@ -189,6 +191,7 @@
       {:else if items?.length}
         <div class="results" class:outdated={!isCurrent || previewProblem} aria-busy={!isCurrent}>
           <Examples {items} isAdmission={!target.subscription} />
+          <Printed printed={preview.data?.printed} />
         </div>
         {#if reviewed.value?.isStateful}<p class="small muted">{text.alone}</p>{/if}
       {:else if items}

@@ -60,6 +60,8 @@ export const plugins = {
   answer: 'Result',
   tryWhat: 'Run the plugin on an event to see its decision. Nothing is delivered.',
   impure: 'The result depends on other events, so the plugin is not safe to use:',
+  printed: 'Printed, and not logged:',
+  furtherLines: (count: string) => `Further lines: ${count}`,
   level: 'Level',
   allLevels: 'All levels',
   missingNodes: (nodes: string) => `Unreachable nodes: ${nodes}`,

@@ -58,6 +58,8 @@ export const plugins = {
   answer: '回答',
   tryWhat: '给插件一个事件，看看它如何决定。不会投递任何事件。',
   impure: '单独处理时，事件得到不同的回答。这样的插件不适合使用：',
+  printed: '插件的输出（不写入日志）：',
+  furtherLines: (count: string) => `另有 ${count} 行`,
   level: '级别',
   allLevels: '全部级别',
   missingNodes: (nodes: string) => `没有响应的节点：${nodes}`,

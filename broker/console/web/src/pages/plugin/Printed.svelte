@@ -1,0 +1,24 @@
+<script lang="ts">
+  // What a plugin has printed in a trial or preview. The broker keeps it out of the plugin's log.
+  import type { Schemas } from '../../api/client'
+  import { language, whole } from '../../language.svelte'
+
+  let { printed }: { printed?: Schemas['Printed'] } = $props()
+
+  const text = $derived(language.text.plugins)
+</script>
+
+{#if printed?.lines.length}
+  <div>
+    <p class="small muted">{text.printed}</p>
+    <pre>{printed.lines.map((line) => line.text).join('\n')}</pre>
+    {#if printed.omitted}<p class="small muted">{text.furtherLines(whole(printed.omitted))}</p>{/if}
+  </div>
+{/if}
+
+<style>
+  pre {
+    white-space: pre-wrap;
+    overflow-wrap: anywhere;
+  }
+</style>
