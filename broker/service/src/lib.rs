@@ -108,16 +108,18 @@ pub use observe::push_attempts::MergedPushHistory;
 pub use observe::ranking::Ranking;
 pub use observe::webhook_refusals::MergedRefusals;
 pub use rollout::Rollout;
-pub use rollout::backtest::preview::{Preview, PreviewOutput, PreviewResult, PreviewedEvent};
-pub use rollout::backtest::registry::Backtests;
 pub use rollout::changes::ChangeStatus;
 pub use rollout::changes::open::{ChangeRequest, RequestedMember};
 pub use rollout::deployments::{
     Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, EndDeploymentRequest,
 };
-pub use rollout::planned_impact::Impact;
-pub use rollout::redo::{ConsumedEvent, ConsumedPage, RedoRequest, RedoStatus};
-pub use rollout::trial::TrialResult;
+pub use rollout::rehearse::backtest::preview::{
+    Preview, PreviewOutput, PreviewResult, PreviewedEvent,
+};
+pub use rollout::rehearse::backtest::registry::Backtests;
+pub use rollout::rehearse::trial::TrialResult;
+pub use rollout::released::planned_impact::Impact;
+pub use rollout::released::redo::{ConsumedEvent, ConsumedPage, RedoRequest, RedoStatus};
 pub use service::dry_run::DryRunRights;
 pub use service::{Limits, Ports, Service};
 pub use supervisor::{Stop, Supervisor, Task};

@@ -4,20 +4,15 @@
 //! conditional on the version it replaces. A redo's progress is stored in its topic's group, so it
 //! survives a change of leader.
 
-pub(crate) mod backtest;
 pub(crate) mod changes;
 pub(crate) mod deployments;
 pub(crate) mod guard;
-mod impact;
 mod lookup_changes;
-pub(crate) mod planned_impact;
-pub(crate) mod redo;
-mod redo_start;
-mod rehearsal;
+pub(crate) mod rehearse;
+pub(crate) mod released;
 mod repair;
 mod review;
 mod terms;
-pub(crate) mod trial;
 mod wrong_messages;
 
 use std::sync::Arc;
@@ -25,6 +20,7 @@ use std::sync::Arc;
 use millrace_lane::Background;
 use millrace_model::{NodeReports, Watch};
 
+use self::rehearse::rehearsal::Slots;
 use crate::auth::AuthState;
 use crate::catalog::CatalogState;
 use crate::messaging::MessagingState;
@@ -43,7 +39,7 @@ pub struct RolloutState {
     backtests: Arc<Backtests>,
     /// Schedules the pages of all backtests fairly.
     backtest_turns: Background,
-    rehearsals: rehearsal::Slots,
+    rehearsals: Slots,
     paused_redos: repair::PausedRedos,
 }
 
@@ -64,7 +60,7 @@ impl RolloutState {
             backtests: Arc::clone(backtests),
             backtest_turns: Background::default(),
             watch: Arc::clone(watch),
-            rehearsals: rehearsal::Slots::default(),
+            rehearsals: Slots::default(),
             paused_redos: repair::PausedRedos::default(),
         })
     }

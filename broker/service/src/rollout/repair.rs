@@ -36,7 +36,7 @@ use self::recorder::Recorder;
 use self::scope::{Scope, Target};
 pub(super) use self::step::PausedRedos;
 use self::step::Step;
-use super::rehearsal::READ_BYTES;
+use super::rehearse::rehearsal::READ_BYTES;
 use crate::auth::access::{Action, Resource};
 use crate::base::feature::check_feature;
 use crate::base::lookup;

@@ -21,8 +21,8 @@ use millrace_model::watch::Range;
 use millrace_model::{Catalog, Feature, SubscriptionId, limit};
 
 use self::subject::{Member, Remarks, Subject};
-use super::impact::VisibleNames;
-use super::rehearsal::sides::Sides;
+use super::rehearse::impact::VisibleNames;
+use super::rehearse::rehearsal::sides::Sides;
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
 use crate::catalog::pipeline::Proposed;

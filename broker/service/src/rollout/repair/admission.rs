@@ -14,8 +14,8 @@ use millrace_model::Pipeline;
 use super::history::Published;
 use super::outputs::Input;
 use super::scope::Scope;
-use crate::rollout::rehearsal::sides::with_admission;
-use crate::rollout::rehearsal::{Batch, Rehearsal};
+use crate::rollout::rehearse::rehearsal::sides::with_admission;
+use crate::rollout::rehearse::rehearsal::{Batch, Rehearsal};
 use crate::{Context, ServiceError};
 
 /// A stored event under the admission in force.

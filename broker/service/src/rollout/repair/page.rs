@@ -25,7 +25,7 @@ use super::scope::Scope;
 use super::today::Today;
 use crate::limits::memory::truncate_to_response_limit;
 use crate::messaging::scan::SCAN_TIME;
-use crate::rollout::rehearsal::reach::Reach;
+use crate::rollout::rehearse::rehearsal::reach::Reach;
 use crate::{Rollout, ServiceError};
 
 /// An asynchronous subscription of the topic on which a result can depend.

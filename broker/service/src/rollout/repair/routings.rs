@@ -12,8 +12,8 @@ use millrace_model::{Catalog, Event, Name, Plan, QueueConfig, QueueId, Timestamp
 use super::history::{Role, Timeline};
 use super::scope::{Members, Scope};
 use crate::messaging::plugin_state::is_stateful;
-use crate::rollout::rehearsal::sides::{isolate, mute};
-use crate::rollout::rehearsal::{Batch, Rehearsal};
+use crate::rollout::rehearse::rehearsal::sides::{isolate, mute};
+use crate::rollout::rehearse::rehearsal::{Batch, Rehearsal};
 use crate::{Context, ServiceError};
 
 /// Most routings whose plugin instances one step keeps.

@@ -17,7 +17,7 @@ use super::effect::Left;
 use super::outputs::Input;
 use super::scope::Scope;
 use crate::messaging::plugin_state::is_stateful;
-use crate::rollout::rehearsal::{Batch, Rehearsal, sides};
+use crate::rollout::rehearse::rehearsal::{Batch, Rehearsal, sides};
 use crate::schema::Schemas;
 use crate::{Rollout, ServiceError};
 

@@ -12,7 +12,7 @@ use millrace_model::rollout::review::RemarkCode;
 use millrace_model::{SubscriptionId, Timestamp, limit};
 
 use super::subject::{CursorFacts, Member, Progress, Remarks, Subject, count};
-use crate::rollout::rehearsal::sides::{Sides, onward_topics};
+use crate::rollout::rehearse::rehearsal::sides::{Sides, onward_topics};
 use crate::{Rollout, ServiceError};
 
 impl Rollout<'_> {

@@ -11,7 +11,7 @@ use millrace_model::{QueueId, SubscriptionId};
 
 use super::subject::{Member, Remarks, Subject, count};
 use crate::messaging::plugin_state::has_timers;
-use crate::rollout::impact::tally::Rates;
+use crate::rollout::rehearse::impact::tally::Rates;
 
 const GUARD_EXCEEDED: &str = "guard_exceeded";
 const OUTAGE: &str = "outage";

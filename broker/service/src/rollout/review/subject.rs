@@ -12,9 +12,9 @@ use millrace_model::rollout::review::{Remark, RemarkCode, ReviewRequest, Reviewe
 use millrace_model::{Account, Catalog, Name, SubscriptionConfig, SubscriptionId};
 
 use crate::ServiceError;
-use crate::rollout::impact::tally::Tally;
-use crate::rollout::impact::{HOUR_MS, VisibleNames};
-use crate::rollout::rehearsal::sides::Sides;
+use crate::rollout::rehearse::impact::tally::Tally;
+use crate::rollout::rehearse::impact::{HOUR_MS, VisibleNames};
+use crate::rollout::rehearse::rehearsal::sides::Sides;
 
 pub(super) struct Subject<'s> {
     pub(super) request: &'s ReviewRequest,

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::{RedoId, block_reason};
 use crate::context::part::OwnedPart;
 use crate::rollout::RolloutState;
-use crate::rollout::redo::remote::Retractions;
+use crate::rollout::released::redo::remote::Retractions;
 use crate::{Leadership, Rollout, ServiceError, Supervisor, Task};
 
 /// How often the node polls for new redos, and retries a blocked one.

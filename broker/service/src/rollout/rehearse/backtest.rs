@@ -2,13 +2,13 @@
 //! retained events. Nothing is delivered or stored: a backtest lives in the memory of the node that
 //! started it, and can be queried through any node.
 
-pub(super) mod comparison;
+pub(in crate::rollout) mod comparison;
 mod forecast;
-pub(super) mod paths;
+pub(in crate::rollout) mod paths;
 pub(crate) mod preview;
 pub(crate) mod registry;
-pub(super) mod run;
-pub(super) mod versions;
+pub(in crate::rollout) mod run;
+pub(in crate::rollout) mod versions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,9 +47,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The inputs of a backtest.
-pub(super) struct BacktestRun {
+pub(in crate::rollout) struct BacktestRun {
     catalog: Arc<Catalog>,
-    pub(super) route: Arc<TopicRoute>,
+    pub(in crate::rollout) route: Arc<TopicRoute>,
     present: DeploymentTarget,
     /// The current version and the new one.
     versions: [Routing; 2],
@@ -58,7 +58,7 @@ pub(super) struct BacktestRun {
 }
 
 impl BacktestRun {
-    pub(super) fn new(
+    pub(in crate::rollout) fn new(
         catalog: Arc<Catalog>,
         present: DeploymentTarget,
         candidate: &Proposed,
@@ -173,7 +173,7 @@ impl Rollout<'_> {
     }
 
     /// Registers a backtest on this node, and runs it in the background.
-    pub(super) fn launch(
+    pub(in crate::rollout) fn launch(
         self,
         run: BacktestRun,
         report: BacktestReport,
@@ -321,7 +321,7 @@ impl Rollout<'_> {
     }
 
     /// Authorizes access to backtests. Reports quote events, so this includes `topic:peek`.
-    pub(super) async fn authorize_backtest(
+    pub(in crate::rollout) async fn authorize_backtest(
         self,
         principal: Principal,
         target: PluginTarget<'_>,
@@ -335,7 +335,7 @@ impl Rollout<'_> {
     }
 
     /// Returns an empty report for the requested events that the topic still retains.
-    pub(super) async fn first_report(
+    pub(in crate::rollout) async fn first_report(
         self,
         run: &BacktestRun,
     ) -> Result<BacktestReport, ServiceError> {
@@ -403,7 +403,10 @@ fn find_backtest(
 }
 
 /// Refuses missing destinations of the account, whose messages a backtest would not count.
-pub(super) fn check_exist(catalog: &Catalog, to: &Destinations) -> Result<(), ServiceError> {
+pub(in crate::rollout) fn check_exist(
+    catalog: &Catalog,
+    to: &Destinations,
+) -> Result<(), ServiceError> {
     to.iter().try_for_each(|(_, to)| match to {
         DestinationRef::Queue(name) if name.account().is_none() => {
             lookup::queue(catalog, name.as_str()).map(drop)

@@ -15,9 +15,11 @@ use millrace_model::{Account, Catalog, Event, Name, Revision, Timestamp, rollout
 use super::BacktestRun;
 use crate::catalog::deployable::DeploymentTarget;
 use crate::messaging::replan::SLICE_EVENTS;
-use crate::rollout::rehearsal::passage::{Passage, Visit, accept};
-use crate::rollout::rehearsal::sides::{with_admission, with_subscription};
-use crate::rollout::rehearsal::{Batch, NextTimer, Rehearsal, STATE_BYTES_MAX, StateSize};
+use crate::rollout::rehearse::rehearsal::passage::{Passage, Visit, accept};
+use crate::rollout::rehearse::rehearsal::sides::{with_admission, with_subscription};
+use crate::rollout::rehearse::rehearsal::{
+    Batch, NextTimer, Rehearsal, STATE_BYTES_MAX, StateSize,
+};
 use crate::schema::Schemas;
 use crate::{Messaging, ServiceError};
 

@@ -7,7 +7,7 @@ use millrace_model::exact::lossless;
 use millrace_model::rollout::backtest::{Edits, PathEdit};
 use serde_json::Value;
 
-use crate::rollout::rehearsal::passage::Sent;
+use crate::rollout::rehearse::rehearsal::passage::Sent;
 
 /// The maximum number of examples in a group.
 pub(super) const EXAMPLES_MAX: usize = 10;

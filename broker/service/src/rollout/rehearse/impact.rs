@@ -4,7 +4,7 @@
 //! the client leaves, and reports what it had no time for.
 
 mod sample;
-pub(super) mod tally;
+pub(in crate::rollout) mod tally;
 mod topic;
 
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl Rollout<'_> {
     }
 
     /// Compares `last` events of each entry topic. With an `obstacle`, it only counts them.
-    pub(super) async fn compare_sides(
+    pub(in crate::rollout) async fn compare_sides(
         self,
         principal: Principal,
         sides: &Arc<Sides>,
@@ -188,7 +188,7 @@ impl Rollout<'_> {
         Ok(first.map_or(0, |event| (page.last + 1).saturating_sub(event.sequence)))
     }
 
-    pub(super) fn may_peek(self, principal: Principal, topic: &Name) -> bool {
+    pub(in crate::rollout) fn may_peek(self, principal: Principal, topic: &Name) -> bool {
         let topic = topic.short(self.context.account());
         self.auth().may_do(
             principal,
@@ -221,7 +221,7 @@ impl Rollout<'_> {
     }
 
     /// Names the rows of a tally, and counts those that the caller may not read.
-    pub(super) fn visible_impact(
+    pub(in crate::rollout) fn visible_impact(
         self,
         principal: Principal,
         sides: &Sides,
@@ -277,13 +277,17 @@ impl Rollout<'_> {
 }
 
 /// The short names that one caller may read.
-pub(super) struct VisibleNames {
+pub(in crate::rollout) struct VisibleNames {
     resources: BTreeMap<SubscriptionId, MemberName>,
     queues: BTreeMap<QueueId, String>,
 }
 
 impl VisibleNames {
-    pub(super) fn new(rollout: Rollout<'_>, principal: Principal, sides: &Sides) -> Self {
+    pub(in crate::rollout) fn new(
+        rollout: Rollout<'_>,
+        principal: Principal,
+        sides: &Sides,
+    ) -> Self {
         let mut resources = BTreeMap::new();
         let mut queues = BTreeMap::new();
         let needed = sides.needed.iter().map(|id| (id, &sides.names[id]));
@@ -311,11 +315,11 @@ impl VisibleNames {
         Self { resources, queues }
     }
 
-    pub(super) fn resource(&self, id: SubscriptionId) -> Option<&MemberName> {
+    pub(in crate::rollout) fn resource(&self, id: SubscriptionId) -> Option<&MemberName> {
         self.resources.get(&id)
     }
 
-    pub(super) fn queue(&self, id: QueueId) -> Option<String> {
+    pub(in crate::rollout) fn queue(&self, id: QueueId) -> Option<String> {
         self.queues.get(&id).cloned()
     }
 }

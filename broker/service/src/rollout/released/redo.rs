@@ -26,8 +26,8 @@ use crate::catalog::pipeline::{Proposed, check_version_format};
 use crate::context::idempotency::Execution;
 use crate::messaging::plugin_state::{has_timers, is_stateful};
 use crate::messaging::retained::SequenceRange;
-use crate::rollout::backtest::check_exist;
-use crate::rollout::backtest::versions::with_routing;
+use crate::rollout::rehearse::backtest::check_exist;
+use crate::rollout::rehearse::backtest::versions::with_routing;
 use crate::{IdempotencyKey, Principal, Rollout, ServiceError, SubscriptionName};
 
 pub use run::consumed::{ConsumedEvent, ConsumedPage};

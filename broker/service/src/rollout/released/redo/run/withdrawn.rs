@@ -11,8 +11,8 @@ use super::block_reason;
 use crate::ServiceError;
 use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::phase::Phase;
-use crate::rollout::backtest::check_exist;
-use crate::rollout::backtest::versions::{unfiltered, with_routing};
+use crate::rollout::rehearse::backtest::check_exist;
+use crate::rollout::rehearse::backtest::versions::{unfiltered, with_routing};
 
 /// Returns the subscription with the version of a redo. It has no filter, because the record
 /// already says which events matched.

@@ -35,7 +35,7 @@ use crate::messaging::cross_group;
 use crate::messaging::replan::{
     ParsedEvents, Slice, delay_until, parked_plan, parse_events, to_replanned,
 };
-use crate::rollout::backtest::run::block_reason;
+use crate::rollout::rehearse::backtest::run::block_reason;
 use crate::rollout::wrong_messages::{Comparison, WrongMessages};
 use crate::{Holder, Rollout, ServiceError};
 

@@ -15,7 +15,7 @@ use super::withdrawn::{redirected, redo_subscription};
 use super::{EVENTS_MAX, Step, StepInputs};
 use crate::auth::access::{Action, Resource};
 use crate::base::lookup;
-use crate::rollout::redo::remote::Retractions;
+use crate::rollout::released::redo::remote::Retractions;
 use crate::rollout::wrong_messages::WrongMessage;
 use crate::{Principal, Rollout, ServiceError, SubscriptionName};
 

@@ -21,7 +21,7 @@ use super::forecast::Forecast;
 use super::paths::Example;
 use super::versions::{Retained, Tested, Versions, check_size};
 use super::{BacktestRun, POLL_INTERVAL};
-use crate::rollout::rehearsal::{NextTimer, StateSize};
+use crate::rollout::rehearse::rehearsal::{NextTimer, StateSize};
 use crate::rollout::wrong_messages::Search;
 use crate::{Rollout, ServiceError};
 

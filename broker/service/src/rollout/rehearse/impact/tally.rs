@@ -12,10 +12,10 @@ use millrace_model::rollout::impact::{ChangeImpact, QueueImpact};
 use millrace_model::{Name, QueueId, QueueKind, SubscriptionId, Timestamp, TopicId};
 
 use super::sample::Sampled;
-use crate::rollout::backtest::comparison;
-use crate::rollout::backtest::paths::Example;
-use crate::rollout::rehearsal::passage::{Form, Passage, Visit, unpaired};
-use crate::rollout::rehearsal::sides::Sides;
+use crate::rollout::rehearse::backtest::comparison;
+use crate::rollout::rehearse::backtest::paths::Example;
+use crate::rollout::rehearse::rehearsal::passage::{Form, Passage, Visit, unpaired};
+use crate::rollout::rehearse::rehearsal::sides::Sides;
 
 /// The number of recent events whose partition keys are counted.
 pub(in crate::rollout) const KEY_SAMPLE: u32 = 200;

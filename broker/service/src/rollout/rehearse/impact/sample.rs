@@ -12,7 +12,7 @@ use millrace_model::log::query::EventsWanted;
 use millrace_model::{Event, Timestamp, limit};
 
 use crate::messaging::retained::SequenceRange;
-use crate::rollout::rehearsal::reach::Reach;
+use crate::rollout::rehearse::rehearsal::reach::Reach;
 use crate::{Messaging, ServiceError};
 
 /// How many events that reach the change are wanted by default.

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::paths::{self, EXAMPLES_MAX, Example, GROUPS_MAX, NAMES_BYTES_MAX};
-use crate::rollout::rehearsal::passage::{Sent, Visit};
+use crate::rollout::rehearse::rehearsal::passage::{Sent, Visit};
 
 /// The maximum size of the changes that are reported for one event.
 const CHANGES_BYTES_MAX: usize = 4 << 10;

@@ -1,9 +1,9 @@
 //! Rehearsals: stored events run through a whole routing, and nothing is delivered, counted or
 //! logged.
 
-pub(super) mod passage;
-pub(super) mod reach;
-pub(super) mod sides;
+pub(in crate::rollout) mod passage;
+pub(in crate::rollout) mod reach;
+pub(in crate::rollout) mod sides;
 
 use std::collections::BTreeMap;
 use std::slice;
@@ -22,21 +22,21 @@ use crate::messaging::replan::has_failed;
 use crate::{Context, ServiceError};
 
 /// The memory budget for one page of events.
-pub(super) const READ_BYTES: usize = 16 << 20;
+pub(in crate::rollout) const READ_BYTES: usize = 16 << 20;
 
 /// The memory limit for the states of one rehearsal.
-pub(super) const STATE_BYTES_MAX: u64 = 32 << 20;
+pub(in crate::rollout) const STATE_BYTES_MAX: u64 = 32 << 20;
 
 /// The estimated memory of a state's entry besides its key and value.
 const KEY_OVERHEAD_BYTES: u64 = 128;
 
 /// Limits the requests that rehearse on this node, as for backtests.
 #[derive(Default)]
-pub(super) struct Slots(Mutex<Vec<Arc<Account>>>);
+pub(in crate::rollout) struct Slots(Mutex<Vec<Arc<Account>>>);
 
 impl Slots {
     /// Takes a slot, which is free again once the result is dropped.
-    pub(super) fn take(&self, account: Account) -> Result<Arc<Account>, ServiceError> {
+    pub(in crate::rollout) fn take(&self, account: Account) -> Result<Arc<Account>, ServiceError> {
         let mut taken = self.0.lock();
         taken.retain(|slot| Arc::strong_count(slot) > 1);
 
@@ -55,23 +55,27 @@ impl Slots {
 }
 
 /// One routing, with its own plugin instances and temporary states.
-pub(super) struct Rehearsal {
-    pub(super) catalog: Arc<Catalog>,
+pub(in crate::rollout) struct Rehearsal {
+    pub(in crate::rollout) catalog: Arc<Catalog>,
     router: Arc<dyn Router>,
     states: BTreeMap<SubscriptionId, Arc<StepMemory>>,
 }
 
 /// Events that a topic accepted at one time.
 #[derive(Clone, Copy)]
-pub(super) struct Batch<'b> {
+pub(in crate::rollout) struct Batch<'b> {
     /// The full name of a topic of the rehearsal's catalog.
-    pub(super) topic: &'b Name,
-    pub(super) events: &'b [Event],
-    pub(super) accepted_at: Timestamp,
+    pub(in crate::rollout) topic: &'b Name,
+    pub(in crate::rollout) events: &'b [Event],
+    pub(in crate::rollout) accepted_at: Timestamp,
 }
 
 impl<'b> Batch<'b> {
-    pub(super) fn of_one(topic: &'b Name, event: &'b Event, accepted_at: Timestamp) -> Self {
+    pub(in crate::rollout) fn of_one(
+        topic: &'b Name,
+        event: &'b Event,
+        accepted_at: Timestamp,
+    ) -> Self {
         Self {
             topic,
             events: slice::from_ref(event),
@@ -82,7 +86,11 @@ impl<'b> Batch<'b> {
 
 impl Rehearsal {
     /// `catalog` has full names. What the plugins print goes to `printouts`, and to no log.
-    pub(super) fn new(context: &Context, catalog: Arc<Catalog>, printouts: Printouts) -> Self {
+    pub(in crate::rollout) fn new(
+        context: &Context,
+        catalog: Arc<Catalog>,
+        printouts: Printouts,
+    ) -> Self {
         Self {
             catalog,
             router: context.unscoped().router().isolated(printouts),
@@ -91,11 +99,11 @@ impl Rehearsal {
     }
 
     /// Returns a rehearsal whose printed lines nobody gets.
-    pub(super) fn silent(context: &Context, catalog: Arc<Catalog>) -> Self {
+    pub(in crate::rollout) fn silent(context: &Context, catalog: Arc<Catalog>) -> Self {
         Self::new(context, catalog, Printouts::new())
     }
 
-    pub(super) fn route(&self, topic: &Name) -> Arc<TopicRoute> {
+    pub(in crate::rollout) fn route(&self, topic: &Name) -> Arc<TopicRoute> {
         Arc::clone(&self.catalog.topics[topic])
     }
 
@@ -118,13 +126,16 @@ impl Rehearsal {
     }
 
     /// Runs the topic's admission plugins on a batch of one event.
-    pub(super) async fn admit(&self, batch: Batch<'_>) -> Result<Admitted, ServiceError> {
+    pub(in crate::rollout) async fn admit(
+        &self,
+        batch: Batch<'_>,
+    ) -> Result<Admitted, ServiceError> {
         let request = self.request(batch, batch.events, &PlanScope::Topic);
         only(self.router.admit(request, None).await?)
     }
 
     /// Runs the topic's admission plugins on a batch, and returns each result with its cost.
-    pub(super) async fn measure_admission(
+    pub(in crate::rollout) async fn measure_admission(
         &self,
         batch: Batch<'_>,
     ) -> Result<Vec<(Admitted, Cost)>, ServiceError> {
@@ -140,7 +151,7 @@ impl Rehearsal {
     }
 
     /// Plans a batch of one event as a publish does, and then as each cursor that `runs`.
-    pub(super) async fn plan_with_cursors(
+    pub(in crate::rollout) async fn plan_with_cursors(
         &mut self,
         batch: Batch<'_>,
         runs: impl Fn(&Subscription) -> bool,
@@ -157,7 +168,7 @@ impl Rehearsal {
     }
 
     /// Plans each event for the subscriptions of `scope`.
-    pub(super) async fn plan(
+    pub(in crate::rollout) async fn plan(
         &mut self,
         batch: Batch<'_>,
         scope: PlanScope,
@@ -218,7 +229,7 @@ impl Rehearsal {
     }
 
     /// Returns the earliest timer of all states.
-    pub(super) fn next_timer(&self) -> Option<(SubscriptionId, Timer)> {
+    pub(in crate::rollout) fn next_timer(&self) -> Option<(SubscriptionId, Timer)> {
         let timers = self
             .states
             .iter()
@@ -257,26 +268,26 @@ impl Rehearsal {
         Ok((event.stored(), plan))
     }
 
-    pub(super) fn states(&self) -> impl Iterator<Item = &StepMemory> {
+    pub(in crate::rollout) fn states(&self) -> impl Iterator<Item = &StepMemory> {
         self.states.values().map(|state| &**state)
     }
 
-    pub(super) fn reset_states(&mut self) {
+    pub(in crate::rollout) fn reset_states(&mut self) {
         self.states.clear();
     }
 }
 
 /// The size of temporary states.
 #[derive(Clone, Copy, Default)]
-pub(super) struct StateSize {
-    pub(super) keys: u64,
-    pub(super) timers: u64,
-    pub(super) bytes: u64,
+pub(in crate::rollout) struct StateSize {
+    pub(in crate::rollout) keys: u64,
+    pub(in crate::rollout) timers: u64,
+    pub(in crate::rollout) bytes: u64,
 }
 
 impl StateSize {
     /// Frees the expired and deleted values, and measures the rest.
-    pub(super) fn of<'s>(states: impl Iterator<Item = &'s StepMemory>) -> Self {
+    pub(in crate::rollout) fn of<'s>(states: impl Iterator<Item = &'s StepMemory>) -> Self {
         let mut total = Self::default();
         for size in states.map(StepMemory::compact) {
             total.keys += size.values.keys;
@@ -286,22 +297,22 @@ impl StateSize {
         total
     }
 
-    pub(super) fn is_too_large(self) -> bool {
+    pub(in crate::rollout) fn is_too_large(self) -> bool {
         self.bytes + (self.keys + self.timers) * KEY_OVERHEAD_BYTES > STATE_BYTES_MAX
     }
 }
 
 /// The earliest timer of two rehearsals.
-pub(super) struct NextTimer {
-    pub(super) owner: SubscriptionId,
-    pub(super) id: TimerId,
+pub(in crate::rollout) struct NextTimer {
+    pub(in crate::rollout) owner: SubscriptionId,
+    pub(in crate::rollout) id: TimerId,
     /// The timer on each side that has it. Their data may differ.
     timers: [Option<Timer>; 2],
 }
 
 impl NextTimer {
     /// Returns it if it is due by `until`.
-    pub(super) fn of(sides: &[Rehearsal; 2], until: Timestamp) -> Option<Self> {
+    pub(in crate::rollout) fn of(sides: &[Rehearsal; 2], until: Timestamp) -> Option<Self> {
         let earliest = sides.each_ref().map(Rehearsal::next_timer);
         let candidates = earliest.iter().flatten();
         let (id, owner) = candidates
@@ -316,7 +327,7 @@ impl NextTimer {
     }
 
     /// Fires it on each side that has it, as [`Rehearsal::fire`] does.
-    pub(super) async fn fire(
+    pub(in crate::rollout) async fn fire(
         &self,
         sides: &mut [Rehearsal; 2],
         topic: &Name,

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::BacktestRun;
 use super::run::events;
 use super::versions::{Retained, Versions};
-use crate::rollout::rehearsal::Rehearsal;
-use crate::rollout::rehearsal::passage::Visit;
+use crate::rollout::rehearse::rehearsal::Rehearsal;
+use crate::rollout::rehearse::rehearsal::passage::Visit;
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
 /// The most events in a preview.

@@ -15,10 +15,10 @@ use super::sample::{Sample, Sampled};
 use super::tally::Tally;
 use crate::messaging::replan::SLICE_EVENTS;
 use crate::messaging::retained::SequenceRange;
-use crate::rollout::rehearsal::passage::{Accepted, Passage, Visit, accept};
-use crate::rollout::rehearsal::reach::Reach;
-use crate::rollout::rehearsal::sides::{Sides, direct_queues, onward_topics};
-use crate::rollout::rehearsal::{Batch, NextTimer, Rehearsal, StateSize};
+use crate::rollout::rehearse::rehearsal::passage::{Accepted, Passage, Visit, accept};
+use crate::rollout::rehearse::rehearsal::reach::Reach;
+use crate::rollout::rehearse::rehearsal::sides::{Sides, direct_queues, onward_topics};
+use crate::rollout::rehearse::rehearsal::{Batch, NextTimer, Rehearsal, StateSize};
 use crate::schema::Schemas;
 use crate::{Context, Messaging, ServiceError};
 

@@ -1,5 +1,7 @@
 //! Estimates how a planned change of a subscription or topic would affect recent events.
 
+mod redo_start;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -9,12 +11,12 @@ use millrace_model::log::query::EventsWanted;
 use millrace_model::rollout::backtest::{Backtest, BacktestTask};
 use millrace_model::{Catalog, Event, Timestamp};
 
-use super::backtest::BacktestRun;
-use super::backtest::run::events;
-use super::impact::tally::{EVENTS_PER_KEY_MIN, KEY_SAMPLE};
 use crate::catalog::deployable::DeploymentTarget;
 use crate::catalog::pipeline::Proposed;
 use crate::messaging::plugin_state::is_stateful;
+use crate::rollout::rehearse::backtest::BacktestRun;
+use crate::rollout::rehearse::backtest::run::events;
+use crate::rollout::rehearse::impact::tally::{EVENTS_PER_KEY_MIN, KEY_SAMPLE};
 use crate::{PluginTarget, Principal, Rollout, ServiceError};
 
 /// The facts by which a client decides how to roll a change out.
