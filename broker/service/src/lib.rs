@@ -109,10 +109,10 @@ pub use observe::ranking::Ranking;
 pub use observe::webhook_refusals::MergedRefusals;
 pub use rollout::Rollout;
 pub use rollout::changes::ChangeStatus;
-pub use rollout::changes::open::{ChangeRequest, RequestedMember};
-pub use rollout::deployments::{
+pub use rollout::changes::deployments::{
     Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, EndDeploymentRequest,
 };
+pub use rollout::changes::open::{ChangeRequest, RequestedMember};
 pub use rollout::rehearse::backtest::preview::{
     Preview, PreviewOutput, PreviewResult, PreviewedEvent,
 };

@@ -1,18 +1,19 @@
-//! Testing and rolling out plugin versions: trials, backtests, deployments and redos.
+//! Changes of routing, from their plan to their repair. The folders go by job:
 //!
-//! Trials and backtests deliver no events. A deployment is a change of the catalog that is
-//! conditional on the version it replaces. A redo's progress is stored in its topic's group, so it
-//! survives a change of leader.
+//! | folder | job |
+//! |---|---|
+//! | `rehearse` | runs stored events through a routing, and delivers nothing |
+//! | `judge` | gives the verdicts of plans, guards and rollbacks |
+//! | `changes` | opens, promotes and rolls back changes, and deployments of one subscription |
+//! | `repair` | redoes the events that a mistake has routed |
+//! | `released` | remains only for released commands |
 
 pub(crate) mod changes;
-pub(crate) mod deployments;
-pub(crate) mod guard;
+pub(crate) mod judge;
 mod lookup_changes;
 pub(crate) mod rehearse;
 pub(crate) mod released;
 mod repair;
-mod review;
-mod terms;
 mod wrong_messages;
 
 use std::sync::Arc;

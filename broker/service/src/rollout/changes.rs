@@ -1,7 +1,8 @@
 //! Lists, promotes, rolls back and closes changes of routing.
 
-mod driver;
+pub(crate) mod deployments;
 pub(crate) mod open;
+mod terms;
 
 use std::sync::Arc;
 
@@ -253,7 +254,7 @@ impl Rollout<'_> {
         Some(self.change_score(&change).await.overall())
     }
 
-    async fn commit_action(
+    pub(super) async fn commit_action(
         self,
         principal: Principal,
         change: &RoutingChange,

@@ -19,7 +19,7 @@ use super::run::PAUSE_MAX;
 use crate::base::lookup::ResolvedSubscription;
 use crate::catalog::deployable::DeploymentTarget;
 use crate::messaging::plugin_state::StepMemory;
-use crate::rollout::guard::GuardDecision;
+use crate::rollout::judge::guard::GuardDecision;
 use crate::{Jobs, ServiceError};
 
 /// The result of migrating one page of the state.

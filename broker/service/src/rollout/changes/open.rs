@@ -11,10 +11,10 @@ use millrace_model::log::command::{CatalogCommand, Expect, MemberWrite, OpenChan
 use millrace_model::rollout::change::{MemberConfig, MemberName, TrialOptions, TrialTerms};
 use millrace_model::{Catalog, Feature, Name, Revision, limit};
 
+use super::terms::TrialSettings;
 use super::{ChangeStatus, check_reason};
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
-use crate::rollout::terms::TrialSettings;
 use crate::{Principal, Rollout, ServiceError};
 
 /// How long a request waits for new queues to move to their topics. The controller does the rest.

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use millrace_model::Pipeline;
 use millrace_model::catalog::{RoutingChange, TopicRoute};
 use millrace_model::config::canary::Canary;
 use millrace_model::config::pipeline::PluginBinding;
 use millrace_model::messaging::output::{self, UNTOUCHED};
 use millrace_model::rollout::change::{Acceptance, AdmissionChoice, ChangeState, Side};
 use millrace_model::router::Admitted;
-use millrace_model::Pipeline;
 
 use super::history::Published;
 use super::outputs::Input;

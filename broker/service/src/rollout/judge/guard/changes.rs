@@ -14,10 +14,10 @@ use millrace_model::log::command::ChangeAction;
 use millrace_model::rollout::change::{Acceptance, MemberName};
 use millrace_model::{Query, Refusal, Revision, SubscriptionId};
 
+use super::GuardDecision;
+use super::evidence::CURSOR_WAIT;
 use crate::context::part::OwnedPart;
 use crate::rollout::RolloutState;
-use crate::rollout::guard::GuardDecision;
-use crate::rollout::guard::evidence::CURSOR_WAIT;
 use crate::{Leadership, Principal, Rollout, ServiceError, Stop, Supervisor, Task};
 
 /// How often an open change is examined.
@@ -83,7 +83,10 @@ impl Rollout<'_> {
     }
 
     /// Returns the cursors that may still have events from before the end of a change.
-    pub(in crate::rollout) async fn lagging_cursors(self, change: &RoutingChange) -> Vec<MemberName> {
+    pub(in crate::rollout) async fn lagging_cursors(
+        self,
+        change: &RoutingChange,
+    ) -> Vec<MemberName> {
         // After a switch, a cursor that hands its backlog over has no event of the old side.
         let is_switch = change.latest.revision == change.opened.revision;
         let mut cursors = Vec::from_iter(&change.cursors);

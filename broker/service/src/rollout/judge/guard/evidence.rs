@@ -17,7 +17,7 @@ use crate::jobs::cursor::is_advisory;
 use crate::messaging::plugin_state::{has_timers, is_stateful, is_stateful_on_a_side};
 
 /// A cursor whose group takes longer to respond counts as lagging.
-pub(in crate::rollout) const CURSOR_WAIT: Duration = Duration::from_secs(2);
+pub(super) const CURSOR_WAIT: Duration = Duration::from_secs(2);
 
 /// A cursor whose events can reach a member.
 struct Cursor {

@@ -1,7 +1,6 @@
 //! Deploys a plugin version to a subscription or to a topic's admission (switch, canary or shadow),
 //! and promotes it or rolls it back.
 
-mod driver;
 mod history;
 mod rollback;
 

@@ -14,7 +14,7 @@ use millrace_model::{Catalog, Feature, SubscriptionId};
 
 use super::objections;
 use super::subject::{Remarks, Subject};
-use crate::rollout::rehearsal::sides::Sides;
+use crate::rollout::rehearse::rehearsal::sides::Sides;
 use crate::{Principal, Rollout, ServiceError};
 
 /// A refusal names this many objections.

@@ -1,6 +1,8 @@
 //! The one guard of all trials. A deployment is judged as a change with one member.
 
-pub(super) mod evidence;
+mod changes;
+mod deployments;
+mod evidence;
 
 use millrace_model::config::guard::{Guard, SECONDS_MAX};
 use millrace_model::rollout::change::{ChangeScore, MemberName, TrialTerms};
@@ -20,15 +22,15 @@ pub(crate) enum GuardDecision {
 }
 
 /// What is known of the running step of a trial.
-pub(super) struct Evidence {
+pub(in crate::rollout) struct Evidence {
     terms: TrialTerms,
     /// How long the step has run.
     seconds: u64,
-    pub(super) score: ChangeScore,
+    pub(in crate::rollout) score: ChangeScore,
     /// The members that have something new to run.
     members: Vec<SubscriptionId>,
     /// The cursors that events have reached, and that have yet to run them.
-    pub(super) behind: Vec<MemberName>,
+    pub(in crate::rollout) behind: Vec<MemberName>,
     /// Whether no event has passed all stages of a new version with timers.
     awaits_timer: bool,
     /// Why the step must not pass although its percentages hold.
@@ -37,7 +39,7 @@ pub(super) struct Evidence {
 
 impl Evidence {
     /// Judges the step, and logs the inputs. `None` means to keep waiting.
-    pub(super) fn decide(&self, trial: &str, catalog: &Catalog) -> Option<GuardDecision> {
+    fn decide(&self, trial: &str, catalog: &Catalog) -> Option<GuardDecision> {
         let decision = self.judge(|id| describe(catalog, id));
 
         let overall = self.score.overall();

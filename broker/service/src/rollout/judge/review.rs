@@ -4,7 +4,7 @@ mod choice;
 mod mixed;
 mod objections;
 mod subject;
-pub(super) mod way_back;
+pub(in crate::rollout) mod way_back;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use millrace_model::watch::Range;
 use millrace_model::{Catalog, Feature, SubscriptionId, limit};
 
 use self::subject::{Member, Remarks, Subject};
-use super::rehearse::impact::VisibleNames;
-use super::rehearse::rehearsal::sides::Sides;
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
 use crate::catalog::pipeline::Proposed;
+use crate::rollout::rehearse::impact::VisibleNames;
+use crate::rollout::rehearse::rehearsal::sides::Sides;
 use crate::{Principal, Rollout, ServiceError};
 
 /// The most members whose series are read for the traffic.

@@ -11,10 +11,10 @@ use millrace_model::config::subscription::Canary;
 use millrace_model::rollout::deployment::{DeploymentDetails, OldState};
 use millrace_model::rollout::score::Figures;
 
+use super::GuardDecision;
 use crate::catalog::deployable::DeploymentTarget;
 use crate::context::part::OwnedPart;
 use crate::rollout::RolloutState;
-use crate::rollout::guard::GuardDecision;
 use crate::{Leadership, PluginTarget, Principal, Rollout, ServiceError, Supervisor, Task};
 
 /// How often the guards are evaluated.
