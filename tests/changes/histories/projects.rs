@@ -327,8 +327,11 @@ impl Projects {
 }
 
 fn member_names(change: &Value) -> BTreeSet<&str> {
-    let members = change["members"].as_array().unwrap().iter();
+    let members = change["members"]
+        .as_array()
+        .expect("a change has members")
+        .iter();
     members
-        .map(|member| member["name"].as_str().unwrap())
+        .map(|member| member["name"].as_str().expect("a member has a name"))
         .collect()
 }
