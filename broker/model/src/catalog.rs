@@ -4,6 +4,7 @@
 //! It may use every folder except `log`, `scope` and `ports`.
 
 mod archive;
+mod arrival;
 mod changes;
 mod links;
 mod lookups;
@@ -21,6 +22,7 @@ mod uses;
 mod versions;
 
 pub use archive::{ArchiveUse, FormerSubscription, WholeEntry};
+pub use arrival::Arrival;
 pub use changes::{ChangeCursor, ChangeMember, Changes, Interruption, RedoTotals, RoutingChange};
 pub use lookups::{LookupUse, PinRole};
 pub use movable::Movable;

@@ -113,6 +113,7 @@ pub use rollout::changes::deployments::{
     Deployed, DeploymentEnd, DeploymentRef, DeploymentStatus, EndDeploymentRequest,
 };
 pub use rollout::changes::open::{ChangeRequest, RequestedMember};
+pub use rollout::changes::queues::FormerQueue;
 pub use rollout::rehearse::backtest::preview::{
     Preview, PreviewOutput, PreviewResult, PreviewedEvent,
 };

@@ -158,7 +158,7 @@ pub(super) fn selected_account(client: &Client) -> Option<String> {
 }
 
 /// Reads the subscriptions in `pages`, or else those of `topics`, keyed by `TOPIC/NAME`.
-async fn subscriptions(
+pub(super) async fn subscriptions(
     client: &mut Client,
     pages: &mut Pages,
     topics: &BTreeMap<String, Value>,
@@ -257,7 +257,10 @@ pub(crate) async fn list(
     read_pages(client, &mut Pages::new(endpoint.clone())).await
 }
 
-async fn read_pages(client: &mut Client, pages: &mut Pages) -> Result<BTreeMap<String, Value>> {
+pub(super) async fn read_pages(
+    client: &mut Client,
+    pages: &mut Pages,
+) -> Result<BTreeMap<String, Value>> {
     let mut resources = BTreeMap::new();
     while let Some(items) = pages.next(client).await? {
         for item in items {

@@ -5,6 +5,7 @@
 
 mod by_hand;
 mod members;
+mod queues;
 pub(super) mod records;
 mod scope;
 mod self_contained;
@@ -125,6 +126,7 @@ impl CatalogEdit<'_> {
             interruption: None,
             entries: BTreeSet::new(),
             cursors: BTreeMap::new(),
+            former_queues: Vec::new(),
             bytes: 0,
             members: Arc::default(),
         }

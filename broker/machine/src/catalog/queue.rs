@@ -65,6 +65,9 @@ impl CatalogEdit<'_> {
         self.check_dead_letter_group(&config, group)?;
 
         let id = self.get_or_assign_queue_id(&name, before.as_deref())?;
+        if let Some(before) = &before {
+            self.note_former_queue(before, &config);
+        }
         let settings = self.next_version(before.as_ref().map(|before| &before.settings), config);
         let mut queue = build_queue(id, group, name, settings, before.as_deref());
         if self.catalog.has(Feature::Pressure) {

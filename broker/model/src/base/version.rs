@@ -194,7 +194,7 @@ pub enum Feature {
     Pressure,
     /// A message names its event, and a topic records an event's delay. The catalog keeps former
     /// subscriptions whole. A redo records the revision of each decision and its counts, and keeps
-    /// the order of FIFO keys.
+    /// the order of FIFO keys. A change records the former settings of the queues altered with it.
     Repairs,
     /// A deployment has the terms of a change's trial, and nodes report the same evidence for both.
     /// A rollback or revert ends the trials in its way.

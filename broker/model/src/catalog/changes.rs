@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ProjectRecord, SharedMap};
+use super::{Arrival, ProjectRecord, SharedMap};
 use crate::auth::audit::{Actor, QueueCounts};
 use crate::base::account::Account;
-use crate::base::id::{Revision, SubscriptionId, TopicId};
+use crate::base::id::{QueueId, Revision, SubscriptionId, TopicId};
 use crate::base::name::Name;
 use crate::base::refusal::Refusal;
 use crate::config::pipeline::PluginBinding;
@@ -50,6 +50,10 @@ pub struct RoutingChange {
     /// While it is open, the cursors whose events can reach a member. Afterwards, only those that
     /// handed over their backlog, so that its events can be explained.
     pub cursors: BTreeMap<SubscriptionId, ChangeCursor>,
+    /// The queues whose settings its project altered with it, as they were before. A rollback does
+    /// not restore them. Stored from format 7.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_queues: Vec<(QueueId, Arrival)>,
     /// The stored size of the members, in bytes.
     pub bytes: usize,
     /// What its redos have done, if they have done anything.

@@ -56,6 +56,9 @@ pub const PROJECT_DIGESTS_MAX: usize = 64;
 /// Longest field name or digest in a project record, in bytes.
 pub const PROJECT_WORD_BYTES_MAX: usize = 32;
 
+/// The most queues whose former settings a change records.
+pub const FORMER_QUEUES_MAX: usize = 100;
+
 /// Most waiting messages of one FIFO key that a redo moves behind a correction.
 pub const REDO_KEY_MOVES_MAX: usize = 1_000;
 

@@ -160,6 +160,19 @@ pub struct ChangeVerdict {
     pub hand_over: Vec<String>,
     /// Whether a redo after its promotion would correct earlier events.
     pub redo: bool,
+    /// The queues whose delay or push URL changes with a rule. Write them right after the opening.
+    pub queues: Vec<CoupledQueue>,
+    /// The revision at which a change had last ended, for `reviewed` in `POST /v1/changes`.
+    pub revision: u64,
+}
+
+/// A queue whose delay or push URL changes together with a rule that feeds it.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct CoupledQueue {
+    /// Its name.
+    pub queue: String,
+    /// The index of a member that feeds it.
+    pub member: usize,
 }
 
 /// A rollout, and why it was chosen.
@@ -193,6 +206,8 @@ pub enum RolloutReason {
     Paused,
     /// A switch: it has too few events for a guard.
     Quiet,
+    /// A guarded switch: a queue's delay or push URL changes with its rule.
+    QueueSettings,
     /// A guarded switch: a plugin keeps state.
     Stateful,
     /// A guarded switch: it has few events, and they could not be compared.
@@ -244,6 +259,8 @@ pub enum RemarkCode {
     SlowTrial,
     /// The old routing passes on a field that the new one removes.
     Exposed,
+    /// A queue's delay or push URL changes with its rule, and a rollback does not restore it.
+    QueueSettings,
 }
 
 /// The part of a verdict that concerns one member.

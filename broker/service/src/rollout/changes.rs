@@ -2,6 +2,8 @@
 
 pub(crate) mod deployments;
 pub(crate) mod open;
+pub(crate) mod queues;
+mod reviewed;
 mod terms;
 
 use std::sync::Arc;

@@ -154,7 +154,8 @@ fn expected(
         }
     }
 
-    // A change of a topic's routing includes the versions that were rolled back there.
+    // A change of a topic's routing includes the versions that were rolled back there, so these
+    // must be edited or overwritten.
     let changes_routing = changes(broker, &result).iter().any(|line| {
         line.contains("subscription/") && !line.ends_with("paused") && !line.ends_with("labels")
     });
@@ -164,6 +165,11 @@ fn expected(
             && settings[field] == *at
         {
             settings.insert(field, file[id][field]);
+
+            let is_unedited = |name| file[id].get(name) == last[id].get(name);
+            if file[id][field] != *at && is_unedited(field) && is_unedited("on_failure") {
+                conflicts.extend((!overwritten.contains(id)).then_some(id));
+            }
         }
     }
 
@@ -243,10 +249,13 @@ fn a_plan_predicts_exactly_what_is_applied() {
         project.edit(&file(&wanted, &mut rng));
         let (before, written) = (read(&client), writes(&client));
         let states = [&wanted, &last, &before];
-        let conflicting = expected(states, &replaced, &BTreeSet::new())
-            .err()
-            .unwrap_or_default();
-        let planned = expected(states, &replaced, &conflicting).unwrap();
+        let mut conflicting = BTreeSet::new();
+        let planned = loop {
+            match expected(states, &replaced, &conflicting) {
+                Ok(planned) => break planned,
+                Err(more) => conflicting.extend(more),
+            }
+        };
 
         // While a version of the file is rolled back, nothing is deleted.
         let mut after = before.clone();

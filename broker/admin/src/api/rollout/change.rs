@@ -1,6 +1,7 @@
 //! `/v1/changes`: routing writes that take effect together.
 
 pub(crate) mod open;
+mod queues;
 pub(crate) mod view;
 
 use millrace_gateway::http::call::Call;

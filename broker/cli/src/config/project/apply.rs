@@ -4,6 +4,7 @@
 //! Each write is conditional on the entity tag that the plan has seen, and also stores the
 //! project's record of what was applied. An apply can stop anywhere, and a repeat completes it.
 
+mod opening;
 mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use super::follow::{self, State, TrackedRollout};
 use super::item::{Action, Exit, Item, Phase, Plan, Prerequisite, sequence};
 use super::loss;
 use super::report::abridged;
+use super::trial_wait::Outdated;
 use super::unit::Role;
 use crate::client::Client;
 use crate::config::change::{Condition, PlannedRequest, Verb};
@@ -29,8 +31,8 @@ use crate::output::{self, Output};
 
 /// Gets consent for each data loss, from `--destroy` or at the terminal. Returns the ids of the
 /// confirmed resources, or fails if any consent is missing.
-pub(super) fn confirm(plan: &Plan, destroy_ids: &[String]) -> Result<BTreeSet<String>> {
-    let mut confirmed = BTreeSet::from_iter(destroy_ids.iter().cloned());
+pub(super) fn confirm(plan: &Plan, destroy_ids: &BTreeSet<String>) -> Result<BTreeSet<String>> {
+    let mut confirmed = destroy_ids.clone();
     let mut missing_flags = Vec::new();
     for item in &plan.items {
         let Some(loss) = &item.loss else { continue };
@@ -69,7 +71,7 @@ pub(super) struct Run<'r> {
     plan: &'r Plan,
     out: Output,
     /// The steps that are done, such as "created queue orders".
-    done: Vec<String>,
+    pub(super) done: Vec<String>,
     /// The resources that still need a write.
     remaining: BTreeSet<String>,
     /// The entity tags that this apply's writes have returned, which a deployment must match.
@@ -137,6 +139,9 @@ impl<'r> Run<'r> {
             _ = tokio::signal::ctrl_c() => Err(anyhow!("interrupted")),
         };
         if let Err(error) = result {
+            if error.is::<Outdated>() {
+                return Err(error);
+            }
             if !self.remaining.is_empty() {
                 failure::note(&format!("not applied yet: {}", abridged(&self.remaining)));
             }
@@ -199,6 +204,7 @@ impl<'r> Run<'r> {
         for (index, phase) in sequence(&self.plan.items) {
             let item = &self.plan.items[index];
             if item.is_in_new_change()
+                || item.follows.is_some()
                 || matches!(item.role, Some(Role::Dependent(_) | Role::Policy(_)))
             {
                 continue;
@@ -357,7 +363,7 @@ impl<'r> Run<'r> {
         if item.strategy.is_some() {
             self.rollouts.extend(TrackedRollout::new(item));
         }
-        Ok(())
+        self.write_queues_of(client, &[item]).await
     }
 
     /// Records the rollouts that were not promoted, and warns of timers after those that were.

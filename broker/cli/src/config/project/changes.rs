@@ -1,23 +1,23 @@
 //! `millrace changes`, `promote`, `rollback` and `redo`, which work on whole changes.
 
+mod candidates;
+pub(super) mod history;
+pub(super) mod kept_queues;
+mod latest;
+mod newer_edits;
 mod redo;
 mod restored;
 pub(super) mod status;
 
-use std::collections::BTreeSet;
-use std::path::Path;
-
 use anyhow::{Result, bail};
 use clap::Args;
-use millrace_trust::text;
 use serde_json::{Value, json};
 
-use super::file::{DEFAULT_FILE, Project};
 use super::unit::{self, ChangeState};
 use crate::client::response::{Pages, decode};
 use crate::client::{Client, ClientArgs, Endpoint};
 use crate::config::key::in_account;
-use crate::failure::{self, Usage};
+use crate::failure;
 use crate::output::{self, Output};
 pub(crate) use redo::RedoArgs;
 pub(super) use redo::advice::redo_advice;
@@ -124,10 +124,7 @@ impl EndChangeArgs {
         let (mut client, out) = self.client.open()?;
         let (account, number) = match self.number {
             Some(number) => (None, number),
-            None => {
-                let changes = candidates(&mut client, self.project).await?;
-                find_latest(&changes, Some(goal))?
-            }
+            None => latest::to_end(&mut client, self.project, goal).await?,
         };
 
         let mut body = json!({"reason": self.reason});
@@ -153,6 +150,7 @@ impl EndChangeArgs {
         }
 
         let change: ChangeStatus = decode(&response)?;
+        kept_queues::warn(&client, account.as_ref(), change.kept_queues());
         if change.pushed().is_none() {
             failure::note(match goal {
                 ChangeState::Promoted => {
@@ -198,100 +196,6 @@ async fn note_restored_lookups(
         }
     }
     Ok(())
-}
-
-/// Lists the changes of a project, with their accounts. Unless the project is `given`, they include
-/// the pushes of lookups: all of them, or those that concern the project file.
-async fn candidates(
-    client: &mut Client,
-    given: Option<String>,
-) -> Result<Vec<(Option<String>, ChangeStatus)>> {
-    let (project, sections, own_names) = match (given, text::read(Path::new(DEFAULT_FILE))) {
-        (None, Ok(file)) => {
-            let (project, sections) = Project::name_and_accounts(&file);
-            (project, sections, Project::routing_names(&file))
-        }
-        (given, _) => (given, Vec::new(), BTreeSet::new()),
-    };
-
-    let mut changes = Vec::new();
-    for account in sections.into_iter().map(Some).chain([None]) {
-        let read = async |client: &mut Client| list(client, None).await;
-        for item in in_account(client, account.as_ref(), read).await? {
-            let change: ChangeStatus = decode(&item)?;
-            let is_own_push = change.pushed().is_some() && change.has_member_among(&own_names);
-            if project.is_none() || change.project == project || is_own_push {
-                changes.push((account.clone(), change));
-            }
-        }
-    }
-
-    let applied = changes
-        .iter()
-        .filter(|(_, change)| change.pushed().is_none());
-    if BTreeSet::from_iter(applied.map(|(_, change)| &change.project)).len() > 1 {
-        let why = "several projects have changes: give the change's number, or --project";
-        return Err(Usage::new(why.to_owned()).into());
-    }
-    Ok(changes)
-}
-
-/// Finds the account and number of a project's latest change. A promotion prefers one on trial.
-/// A redo has no `goal`, and says by itself what it takes.
-fn find_latest(
-    changes: &[(Option<String>, ChangeStatus)],
-    goal: Option<ChangeState>,
-) -> Result<(Option<String>, u64)> {
-    let mut changes = Vec::from_iter(changes);
-    changes.sort_by_cached_key(|(_, change)| {
-        let is_preferred =
-            goal == Some(ChangeState::Promoted) && change.state == ChangeState::Running;
-        (is_preferred, change.opened.at.clone(), change.number)
-    });
-    let Some((account, latest)) = changes.pop() else {
-        bail!("the project has no change: `millrace changes` lists those of all projects");
-    };
-
-    let name = |account: Option<&String>, number: u64| match account {
-        Some(account) => format!("change {number} of account {account}"),
-        None => format!("change {number}"),
-    };
-    if goal == Some(ChangeState::RolledBack) && Some(latest.state) != goal && latest.is_creation() {
-        let why = format!(
-            "the latest change of routing, {}, created {}. Without their topics, publishes get \
-             404: give its number to roll it back. To undo other settings, revert the file",
-            name(account.as_ref(), latest.number),
-            latest.member_names()
-        );
-        return Err(Usage::new(why).into());
-    }
-
-    let done = if Some(latest.state) == goal {
-        format!(", which is already {}", latest.phase())
-    } else {
-        String::new()
-    };
-    if goal.is_some() {
-        let taken = name(account.as_ref(), latest.number);
-        failure::note(&format!("taking {taken}{done}"));
-    }
-
-    // One apply can make several changes, so a rollback also names the one before.
-    for (age, (account, other)) in changes.iter().rev().enumerate() {
-        let is_previous = age == 0 && goal == Some(ChangeState::RolledBack) && !other.is_creation();
-        let state = match other.state {
-            ChangeState::Running => "on trial",
-            ChangeState::Promoted if is_previous => "in force",
-            _ => continue,
-        };
-        let title = name(account.as_ref(), other.number);
-        failure::note(&format!(
-            "{title} stays {state}: {}, opened {}",
-            other.member_names(),
-            other.opened.at
-        ));
-    }
-    Ok((account.clone(), latest.number))
 }
 
 pub(super) async fn list(client: &mut Client, project: Option<&str>) -> Result<Vec<Value>> {

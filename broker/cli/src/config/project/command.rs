@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use anyhow::Result;
 use clap::Args;
@@ -180,7 +181,8 @@ Examples:
 pub(crate) struct ApplyArgs {
     #[command(flatten)]
     project: FileArgs,
-    /// Let the file win over changes by hand in this resource, such as queue/orders; repeatable
+    /// Let the file win over changes by hand, or a rollback, in this resource, such as
+    /// queue/orders; repeatable
     #[arg(long, value_name = "KIND/NAME")]
     overwrite: Vec<String>,
     /// Allow destroying the data of this resource without a question; repeatable
@@ -218,43 +220,54 @@ impl ApplyArgs {
         };
 
         let mut wait = TrialWait::new(self.wait);
-        let plan = loop {
+        let mut confirmed = BTreeSet::from_iter(self.destroy);
+        let mut done = Vec::new();
+        loop {
             let plan = make_plan(&mut client, &project, &options, true).await?;
-            if !wait.pause_for(&plan).await {
-                break plan;
+            if wait.pause_for(&plan).await {
+                continue;
             }
-        };
-        check_overwritten(&project, &plan, &options)?;
+            check_overwritten(&project, &plan, &options)?;
 
-        let report = report(&client, &project, &plan);
-        if !out.is_json() {
-            report.print(out)?;
-        }
+            let report = report(&client, &project, &plan);
+            if !out.is_json() {
+                report.print(out)?;
+            }
 
-        let mut run = Run::new(&plan, out);
-        let outcome = async {
-            check_blockers(&plan, "nothing was changed")?;
-            let apply_options = ApplyOptions {
-                project: Some(project.name.clone()),
-                switches_now: options.switches_now,
-                reason: self.reason,
-                wait: wait.remaining(),
-                confirmed: apply::confirm(&plan, &self.destroy)?,
+            let started = Instant::now();
+            let mut run = Run::new(&plan, out);
+            run.done = done;
+            let outcome = async {
+                let more = if run.done.is_empty() { "" } else { " more" };
+                check_blockers(&plan, &format!("nothing{more} was changed"))?;
+                confirmed = apply::confirm(&plan, &confirmed)?;
+                let apply_options = ApplyOptions {
+                    project: Some(project.name.clone()),
+                    switches_now: options.switches_now,
+                    reason: self.reason.clone(),
+                    wait: wait.remaining(),
+                    confirmed: confirmed.clone(),
+                };
+                upload::store(&mut client, &plan.stored_secrets).await?;
+                run.run(&mut client, &apply_options).await?;
+                prune_tables(&mut client, &project, &plan).await;
+                Ok(())
             };
-            upload::store(&mut client, &plan.stored_secrets).await?;
-            run.run(&mut client, &apply_options).await?;
-            prune_tables(&mut client, &project, &plan).await;
-            Ok(())
-        };
 
-        // The JSON report is printed even if the apply fails.
-        let result = outcome.await;
-        if out.is_json() {
-            let mut json = report.json();
-            run.add_to(&mut json);
-            output::write_json(&json)?;
+            let result = outcome.await;
+            if wait.plans_again(&result, started) {
+                done = run.done;
+                continue;
+            }
+
+            // The JSON report is printed even if the apply fails.
+            if out.is_json() {
+                let mut json = report.json();
+                run.add_to(&mut json);
+                output::write_json(&json)?;
+            }
+            return result;
         }
-        result
     }
 }
 

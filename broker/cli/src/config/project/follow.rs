@@ -7,8 +7,8 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::changes;
 use super::changes::status::ChangeStatus;
+use super::changes::{self, kept_queues};
 use super::item::Item;
 use super::pins;
 use super::record::{LastApplied, digest};
@@ -138,6 +138,7 @@ impl<'i> TrackedRollout<'i> {
 
     async fn poll_change(&self, client: &mut Client, number: u64) -> Result<(State, String)> {
         let change: ChangeStatus = client.get_as(unit::endpoint(number)).await?;
+        kept_queues::warn(client, self.item.key.account.as_ref(), change.kept_queues());
         Ok(match change.state {
             ChangeState::Promoted => (State::Promoted, self.promoted_status(client, Some(&change))),
             ChangeState::RolledBack => (
@@ -207,6 +208,9 @@ impl<'i> TrackedRollout<'i> {
         status.extend(by.map(|author| format!(" by {}", one_line(&author))));
         status.extend(reason.map(|reason| format!(": {}", one_line(&reason))));
         let change = self.change_to_redo(client).await;
+        if let Some(change) = &change {
+            kept_queues::warn(client, key.account.as_ref(), change.kept_queues());
+        }
         Ok((
             State::RolledBack,
             status + &self.redo_advice(client, change.as_ref(), true),

@@ -206,6 +206,8 @@ pub(super) struct Item {
     /// Whether the file returns to the version that the project last replaced.
     pub(super) is_revert: bool,
     pub(super) role: Option<Role>,
+    /// For a queue that changes with a rule, the resource right after which it is written.
+    pub(super) follows: Option<Key>,
 }
 
 impl Item {
@@ -221,6 +223,7 @@ impl Item {
             is_replaced: false,
             is_revert: false,
             role: None,
+            follows: None,
             current,
             wanted: Fields::default(),
             merge: Merge::default(),

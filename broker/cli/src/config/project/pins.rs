@@ -83,6 +83,18 @@ pub(super) fn replace(holder: &mut Value, mut choose: impl FnMut(&str, &str) -> 
     }
 }
 
+/// Returns a version with [`EXTERNAL`] for all its pins.
+pub(super) fn unpinned(version: &Value) -> Value {
+    let mut version = version.clone();
+    replace(&mut version, |_, _| Some(EXTERNAL.to_owned()));
+    version
+}
+
+/// Returns whether two versions differ at most in their pins.
+pub(super) fn is_same_rule(one: &Value, other: &Value) -> bool {
+    unpinned(one) == unpinned(other)
+}
+
 /// Returns `fields` with [`EXTERNAL`] for the versions of these lookups, also in the trial.
 pub(super) fn masked(kind: &str, mut fields: Fields, names: &BTreeSet<&str>) -> Fields {
     if names.is_empty() {

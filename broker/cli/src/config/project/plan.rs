@@ -17,6 +17,7 @@ mod links;
 mod lookups;
 pub(super) mod push;
 mod review;
+mod rollbacks;
 mod routing;
 mod selection;
 mod state;
@@ -165,6 +166,7 @@ impl Planner<'_> {
         plan.tables = self.compare_tables(client, items).await?;
         effects::find_losses(client, items).await?;
         together::note_postponed_deletions(items);
+        together::note_deleted_destinations(items);
         Ok(())
     }
 

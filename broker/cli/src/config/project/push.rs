@@ -1,6 +1,7 @@
 //! `lookup push --deploy`: plans the move of a lookup's pins, and carries it out like an apply.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use anyhow::Result;
 use clap::Args;
@@ -14,6 +15,7 @@ use super::item::{Exit, Plan};
 use super::pins::LOOKUPS;
 use super::plan::push::{Guard, UNCHECKED};
 use super::plan::{self, Options};
+use super::report::Report;
 use super::trial_wait::TrialWait;
 use crate::client::{Client, lookups};
 use crate::config::key::Key;
@@ -82,44 +84,56 @@ impl Push<'_> {
         };
 
         let mut wait = TrialWait::new(self.options.wait.unwrap_or(600));
-        let (project, plan) = loop {
+        loop {
             let made = plan::push::make(client, self.name, self.version, self.guard, &options);
             let (project, plan) = made.await?;
-            if is_dry_run || !wait.pause_for(&plan).await {
-                break (project, plan);
+            if !is_dry_run && wait.pause_for(&plan).await {
+                continue;
             }
-        };
 
-        let report = report(client, &project, &plan);
-        if plan.items.is_empty() && !self.is_used(client).await? {
-            let name = self.name;
+            let report = report(client, &project, &plan);
+            self.print_plan(client, out, &report).await?;
+
+            let started = Instant::now();
+            let mut run = Run::new(&plan, out);
+            let mut result = check_blockers(&plan, "the version is stored, but no pin was moved");
+            if result.is_ok() && !is_dry_run && !plan.items.is_empty() {
+                result = self.carry_out(client, out, &plan, &mut run, &wait).await;
+            }
+            if wait.plans_again(&result, started) {
+                continue;
+            }
+
+            if out.is_json() {
+                let mut json = report.json();
+                json["name"] = json!(self.name);
+                json["version"] = json!(self.version);
+                run.add_to(&mut json);
+                output::write_json(&json)?;
+            }
+            return result;
+        }
+    }
+
+    async fn print_plan(
+        &self,
+        client: &mut Client,
+        out: Output,
+        report: &Report<'_>,
+    ) -> Result<()> {
+        let name = self.name;
+        let is_empty = report.plan.items.is_empty();
+        if is_empty && !self.is_used(client).await? {
             failure::warn(&format!(
                 "nothing to deploy: no stage uses a lookup named {name}"
             ));
-        } else if !out.is_json() && plan.items.is_empty() {
-            let line = format!(
-                "nothing to deploy: no stage pins another version of {}\n",
-                self.name
-            );
+        } else if !out.is_json() && is_empty {
+            let line = format!("nothing to deploy: no stage pins another version of {name}\n");
             output::write(output::sanitize_text(&line).as_bytes())?;
         } else if !out.is_json() {
             report.print(out)?;
         }
-
-        let mut run = Run::new(&plan, out);
-        let mut result = check_blockers(&plan, "the version is stored, but no pin was moved");
-        if result.is_ok() && !is_dry_run && !plan.items.is_empty() {
-            result = self.carry_out(client, out, &plan, &mut run, &wait).await;
-        }
-
-        if out.is_json() {
-            let mut json = report.json();
-            json["name"] = json!(self.name);
-            json["version"] = json!(self.version);
-            run.add_to(&mut json);
-            output::write_json(&json)?;
-        }
-        result
+        Ok(())
     }
 
     /// A mistyped name creates another lookup, which nothing uses.

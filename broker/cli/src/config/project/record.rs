@@ -32,7 +32,8 @@ pub(super) struct LastApplied {
     pub(super) environment: Option<String>,
     /// Where any apply has put the content of a file into a plugin's configuration.
     pub(super) included: Places,
-    /// Whether a digest differs from the stored one, because other lookups are now external.
+    /// Whether a digest differs from the stored one, because other lookups are now external or the
+    /// trial that wrote it was interrupted.
     pub(super) is_rebased: bool,
 }
 
@@ -102,6 +103,16 @@ impl LastApplied {
             "_".to_owned()
         } else {
             word
+        }
+    }
+
+    /// Takes the digests of the `names` from `fields`.
+    pub(super) fn adopt(&mut self, names: &[String], fields: &Fields) {
+        for name in names {
+            match fields.values.get(name) {
+                Some(value) => self.fields.insert(name.clone(), digest(value)),
+                None => self.fields.remove(name),
+            };
         }
     }
 

@@ -22,6 +22,19 @@ pub(super) struct Verdict {
     pub(super) self_contained: bool,
     pub(super) hand_over: Vec<String>,
     pub(super) redo: bool,
+    #[serde(default)]
+    pub(super) queues: Vec<CoupledQueue>,
+    /// Identifies the routing that was judged. Brokers up to release 0.5.0 omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) revision: Option<u64>,
+}
+
+/// A queue whose delay or push URL changes together with a rule.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct CoupledQueue {
+    pub(super) queue: String,
+    /// The index of a member that feeds it.
+    pub(super) member: usize,
 }
 
 impl Verdict {
@@ -68,9 +81,12 @@ pub(super) struct Warning {
 
 impl Remark {
     /// Describes an objection, and the ways around it.
-    pub(super) fn with_advice(&self, has_file: bool) -> String {
+    pub(super) fn with_advice(&self, has_file: bool, is_trial: bool) -> String {
         let detail = &self.detail;
-        let flag = format!("`--accept {}`", self.accept.join(" "));
+        let mut flag = format!("`--accept {}`", self.accept.join(" "));
+        if is_trial && self.code == "guard_exceeded" {
+            flag += " together with `--now`, since the guard of a trial keeps its limits";
+        }
         match self.code.as_str() {
             "consent_needed" => format!(
                 "{detail}: allow them with `rollout: {{accept: {}}}`",
@@ -85,9 +101,13 @@ impl Remark {
         }
     }
 
-    pub(super) fn to_warning(&self) -> Warning {
+    pub(super) fn to_warning(&self, is_trial: bool) -> Warning {
         let Self { code, detail, .. } = self;
         let detail = match code.as_str() {
+            "guard_exceeded" if is_trial => format!(
+                "{code}, as accepted: {detail}; the guard still rolls back at its limits, unless \
+                 `rollout.guard` raises them or `--now` skips the trial"
+            ),
             _ if !self.accept.is_empty() => format!("{code}, as accepted: {detail}"),
             "mixed" => format!("{code}: {detail}"),
             "exposed" => format!("{detail}; `apply --now` removes them at once"),

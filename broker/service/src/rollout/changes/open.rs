@@ -27,6 +27,8 @@ pub struct ChangeRequest {
     pub project: Option<Name>,
     /// The newest change that the caller knows of.
     pub after: Option<u64>,
+    /// The revision at which the caller had it reviewed.
+    pub reviewed: Option<Revision>,
     /// The reason to record.
     pub reason: Option<String>,
     /// Its members, in the order of their writes.
@@ -147,6 +149,10 @@ impl Rollout<'_> {
 
         self.auth().store_shipped(principal, &plugins).await?;
         self.auth().await_plugins(plugins.iter().collect()).await;
+        if let Some(reviewed) = request.reviewed {
+            self.context.fresh().await?;
+            self.check_reviewed(reviewed, request.project.as_ref(), &writes)?;
+        }
         let account = self.context.account();
         let command = CatalogCommand::OpenChange(Box::new(OpenChange {
             account,

@@ -3,6 +3,7 @@
 mod choice;
 mod mixed;
 mod objections;
+mod queues;
 mod subject;
 pub(in crate::rollout) mod way_back;
 
@@ -176,6 +177,7 @@ impl Rollout<'_> {
         let only_removes = subject.members.iter().all(|member| member.new.is_none());
         objections::check(subject, &impact, is_revert || only_removes, &mut remarks);
         choice::warn(subject, &rollout, &mut remarks);
+        let queues = queues::check(subject, &rollout.options, &mut remarks);
         self.check_permissions(subject, &mut remarks).await?;
         let hand_over = if self_contained {
             // As in a deployment, its backlog gets the new version.
@@ -219,6 +221,8 @@ impl Rollout<'_> {
             self_contained,
             hand_over,
             redo: subject.can_redo(),
+            queues,
+            revision: subject.latest_ending().0,
         })
     }
 

@@ -36,6 +36,10 @@ pub(crate) struct OpenChangeBody<'a> {
     /// Refuses the change if its project has one with a higher number on the same topics.
     #[serde(default, deserialize_with = "millrace_model::whole::optional")]
     after: Option<u64>,
+    /// The `revision` of its verdict. Refuses the change if another project's has ended on the same
+    /// topics since.
+    #[serde(default, deserialize_with = "millrace_model::whole::optional")]
+    reviewed: Option<u64>,
     /// The reason, recorded with the change. At most 1,024 bytes.
     reason: Option<String>,
     /// Asynchronous subscriptions whose backlog takes the side in force, and not the old one.
@@ -81,6 +85,7 @@ pub(crate) async fn open(mut call: Call, router: &'static Router) -> Reply {
     let request = ChangeRequest {
         project: body.project,
         after: body.after,
+        reviewed: body.reviewed.map(Revision),
         reason: body.reason,
         members: members
             .map(|(index, member)| member.to_requested(index))

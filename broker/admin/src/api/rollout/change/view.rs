@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
+use super::queues::FormerQueueView;
 use crate::api::rollout::deployment::actor_name;
 
 /// Routing writes that take effect together.
@@ -82,6 +83,11 @@ pub(crate) struct ChangeView<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     corrects: Vec<u64>,
+    /// The former settings of the queues that its project altered with it. A rollback keeps the
+    /// new ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    former_queues: Vec<FormerQueueView>,
     /// What its redos have done, if they have done anything.
     #[serde(skip_serializing_if = "Option::is_none")]
     redone: Option<RedoneView<'a>>,
@@ -250,6 +256,7 @@ impl<'a> ChangeView<'a> {
             waits_for: status.waits_for.iter().map(MemberName::path).collect(),
             attempts: attempts.map(|attempt| attempt.number).collect(),
             corrects: corrected.iter().map(|attempt| attempt.number).collect(),
+            former_queues: FormerQueueView::list(call, status),
             redone: change
                 .redone
                 .as_ref()

@@ -6,15 +6,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
+use super::opening::Opening;
 use super::{ApplyOptions, Run, print_progress};
 use crate::client::response::decode;
 use crate::client::{Client, Endpoint};
 use crate::config::fields::VERSION;
 use crate::config::key::{Key, in_account};
+use crate::config::project::changes::history::REPLACED;
 use crate::config::project::changes::status::ChangeStatus;
 use crate::config::project::follow::{State, TrackedRollout};
 use crate::config::project::item::{Action, Exit, Item};
 use crate::config::project::strategy::Strategy;
+use crate::config::project::trial_wait::Outdated;
 use crate::config::project::unit::{self, Unit, names};
 use crate::failure;
 
@@ -38,7 +41,7 @@ impl<'r> Run<'r> {
     pub(super) async fn end_replaced_trials(&mut self, client: &mut Client) -> Result<()> {
         for unit in &self.plan.units {
             for &number in &unit.replaces {
-                let body = json!({"reason": "replaced by a newer file"});
+                let body = json!({ "reason": REPLACED });
                 post(client, unit, unit::endpoint(number).then("rollback"), &body).await?;
                 self.closing.insert((unit.account.clone(), number));
 
@@ -87,10 +90,27 @@ impl<'r> Run<'r> {
                 self.resume(client, unit, number, members, options).await?;
             } else if let Some(strategy) = &unit.strategy {
                 let body = self.request(unit, strategy, &members, options);
-                match self.open(client, unit, &body, options).await? {
-                    Some(status) => self.note_opened(client, unit, &status, members)?,
-                    None => drop(self.unopened.insert(index)),
-                }
+                let Some(status) = self.open(client, unit, body, options).await? else {
+                    self.unopened.insert(index);
+                    continue;
+                };
+                self.note_opened(client, unit, &status, members.clone())?;
+                self.write_queues_of(client, &members).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the queues that have waited for the new rules of these resources.
+    pub(super) async fn write_queues_of(
+        &mut self,
+        client: &mut Client,
+        feeders: &[&Item],
+    ) -> Result<()> {
+        for queue in &self.plan.items {
+            let awaited = queue.follows.as_ref();
+            if awaited.is_some_and(|key| feeders.iter().any(|feeder| feeder.key == *key)) {
+                self.put(client, queue).await?;
             }
         }
         Ok(())
@@ -149,19 +169,22 @@ impl<'r> Run<'r> {
     }
 
     /// Opens a change once no other is open on its topics. Returns `None` if the wait ends first.
+    /// Fails with [`Outdated`] if the change that it has waited for makes a new plan necessary.
     async fn open(
         &mut self,
         client: &mut Client,
         unit: &Unit,
-        body: &Value,
+        body: Value,
         options: &ApplyOptions,
     ) -> Result<Option<ChangeStatus>> {
         let began = Instant::now();
         let wait = options.wait.saturating_sub(self.waited).max(CLOSE_WAIT_MIN);
         let mut is_announced = false;
+        let mut opening = Opening::new(unit, body);
 
         let opened = loop {
-            let obstacle = match post(client, unit, Endpoint::of(["v1", "changes"]), body).await {
+            let obstacle = match opening.attempt(client).await {
+                Err(error) if error.is::<Outdated>() => return Err(error),
                 Err(error) if failure::has_code(&error, "change_open") => error,
                 response => break Some(decode(&response.context("cannot open the change")?)?),
             };

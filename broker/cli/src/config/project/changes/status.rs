@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
+use super::kept_queues::FormerQueue;
 use crate::config::project::outcomes::table;
 use crate::config::project::unit::ChangeState;
 use crate::output::{count, one_line};
@@ -33,6 +34,8 @@ pub(in crate::config::project) struct ChangeStatus {
     /// Those of them whose corrected version it is.
     #[serde(default)]
     pub(super) corrects: Vec<u64>,
+    #[serde(default)]
+    former_queues: Vec<FormerQueue>,
     redone: Option<Redone>,
 }
 
@@ -140,6 +143,14 @@ impl ChangeStatus {
         }
         let rest = self.opened.reason.as_ref()?.strip_prefix(PUSH_PREFIX)?;
         rest.split(':').next()?.split_once('@')
+    }
+
+    /// Returns the former settings of the queues that its rollback, if it had one, did not restore.
+    pub(in crate::config::project) fn kept_queues(&self) -> &[FormerQueue] {
+        match self.state {
+            ChangeState::RolledBack => &self.former_queues,
+            _ => &[],
+        }
     }
 
     pub(super) fn has_member_among(&self, names: &BTreeSet<String>) -> bool {

@@ -369,9 +369,9 @@ fn create(item: &mut Item, resource: &Resource) {
 
 /// Includes in a new change what an earlier apply has left on trial, or what was rolled back.
 pub(super) fn write_again(item: &mut Item, resource: Option<&Resource>) {
-    let Some(state) = item.merge.version_state.take() else {
+    if item.merge.version_state.take().is_none() {
         return;
-    };
+    }
 
     match (resource, item.current.clone()) {
         // A deletion has no fields to write.
@@ -387,12 +387,6 @@ pub(super) fn write_again(item: &mut Item, resource: Option<&Resource>) {
             item.blockers.retain(|blocker| blocker.code != "conflict");
             derive_result(item, &current);
         }
-    }
-
-    if state == VersionState::RolledBack {
-        let note =
-            "this was rolled back, and is applied again with the other changes of its topics";
-        item.notes.push(note.to_owned());
     }
 }
 

@@ -10,7 +10,7 @@ use crate::config::fields::trial_field;
 use crate::config::key::Key;
 use crate::config::project::item::{Action, Item, StoredResource};
 use crate::config::project::merge::VersionState;
-use crate::config::project::record::{LastApplied, digest};
+use crate::config::project::record::LastApplied;
 use crate::config::project::unit::{ChangeState, Membership, ROUTING_FIELDS};
 
 /// Returns the fields and state of a change that is on trial or rolled back.
@@ -44,12 +44,7 @@ pub(super) fn replaced_with_additions<'i>(items: impl Iterator<Item = &'i Item>)
 pub(super) fn record_in_force(record: &LastApplied, current: &StoredResource) -> LastApplied {
     let mut record = record.clone();
     let fields = unpromoted(current.membership.as_ref()).map(|(fields, _)| fields);
-    for field in fields.unwrap_or_default() {
-        match current.fields.values.get(field) {
-            Some(value) => record.fields.insert(field.clone(), digest(value)),
-            None => record.fields.remove(field),
-        };
-    }
+    record.adopt(fields.unwrap_or_default(), &current.fields);
     record
 }
 

@@ -286,7 +286,7 @@ impl Planner<'_> {
                 DESTINATIONS.contains(&key.kind.as_str()) && queues.contains(key.name.as_str());
             // The request is made in the unit's account, from where the client's own has no name.
             let is_reachable = key.account.is_some() || unit.account.is_none();
-            let is_needed = (with_all_writes || is_destination)
+            let is_needed = (with_all_writes || is_destination || alters_arrival(item))
                 && is_reachable
                 && item.action != Action::Keep
                 && item.blockers.is_empty();
@@ -310,6 +310,27 @@ fn alters_routing(item: &Item) -> bool {
         return item.key.kind != TOPICS || item.membership.is_some();
     }
     item.writes_routing()
+}
+
+/// Returns whether an item may change when or where the messages of a queue arrive. The broker has
+/// to see that also behind other topics.
+fn alters_arrival(item: &Item) -> bool {
+    item.key.kind == "queues" && (item.merge.writes("delay_seconds") || item.merge.writes("push"))
+}
+
+/// Makes the queues that change with a rule wait for it, so that the old rule does not meet their
+/// new settings while the change waits for another one.
+fn postpone_queues(verdict: &Verdict, unit: &Unit, items: &mut [Item], members: &[usize]) {
+    for coupled in &verdict.queues {
+        let key = Key::parse(unit.account.as_deref(), "queues", &coupled.queue);
+        let feeder = items[members[coupled.member]].key.clone();
+        // The writes of other queues can depend on `dead_letter_sources`.
+        if let Some(queue) = items.iter_mut().find(|item| item.key == key)
+            && !queue.merge.writes("dead_letter_sources")
+        {
+            queue.follows.get_or_insert(feeder);
+        }
+    }
 }
 
 /// Sends a review, and retries while the node is busy.
@@ -440,19 +461,22 @@ fn adopt(
         item.strategy = own.rollout.or(item.strategy.take());
     }
 
+    postpone_queues(&verdict, unit, items, members);
+
+    let is_trial = verdict.rollout.is_trial();
     for objection in &verdict.objections {
         let item = &mut items[members[objection.member]];
         let has_file = item.record.has_project() || item.action == Action::Delete;
         item.block(
             Exit::Unsafe,
             &objection.code,
-            objection.with_advice(has_file),
+            objection.with_advice(has_file, is_trial),
         );
     }
     for warning in &verdict.warnings {
         items[members[warning.member]]
             .warnings
-            .push(warning.to_warning());
+            .push(warning.to_warning(is_trial));
     }
     unit.verdicts.push(verdict);
 }

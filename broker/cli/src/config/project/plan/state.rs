@@ -31,6 +31,15 @@ struct Metadata {
     updated_at: Option<String>,
 }
 
+/// The rolled-back change that has taken a resource's last applied version out of force.
+pub(super) struct Rollback {
+    pub(super) number: u64,
+    /// That version.
+    pub(super) version: Value,
+    /// Whether the change altered nothing but pins, so that another table is an edit.
+    pub(super) is_table_change: bool,
+}
+
 /// The part of a broker's catalog that concerns a project.
 pub(super) struct BrokerState {
     pub(super) resources: BTreeMap<Key, StoredResource>,
@@ -40,6 +49,8 @@ pub(super) struct BrokerState {
     pub(super) lookups: BTreeMap<Key, Lookup>,
     /// For each of them that a push has on trial, the number of that change.
     pub(super) running_pushes: BTreeMap<Key, u64>,
+    /// The project's resources whose last applied routing a kept change has rolled back.
+    pub(super) rollbacks: BTreeMap<Key, Rollback>,
     /// The project's components and lookups that the broker lacks.
     pub(super) missing: Vec<Upload>,
     /// The project's secret lookups that it has.
@@ -94,6 +105,9 @@ impl BrokerState {
         state.find_running_pushes(client).await?;
         state.set_pushes_apart(client, project).await?;
         state.mask_external_pins(project);
+        if state.has_changes {
+            state.load_rollbacks(client, project).await?;
+        }
         Ok(state)
     }
 
@@ -132,6 +146,7 @@ impl BrokerState {
             unmasked: BTreeMap::new(),
             lookups: BTreeMap::new(),
             running_pushes: BTreeMap::new(),
+            rollbacks: BTreeMap::new(),
             stored_secrets: Vec::new(),
             missing: Vec::new(),
             read_only: ReadOnly::fetch(client).await,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::routing::source_topic;
-use super::upstream::Upstream;
+use super::upstream::{Upstream, destinations};
 use crate::config::fields::VERSION;
 use crate::config::key::Key;
 use crate::config::listing::{SUBSCRIPTIONS, TOPICS};
@@ -60,6 +60,35 @@ pub(super) fn note_postponed_deletions(items: &mut [Item]) {
         .filter(|item| item.action == Action::Delete && !item.is_retired_first())
     {
         item.notes.push(note.clone());
+    }
+}
+
+/// Notes the deleted queues and topics that a rollback of the plan's changes would need.
+pub(super) fn note_deleted_destinations(items: &mut [Item]) {
+    let mut needed = BTreeSet::new();
+    let replaced = items
+        .iter()
+        .filter(|item| item.action != Action::Delete && item.merge.writes(VERSION));
+    for item in replaced {
+        let versions = item.current.iter().map(|stored| stored.fields.get(VERSION));
+        for to in versions.flat_map(destinations) {
+            for (member, kind) in [("queue", "queues"), ("topic", TOPICS)] {
+                let account = item.key.account.as_deref();
+                needed.extend(
+                    to[member]
+                        .as_str()
+                        .map(|name| Key::parse(account, kind, name)),
+                );
+            }
+        }
+    }
+
+    for item in items {
+        if item.action == Action::Delete && needed.contains(&item.key) {
+            let note = "once it is deleted, `millrace rollback` cannot restore the old routing: to \
+                        keep that way back, remove it with a later apply";
+            item.notes.push(note.to_owned());
+        }
     }
 }
 

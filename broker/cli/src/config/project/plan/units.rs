@@ -136,6 +136,7 @@ impl Planner<'_> {
         };
 
         if items.iter().any(is_news) {
+            let repeats = self.find_repeats(&items);
             for item in &mut items {
                 let trial = item
                     .membership
@@ -146,6 +147,7 @@ impl Planner<'_> {
                     item.is_replaced = true;
                 }
                 compare::write_again(item, self.project.resources.get(&item.key));
+                repeats.mark(item);
             }
         } else if earlier_change.is_some() {
             unit.existing = earlier_change;

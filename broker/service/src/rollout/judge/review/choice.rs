@@ -9,6 +9,7 @@ use millrace_model::rollout::deployment::Mode;
 use millrace_model::rollout::review::{ChosenRollout, RemarkCode, RolloutOptions, RolloutReason};
 
 use super::objections::{for_guard, names_objection};
+use super::queues;
 use super::subject::{Member, Progress, Remarks, Subject, count};
 use super::way_back::removes_field;
 
@@ -165,6 +166,11 @@ fn switch(subject: &Subject<'_>, reason: RolloutReason) -> ChosenRollout {
 fn trial(subject: &Subject<'_>, wish: RolloutOptions) -> ChosenRollout {
     let (reason, remark) = if wish.has_mode() {
         (RolloutReason::Requested, String::new())
+    } else if !queues::altered(subject).is_empty() {
+        (
+            RolloutReason::QueueSettings,
+            "; a canary would give the old rule a queue's new settings".to_owned(),
+        )
     } else if subject
         .members
         .iter()

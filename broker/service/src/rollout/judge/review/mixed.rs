@@ -152,7 +152,7 @@ fn rewriters<'s>(subject: &'s Subject<'_>) -> Vec<&'s Member<'s>> {
         .collect()
 }
 
-fn consent(member: &Member<'_>) -> String {
+pub(super) fn consent(member: &Member<'_>) -> String {
     format!("mixed:{}", member.name.short().path())
 }
 

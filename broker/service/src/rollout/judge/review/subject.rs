@@ -6,10 +6,12 @@ use millrace_model::base::unknown::UnknownReason;
 use millrace_model::config::pipeline::label;
 use millrace_model::config::routing::Routing;
 use millrace_model::rollout::backtest::BacktestReport;
-use millrace_model::rollout::change::{MemberConfig, MemberName, Rules, Side, is_accepted};
+use millrace_model::rollout::change::{
+    ChangeState, MemberConfig, MemberName, Rules, Side, is_accepted,
+};
 use millrace_model::rollout::lookup_change::LookupChange;
 use millrace_model::rollout::review::{Remark, RemarkCode, ReviewRequest, ReviewedMember};
-use millrace_model::{Account, Catalog, Name, SubscriptionConfig, SubscriptionId};
+use millrace_model::{Account, Catalog, Name, Revision, SubscriptionConfig, SubscriptionId};
 
 use crate::ServiceError;
 use crate::rollout::rehearse::impact::tally::Tally;
@@ -213,6 +215,15 @@ impl Subject<'_> {
         let members = self.members.iter();
         let sides = members.map(|member| (&member.name, member.old.as_ref(), member.new.as_ref()));
         self.current.is_revert(self.sides.account, sides)
+    }
+
+    /// Returns the revision at which a change of the account has last ended. Unlike that of the
+    /// catalog, it is the same in two verdicts on the same routing.
+    pub(super) fn latest_ending(&self) -> Revision {
+        let changes = self.current.changes.of(self.sides.account);
+        let ended = changes.filter(|change| change.state != ChangeState::Running);
+        let revisions = ended.map(|change| change.latest.revision);
+        revisions.max().unwrap_or(Revision(0))
     }
 
     /// Returns whether the comparison covers the recent traffic.

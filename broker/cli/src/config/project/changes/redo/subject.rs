@@ -5,8 +5,9 @@ use anyhow::Result;
 use super::RedoArgs;
 use crate::client::{Client, Endpoint};
 use crate::config::key::in_account;
+use crate::config::project::changes::candidates::Candidates;
+use crate::config::project::changes::newer_edits::{self, Purpose};
 use crate::config::project::changes::status::ChangeStatus;
-use crate::config::project::changes::{candidates, find_latest};
 use crate::config::project::unit::{self, ChangeState};
 use crate::failure::{self, Usage};
 
@@ -47,12 +48,23 @@ impl Subject {
 
     /// Takes the project's latest change, or the rolled-back ones whose corrected version that is.
     async fn latest(client: &mut Client, args: &RedoArgs) -> Result<Self> {
-        let changes = candidates(client, args.project.clone()).await?;
-        let (account, number) = find_latest(&changes, None)?;
+        let candidates = Candidates::read(client, args.project.clone()).await?;
+        let taken = candidates.latest()?;
+        let is_explicit = args.from.is_some() || args.mistake || args.fix;
+        let purpose = if is_explicit {
+            Purpose::DirectedRedo
+        } else {
+            Purpose::Redo
+        };
+        newer_edits::check(client, &candidates, taken, purpose).await?;
+        candidates.note_others(taken, false);
+
+        let account = taken.0.clone();
+        let number = taken.1.number;
         let read = async |client: &mut Client| client.get_as(unit::endpoint(number)).await;
         let latest: ChangeStatus = in_account(client, account.as_ref(), read).await?;
 
-        let earlier = changes.iter().filter(|(of, _)| *of == account);
+        let earlier = candidates.changes.iter().filter(|(of, _)| *of == account);
         let earlier = earlier.map(|(_, change)| change);
         let previous = earlier.filter(|change| change.number < number);
         let undone = previous.max_by_key(|change| change.number);
@@ -64,7 +76,6 @@ impl Subject {
             numbers.extend(undone.map(|change| change.number));
         }
 
-        let is_explicit = args.from.is_some() || args.mistake || args.fix;
         if is_explicit || numbers.is_empty() || latest.state != ChangeState::Promoted {
             numbers = vec![number];
         }
