@@ -64,12 +64,10 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    pub(crate) fn sequences(&self, queue: &str) -> BTreeSet<u64> {
-        self.messages
-            .iter()
-            .filter(|message| message.queue == queue)
-            .map(|message| message.sequence)
-            .collect()
+    /// In a FIFO queue, a correction can have the sequence of the message that it replaces.
+    pub(crate) fn messages_of(&self, queue: &str) -> BTreeSet<&Message> {
+        let messages = self.messages.iter();
+        messages.filter(|message| message.queue == queue).collect()
     }
 
     /// Gives the messages that have moved behind a correction in a FIFO queue their earlier

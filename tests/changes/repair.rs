@@ -205,8 +205,8 @@ impl Repair<'_> {
     }
 
     fn miscounted_messages(&self, queue: &str, after: &Observed) -> Option<String> {
-        let old = self.before.observed.sequences(queue);
-        let new = after.sequences(queue);
+        let old = self.before.observed.messages_of(queue);
+        let new = after.messages_of(queue);
         let name = self.before.new.scoped(queue);
         let actual = [(&new - &old).len(), (&old - &new).len()];
         let held: usize = (self.received.iter())

@@ -133,7 +133,7 @@ impl Run<'_> {
         });
 
         if let Some((queue, growth)) = growing {
-            self.limit_queue(queue, Some(before.sequences(queue).len() + growth / 2));
+            self.limit_queue(queue, Some(before.messages_of(queue).len() + growth / 2));
             self.operator.kill_when_waiting(line);
             self.limit_queue(queue, None);
         } else {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
-use millrace_model::catalog::TopicRoute;
+use millrace_model::catalog::{ChangeMember, TopicRoute};
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::EventRecord;
 use millrace_model::messaging::output::UNTOUCHED;
@@ -46,6 +46,8 @@ pub(super) struct TopicRedo<'r> {
     first: u64,
     /// The filters of the topic through which events can reach a member.
     reach: Reach,
+    /// Whether the change has altered the topic's schema, or another check of a publish.
+    edits_checks: bool,
     selector: Selector<'r>,
     today: Today<'r>,
     asynchronous: Vec<Asynchronous>,
@@ -90,7 +92,11 @@ impl<'r> TopicRedo<'r> {
             }
         }
 
+        let id = route.topic.admission_id();
+        let topic = scope.change().and_then(|change| change.members.get(&id));
+        let fields = topic.map(ChangeMember::fields).unwrap_or_default();
         Self {
+            edits_checks: fields.iter().any(|field| *field != "version"),
             rollout,
             scope,
             rights,
@@ -262,6 +268,12 @@ impl<'r> TopicRedo<'r> {
         };
         if !case.is_in_scope(self.scope) {
             return Ok(None);
+        }
+        if self.edits_checks && self.today.refuses(stored).await {
+            return Ok(Some(Difference {
+                left: [Left::Fails].into(),
+                ..Difference::default()
+            }));
         }
 
         let history = &self.scope.history;

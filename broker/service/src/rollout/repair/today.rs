@@ -81,6 +81,11 @@ impl<'t> Today<'t> {
         }
     }
 
+    /// Returns whether the topic's schema or another of its checks would refuse an event.
+    pub(super) async fn refuses(&self, input: &Input) -> bool {
+        self.rules.refusal(input.event.clone()).await.is_some()
+    }
+
     /// Plans `input` as a publish does, and as each stateless cursor that does not lag.
     /// `is_stored` says whether the topic retains the event in this form.
     pub(super) async fn plan(
@@ -90,7 +95,7 @@ impl<'t> Today<'t> {
         lags: impl Fn(SubscriptionId) -> bool,
     ) -> Result<Result<Planned, Left>, ServiceError> {
         // Consumers may rely on the schema in force, which an earlier event need not meet.
-        if self.rules.refusal(input.event.clone()).await.is_some() {
+        if self.refuses(input).await {
             return Ok(Err(Left::Fails));
         }
 
