@@ -119,7 +119,7 @@ fn plan_forms() -> impl TypedValueParser<Value = OutputForm> {
 #[command(after_help = "\
 Shows what the new routing would have done to recent events, by queue, and the fields that `apply`
 would change. It shows no secret and no value of an event. The policy `viewer` suffices for the
-fields; the impact also needs `topic:peek` and `plugin:use`.
+fields; the impact also needs `topic:peek`, `plugin:use` and `lookup:use`.
 
 Exit codes: 0 with or without changes, 1 the broker refuses a change, 2 the file is invalid, 3 a
 conflict, an objection or a version that was rolled back, 5 --check has found something.

@@ -27,12 +27,13 @@
 
   async function end() {
     const message = text.done(change.number)
-    await call('post', `/v1/changes/{change}/${action}`, {
+    const ended = await call('post', `/v1/changes/{change}/${action}`, {
       path: { change: change.number },
       body: { reason: reason || undefined },
       patience: COMPILING,
     })
-    told.say(message)
+    const trials = ended.interrupts?.map(({ number }) => changesText().interrupts(number)) ?? []
+    told.say([message, ...trials].join(' · '))
     onclose()
   }
 </script>

@@ -11,6 +11,7 @@ export const changes = {
   project: 'Project',
   opened: 'Started',
   ended: 'Ended',
+  interrupts: (number: number) => `That ended the trial of change ${number}`,
   waitsFor: 'Waits for the backlog of',
   difference: 'Difference',
   effects: { added: 'Added', changed: 'Changed: − old, + new', removed: 'Removed' } as Record<

@@ -10,6 +10,7 @@ export const changes: typeof en = {
   project: '项目',
   opened: '开始',
   ended: '结束',
+  interrupts: (number: number) => `变更 ${number} 的发布因此结束`,
   waitsFor: '等待处理完积压',
   difference: '差异',
   effects: { added: '新增', changed: '修改：− 旧，+ 新', removed: '移除' },
