@@ -145,6 +145,10 @@ impl Repair<'_> {
                 self.changes_the_admission && may_have_lost,
             ),
             (
+                "after_admission",
+                self.changes_the_admission && may_have_lost,
+            ),
+            (
                 "other_routing",
                 self.before.edited_from > Some(event) && event.is_multiple_of(TYPES),
             ),

@@ -6,6 +6,7 @@ pub mod backtest;
 pub(crate) mod candidate;
 pub mod change;
 pub mod deployment;
+mod hazard;
 pub mod impact;
 pub mod lookup_change;
 pub mod redo;

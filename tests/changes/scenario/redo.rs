@@ -26,6 +26,7 @@ impl Run<'_> {
             return Vec::new();
         };
         let line = self.redo_line(in_force);
+        let line = self.with_consents(line);
         let received = self.maybe_receive();
 
         let began = Instant::now();
@@ -83,6 +84,26 @@ impl Run<'_> {
         let needs_start = in_force == Side::New && self.pair.only_adds();
         let from = if needs_start { " --from 1" } else { "" };
         format!("redo {} --wait 120 --output json{from}", change["number"])
+    }
+
+    /// Adds the options that a redo asks for before it fills a later subscription, or deletes what
+    /// nothing replaces. The histories check what it does without them.
+    fn with_consents(&mut self, mut line: String) -> String {
+        let report = self.report_of(&format!("{line} --dry-run"));
+        if left(&report).contains_key("later_subscription") && !line.contains("--from") {
+            self.cover("a redo with --from");
+            line += " --from 1";
+        }
+
+        let report = self.report_of(&format!("{line} --dry-run"));
+        for row in rows(&report["queues"]) {
+            if !row["unreplaced"].is_null() {
+                self.cover("a queue with --destroy");
+                let queue = row["queue"].as_str().expect("a row names its queue");
+                line = format!("{line} --destroy queue/{queue}");
+            }
+        }
+        line
     }
 
     /// Runs a redo, and returns what a dry run and a real one have in common.

@@ -109,6 +109,17 @@ pub struct BlockReason {
     pub plugin: Option<String>,
 }
 
+impl BlockReason {
+    /// The code of a subscription whose plugins are slow.
+    pub const SLOW: &str = "plugin_slow";
+
+    /// Whether the cursor continues without a pause in spite of it.
+    #[must_use]
+    pub fn is_advisory(&self) -> bool {
+        self.code == Self::SLOW && self.plugin.is_none()
+    }
+}
+
 impl Cursor {
     /// Whether a replay of the events `from` to `to` would pass over an event that is still to be
     /// processed, in the replay in progress or after it.

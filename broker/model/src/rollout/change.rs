@@ -3,7 +3,6 @@
 //! A change has an old and a new *side*. The catalog shows the side in force, and each *member*
 //! holds its other side for as long as events can need it.
 
-mod hazard;
 mod member;
 mod redo;
 mod score;
@@ -19,11 +18,13 @@ use crate::config::canary::Canary;
 use crate::config::guard::Guard;
 use crate::config::routing::Routing;
 use crate::rollout::deployment::{Deploy, Mode};
+pub use crate::rollout::hazard::{
+    Failures, Hazards, OUTAGE_EVENTS_MIN, concerns_guard, is_accepted,
+};
 use crate::time::Timestamp;
-pub use hazard::{Hazards, OUTAGE_EVENTS_MIN, concerns_guard, is_accepted};
 pub use member::{MemberConfig, MemberName, Membership, OtherSide, Rules};
 pub use redo::{AdmissionChoice, ChangeRedo, ChangeRedoStep, ChangeRole, RedoneQueue};
-pub use score::{ChangeScore, ChangeScores, Failures, Trace, TracedDecision, TracedTopic};
+pub use score::{ChangeScore, ChangeScores, Trace, TracedDecision, TracedTopic};
 
 /// The routing before a change, or after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use crate::base::id::SubscriptionId;
 use crate::config::guard::Guard;
 use crate::observe::report::Counts;
-use crate::rollout::change::Hazards;
+use crate::rollout::hazard::Hazards;
 
 impl Guard {
     /// Whether there are enough events to judge by.

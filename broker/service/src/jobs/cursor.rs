@@ -24,7 +24,6 @@ use crate::context::idempotency::{Execution, Target};
 use crate::messaging::retained::SequenceRange;
 use crate::{CursorStatus, IdempotencyKey, Jobs, Principal, ServiceError, SubscriptionName};
 
-pub(crate) use pace::is_advisory;
 pub use state::{StateChange, StateChanged, StatePage};
 
 /// The parameters of a replay.

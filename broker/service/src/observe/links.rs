@@ -20,7 +20,6 @@ use tokio::time::timeout;
 use super::Observe;
 use crate::auth::access::Principal;
 use crate::base::error::ServiceError;
-use crate::jobs::cursor::is_advisory;
 use crate::{CursorStatus, Span};
 
 /// A group without a leader must not hold up the other counters.
@@ -254,7 +253,7 @@ impl Observe<'_> {
 /// What stops the subscription of a link. A full buffer is only a symptom.
 pub(super) fn cursor_error(cursor: &Cursor) -> Option<Cause> {
     let obstacle = cursor.obstacle.as_ref()?;
-    if obstacle.code == "queue_full" || is_advisory(obstacle) {
+    if obstacle.code == "queue_full" || obstacle.is_advisory() {
         return None;
     }
 

@@ -117,7 +117,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("DryRunBody.impact ImpactRequest.topic ImpactRequest.subscription ImpactRequest.last", Own("its backtest needs `topic:peek` and `plugin:use`, as any does")),
     ("deploy_admission promote_admission roll_back_admission TopicConfig.admission_canary get_admission_deployment list_admission_deployments show_admission_permissions", Own("they are the topic's `put` and `get`, with `plugin:use`")),
     ("open_change OpenChangeBody.members MemberBody.topic MemberBody.subscription MemberBody.config", Needs("queue:send", "POST", "/v1/changes", |_| json!({"members": [{"topic": "t", "subscription": "new", "config": {"to": {"queue": "pay"}}}]}))),
-    ("OpenChangeBody.after OpenChangeBody.project OpenChangeBody.reason ChangeReason.reason MemberBody.version MemberBody.record", Own("they are preconditions and labels, as a `PUT` has")),
+    ("OpenChangeBody.after OpenChangeBody.reviewed OpenChangeBody.project OpenChangeBody.reason ChangeReason.reason MemberBody.version MemberBody.record", Own("they are preconditions and labels, as a `PUT` has")),
     ("OpenChangeBody.rollout OpenChangeBody.hand_over CursorName.topic CursorName.subscription ChangeRollout.accept ChangeRollout.mode ChangeRollout.share_percent ChangeRollout.steps ChangeRollout.guard ChangeRollout.fallback ChangeRollout.step_seconds_max", Own("they choose between two sides that their author may write")),
     ("list_routing_changes get_change promote_change roll_back_change close_change", Own("they need rights on the members, see `catalog::projects::changes`")),
     ("Deploy.step_seconds_max Canary.step_seconds_max Canary.accept", Own("they shape the guard of a version that their author may deploy")),

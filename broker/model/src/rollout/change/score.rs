@@ -6,9 +6,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::Hazards;
 use crate::base::id::{Revision, SubscriptionId, TopicId};
 use crate::messaging::decision::Verdict;
+use crate::rollout::hazard::{Failures, Hazards};
 use crate::rollout::score::Score;
 
 /// The path of one event through one side.
@@ -46,31 +46,6 @@ pub struct TracedDecision {
     pub outcome: Verdict,
     /// The instructions that its plugins used.
     pub fuel: u64,
-}
-
-/// How the new side has done at one subscription or admission.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failures {
-    /// The events that reached it.
-    pub events: u64,
-    /// Those on which only the new side failed.
-    pub newly_failed: u64,
-}
-
-impl Failures {
-    /// Adds the counts of other events.
-    pub fn add(&mut self, other: Self) {
-        self.events += other.events;
-        self.newly_failed += other.newly_failed;
-    }
-
-    /// Counts one event.
-    pub fn count(&mut self, has_newly_failed: bool) {
-        self.events += 1;
-        if has_newly_failed {
-            self.newly_failed += 1;
-        }
-    }
 }
 
 /// The counters of one step of a trial, on one node or summed over all.

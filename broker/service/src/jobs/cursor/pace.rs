@@ -22,7 +22,7 @@ const SLOW_EVENT: Duration = Duration::from_millis(50);
 const SLOW_STEPS: u32 = 3;
 
 /// The codes of obstacles that limit the rate of a cursor, whatever its next event is.
-const SLOW: &str = "plugin_slow";
+const SLOW: &str = BlockReason::SLOW;
 const THROTTLED: &str = "plugin_overloaded";
 const BUSY: &str = "overloaded";
 
@@ -114,11 +114,6 @@ impl Pace {
             block_reason(SLOW, format!("plugins take more than {ms} ms per event"))
         })
     }
-}
-
-/// Returns whether the cursor continues without a pause in spite of this obstacle.
-pub(crate) fn is_advisory(block_reason: &BlockReason) -> bool {
-    block_reason.code == SLOW && block_reason.plugin.is_none()
 }
 
 /// Builds the obstacle of a cursor that has waited too long for a turn.

@@ -351,7 +351,7 @@ fn read_step_outcome(outcome: Outcome) -> Option<StepOutcome> {
 /// Returns the longest pause before a subscription retries after this obstacle.
 fn max_pause(block_reason: Option<&BlockReason>) -> Option<Duration> {
     let reason = block_reason?;
-    if pace::is_advisory(reason) {
+    if reason.is_advisory() {
         None
     } else if reason.plugin.is_some() {
         Some(PLUGIN_PAUSE_MAX)

@@ -74,6 +74,13 @@ impl<'a> Admissions<'a> {
         redone.any(|other| other.number == change.number)
     }
 
+    /// Returns whether the redo is that of an edit of this admission, and plugins that are no longer
+    /// in force have stored an event.
+    pub(super) fn is_stored_by_replaced(&self, acceptance: Acceptance) -> bool {
+        let storing = self.is_edited().then(|| self.storing(acceptance)).flatten();
+        storing.is_some_and(|stages| !stages.is_empty() && stages[..] != *self.in_force())
+    }
+
     /// Returns the admission that has stored an event, if that is known.
     fn storing(&self, acceptance: Acceptance) -> Option<Pipeline> {
         let open = self.changes.iter().find(|(change, _)| {

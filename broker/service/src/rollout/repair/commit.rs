@@ -415,6 +415,7 @@ fn count_left(left: Left, examined: &Examined, step: &mut ChangeRedoStep) {
             step.unknown
                 .add_described(UnknownReason::Forbidden, 1, detail);
         }
+        Left::Unrestored => step.unknown.add(UnknownReason::AfterAdmission, 1),
         Left::Unknown(UnknownReason::AfterAdmission) => {
             let detail = "events that the old admission has pseudonymized with a secret that a \
                           subscription would now apply again";

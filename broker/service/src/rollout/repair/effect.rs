@@ -34,6 +34,8 @@ pub(super) enum Left {
     Earlier,
     /// The subscription that should have got it has a successor.
     Renamed,
+    /// It looks right, but lacks whatever the admission that the change has replaced removed.
+    Unrestored,
     Unknown(UnknownReason),
 }
 
@@ -172,6 +174,11 @@ impl<'s> Selector<'s> {
         if self.admissions.would_hash_twice(acceptance, &corrected) {
             effect.altered.clear();
             effect.left = [Left::Unknown(UnknownReason::AfterAdmission)].into();
+        }
+
+        let looks_right = effect.altered.is_empty() && effect.left.is_empty();
+        if looks_right && self.admissions.is_stored_by_replaced(acceptance) {
+            effect.left.insert(Left::Unrestored);
         }
         Ok(effect)
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_model::base::unknown::UnknownReason;
-use millrace_model::catalog::{ChangeMember, TopicRoute};
+use millrace_model::catalog::TopicRoute;
 use millrace_model::log::delivered::RecordedDelivery;
 use millrace_model::log::query::EventRecord;
 use millrace_model::messaging::output::UNTOUCHED;
@@ -46,7 +46,8 @@ pub(super) struct TopicRedo<'r> {
     first: u64,
     /// The filters of the topic through which events can reach a member.
     reach: Reach,
-    /// Whether the change has altered the topic's schema, or another check of a publish.
+    /// Whether the change has altered the topic's schema or another of its checks, and not the
+    /// admission before them.
     edits_checks: bool,
     selector: Selector<'r>,
     today: Today<'r>,
@@ -94,9 +95,9 @@ impl<'r> TopicRedo<'r> {
 
         let id = route.topic.admission_id();
         let topic = scope.change().and_then(|change| change.members.get(&id));
-        let fields = topic.map(ChangeMember::fields).unwrap_or_default();
         Self {
-            edits_checks: fields.iter().any(|field| *field != "version"),
+            edits_checks: topic
+                .is_some_and(|topic| !topic.fields().is_empty() && topic.admissions().is_none()),
             rollout,
             scope,
             rights,

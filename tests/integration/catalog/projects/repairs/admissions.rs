@@ -68,7 +68,9 @@ fn the_redo_of_an_admission_corrects_the_events_that_it_alters() {
     );
 
     let results = redo(&project, "");
-    assert_unknown(&results, "other_admission", 1);
+    assert_unknown(&results, "after_admission", 2);
+    assert_eq!(results["unknown"][1]["reason"], "other_admission");
+    assert_eq!(results["unknown"][1]["count"], 1);
     follow(&project, &results, "rerun");
     await_ready(&client, [2, 1, 0]);
     assert_eq!(fields(&client, "b", "total"), json!([20]));

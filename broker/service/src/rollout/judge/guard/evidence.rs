@@ -13,7 +13,6 @@ use millrace_model::{Catalog, Feature, QueueId, SubscriptionId, Timestamp, Topic
 use super::{Evidence, name_of};
 use crate::Rollout;
 use crate::catalog::deployable::DeploymentTarget;
-use crate::jobs::cursor::is_advisory;
 use crate::messaging::plugin_state::{has_timers, is_stateful, is_stateful_on_a_side};
 
 /// A cursor whose group takes longer to respond counts as lagging.
@@ -155,7 +154,7 @@ impl Rollout<'_> {
             let status = status.ok()?.ok()?.ok()?;
 
             let obstacle = status.cursor.obstacle.as_ref();
-            let is_blocked = cursor.is_member && obstacle.is_some_and(|why| !is_advisory(why));
+            let is_blocked = cursor.is_member && obstacle.is_some_and(|why| !why.is_advisory());
             let owes_evidence =
                 cursor.gives_evidence && score.events_at(cursor.id) < terms.canary.guard.min_events;
             Some(status.cursor.next <= status.last && (is_blocked || owes_evidence))

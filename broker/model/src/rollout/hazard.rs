@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Failures;
 use crate::base::id::{QueueId, SubscriptionId, TopicId};
 use crate::messaging::output::byte_hash;
 
@@ -14,6 +13,31 @@ pub const OUTAGE_EVENTS_MIN: u64 = 20;
 const TYPE_EVENTS_MIN: u64 = 3;
 /// The most pairs of subscription and type that are counted.
 const TYPES_MAX: usize = 20_000;
+
+/// How the new side has done at one subscription or admission.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failures {
+    /// The events that reached it.
+    pub events: u64,
+    /// Those on which only the new side failed.
+    pub newly_failed: u64,
+}
+
+impl Failures {
+    /// Adds the counts of other events.
+    pub fn add(&mut self, other: Self) {
+        self.events += other.events;
+        self.newly_failed += other.newly_failed;
+    }
+
+    /// Counts one event.
+    pub fn count(&mut self, has_newly_failed: bool) {
+        self.events += 1;
+        if has_newly_failed {
+            self.newly_failed += 1;
+        }
+    }
+}
 
 /// Counts that reveal a complete outage of one path, even if it has a small share of the events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
