@@ -193,7 +193,7 @@ pub const CODES: &[Code] = &[
     code(409, "change_ended", "The change is no longer on trial.")
         .fix("`millrace changes NUMBER` shows its outcome."),
     code(409, "change_open", "A change on the same topics is on trial, or subscriptions still process its events.")
-        .fix("`millrace changes NUMBER` shows what it waits for. `millrace promote` or `millrace rollback` ends a trial."),
+        .fix("`millrace changes NUMBER` shows what it waits for. `millrace promote NUMBER` or `millrace rollback NUMBER` ends a trial. If you cannot see it, it is another team's: ask them or an administrator."),
     code(409, "change_superseded", "A member of the change was edited later, so a rollback would give a routing that nobody wrote, and a redo cannot tell whether it was a mistake or a fix. Or there is an objection to the rollback.")
         .fix("`millrace changes` lists the later changes. Roll back the latest, apply the routing that you want, or add the `--accept` that `detail` names. Give a redo `--mistake` or `--fix`."),
     code(409, "cluster_conflict", "The current cluster membership does not allow the change.")

@@ -65,8 +65,8 @@ impl CatalogEdit<'_> {
         for (position, write) in open.writes.iter().enumerate() {
             members.push(self.to_member(position, write, open.trial.is_some())?);
         }
-        self.note_writes(&open.writes);
         if let Some(reverted) = self.reverted_change(open, &members) {
+            self.note_writes(&open.writes);
             return self.revert(&reverted, open);
         }
 
@@ -80,18 +80,24 @@ impl CatalogEdit<'_> {
 
         let names = Vec::from_iter(members.iter().map(|member| &member.name));
         let entries = self.entry_topics(&names);
-        if let Some(judged) = open.clears_way {
+        if let Some(clearance) = open.clears_way {
             let topics = names.iter().map(|name| &name.topic);
             let obstacles = self.catalog.open_changes_before(topics);
             let reason = format!("it was in the way of change {}, a revert", change.number);
-            self.clear_way(&obstacles, judged, &reason)?;
+            if !self.clear_way(&obstacles, clearance, (change.number, &names), &reason)? {
+                return self.check_no_later_change(open, &entries);
+            }
         }
-        self.check_entries(&entries)?;
-        self.check_no_later_change(open, &entries)?;
 
         // A new cursor starts at this revision, and so has no event of the old side.
         change.cursors = self.affected_cursors(&names, &open.hand_over);
         change.is_open = open.trial.is_some() || !change.cursors.is_empty();
+        if change.is_open || open.clears_way.is_none() {
+            self.check_entries(&entries)?;
+        }
+        self.check_no_later_change(open, &entries)?;
+
+        self.note_writes(&open.writes);
         self.write_members(&change, members.iter().collect(), Source::Writes(open))?;
 
         change.entries = self.entry_topics(&names);
@@ -234,11 +240,14 @@ impl CatalogEdit<'_> {
                     return Err(before.refuse_undo(&obstacle));
                 }
                 self.reopen(&mut change, &names)?;
+                if !before.is_open {
+                    self.check_entries(&change.entries)?;
+                }
                 change.state = RolledBack;
                 source = Source::Record;
                 "rollback"
             }
-            (ChangeAction::Undo(judged), Promoted) => return self.undo(change, *judged),
+            (ChangeAction::Undo(clearance), Promoted) => return self.undo(change, *clearance),
             (ChangeAction::Close, Promoted | RolledBack) => {
                 self.close(before, &names);
                 return Ok(());

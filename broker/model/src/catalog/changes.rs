@@ -70,6 +70,8 @@ pub struct RoutingChange {
 /// The end of a trial that was in the way of a rollback or an urgent revert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Interruption {
+    /// The number of the change that was rolled back, or of the revert.
+    pub by: u64,
     /// Whether cursors could still have events of its new side, which then got the routing in force.
     pub cuts_backlog: bool,
 }
@@ -198,6 +200,14 @@ impl RoutingChange {
             return false;
         };
         terms.canary.is_shadow() || (terms.canary.fallback && self.latest.by.is_none())
+    }
+
+    /// Whether it was opened or has ended as a shadow, so that no event has its new side.
+    #[must_use]
+    pub fn is_unpromoted_shadow(&self) -> bool {
+        let terms = self.trial.as_ref().filter(|_| self.promoted.is_none());
+        let has_stepped = self.state == ChangeState::Running && self.latest != self.opened;
+        terms.is_some_and(|terms| terms.canary.is_shadow()) && !has_stepped
     }
 
     /// The state that it had at a revision; `None` before it was opened.

@@ -1,7 +1,7 @@
 //! What the way back from a promoted change restores, and what stands in it. All of this needs the
 //! whole catalog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Catalog, ChangeMember, RoutingChange, StoredMember};
@@ -10,7 +10,7 @@ use crate::base::id::SubscriptionId;
 use crate::base::name::Name;
 use crate::config::lookup::Pins;
 use crate::config::pipeline::PluginBinding;
-use crate::config::routing::Routing;
+use crate::config::routing::{DestinationRef, Routing};
 use crate::rollout::change::{ChangeState, MemberName, Rules};
 
 impl Catalog {
@@ -80,6 +80,15 @@ impl Catalog {
         changes
     }
 
+    /// Whether the way back of `members` can only be taken once `obstacle` has closed.
+    #[must_use]
+    pub fn needs_closing(&self, members: &[&MemberName], obstacle: &RoutingChange) -> bool {
+        let mut others = obstacle.members.values();
+        !obstacle.cursors.is_empty()
+            && (others.any(|other| members.contains(&&other.name))
+                || self.has_cursor_before(members.iter().copied()))
+    }
+
     /// The open changes whose sides the events on their way to these topics take.
     pub fn open_changes_before<'c>(
         &'c self,
@@ -90,6 +99,22 @@ impl Catalog {
         let open = routes.filter_map(|route| self.changes.open_at(route.topic.id));
         let distinct = BTreeMap::from_iter(open.map(|change| (change.opened.revision, change)));
         distinct.into_values().cloned().collect()
+    }
+
+    /// Whether an asynchronous subscription is one of these members, or leads to one. Only then do
+    /// they have a backlog, for which a change must stay open.
+    fn has_cursor_before<'c>(&'c self, members: impl Iterator<Item = &'c MemberName>) -> bool {
+        let members = BTreeSet::from_iter(members);
+        let entries = self.upstream(members.iter().map(|member| &member.topic));
+        let is_entry = |destination| matches!(destination, DestinationRef::Topic(topic) if entries.contains(topic));
+
+        let mut routes = entries.iter().filter_map(|name| self.topics.get(*name));
+        routes.any(|route| {
+            route.asynchronous_subscriptions().any(|cursor| {
+                members.contains(&MemberName::new(&route.topic.name, Some(&cursor.name)))
+                    || cursor.destinations_in_use().any(is_entry)
+            })
+        })
     }
 
     /// Whether each member goes back to what it was before its last change. A member is given by

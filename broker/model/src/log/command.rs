@@ -35,7 +35,7 @@ use crate::base::id::QueueId;
 pub use across::{Deliver, Delivered, OutboxItem, OutboxTarget, Receiver, RemoteTargets};
 pub use adopt::{Adopt, CatalogUpdate};
 pub use catalog::CatalogCommand;
-pub use change::{ChangeAction, MemberWrite, OpenChange, UpdateChange};
+pub use change::{ChangeAction, Clearance, MemberWrite, OpenChange, UpdateChange};
 pub use close::{Close, CloseIf};
 pub use conclude::{Concluded, EndTransaction};
 pub use correct::{CorrectEvents, EventCorrection, RedoNote, RestoreOrder, Withhold};

@@ -97,6 +97,11 @@ impl Hazards {
         totals(&self.losses, 1).filter(move |((_, queue), _)| sums[queue] >= OUTAGE_EVENTS_MIN)
     }
 
+    /// As [`Self::starved_queues`], however few the events are.
+    pub fn draining_queues(&self) -> impl Iterator<Item = ((TopicId, QueueId), u64)> {
+        totals(&self.losses, 1)
+    }
+
     /// The subscriptions that newly fail on all events of a type, with their number.
     pub fn failing_types(&self) -> impl Iterator<Item = (SubscriptionId, u64)> {
         totals(&self.types, TYPE_EVENTS_MIN).map(|((id, _), events)| (id, events))

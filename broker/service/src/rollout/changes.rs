@@ -131,7 +131,8 @@ impl Rollout<'_> {
                 action = Box::pin(self.judge_rollback(principal, &change, accept)).await?;
             }
 
-            let result = if change.is_self_contained && !matches!(action, ChangeAction::Undo(_)) {
+            let is_undo = matches!(action, ChangeAction::Undo(_));
+            let result = if change.is_self_contained && !is_undo {
                 Box::pin(self.end_self_contained(principal, &change, &action, reason.clone())).await
             } else {
                 self.commit_action(principal, &change, action, reason.clone())
@@ -141,7 +142,18 @@ impl Rollout<'_> {
                 Err(ServiceError::Refused(Refusal::PreconditionFailed(_)))
                     if attempt < ATTEMPTS_MAX => {}
                 Err(error) => return Err(error),
-                Ok(()) => break,
+                Ok(()) if !is_undo => break,
+                // It may only have ended the trials in its way.
+                Ok(()) => {
+                    let change = self.find_change(number).await?;
+                    if change.state == ChangeState::RolledBack {
+                        break;
+                    }
+                    if attempt >= ATTEMPTS_MAX {
+                        return Err(still_closing());
+                    }
+                    self.await_way(&change).await;
+                }
             }
         }
         self.change_status(principal, number).await
@@ -231,11 +243,9 @@ impl Rollout<'_> {
         let catalog = self.context.full_catalog();
         let attempts = catalog.attempts_before(&change).into_iter();
         let interrupted = catalog.changes.of(change.account).filter(|other| {
-            other.interruption.is_some()
-                && change.interruption.is_none()
-                && [&change.opened, &change.latest]
-                    .map(|step| step.revision)
-                    .contains(&other.latest.revision)
+            other
+                .interruption
+                .is_some_and(|interruption| interruption.by == number)
         });
         Ok(ChangeStatus {
             attempts: attempts.cloned().collect(),
@@ -472,6 +482,12 @@ fn check_reason(reason: Option<&str>) -> Result<(), ServiceError> {
 
 fn still_running(number: u64) -> ServiceError {
     let detail = format!("change {number} is on trial: promote it or roll it back first");
+    ServiceError::problem("", "change_open", detail)
+}
+
+fn still_closing() -> ServiceError {
+    let detail = "the trials in the way have ended, but their subscriptions still process events \
+                  of the new side: try again shortly";
     ServiceError::problem("", "change_open", detail)
 }
 

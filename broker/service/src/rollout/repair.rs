@@ -145,6 +145,13 @@ impl Rollout<'_> {
             }
             result.map(|()| step.results)
         };
-        self.messaging().in_scan_lane(work).await
+        let mut results = self.messaging().in_scan_lane(work).await?;
+
+        // A table on the path can be another team's.
+        let is_visible = |name: &str| self.auth().may_get(principal, Resource::Lookup(name));
+        results
+            .lookup_changes
+            .retain(|change| is_visible(&change.lookup));
+        Ok(results)
     }
 }

@@ -208,6 +208,26 @@ fn a_destination_that_came_between_an_event_and_the_fix_gets_no_history() {
 }
 
 #[test]
+fn the_redo_of_a_fix_includes_the_trial_of_the_mistake() {
+    let rest = "orders/rest: {unmatched: true, to: {queue: c}}";
+    for siblings in [&[][..], &[rest]] {
+        let file = |limit| routed(&[&[&*by_size(limit, ".")], siblings].concat());
+        let (broker, project) = Checkout::applied(&file(3));
+        let client = broker.client();
+        project.edit(&(file(9) + "rollout: {mode: canary, share_percent: 50}"));
+        project.run("apply --wait 0").exits(4);
+        for _ in 0..10 {
+            publish_kind(&client, "order", 6);
+        }
+        project.run("promote").ok();
+        force(&project, &file(3));
+
+        assert_eq!(redo(&project, "3 --fix")["unknown"], json!([]));
+        await_ready(&client, [40, 20, 0]);
+    }
+}
+
+#[test]
 fn after_a_second_attempt_a_bare_redo_takes_the_rolled_back_change() {
     let (broker, project) = Checkout::applied(&routed(&[&by_size(3, ".")]));
     let client = broker.client();

@@ -1,11 +1,13 @@
 //! A rollback needs only its own members unchanged, whatever other teams have done since.
 
+use std::time::Duration;
+
 use millrace_tests::{Broker, Client, assert_contains, assert_contains_all};
 use serde_json::json;
 
 use super::lookups::in_force;
 use super::{Checkout, publish_kind};
-use crate::scene::{audit, counter};
+use crate::scene::{audit, await_counter, counter};
 
 /// The team that forwards orders to the topic `next`, after `rule`.
 fn platform(rule: &str) -> String {
@@ -202,4 +204,71 @@ fn a_rollback_ends_a_trial_of_its_own_member() {
     assert_eq!(forwarding_rule(&client), ".");
     assert!(client.read("/v1/topics/orders/subscriptions/forward")["canary"].is_null());
     audit(&mut broker);
+}
+
+/// A change of `platform` is in force. Then `support` renames a cursor on the same topic in a
+/// canary, and its full queue holds nine events back. `run` is how the subscription of `platform` runs.
+fn with_backlog_in_the_way(run: &str) -> (Broker, Checkout, Checkout) {
+    let own_file = |field: &str| {
+        let rule = format!("jq: '.{field} = 1', to: {{queue: own}}{run}");
+        format!(
+            "project: platform\ntopics: {{orders: {{}}}}\nqueues: {{own: {{}}}}\n\
+             subscriptions: {{orders/forward: {{{rule}}}, orders/{field}: {{to: {{queue: own}}}}}}\n"
+        )
+    };
+    let other_file = |name: &str| {
+        format!(
+            "project: support\nqueues: {{cases: {{max_entries: 1}}}}\n\
+             rollout: {{mode: canary, share_percent: 100}}\n\
+             subscriptions: {{orders/{name}: {{run: from_events, to: {{queue: cases}}}}}}\n"
+        )
+    };
+    let (broker, own) = Checkout::applied(&own_file("good"));
+    let other = Checkout::new(broker.url(), &other_file("first"));
+    other.run("apply").ok();
+    own.edit(&own_file("bad"));
+    own.run("apply --now").ok();
+
+    other.edit(&other_file("second"));
+    other.run("apply --wait 0").exits(4);
+    publish_kind(&broker.client(), "order", 10);
+    (broker, own, other)
+}
+
+#[test]
+fn the_backlog_of_a_trial_in_the_way_keeps_its_side() {
+    let (mut broker, own, _other) = with_backlog_in_the_way("");
+    let client = broker.client();
+    assert_contains(&own.run("rollback 3").ok(), "ended the trial of change 4");
+
+    client.update("/v1/queues/cases", &json!({}));
+    await_counter(&client, "cases", "ready", 10, Duration::from_secs(60));
+    audit(&mut broker);
+}
+
+#[test]
+fn a_rollback_with_cursors_waits_for_the_backlog_of_a_trial_in_its_way() {
+    let (mut broker, own, _other) = with_backlog_in_the_way(", run: from_events");
+    let client = broker.client();
+    assert_contains(&own.run("rollback 3").exits(1).stderr, "--accept mixed");
+    assert_eq!(client.read("/v1/changes/4")["state"], "running");
+
+    client.update("/v1/queues/cases", &json!({}));
+    await_counter(&client, "cases", "ready", 10, Duration::from_secs(60));
+    assert_contains(&own.run("rollback 3").ok(), "ended the trial of change 4");
+    assert_eq!(forwarding_rule(&client), ".good = 1");
+    audit(&mut broker);
+}
+
+#[test]
+fn a_redo_counts_the_events_that_a_cut_backlog_has_lost() {
+    let (_broker, own, other) = with_backlog_in_the_way(", run: from_events");
+    assert_contains(
+        &own.run("rollback 3 --accept mixed").ok(),
+        "its owner should redo it",
+    );
+
+    let results = other.json("redo 4 --dry-run", 0);
+    assert_eq!(results["unknown"][0]["count"], 9, "{results}");
+    assert_contains(&results["ways_on"].to_string(), "--from");
 }

@@ -123,7 +123,6 @@ impl CatalogEdit<'_> {
 
         if !change.is_open {
             change.entries = self.entry_topics(members);
-            self.check_entries(&change.entries)?;
         }
         self.add_cursors(change, members);
         Ok(())

@@ -1,11 +1,11 @@
-//! Rollbacks and urgent reverts that the service has judged. They end the open changes in their
-//! way, in their own revision.
+//! Rollbacks and urgent reverts that the service has judged. They end the trials in their way.
 
 use std::sync::Arc;
 
+use millrace_model::Refusal;
 use millrace_model::catalog::{ChangeMember, Interruption, RoutingChange};
-use millrace_model::rollout::change::ChangeState;
-use millrace_model::{Refusal, Revision};
+use millrace_model::log::command::Clearance;
+use millrace_model::rollout::change::{ChangeState, MemberName};
 
 use super::members::{MemberPut, Source, cause};
 use crate::catalog::CatalogEdit;
@@ -15,10 +15,10 @@ impl CatalogEdit<'_> {
     pub(super) fn undo(
         &mut self,
         mut change: RoutingChange,
-        judged: Revision,
+        clearance: Clearance,
     ) -> Result<(), Refusal> {
         let is_news = |other: &Arc<RoutingChange>| {
-            other.promoted > Some(judged) && self.catalog.share_a_path(&change, other)
+            other.promoted > Some(clearance.judged) && self.catalog.share_a_path(&change, other)
         };
         if self.catalog.changes.of(change.account).any(is_news) {
             return Err(Refusal::PreconditionFailed(None));
@@ -31,7 +31,10 @@ impl CatalogEdit<'_> {
             "it was in the way of the rollback of change {}",
             change.number
         );
-        self.clear_way(&obstacles, judged, &reason)?;
+        let names = Vec::from_iter(members.values().map(|member| &member.name));
+        if !self.clear_way(&obstacles, clearance, (change.number, &names), &reason)? {
+            return Ok(());
+        }
 
         change.state = ChangeState::RolledBack;
         self.note_change(&change, "rollback");
@@ -43,8 +46,10 @@ impl CatalogEdit<'_> {
             return Ok(());
         }
 
-        let names = Vec::from_iter(members.values().map(|member| &member.name));
         self.reopen(&mut change, &names)?;
+        if !change.is_open && !change.cursors.is_empty() {
+            self.check_entries(&change.entries)?;
+        }
         self.carry_out_with(change, &members, Source::Record)
     }
 
@@ -68,42 +73,59 @@ impl CatalogEdit<'_> {
             .map(drop)
     }
 
-    /// Rolls back the trials among `obstacles`, and closes all of them. A deployment on trial ends
-    /// with the next write of its subscription.
+    /// Rolls back the trials among `obstacles`, for the way back of a change and its members.
+    /// Returns whether that is free now. A deployment on trial ends with the next write of its
+    /// subscription.
     pub(super) fn clear_way(
         &mut self,
         obstacles: &[Arc<RoutingChange>],
-        judged: Revision,
+        clearance: Clearance,
+        (by, members): (u64, &[&MemberName]),
         reason: &str,
-    ) -> Result<(), Refusal> {
-        for obstacle in obstacles {
-            if obstacle.opened.revision > judged || obstacle.promoted > Some(judged) {
-                return Err(Refusal::PreconditionFailed(None));
-            }
+    ) -> Result<bool, Refusal> {
+        let judged = Some(clearance.judged);
+        let is_news =
+            |other: &Arc<RoutingChange>| Some(other.opened.revision).max(other.promoted) > judged;
+        if obstacles.iter().any(is_news) {
+            return Err(Refusal::PreconditionFailed(None));
+        }
+
+        let (deployments, changes): (Vec<_>, Vec<_>) = obstacles
+            .iter()
+            .partition(|obstacle| obstacle.is_self_contained);
+        let mut is_free = true;
+        for obstacle in changes {
+            let must_close = self.catalog.needs_closing(members, obstacle);
+            let has_backlog = must_close && !obstacle.is_unpromoted_shadow();
+            let cuts_backlog = has_backlog && clearance.cuts_backlogs;
 
             let mut ended = RoutingChange::clone(obstacle);
-            if let Some(terms) = obstacle.running_trial() {
-                ended.state = ChangeState::RolledBack;
-                ended.latest = self.transition(Some(reason.to_owned()));
-                ended.interruption = Some(Interruption {
-                    cuts_backlog: !terms.canary.is_shadow() && !obstacle.cursors.is_empty(),
-                });
-                self.note_change(&ended, "rollback");
-            }
-
-            if ended.is_self_contained {
-                ended.is_open = false;
-                self.store_change(ended);
-                continue;
-            }
             if obstacle.state == ChangeState::Running {
+                self.interrupt(&mut ended, Interruption { by, cuts_backlog }, reason);
                 self.carry_out(ended.clone(), Source::OtherSide)?;
             }
-            if !ended.cursors.is_empty() {
+            if has_backlog && !cuts_backlog {
+                is_free = false;
+            } else if must_close {
                 let names = Vec::from_iter(obstacle.members.values().map(|member| &member.name));
                 self.close(&ended, &names);
             }
         }
-        Ok(())
+
+        for deployment in deployments.into_iter().filter(|_| is_free) {
+            let mut ended = RoutingChange::clone(deployment);
+            let cuts_backlog = false;
+            self.interrupt(&mut ended, Interruption { by, cuts_backlog }, reason);
+            ended.is_open = false;
+            self.store_change(ended);
+        }
+        Ok(is_free)
+    }
+
+    fn interrupt(&mut self, trial: &mut RoutingChange, interruption: Interruption, reason: &str) {
+        trial.state = ChangeState::RolledBack;
+        trial.latest = self.transition(Some(reason.to_owned()));
+        trial.interruption = Some(interruption);
+        self.note_change(trial, "rollback");
     }
 }

@@ -31,10 +31,9 @@ pub struct OpenChange {
     pub hand_over: Vec<MemberName>,
     /// The data groups that a new topic may be placed in; empty when there is only one.
     pub among: Vec<GroupId>,
-    /// For an urgent revert, the revision at which the open changes in its way were judged. It ends
-    /// them. Needs [`crate::Feature::Guards`].
+    /// Set for an urgent revert. Needs [`crate::Feature::Guards`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub clears_way: Option<Revision>,
+    pub clears_way: Option<Clearance>,
 }
 
 /// One resource on the new side. Its settings apart from the rules apply to both sides at once.
@@ -79,6 +78,18 @@ pub enum ChangeAction {
     /// The other side is released. Cursors give their remaining events to the side in force.
     Close,
     /// As `RollBack` of a promoted change, but it needs only its own members unchanged, and ends the
-    /// open changes in its way. That was judged at this revision. Needs [`crate::Feature::Guards`].
-    Undo(Revision),
+    /// trials in its way. Needs [`crate::Feature::Guards`].
+    Undo(Clearance),
+}
+
+/// The leave to end the trials in the way of a rollback or revert.
+///
+/// A trial's backlog keeps its side. If the way back has cursors too, it needs the entry topics for
+/// itself. The command then only ends the trials, and must be repeated once they have closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Clearance {
+    /// The revision at which the way was judged.
+    pub judged: Revision,
+    /// Whether to give the backlogs the routing in force, instead of waiting for them.
+    pub cuts_backlogs: bool,
 }

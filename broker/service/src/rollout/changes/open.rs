@@ -7,14 +7,15 @@ use std::time::Duration;
 use millrace_model::catalog::{Movable, ProjectRecord};
 use millrace_model::config::canary::accept_problems;
 use millrace_model::config::routing::{DestinationRef, Routing};
-use millrace_model::log::command::{CatalogCommand, Expect, MemberWrite, OpenChange};
+use millrace_model::log::command::{CatalogCommand, Clearance, Expect, MemberWrite, OpenChange};
 use millrace_model::rollout::change::{MemberConfig, MemberName, TrialOptions, TrialTerms};
 use millrace_model::{Catalog, Feature, Name, Revision, limit};
 
 use super::terms::TrialSettings;
-use super::{ChangeStatus, check_reason};
+use super::{ChangeStatus, check_reason, still_closing};
 use crate::auth::access::Action;
 use crate::base::feature::check_feature;
+use crate::rollout::judge::review::way_back::MIXED;
 use crate::{Principal, Rollout, ServiceError};
 
 /// How long a request waits for new queues to move to their topics. The controller does the rest.
@@ -174,20 +175,22 @@ impl Rollout<'_> {
             (revisions.contains(&revision) && change.interruption.is_none())
                 .then_some(change.number)
         });
-        let number = number.ok_or_else(|| ServiceError::bug("an opened change is kept"))?;
+        let number = number.ok_or_else(|| match clears_way {
+            Some(_) => still_closing(),
+            None => ServiceError::bug("an opened change is kept"),
+        })?;
 
         let _ = tokio::time::timeout(GATHER_MAX, Box::pin(self.gather(added, topics))).await;
         self.change_status(principal, number).await
     }
 
-    /// Checks that a switch is a revert, and may end the open changes in its way. Returns the
-    /// revision at which that held.
+    /// Checks that a switch is a revert, and may end the trials in its way.
     async fn judge_urgent(
         self,
         writes: &[MemberWrite],
         is_trial: bool,
         accept: &[String],
-    ) -> Result<Revision, ServiceError> {
+    ) -> Result<Clearance, ServiceError> {
         let account = self.context.account();
         let catalog = self.context.full_catalog();
         check_feature(&catalog, Feature::Guards, "`urgent`")?;
@@ -228,9 +231,14 @@ impl Rollout<'_> {
                 || !open.members.values().all(|member| is_member(&member.name))
         });
 
-        let objections = self.objections_to_ending(&obstacles).await?;
+        let names = Vec::from_iter(members.iter().map(|(name, ..)| name));
+        let objections = self.objections_to_ending(&names, &obstacles).await?;
+        let cuts_backlogs = objections.has(MIXED);
         objections.check(accept, "change_open", "the revert waits")?;
-        Ok(catalog.revision)
+        Ok(Clearance {
+            judged: catalog.revision,
+            cuts_backlogs,
+        })
     }
 
     /// Places queues as the puts of single subscriptions would.

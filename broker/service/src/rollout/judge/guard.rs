@@ -35,6 +35,8 @@ pub(in crate::rollout) struct Evidence {
     awaits_timer: bool,
     /// Why the step must not pass although its percentages hold.
     total_loss: Option<String>,
+    /// Whether a queue has lost all of its events, but too few to tell.
+    may_be_outage: bool,
 }
 
 impl Evidence {
@@ -54,6 +56,7 @@ impl Evidence {
             behind = self.behind.len(),
             awaits_timer = self.awaits_timer,
             total_loss = self.total_loss,
+            may_be_outage = self.may_be_outage,
             ?decision,
             "a guard has judged a step"
         );
@@ -73,9 +76,9 @@ impl Evidence {
             return Some(GuardDecision::RollBack(reason));
         }
 
-        // Without a time limit, waiting for a member that gets few events might never end.
-        let awaits_member =
-            limit.is_some() && self.members_below(guard.min_events).next().is_some();
+        // Without a time limit, waiting for a path that gets few events might never end.
+        let is_thin = self.members_below(guard.min_events).next().is_some() || self.may_be_outage;
+        let awaits_member = limit.is_some() && !is_overdue && is_thin;
         let has_lasted = guard
             .seconds
             .is_some_and(|least| self.seconds >= least.into());
@@ -86,9 +89,10 @@ impl Evidence {
             // A rarely reached subscription that fails must first have had enough events.
             && self.worst_failing(&guard).is_none();
         if has_lasted && is_proven {
+            let seconds = guard.seconds.max(limit.filter(|_| is_overdue)).unwrap_or(0);
             return Some(match &self.total_loss {
                 Some(reason) => GuardDecision::RollBack(reason.clone()),
-                None => GuardDecision::Promote(self.summary(overall.events, describe)),
+                None => GuardDecision::Promote(self.summary(seconds, overall.events, describe)),
             });
         }
 
@@ -137,11 +141,13 @@ impl Evidence {
     }
 
     /// Gives the reason for passing a step.
-    fn summary(&self, events: u64, describe: impl Fn(SubscriptionId) -> String) -> String {
-        let held = format!(
-            "the guard held for {} seconds and {events} events",
-            self.seconds
-        );
+    fn summary(
+        &self,
+        seconds: u32,
+        events: u64,
+        describe: impl Fn(SubscriptionId) -> String,
+    ) -> String {
+        let held = format!("the guard held for {seconds} seconds and {events} events");
         let unchecked = Vec::from_iter(self.members_below(1));
         if unchecked.is_empty() {
             return held;
@@ -202,6 +208,7 @@ mod tests {
             behind: Vec::new(),
             awaits_timer: false,
             total_loss: None,
+            may_be_outage: false,
         }
     }
 
@@ -292,6 +299,15 @@ mod tests {
         assert_eq!(verdict(default_step(10_000, 20), 1), "fails");
         assert_eq!(verdict(default_step(10_000, 3), 60), "waits");
         assert_eq!(verdict(default_step(10_000, 3), 150), "fails");
+    }
+
+    #[test]
+    fn a_queue_that_has_lost_all_of_a_few_events_holds_the_step_until_its_limit() {
+        for (seconds, expected) in [(149, "waits"), (150, "passes")] {
+            let mut evidence = default_step(10_000, 0);
+            evidence.may_be_outage = true;
+            assert_eq!(verdict(evidence, seconds), expected);
+        }
     }
 
     #[test]

@@ -147,7 +147,9 @@ impl<'a> Admissions<'a> {
         let is_altered = readmitted.altered.is_some() || readmitted.is_refused;
         readmitted.is_undecided = choice.is_none()
             && !is_original
-            && (is_altered || self.is_stored_by_mistake(published.acceptance, storing.as_ref()));
+            && (is_altered
+                || self.is_stored_by_replaced(published.acceptance)
+                || self.is_stored_by_mistake(published.acceptance, storing.as_ref()));
         Ok(readmitted)
     }
 

@@ -354,8 +354,15 @@ impl<'s> Selector<'s> {
         let mut candidates = bad.differing(good);
         candidates.extend(judge.got.differing(good));
 
-        // A rename alters no delivery.
-        candidates = &candidates - &bad.handed_over(good);
+        // A rename alters no delivery, unless a cut backlog has left the event with neither name.
+        let renamed = bad.handed_over(good);
+        if renamed
+            .iter()
+            .any(|index| !judge.got.of(*index).messages.is_empty())
+            || judge.mistake.bad_side == Side::Old
+        {
+            candidates = &candidates - &renamed;
+        }
         if judge.mistake.bad_side == Side::New {
             return candidates;
         }

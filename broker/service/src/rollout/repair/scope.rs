@@ -65,7 +65,7 @@ impl Mistake {
         if change.state == ChangeState::Promoted {
             mistake.editions = editions(history, &indexes);
             match bad_side {
-                Side::Old => mistake.find_start(),
+                Side::Old => mistake.find_start(history),
                 Side::New => mistake.find_end(history),
             }
         }
@@ -73,7 +73,7 @@ impl Mistake {
     }
 
     /// The old side of a fix has lasted at most since the members were right, or were created.
-    fn find_start(&mut self) {
+    fn find_start(&mut self, history: &History) {
         let opened = self.change.opened.revision;
         self.editions.retain(|(began, _)| *began < opened);
 
@@ -91,7 +91,12 @@ impl Mistake {
         if let Some(index) = last_other {
             self.follows_good_side = is_right(&self.editions[index].1);
             self.editions.drain(..=index);
-            self.period.start = self.editions.first().map_or(opened, |(began, _)| *began);
+
+            // A mistake gets its first events on trial.
+            let began = self.editions.first().map_or(opened, |(began, _)| *began);
+            let timelines = self.bad.iter().map(|(index, _)| &history.timelines[*index]);
+            let tried = timelines.map(|timeline| timeline.tried_since(began));
+            self.period.start = tried.min().unwrap_or(began);
         }
     }
 

@@ -201,7 +201,7 @@ impl ChangeStatus {
         let line = |trial: &InterruptedTrial| {
             let backlog = if trial.cuts_backlog {
                 "; events that its asynchronous subscriptions had yet to process get the routing \
-                 in force"
+                 in force, so its owner should redo it"
             } else {
                 ""
             };

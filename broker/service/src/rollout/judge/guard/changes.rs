@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use millrace_model::catalog::RoutingChange;
+use millrace_model::catalog::{ChangeCursor, RoutingChange};
 use millrace_model::log::command::ChangeAction;
 use millrace_model::rollout::change::{Acceptance, MemberName};
 use millrace_model::{Query, Refusal, Revision, SubscriptionId};
+use tokio::time::Instant;
 
 use super::GuardDecision;
 use super::evidence::CURSOR_WAIT;
@@ -22,6 +23,9 @@ use crate::{Leadership, Principal, Rollout, ServiceError, Stop, Supervisor, Task
 
 /// How often an open change is examined.
 const INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a rollback waits for the backlog of a change in its way.
+const DRAIN_WAIT: Duration = Duration::from_secs(4);
 
 impl Rollout<'_> {
     /// Drives the open changes while this node leads the catalog, and keeps their metrics.
@@ -102,6 +106,44 @@ impl Rollout<'_> {
         let cursors = cursors.into_iter().map(|(_, cursor)| cursor).zip(results);
         let lagging = cursors.filter(|(_, result)| !matches!(result, Ok(Ok(true))));
         lagging.map(|(cursor, _)| cursor.name.clone()).collect()
+    }
+
+    /// Returns whether the cursors of an open change pass the events that they have now in a few
+    /// seconds.
+    pub(in crate::rollout) async fn drains_soon(self, change: &RoutingChange) -> bool {
+        let catalog = self.context.full_catalog();
+        let drains = async |(id, cursor): (&SubscriptionId, &ChangeCursor)| {
+            let route = catalog.topics.get(&cursor.name.topic)?;
+            let mut goal = None;
+            loop {
+                let status = self.messaging().cursor_of(route.topic.group, *id).await;
+                // The cursor of a deleted subscription holds nothing.
+                let status = status.ok()?.ok()?;
+                if status.cursor.next > *goal.get_or_insert(status.last) {
+                    return Some(());
+                }
+                tokio::time::sleep(INTERVAL / 5).await;
+            }
+        };
+        let all = join_all(change.cursors.iter().map(drains));
+        tokio::time::timeout(DRAIN_WAIT, all).await.is_ok()
+    }
+
+    /// Waits a few seconds for the changes that were in the way of a rollback to close.
+    pub(in crate::rollout) async fn await_way(self, change: &RoutingChange) {
+        let names = Vec::from_iter(change.members.values().map(|member| &member.name));
+        let is_blocked = || {
+            let catalog = self.context.full_catalog();
+            let obstacles = catalog.changes_in_the_way(change);
+            obstacles
+                .iter()
+                .any(|obstacle| catalog.needs_closing(&names, obstacle))
+        };
+
+        let deadline = Instant::now() + DRAIN_WAIT;
+        while is_blocked() && Instant::now() < deadline {
+            tokio::time::sleep(INTERVAL / 5).await;
+        }
     }
 
     /// Returns whether a cursor is past all events that were accepted before `revision`.

@@ -83,6 +83,13 @@ impl Rollout<'_> {
             awaits_timer: terms.canary.share_percent == 100
                 && lacks_timer(&catalog, change, &score),
             total_loss: total_loss(&catalog, terms, &score.hazards, is_still_fed),
+            may_be_outage: outage(
+                &catalog,
+                terms,
+                score.hazards.draining_queues(),
+                is_still_fed,
+            )
+            .is_some(),
             terms: terms.clone(),
             members,
             score,
@@ -127,6 +134,13 @@ impl Rollout<'_> {
             seconds: self.seconds_since(deployment.at),
             behind: self.cursors_behind(cursors.collect(), &terms, &score).await,
             total_loss: total_loss(&catalog, &terms, &score.hazards, is_still_fed),
+            may_be_outage: outage(
+                &catalog,
+                &terms,
+                score.hazards.draining_queues(),
+                is_still_fed,
+            )
+            .is_some(),
             members: vec![target.id()],
             awaits_timer,
             terms,
@@ -242,12 +256,21 @@ fn total_loss(
         }
     }
 
-    hazards
-        .starved_queues()
-        .find_map(|((entry, queue), events)| {
-            let full_name = &catalog.queue(queue)?.name;
-            let name = full_name.short(full_name.account().unwrap_or_default());
-            let is_outage = objects("outage", name.as_str()) && is_still_fed(entry, queue);
-            is_outage.then(|| format!("queue \"{name}\" lost all {events} events"))
-        })
+    outage(catalog, terms, hazards.starved_queues(), is_still_fed)
+}
+
+/// Describes the first of these total losses of queues that is neither meant nor accepted.
+fn outage(
+    catalog: &Catalog,
+    terms: &TrialTerms,
+    mut losses: impl Iterator<Item = ((TopicId, QueueId), u64)>,
+    is_still_fed: impl Fn(TopicId, QueueId) -> bool,
+) -> Option<String> {
+    losses.find_map(|((entry, queue), events)| {
+        let full_name = &catalog.queue(queue)?.name;
+        let name = full_name.short(full_name.account().unwrap_or_default());
+        let is_outage =
+            !is_accepted(&terms.accept, &format!("outage:{name}")) && is_still_fed(entry, queue);
+        is_outage.then(|| format!("queue \"{name}\" lost all {events} events"))
+    })
 }

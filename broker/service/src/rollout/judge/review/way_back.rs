@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use millrace_model::base::unknown::UnknownReason;
 use millrace_model::catalog::{ChangeMember, RoutingChange};
-use millrace_model::log::command::ChangeAction;
+use millrace_model::log::command::{ChangeAction, Clearance};
 use millrace_model::rollout::backtest::BacktestReport;
-use millrace_model::rollout::change::{ChangeState, TrialTerms, is_accepted};
+use millrace_model::rollout::change::{ChangeState, MemberName, TrialTerms, is_accepted};
 use millrace_model::rollout::review::{ReviewRequest, ReviewedMember, RolloutOptions};
 use millrace_model::{Catalog, Feature, SubscriptionId};
 
@@ -20,11 +20,18 @@ use crate::{Principal, Rollout, ServiceError};
 /// A refusal names this many objections.
 const NAMED_MAX: usize = 5;
 
+/// The objection to cutting a backlog short.
+pub(in crate::rollout) const MIXED: &str = "mixed";
+
 /// Reasons not to go on, each with the word that accepts it.
 #[derive(Default)]
 pub(in crate::rollout) struct Objections(Vec<(String, String)>);
 
 impl Objections {
+    pub(in crate::rollout) fn has(&self, word: &str) -> bool {
+        self.0.iter().any(|(_, own)| own == word)
+    }
+
     /// Refuses with `code` unless all are accepted. `subject` says what does not happen.
     pub(in crate::rollout) fn check(
         mut self,
@@ -71,47 +78,54 @@ impl Rollout<'_> {
             change.refuse_undo(&self.auth().redact_names(principal, &obstacle, None))
         })?;
         obstacles.extend(unnumbered_trials(&catalog, change));
-        let mut objections = self.objections_to_ending(&obstacles).await?;
+        let names = Vec::from_iter(change.members.values().map(|member| &member.name));
+        let mut objections = self.objections_to_ending(&names, &obstacles).await?;
 
         if catalog.has_later_routing(change) {
             let judging = self.objections_to_undoing(principal, change, members);
             objections.0.extend(Box::pin(judging).await?.0);
         }
 
+        let cuts_backlogs = objections.has(MIXED);
         let subject = format!("change {} is not rolled back", change.number);
         objections.check(accept, "change_superseded", &subject)?;
-        Ok(ChangeAction::Undo(catalog.revision))
+        Ok(ChangeAction::Undo(Clearance {
+            judged: catalog.revision,
+            cuts_backlogs,
+        }))
     }
 
-    /// Objects to ending a trial that already removes fields, and to cutting short a backlog.
+    /// Objects to ending a trial that already removes fields, and to a backlog that the way back of
+    /// `members` cannot wait for.
     pub(in crate::rollout) async fn objections_to_ending(
         self,
+        members: &[&MemberName],
         obstacles: &[Arc<RoutingChange>],
     ) -> Result<Objections, ServiceError> {
+        let catalog = self.context.full_catalog();
         let mut objections = Objections::default();
-        for obstacle in obstacles {
+        for obstacle in obstacles
+            .iter()
+            .filter(|obstacle| !obstacle.is_unpromoted_shadow())
+        {
             let title = match obstacle.number {
                 0 => "a deployment".to_owned(),
                 number => format!("change {number}"),
             };
 
-            match obstacle.running_trial() {
-                Some(terms) if terms.canary.is_shadow() => {}
-                Some(_) if self.removes_fields(obstacle).await? => {
-                    let why = format!(
-                        "that ends the trial of {title}, and events get back the fields that it \
-                         removes"
-                    );
-                    objections.0.push((why, "exposed".to_owned()));
-                }
-                None if !self.lagging_cursors(obstacle).await.is_empty() => {
-                    let why = format!(
-                        "subscriptions still process events from before the end of {title}, which \
-                         would get a part of each routing"
-                    );
-                    objections.0.push((why, "mixed".to_owned()));
-                }
-                _ => {}
+            if obstacle.state == ChangeState::Running && self.removes_fields(obstacle).await? {
+                let why = format!(
+                    "that ends the trial of {title}, and events get back the fields that it removes"
+                );
+                objections.0.push((why, "exposed".to_owned()));
+            }
+            if catalog.needs_closing(members, obstacle) && !self.drains_soon(obstacle).await {
+                let why = format!(
+                    "{title} is in the way, and its asynchronous subscriptions are behind. Their \
+                     backlog would get a part of each routing, which can lose, repeat or expose \
+                     events, so better let them catch up"
+                );
+                objections.0.push((why, MIXED.to_owned()));
             }
         }
         Ok(objections)

@@ -293,6 +293,25 @@ impl Timeline {
         }
     }
 
+    /// Returns the revision since which the version that took over at `promoted` has had events.
+    pub(in super::super) fn tried_since(&self, promoted: Revision) -> Revision {
+        let mut changes = self.changes.iter().map(|(change, _)| change);
+        if let Some(change) = changes.find(|change| change.promoted == Some(promoted)) {
+            return change.opened.revision;
+        }
+
+        let version = self.lasting(promoted);
+        let earlier = self.spans.iter().rev();
+        let trials = earlier
+            .skip_while(|span| span.revisions.start >= promoted)
+            .take_while(|span| {
+                span.canary
+                    .as_ref()
+                    .is_some_and(|(_, tried)| Some(*tried) == version)
+            });
+        trials.last().map_or(promoted, |span| span.revisions.start)
+    }
+
     pub(in super::super) fn present(&self) -> Option<usize> {
         let last = self.spans.last()?;
         last.in_force.filter(|_| last.revisions.end == NEVER)
