@@ -261,14 +261,15 @@ fn a_rollback_with_cursors_waits_for_the_backlog_of_a_trial_in_its_way() {
 }
 
 #[test]
-fn a_redo_counts_the_events_that_a_cut_backlog_has_lost() {
-    let (_broker, own, other) = with_backlog_in_the_way(", run: from_events");
+fn a_redo_sends_the_events_that_a_cut_backlog_has_lost() {
+    let (broker, own, other) = with_backlog_in_the_way(", run: from_events");
     assert_contains(
         &own.run("rollback 3 --accept mixed").ok(),
         "its owner should redo it",
     );
 
-    let results = other.json("redo 4 --dry-run", 0);
-    assert_eq!(results["unknown"][0]["count"], 9, "{results}");
-    assert_contains(&results["ways_on"].to_string(), "--from");
+    let client = broker.client();
+    client.update("/v1/queues/cases", &json!({}));
+    other.run("redo 4").ok();
+    assert_eq!(counter(&client, "cases", "ready"), 10);
 }

@@ -286,7 +286,7 @@ impl<'s> Selector<'s> {
 
         let mut wrong = BTreeSet::new();
         let mut lacks_delivery = false;
-        for subscription in self.candidates(basis, judge, effect) {
+        for subscription in self.candidates(replay, basis, judge, effect) {
             if !replay.has_decided(subscription, [&sides.bad, judge.got], &sides.good) {
                 continue;
             }
@@ -346,6 +346,7 @@ impl<'s> Selector<'s> {
     /// Returns the subscriptions whose output may be the result of the mistake.
     fn candidates(
         &self,
+        replay: &Replay<'_>,
         basis: &Routing,
         judge: &Judge<'_>,
         effect: &mut Effect,
@@ -356,9 +357,7 @@ impl<'s> Selector<'s> {
 
         // A rename alters no delivery, unless a cut backlog has left the event with neither name.
         let renamed = bad.handed_over(good);
-        if renamed
-            .iter()
-            .any(|index| !judge.got.of(*index).messages.is_empty())
+        if renamed.iter().any(|index| replay.has_delivered(*index))
             || judge.mistake.bad_side == Side::Old
         {
             candidates = &candidates - &renamed;

@@ -144,6 +144,11 @@ impl Replay<'_> {
         earlier.any(|first| history.leads_to(*first, subscription))
     }
 
+    /// Returns whether the record has a message of a subscription.
+    pub(super) fn has_delivered(&self, subscription: usize) -> bool {
+        !self.recorded.of(subscription).messages.is_empty()
+    }
+
     /// Takes the record for what the routing did.
     pub(super) fn trust_record(&mut self) {
         if self.of_other_moments.is_empty() {
