@@ -273,3 +273,41 @@ fn a_redo_sends_the_events_that_a_cut_backlog_has_lost() {
     other.run("redo 4").ok();
     assert_eq!(counter(&client, "cases", "ready"), 10);
 }
+
+#[test]
+fn a_redo_counts_the_events_that_a_cut_backlog_has_exposed() {
+    let own_file = |field: &str| {
+        format!(
+            "project: platform\nqueues: {{own: {{}}}}\nsubscriptions: {{\
+             orders/{field}: {{run: from_events, to: {{queue: own}}}}, \
+             orders/forward: {{jq: '.{field} = 1', to: {{queue: own}}}}}}\n"
+        )
+    };
+    let other_file = |admission: &str, rule: &str| {
+        format!(
+            "project: support\ntopics: {{orders: {{admission: {{jq: '{admission}'}}}}}}\n\
+             queues: {{cases: {{max_entries: 1}}}}\nrollout: {{mode: canary, share_percent: 100}}\n\
+             subscriptions: {{orders/read: {{run: from_events, jq: '{rule}', to: {{queue: cases}}}}}}\n"
+        )
+    };
+    let (broker, other) = Checkout::applied(&other_file("del(.card)", "."));
+    let client = broker.client();
+    let own = Checkout::new(broker.url(), &own_file("good"));
+    own.run("apply").ok();
+    own.edit(&own_file("bad"));
+    own.run("apply --now").ok();
+    other.edit(&other_file(".", "del(.card)"));
+    other.run("apply --wait 0").exits(4);
+    publish_kind(&client, "order", 10);
+    await_counter(&client, "cases", "ready", 1, Duration::from_secs(60));
+
+    own.run("rollback 3 --accept mixed --accept exposed").ok();
+    client.update("/v1/queues/cases", &json!({}));
+    await_counter(&client, "cases", "ready", 10, Duration::from_secs(60));
+
+    let results = other.json("redo 4 --admission rerun", 0);
+    assert_contains(&results["ways_on"].to_string(), "--from");
+    other.run("redo 4 --admission rerun --from 1").ok();
+    let messages = client.read("/v1/queues/cases/messages").to_string();
+    assert!(!messages.contains("4111"), "{messages}");
+}

@@ -110,8 +110,11 @@ impl<'c> Comparer<'c> {
     fn account_for_unmet(self, unmet: &[usize], parts: &mut [Part]) -> Option<Left> {
         let unreplaced = Some(Left::Unknown(UnknownReason::Unreplaced));
         let scope = self.reader.scope;
-        if scope.renews_all() || !unmet.iter().any(|index| scope.has_successor(*index)) {
-            let is_explained = unmet.is_empty() || parts.iter().any(|part| part.held == unreplaced);
+        let has_successor = |index: &usize| scope.has_successor(*index);
+        if scope.renews_all() || !unmet.iter().any(has_successor) {
+            // With `from`, a successor takes part in the redo.
+            let is_explained =
+                unmet.iter().all(has_successor) || parts.iter().any(|part| part.held == unreplaced);
             return (!is_explained).then_some(Left::Unknown(UnknownReason::OtherRouting));
         }
 

@@ -301,6 +301,15 @@ impl<'s> Selector<'s> {
                     lacks_delivery |= judge.is_short(subscription);
                     self.leave_for_from(effect, UnknownReason::Edited);
                 }
+                // Without its successor, the members in force only seem to do the same.
+                Verdict::Right
+                    if self.scope.has_successor(subscription) && judge.is_missed(subscription) =>
+                {
+                    wrong.extend([subscription]);
+                }
+                Verdict::Right if judge.is_mixture(subscription) => {
+                    self.leave_for_from(effect, UnknownReason::Edited);
+                }
                 Verdict::Right => {}
             }
         }

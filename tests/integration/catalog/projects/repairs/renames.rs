@@ -58,10 +58,30 @@ fn half_of_a_move_is_not_redone_when_its_other_subscription_is_gone() {
         await_ready(&client, [6, 0, 0]);
         if successor.is_some() {
             assert!(!results["ways_on"].to_string().contains("--destroy"));
-            follow(&project, &results, "--from");
+            assert_eq!(follow(&project, &results, "--from")["unknown"], json!([]));
             await_ready(&client, [4, 2, 0]);
         }
     }
+}
+
+#[test]
+fn a_redo_counts_what_a_renamed_subscription_has_left_to_an_unmatched_one() {
+    let file = |name: &str, kind: &str| {
+        let taking =
+            format!("orders/{name}: {{filter: {{match: {{type: [{kind}]}}}}, to: {{queue: b}}}}");
+        routed(&[&taking, "orders/rest: {unmatched: true, to: {queue: a}}"])
+    };
+    let (broker, project) = Checkout::applied(&file("large", "order"));
+    let client = broker.client();
+    force(&project, &file("large", "ordr"));
+    publish_kind(&client, "order", 3);
+    project.run("rollback").ok();
+    force(&project, &file("huge", "order"));
+
+    let results = redo(&project, "2");
+    assert_unknown(&results, "other_routing", 3);
+    follow(&project, &results, "--from");
+    await_ready(&client, [0, 3, 0]);
 }
 
 #[test]

@@ -32,6 +32,19 @@ impl Judge<'_> {
         got.messages.len() < good.messages.len()
     }
 
+    /// Returns whether the mistake has kept a subscription from sending a message.
+    pub(super) fn is_missed(&self, subscription: usize) -> bool {
+        let Sides { bad, good } = self.sides;
+        self.is_short(subscription) && bad.of(subscription) != good.of(subscription)
+    }
+
+    /// Returns whether a cut backlog may have given an output that neither side has.
+    pub(super) fn is_mixture(&self, subscription: usize) -> bool {
+        let interruption = self.mistake.change.interruption;
+        interruption.is_some_and(|interruption| interruption.cuts_backlog)
+            && self.got.of(subscription) != self.sides.good.of(subscription)
+    }
+
     /// `exists` says whether the subscription is in the routing in force.
     pub(super) fn verdict(&self, subscription: usize, exists: bool) -> Verdict {
         let Sides { bad, good } = self.sides;
