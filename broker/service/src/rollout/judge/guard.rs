@@ -76,18 +76,13 @@ impl Evidence {
             return Some(GuardDecision::RollBack(reason));
         }
 
-        // Without a time limit, waiting for a path that gets few events might never end.
-        let is_thin = self.members_below(guard.min_events).next().is_some() || self.may_be_outage;
-        let awaits_member = limit.is_some() && !is_overdue && is_thin;
         let has_lasted = guard
             .seconds
             .is_some_and(|least| self.seconds >= least.into());
         let is_proven = guard.is_proven_by(&overall)
             && self.behind.is_empty()
-            && !awaits_member
             && !self.awaits_timer
-            // A rarely reached subscription that fails must first have had enough events.
-            && self.worst_failing(&guard).is_none();
+            && (is_overdue || !self.awaits_events(&guard));
         if has_lasted && is_proven {
             let seconds = guard.seconds.max(limit.filter(|_| is_overdue)).unwrap_or(0);
             return Some(match &self.total_loss {
@@ -98,6 +93,24 @@ impl Evidence {
 
         (self.seconds >= SECONDS_MAX.into())
             .then(|| GuardDecision::RollBack("it was not promoted within a week".to_owned()))
+    }
+
+    /// Returns whether a path has had too few events for the step to pass before its time limit.
+    fn awaits_events(&self, guard: &Guard) -> bool {
+        let has_thin_member = self.members_below(guard.min_events).next().is_some();
+        if self.terms.step_seconds_max.is_some() && (has_thin_member || self.may_be_outage) {
+            return true;
+        }
+
+        // Without a limit the wait might never end, so only a path that looks bad holds the step.
+        let on_any_events = Guard {
+            min_events: 1,
+            ..guard.clone()
+        };
+        let mut members = self.score.members.values();
+        self.worst_failing(guard).is_some()
+            || members.any(|score| on_any_events.broken_by(score).is_some())
+            || (has_thin_member && self.may_be_outage)
     }
 
     /// Says which limit is exceeded. Each also applies to single subscriptions, so that busy ones
@@ -307,6 +320,20 @@ mod tests {
             let mut evidence = default_step(10_000, 0);
             evidence.may_be_outage = true;
             assert_eq!(verdict(evidence, seconds), expected);
+        }
+    }
+
+    #[test]
+    fn a_member_that_drifts_on_its_few_events_holds_the_step() {
+        for (events, expected) in [(19, "waits"), (20, "fails")] {
+            let mut evidence = deployment(&json!({"seconds": 1, "drift_percent": 5}), 10_000, 0);
+            let drifting = Score {
+                events,
+                drifted: events,
+                ..Score::default()
+            };
+            evidence.score.members.insert(SubscriptionId(2), drifting);
+            assert_eq!(verdict(evidence, 9), expected);
         }
     }
 
