@@ -140,7 +140,7 @@ impl Client {
         };
 
         let status = rollout
-            .update_change(CLIENT, newest.number, action, None)
+            .update_change(CLIENT, newest.number, action, None, &[])
             .await?;
         self.scene.log(format!(
             "change {}: {:?}",
@@ -170,6 +170,7 @@ impl Client {
             trial,
             hand_over: Vec::new(),
             among: Vec::new(),
+            clears_way: None,
         }));
 
         let proposal = Proposal::bare(Command::from(open));
