@@ -71,8 +71,8 @@ impl Observed {
     }
 
     /// Gives the messages that have moved behind a correction in a FIFO queue their earlier
-    /// sequences, so that they count as untouched. Any other message that was replaced with an equal
-    /// one keeps its new sequence.
+    /// sequences, so that they count as untouched. Any other message that was replaced with an
+    /// equal one keeps its new sequence.
     pub(crate) fn without_moves(&self, before: &Self, routing: &Routing) -> Self {
         let (old, new) = (
             BTreeSet::from_iter(&before.messages),

@@ -72,7 +72,8 @@ pub struct RoutingChange {
 pub struct Interruption {
     /// The number of the change that was rolled back, or of the revert.
     pub by: u64,
-    /// Whether cursors could still have events of its new side, which then got the routing in force.
+    /// Whether cursors could still have events of its new side, which then got the routing in
+    /// force.
     pub cuts_backlog: bool,
 }
 

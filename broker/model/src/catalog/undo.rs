@@ -1,5 +1,5 @@
-//! What the way back from a promoted change restores, and what stands in it. All of this needs the
-//! whole catalog.
+//! Computes what the rollback of a promoted change restores, and which changes block it. All
+//! functions need the whole catalog.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,7 +80,7 @@ impl Catalog {
         changes
     }
 
-    /// Whether the way back of `members` can only be taken once `obstacle` has closed.
+    /// Whether `obstacle` must close before `members` can be rolled back.
     #[must_use]
     pub fn needs_closing(&self, members: &[&MemberName], obstacle: &RoutingChange) -> bool {
         let mut others = obstacle.members.values();
@@ -89,7 +89,7 @@ impl Catalog {
                 || self.has_cursor_before(members.iter().copied()))
     }
 
-    /// The open changes whose sides the events on their way to these topics take.
+    /// The open changes on these topics, and on all topics that lead to them.
     pub fn open_changes_before<'c>(
         &'c self,
         topics: impl Iterator<Item = &'c Name>,
@@ -106,7 +106,10 @@ impl Catalog {
     fn has_cursor_before<'c>(&'c self, members: impl Iterator<Item = &'c MemberName>) -> bool {
         let members = BTreeSet::from_iter(members);
         let entries = self.upstream(members.iter().map(|member| &member.topic));
-        let is_entry = |destination| matches!(destination, DestinationRef::Topic(topic) if entries.contains(topic));
+        let is_entry = |destination| match destination {
+            DestinationRef::Topic(topic) => entries.contains(topic),
+            DestinationRef::Queue(_) => false,
+        };
 
         let mut routes = entries.iter().filter_map(|name| self.topics.get(*name));
         routes.any(|route| {
@@ -137,7 +140,7 @@ impl Catalog {
         }
 
         members.all(|(name, old, new)| {
-            // A push of a table does not make the revert of an earlier edit another change.
+            // Ignore table pushes since the last edit: undoing that edit is still a revert.
             let undoes_edit = last_edits.get(name).is_some_and(|edit| {
                 differ_only_in_pins(edit.new.as_ref(), old)
                     && differ_only_in_pins(edit.old.as_ref(), new)

@@ -207,13 +207,15 @@ fn a_rollback_ends_a_trial_of_its_own_member() {
 }
 
 /// A change of `platform` is in force. Then `support` renames a cursor on the same topic in a
-/// canary, and its full queue holds nine events back. `run` is how the subscription of `platform` runs.
+/// canary, and its full queue holds nine events back. `run` is how the subscription of `platform`
+/// runs.
 fn with_backlog_in_the_way(run: &str) -> (Broker, Checkout, Checkout) {
     let own_file = |field: &str| {
         let rule = format!("jq: '.{field} = 1', to: {{queue: own}}{run}");
         format!(
             "project: platform\ntopics: {{orders: {{}}}}\nqueues: {{own: {{}}}}\n\
-             subscriptions: {{orders/forward: {{{rule}}}, orders/{field}: {{to: {{queue: own}}}}}}\n"
+             subscriptions: {{orders/forward: {{{rule}}}, \
+             orders/{field}: {{to: {{queue: own}}}}}}\n"
         )
     };
     let other_file = |name: &str| {
@@ -287,7 +289,8 @@ fn a_redo_counts_the_events_that_a_cut_backlog_has_exposed() {
         format!(
             "project: support\ntopics: {{orders: {{admission: {{jq: '{admission}'}}}}}}\n\
              queues: {{cases: {{max_entries: 1}}}}\nrollout: {{mode: canary, share_percent: 100}}\n\
-             subscriptions: {{orders/read: {{run: from_events, jq: '{rule}', to: {{queue: cases}}}}}}\n"
+             subscriptions: {{orders/read: \
+             {{run: from_events, jq: '{rule}', to: {{queue: cases}}}}}}\n"
         )
     };
     let (broker, other) = Checkout::applied(&other_file("del(.card)", "."));

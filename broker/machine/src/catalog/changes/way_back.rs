@@ -73,8 +73,8 @@ impl CatalogEdit<'_> {
             .map(drop)
     }
 
-    /// Rolls back the trials among `obstacles`, for the way back of a change and its members.
-    /// Returns whether that is free now. A deployment on trial ends with the next write of its
+    /// Rolls back the trials among `obstacles`, which block the change `by`. Returns false if that
+    /// change must still wait for a backlog. A deployment on trial ends with the next write of its
     /// subscription.
     pub(super) fn clear_way(
         &mut self,

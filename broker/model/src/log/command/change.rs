@@ -77,19 +77,20 @@ pub enum ChangeAction {
     RollBack,
     /// The other side is released. Cursors give their remaining events to the side in force.
     Close,
-    /// As `RollBack` of a promoted change, but it needs only its own members unchanged, and ends the
-    /// trials in its way. Needs [`crate::Feature::Guards`].
+    /// As `RollBack` of a promoted change, but it needs only its own members unchanged, and ends
+    /// the trials in its way. Needs [`crate::Feature::Guards`].
     Undo(Clearance),
 }
 
-/// The leave to end the trials in the way of a rollback or revert.
+/// Allows a rollback or revert to end the trials that block it.
 ///
-/// A trial's backlog keeps its side. If the way back has cursors too, it needs the entry topics for
-/// itself. The command then only ends the trials, and must be repeated once they have closed.
+/// An ended trial stays open until its backlog is processed. A topic can have only one open change,
+/// so a rollback that has cursors of its own must wait: the command then only ends the trials, and
+/// is repeated once they have closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clearance {
-    /// The revision at which the way was judged.
+    /// The revision at which the service checked for objections.
     pub judged: Revision,
-    /// Whether to give the backlogs the routing in force, instead of waiting for them.
+    /// If set, the trials are closed at once, and their unprocessed events use the current routing.
     pub cuts_backlogs: bool,
 }

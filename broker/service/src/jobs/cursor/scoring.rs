@@ -58,7 +58,7 @@ impl Jobs<'_> {
             return Ok(());
         };
 
-        // A changed version need not fit the timers of the other one.
+        // A changed version may be unable to handle timers that the other one has set.
         let id = inputs.subscription.id;
         let is_shadow = is_shadow(change);
         if (slice.are_timers && change.members.contains_key(&id))

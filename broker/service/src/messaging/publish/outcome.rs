@@ -92,7 +92,8 @@ impl EventOutcome {
         }
     }
 
-    /// Adds the traced plan of a cursor. It parks an event for which a publish would be refused.
+    /// Adds the plan of an asynchronous subscription. A rejection counts as its failure, because it
+    /// parks the event instead of refusing the publish.
     pub(crate) fn add_cursor_plan(&mut self, id: SubscriptionId, plan: &Plan, stored: &Bytes) {
         match plan.rejection {
             None => self.add_plan(plan, stored),

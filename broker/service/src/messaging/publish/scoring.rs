@@ -54,7 +54,7 @@ impl<'s> MemberScorer<'s> {
                 [old, new].map(|side| side.fuel.get(id).copied().unwrap_or(0)),
             );
 
-            // An admission is behind every message, so the score of the whole change is its own.
+            // An admission affects every message, so the overall score already has its drift.
             if may_drift && member.name.subscription.is_some() {
                 let queues = self.queues.entry(*id);
                 let queues =

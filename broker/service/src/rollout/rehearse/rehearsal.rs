@@ -237,8 +237,8 @@ impl Rehearsal {
         timers.min_by(|(_, one), (_, other)| one.id.cmp(&other.id))
     }
 
-    /// Fires a timer, and returns its stored event and plan. Unless it `renews`, the timers that it sets
-    /// are dropped, so that a rehearsal ends.
+    /// Fires a timer, and returns its stored event and plan. Unless it `renews`, the timers that it
+    /// sets are dropped, so that a rehearsal ends.
     async fn fire(
         &mut self,
         topic: &Name,

@@ -74,8 +74,8 @@ impl<'a> Admissions<'a> {
         redone.any(|other| other.number == change.number)
     }
 
-    /// Returns whether the redo is that of an edit of this admission, and plugins that are no longer
-    /// in force have stored an event.
+    /// Returns whether the redo is that of an edit of this admission, and plugins that are no
+    /// longer in force have stored an event.
     pub(super) fn is_stored_by_replaced(&self, acceptance: Acceptance) -> bool {
         let storing = self.is_edited().then(|| self.storing(acceptance)).flatten();
         storing.is_some_and(|stages| !stages.is_empty() && stages[..] != *self.in_force())

@@ -375,7 +375,7 @@ impl<'s> Selector<'s> {
             return candidates;
         }
 
-        // A fix says nothing about the time before one of its members existed.
+        // Skip members that were created after the event: the fix does not apply to it there.
         let mut younger = judge.mistake.bad.clone();
         younger.retain(|(member, version)| version.is_some() && basis.version(*member).is_none());
         let is_behind_younger = |subscription: &usize| {

@@ -20,7 +20,7 @@ const RESERVE_DIVISOR: u64 = 5;
 /// How long a queue must have had no publish or receive until a redo fills it, in milliseconds.
 const UNUSED_MS: u64 = 30_000;
 
-/// How long new messages may take to show in their account's usage, in milliseconds.
+/// The maximum delay until an account's usage includes new messages, in milliseconds.
 const USAGE_LAG_MS: u64 = 5_000;
 
 impl Skipped {

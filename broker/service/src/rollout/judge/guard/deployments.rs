@@ -1,4 +1,5 @@
-//! Raises, promotes or rolls back deployments automatically, according to their guards.
+//! Applies the decisions of the guard to deployments: the next canary step, a promotion or a
+//! rollback.
 //!
 //! This runs on the leader of the catalog, using the scores that all nodes have counted since they
 //! started. The command names the version of the subscription or topic, so a deployment ends only

@@ -108,7 +108,7 @@ impl Rollout<'_> {
         let catalog = self.context.full_catalog();
 
         let mut score = self.catalog().score(target.on_trial()).await?;
-        // Before that format, only some nodes count them, and no deployment can accept them.
+        // Before format 7, older nodes do not count total losses, and `accept` cannot be stored.
         if !catalog.has(Feature::Guards) {
             score.hazards = Hazards::default();
         }

@@ -1,5 +1,4 @@
-//! Judges a rollback that later changes or open trials would otherwise prevent, and the way of an
-//! urgent revert.
+//! Checks a rollback or urgent revert against later changes and open trials.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,8 +94,8 @@ impl Rollout<'_> {
         }))
     }
 
-    /// Objects to ending a trial that already removes fields, and to a backlog that the way back of
-    /// `members` cannot wait for.
+    /// Objects if a blocking trial already removes fields, or has a backlog that is too long to
+    /// wait for.
     pub(in crate::rollout) async fn objections_to_ending(
         self,
         members: &[&MemberName],
@@ -131,7 +130,8 @@ impl Rollout<'_> {
         Ok(objections)
     }
 
-    /// The trial can be another team's, so this runs with the broker's rights and tells no more.
+    /// The trial can be another team's, so this uses the broker's rights and returns only yes or
+    /// no.
     async fn removes_fields(self, trial: &RoutingChange) -> Result<bool, ServiceError> {
         let sides = Arc::new(Sides::of_change(&self.context.full_catalog(), trial));
         let tally = Box::pin(self.compare_sides(Principal::BROKER, &sides, None, None)).await?;
@@ -139,7 +139,7 @@ impl Rollout<'_> {
         Ok(reports.any(removes_field))
     }
 
-    /// Judges the way from the routing in force to the old side, as a plan would.
+    /// Compares the current routing with the old side, as a plan would.
     async fn objections_to_undoing(
         self,
         principal: Principal,

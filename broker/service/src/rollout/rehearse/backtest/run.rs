@@ -356,7 +356,8 @@ impl Rollout<'_> {
     }
 }
 
-/// Compares the events of a page, which ends before the sequence `end`, and the timers between them.
+/// Compares the events of a page, which ends before the sequence `end`, and the timers between
+/// them.
 async fn compare_events(
     versions: &mut Versions,
     retained: &[Retained],

@@ -1,4 +1,4 @@
-//! Rehearses the two versions of a backtest, on catalogs that differ only in them.
+//! Runs the current and the new version of a backtest, each in its own copy of the catalog.
 
 use std::sync::Arc;
 

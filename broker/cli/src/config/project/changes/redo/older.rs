@@ -35,7 +35,13 @@ impl RedoArgs {
              neither order nor due times. {ADVICE}"
         ));
 
-        let request = |dry_run: bool| json!({"from": self.from, "dry_run": dry_run, "include_consumed": self.include_consumed});
+        let request = |dry_run: bool| {
+            json!({
+                "from": self.from,
+                "dry_run": dry_run,
+                "include_consumed": self.include_consumed,
+            })
+        };
         let change: ChangeStatus = client.get_as(unit::endpoint(number)).await?;
         if !self.dry_run && change.state != ChangeState::RolledBack {
             let mut predicted = Results::default();
