@@ -177,17 +177,7 @@ impl Clocks {
     }
 
     fn variables(&self, node: u64) -> Vec<(String, String)> {
-        let file = self.file(node).display().to_string();
-        let preload = faketime::library().display().to_string();
-        let variables = [
-            ("LD_PRELOAD", preload.as_str()),
-            ("FAKETIME_TIMESTAMP_FILE", &file),
-            ("FAKETIME_NO_CACHE", "1"),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-            ("DONT_FAKE_MONOTONIC", "1"),
-        ];
-        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-        variables.into_iter().map(owned).collect()
+        faketime::environment_from(&self.file(node))
     }
 }
 

@@ -48,6 +48,7 @@ mod table;
 mod trial;
 mod upgrade;
 mod verdict;
+mod wrong_clocks;
 
 use parking_lot::{Mutex, MutexGuard};
 

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use crate::damage::{mirror, write_until_snapshot};
 use crate::trial::CrashRun;
+use crate::wrong_clocks::{restart_with_clocks, set_clock};
 use crate::{alone, deadlines, seed};
 
 const PATIENT: u64 = 3;
@@ -76,6 +77,30 @@ sicknesses! {
         finding: ("nodes_cut_off", "nodes 1 and 3 cannot reach each other"),
         needed: &[2],
         cure: |trial| trial.cluster.hosts().heal(),
+    };
+    a_clock_ahead: Sickness {
+        name: "sick: clock ahead",
+        setting: Setting::default,
+        begin: |trial| start_with_clock(trial, 5 * 86_400),
+        finding: ("clock_offset", "node 3 is 5 days ahead of"),
+        needed: &[],
+        cure: |trial| set_clock(trial.cluster.node(PATIENT), 0),
+    };
+    a_clock_behind: Sickness {
+        name: "sick: clock behind",
+        setting: Setting::default,
+        begin: |trial| start_with_clock(trial, -8 * 3_600),
+        finding: ("clock_offset", "node 3 is 8 h behind"),
+        needed: &[],
+        cure: |trial| set_clock(trial.cluster.node(PATIENT), 0),
+    };
+    a_corrected_clock: Sickness {
+        name: "sick: corrected clock",
+        setting: Setting::default,
+        begin: correct_all_clocks,
+        finding: ("group_time_offset", "8 h ahead of"),
+        needed: &[],
+        cure: |trial| _ = trial.cluster.command(WITNESS, &["sync-time"]).ok(),
     };
     an_older_copy_of_the_data: Sickness {
         name: "sick: rolled back",
@@ -242,6 +267,21 @@ fn cut_link(trial: &mut CrashRun) -> Lasting {
                 .then_some(())
         });
     trial.heals();
+    Box::new(())
+}
+
+fn start_with_clock(trial: &mut CrashRun, seconds: i64) -> Lasting {
+    restart_with_clocks(&mut trial.cluster, &[(PATIENT, seconds)]);
+    trial.heals();
+    Box::new(())
+}
+
+fn correct_all_clocks(trial: &mut CrashRun) -> Lasting {
+    restart_with_clocks(&mut trial.cluster, &[1, 2, 3].map(|node| (node, 8 * 3_600)));
+    trial.heals();
+    for node in 1..=3 {
+        set_clock(trial.cluster.node(node), 0);
+    }
     Box::new(())
 }
 

@@ -1,6 +1,6 @@
 //! Fault injection. Nodes stop, or crash and lose or tear unsynced writes, and then restart. Links
 //! slow down or are cut: one way, singly or in a ring. Disks fill up, slow down and flip bits.
-//! Clocks are skewed, and leadership is transferred.
+//! Clocks are skewed, or are days off at a start, and leadership is transferred.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -32,6 +32,9 @@ const MOVE_MS: u64 = 300;
 /// The maximum clock skew.
 const SKEW_MS_MAX: u64 = 20_000;
 
+/// The errors of a clock at a start. A day ends the retention of topics, and five that of queues.
+const WRONG_CLOCK_HOURS: [i64; 4] = [-120, -8, 30, 120];
+
 /// Injects faults, and ends them when they are due.
 pub(crate) struct Nemesis {
     scene: Rc<SimulationState>,
@@ -45,6 +48,8 @@ pub(crate) struct Nemesis {
     crawling: Option<(u64, u64)>,
     /// The one node whose old records get damaged, so that each has a good copy.
     rotting: Option<u64>,
+    /// The one node that may start with a wrong clock, so that the others are a majority.
+    mistimed: Option<u64>,
     /// When each full disk gets free space again.
     full: BTreeMap<u64, u64>,
     latency: Duration,
@@ -65,6 +70,7 @@ impl Nemesis {
             slow_until: None,
             crawling: None,
             rotting: None,
+            mistimed: None,
             full: BTreeMap::new(),
             latency,
             hosts: (1..=scene.nodes).collect(),
@@ -180,10 +186,25 @@ impl Nemesis {
                 .stopping
                 .borrow_mut()
                 .retain(|other| *other != node);
+            if !peace {
+                self.mistime(node);
+            }
             simulation::revive(node);
             self.scene.log(format!("node {node} starts"));
             sim.bounce(host(node).as_str());
         }
+    }
+
+    /// Sometimes sets the clock of a node that is about to start hours or days wrong.
+    fn mistime(&mut self, node: u64) {
+        if self.scene.nodes < 3 || percent(50) || *self.mistimed.get_or_insert(node) != node {
+            return;
+        }
+        let choice = usize::try_from(below(WRONG_CLOCK_HOURS.len() as u64)).unwrap();
+        let hours = WRONG_CLOCK_HOURS[choice];
+        self.scene
+            .log(format!("the clock of node {node} is {hours} h off"));
+        simulation::set_skew(node, hours * 3_600_000);
     }
 
     /// Frees space on the full disks whose fault has ended.

@@ -106,7 +106,7 @@ pub(crate) async fn run(scene: Rc<SimulationState>, node: u64) {
         .borrow_mut()
         .insert(node, Arc::downgrade(&cluster));
 
-    let service = service::start(&cluster, node);
+    let service = service::start(&cluster);
     let client = || Client {
         scene: Rc::clone(&scene),
         cluster: Arc::clone(&cluster),

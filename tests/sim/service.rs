@@ -40,9 +40,10 @@ use crate::redos;
 use crate::resources::{CORRECTED, SUBSCRIPTION, TOPIC, TWO};
 use crate::scene::{Phase, Published, scene};
 
-/// Creates the service for one start of `node`.
-pub(crate) fn start(cluster: &Arc<Cluster>, node: u64) -> Service {
-    let now = move || Timestamp(simulation::time_of_day_ms(node));
+/// Creates the service for one start of a node.
+pub(crate) fn start(cluster: &Arc<Cluster>) -> Service {
+    let timekeeper = Arc::clone(cluster);
+    let now = move || timekeeper.time_of_day();
     let mut secret = [0; 32];
     secret[..8].copy_from_slice(&simulation::random().to_le_bytes());
     Service::new(

@@ -225,6 +225,7 @@ fn operating() -> Vec<Route> {
         delete("/v1/cluster/members/{node}/drain", "cancel_drain", placement::cancel_drain).always_admitted().returns::<ClusterPlan>(200).errors(REMOVE),
         post("/v1/cluster/move", "move_queue", moving::start).always_admitted().takes::<MoveBody>(true).returns::<MoveAnswer<'_>>(200).returns::<MoveAnswer<'_>>(202).errors(WRITE_ERRORS),
         delete("/v1/cluster/hold", "end_hold", members::end_hold).always_admitted().returns_nothing(204).errors(REMOVE),
+        post("/v1/cluster/sync-time", "sync_time", members::sync_time).always_admitted().returns::<members::SyncedTime>(200).errors(MEMBERS),
         post("/v1/cluster/backup", "take_backup", backup::take).always_admitted().returns_bytes().errors(READ),
         post("/v1/dry-run", "dry_run", |call| dry_run::run(call, router())).takes::<DryRunBody<'_>>(true).returns::<DryRunResponse>(200).errors(DRY_RUN),
         get("/", "get_front_page", front::show).returns_text(front::FORMS).returns_nothing(307).errors(LOOK),

@@ -29,7 +29,7 @@ use millrace_model::rollout::change::{ChangeScore, ChangeScores};
 use millrace_model::rollout::score::{DeploymentId, Score};
 use millrace_model::{
     BoxFuture, ClusterAdmin, Fault, GroupId, NodeReports, QueueId, ReplicatedLog, Revision,
-    TopicId, Unavailable,
+    Timestamp, TopicId, Unavailable,
 };
 use millrace_transport::Listener;
 use prometheus_client::registry::Registry;
@@ -246,6 +246,10 @@ impl Cluster {
                 .spawn(formation::together(node, membership));
         }
 
+        // A single node is its own majority, and need not wait for a poll.
+        let (_, voters) = self.node.meta().members().await?;
+        self.node.compare_clocks(&voters, &BTreeMap::new());
+
         self.recover().await?;
         version::raise_alone(&self.node).await;
         if !self.node.meta().is_leader() || !hold::attempt(&self.node).await {
@@ -311,6 +315,12 @@ impl Cluster {
             );
         }
         Ok(())
+    }
+
+    /// The time of day. If a majority of the voters contradicts this machine's clock, it is theirs.
+    #[must_use]
+    pub fn time_of_day(&self) -> Timestamp {
+        self.node.peers().wall_clock.now()
     }
 
     /// Resolves with the reason when a group has failed. The process must then exit, since it must

@@ -114,6 +114,13 @@ impl Group {
             applied_at_start: applied.map(|position| position.index),
         };
         let records = Arc::clone(&peers.records);
+        let wall_clock = Arc::clone(&peers.wall_clock);
+        let clock = Arc::new(Clock::new(
+            id,
+            Arc::clone(&view),
+            wall_clock,
+            options.test_clock,
+        ));
         let network = Network {
             group: id.0,
             peers,
@@ -129,7 +136,6 @@ impl Group {
         .await
         .map_err(|error| fault(&error))?;
 
-        let clock = Arc::new(Clock::new(Arc::clone(&view), options.test_clock));
         let leadership = Arc::new(Leadership::of(&raft));
         let receivers = Receivers {
             group: id,
@@ -230,6 +236,11 @@ impl Group {
     /// The group's time, as this node would propose it.
     pub(crate) fn now(&self) -> Timestamp {
         self.clock.now()
+    }
+
+    /// The clock that keeps the group's time on this node.
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.clock
     }
 
     /// The group's current leader, which can be watched.

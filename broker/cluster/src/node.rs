@@ -4,6 +4,7 @@
 //! This folder may use `routing`, `group`, `peer`, `membership`, `raft`, `waiting` and `platform`.
 
 pub(crate) mod arrivals;
+mod clocks;
 mod commit;
 pub(crate) mod exchange;
 mod groups;

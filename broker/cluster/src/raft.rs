@@ -16,3 +16,4 @@ pub(crate) mod snapshot;
 pub(crate) mod spill;
 pub(crate) mod state_machine;
 pub(crate) mod types;
+pub(crate) mod wall_clock;

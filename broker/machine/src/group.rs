@@ -4,6 +4,7 @@
 
 pub(crate) mod recovery;
 
+use millrace_model::admin::time_sync::TimeSync;
 use millrace_model::base::row;
 use millrace_model::{Fault, Revision, Tables, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,9 @@ pub(crate) struct GroupState {
     pub(crate) unrevised_changes: u64,
     /// The number of the newest space. A space is the key range of one plugin state.
     pub(crate) last_space: u32,
+    /// How `time` relates to real time. Omitted while unset, so that format 6 can read the row.
+    #[serde(skip_serializing_if = "TimeSync::is_none")]
+    pub(crate) sync: TimeSync,
 }
 
 impl GroupState {

@@ -6,6 +6,7 @@ mod dispatch;
 mod query;
 mod sweep;
 mod tick;
+mod time;
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -218,6 +219,7 @@ impl Machine<dyn Tables> {
         Conditions {
             format: self.format,
             recovery: self.recovery.at(self.format),
+            sync: self.state.sync,
         }
     }
 

@@ -1,4 +1,5 @@
-//! The state of the cluster as a whole: the layout of groups on nodes, health, restores and holds.
+//! The state of the cluster as a whole: the layout of groups on nodes, health, restores, holds and
+//! the time of its groups.
 //!
 //! It may use `base` and `limit`.
 
@@ -6,3 +7,4 @@ pub mod early_drop;
 pub mod health;
 pub mod layout;
 pub mod recovery;
+pub mod time_sync;

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod members;
+mod time;
 
 use std::sync::Arc;
 

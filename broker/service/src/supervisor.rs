@@ -48,18 +48,19 @@ impl Supervisor {
     #[must_use]
     pub fn new(context: &Context, registry: &mut Registry) -> Self {
         let context = context.unscoped();
-        let shared = Mutex::new(None::<(Instant, BTreeSet<GroupId>, bool)>);
+        let shared = Mutex::new(None::<(Instant, BTreeSet<GroupId>, bool, _)>);
         let leadership = move || {
             let mut shared = shared.lock();
             shared.take_if(|(at, ..)| at.elapsed() >= SHARED_FOR);
-            let (_, groups, awaits_hold) = shared.get_or_insert_with(|| {
+            let (_, groups, awaits_hold, time) = shared.get_or_insert_with(|| {
                 let now = context.leadership();
-                (Instant::now(), now.groups, now.awaits_hold)
+                (Instant::now(), now.groups, now.awaits_hold, now.time)
             });
             Leadership {
                 catalog: context.full_catalog(),
                 groups: groups.clone(),
                 awaits_hold: *awaits_hold,
+                time: *time,
             }
         };
         Self::polling(leadership, registry)

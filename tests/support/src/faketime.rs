@@ -28,3 +28,18 @@ pub fn environment(clock: &str) -> Vec<(String, String)> {
     let named = |(name, value): (&str, String)| (name.to_owned(), value);
     variables.into_iter().map(named).collect()
 }
+
+/// The variables that give a program the wall clock that `file` describes at each reading.
+pub fn environment_from(file: &std::path::Path) -> Vec<(String, String)> {
+    let variables = [
+        ("LD_PRELOAD", library().display().to_string()),
+        ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
+        ("FAKETIME_NO_CACHE", "1".to_owned()),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
+        ("DONT_FAKE_MONOTONIC", "1".to_owned()),
+    ];
+    let variables = variables.into_iter();
+    variables
+        .map(|(name, value)| (name.to_owned(), value))
+        .collect()
+}

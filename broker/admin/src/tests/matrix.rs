@@ -166,6 +166,7 @@ const NEEDED: &[(&str, &[&str])] = &[
     ("drain_member", &["cluster:remove_member cluster", "cluster:get cluster"]),
     ("cancel_drain", &["cluster:add_member cluster", "cluster:get cluster"]),
     ("end_hold", &["cluster:backup cluster"]),
+    ("sync_time", &["cluster:backup cluster"]),
     ("move_queue", &["cluster:move_queue cluster"]),
     ("take_backup", &["cluster:backup cluster"]),
     ("dry_run", &[]),

@@ -86,6 +86,11 @@ pub(crate) enum ClusterVerb {
     ///
     /// Messages whose retention or expiry time has passed are deleted at once.
     EndHold,
+    /// Make `expirytime`, `deliverat` and schedules mean real time after a clock was corrected
+    ///
+    /// Run it when the clocks are right and `millrace doctor` reports an offset of a group's time.
+    /// No time jumps, so no lease, retention or deduplication window is cut short.
+    SyncTime,
 }
 
 pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
@@ -116,11 +121,27 @@ pub(crate) async fn run(args: Group<ClusterVerb>) -> Result<()> {
                 &json!({ "on_hold": false }),
             );
         }
+        ClusterVerb::SyncTime => return sync_time(&mut client, out).await,
         ClusterVerb::Move(args) => return moves::run(&mut client, out, args).await,
     }
 
     // The verbs that change the membership or a leader end by showing the result.
     status(&mut client, out).await
+}
+
+async fn sync_time(client: &mut Client, out: Output) -> Result<()> {
+    let endpoint = Endpoint::of(["v1", "cluster", "sync-time"]);
+    let response = client.post(endpoint, &json!({})).await?;
+
+    let groups: Vec<Value> = decode(&response["groups"])?;
+    if groups.iter().all(|group| group["offset_seconds"] == 0) {
+        return out.done("all groups keep real time", &response);
+    }
+
+    let sentence = "`expirytime` and `deliverat` of new events, and schedules, mean real time. \
+                    Timestamps, searches by time and plugins' timers keep these offsets, and a \
+                    group's time runs 2 % slow or fast until its offset is gone:";
+    out.headed_rows(sentence, &groups, &["group", "offset_seconds"], &response)
 }
 
 async fn fetch(client: &mut Client) -> Result<Value> {

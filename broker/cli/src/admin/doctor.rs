@@ -56,7 +56,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<()> {
 }
 
 /// The codes of the broker's findings that concern the whole cluster.
-const CLUSTER_CODES: [&str; 9] = [
+const CLUSTER_CODES: &[&str] = &[
     "group_halted",
     "disk_stalled",
     "certificate_ends",
@@ -66,6 +66,8 @@ const CLUSTER_CODES: [&str; 9] = [
     "disk_full",
     "node_away",
     "data_damaged",
+    "clock_offset",
+    "group_time_offset",
 ];
 
 /// Merges the broker's findings with those of the CLI's own checks, and prints them.

@@ -163,6 +163,8 @@ impl ReplicatedLog for Cluster {
             health,
             is_held: self.catalog().recovery.is_held(),
             awaits_hold: self.node.awaits_hold.load(Ordering::Relaxed),
+            is_clock_in_doubt: self.node.is_clock_in_doubt(),
+            catalog_time: *self.node.meta().view().sync.lock(),
             groups,
             version: self.catalog().version,
             ..ClusterStatus::default()

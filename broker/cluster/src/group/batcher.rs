@@ -270,6 +270,7 @@ impl Proposer {
 
     /// Proposes the commands as one log entry. The log's callback replies to their callers.
     async fn send(&self, mut batch: Vec<Waiting>, may_be_followed: bool) -> InFlightBatch {
+        let now = self.clock.started().await;
         self.load.leave(batch.len(), total_bytes(&batch));
         self.piggyback(&mut batch);
 
@@ -278,7 +279,7 @@ impl Proposer {
         self.load.proposed.fetch_add(commands, Ordering::Relaxed);
 
         let proposals = batch.iter().map(|waiting| &waiting.proposal);
-        let body = Batch::encode_sized(self.clock.now(), proposals, total_bytes(&batch));
+        let body = Batch::encode_sized(now, proposals, total_bytes(&batch));
         let replies = batch.into_iter().map(|waiting| waiting.reply).collect();
         let replies = Replies(Arc::new(Mutex::new(replies)));
 

@@ -19,6 +19,13 @@ impl Group {
         recent_heartbeat(&self.raft.metrics().borrow_watched(), node).unwrap_or(false)
     }
 
+    /// The voters, as this replica knows them.
+    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+        let metrics = self.raft.server_metrics();
+        let config = &metrics.borrow_watched().membership_config;
+        config.membership().voter_ids().collect()
+    }
+
     /// The group's status as this node sees it. Only the leader knows the members' progress.
     pub(crate) fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics().borrow_watched().clone();

@@ -17,6 +17,15 @@ const RETRY: Duration = Duration::from_millis(200);
 
 /// Proposes ticks until the replica stops. Sleeps while nothing is due.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
+    // A leader must start the clock even if nothing is due, so that the followers can adopt it.
+    while group.clock().read().is_none() {
+        if group.is_leader() {
+            group.clock().started().await;
+        } else {
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
     let mut due = group.view().due.subscribe();
     loop {
         let at = {

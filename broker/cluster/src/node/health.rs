@@ -3,17 +3,18 @@
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use millrace_model::GroupId;
 use millrace_model::admin::health::{
     self, GroupFacts, Health, Phase, ReplicaProblem, ReplicaVitals, Shortfall, Vitals,
 };
 use millrace_model::ports::GroupStatus;
+use millrace_model::{GroupId, Timestamp};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Node;
 use super::sync_times::SyncTimes;
 use crate::group::{Group, status};
+use crate::platform;
 
 /// The fewest voters with which a group survives the loss of one.
 const SAFE_VOTERS: usize = 3;
@@ -120,6 +121,8 @@ impl Node {
         let disk = self.readings.disk.lock();
         let mut vitals = Vitals {
             phase: self.phase(),
+            time_of_day: Some(Timestamp(platform::time_of_day_ms())),
+            clock: self.peers.wall_clock.verdict(),
             is_full: self.is_full(),
             shortfall: disk.shortfall,
             sync_time: disk.syncs.typical(),
@@ -180,6 +183,7 @@ impl Node {
         }
 
         let replica = route.replica()?;
+        vitals.time = replica.clock().report();
         vitals.lapse = self.replica_problem(&replica, status);
         if let Some(damage) = replica.damage.load_full() {
             vitals.damage = Some(damage.description.clone());

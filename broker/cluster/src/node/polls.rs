@@ -52,7 +52,7 @@ impl Node {
         }
 
         let mut short_peers = BTreeMap::new();
-        for (peer, response) in peers.into_iter().zip(responses) {
+        for (&peer, response) in peers.iter().zip(responses) {
             if let Some(response) = response {
                 short_peers.extend(response.remainder.map(|remainder| (peer, remainder)));
                 records.note_report(peer, response.vitals, response.mark, now);
@@ -63,6 +63,14 @@ impl Node {
             }
         }
         self.short_peers.store(Arc::new(short_peers));
+
+        // After a stall, the reported times are no longer current.
+        if !has_stalled {
+            let reports = peers
+                .iter()
+                .filter_map(|peer| Some((*peer, records.vitals(*peer)?)));
+            self.compare_clocks(&self.meta.voters(), &reports.collect());
+        }
     }
 
     /// A poll changes no replicated state, so it is tried at any format: an upgrade needs it most.

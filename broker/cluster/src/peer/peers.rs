@@ -13,6 +13,7 @@ use super::records::HealthRecords;
 use crate::membership::MembershipView;
 use crate::membership::handshake::{self, Purpose};
 use crate::raft::types::Member;
+use crate::raft::wall_clock::WallClock;
 
 /// The most forwarded client requests in flight, including long polls.
 const FORWARDS_MAX: usize = 16_384;
@@ -38,6 +39,7 @@ pub(crate) struct Peers {
     pub(crate) membership: Arc<MembershipView>,
     pub(crate) counters: Counters,
     pub(crate) records: Arc<HealthRecords>,
+    pub(crate) wall_clock: Arc<WallClock>,
     /// Limits the forwarded requests in flight.
     forwards: Semaphore,
     links: Mutex<BTreeMap<u64, Arc<Links>>>,
@@ -62,6 +64,7 @@ impl Peers {
             membership,
             counters: Counters::default(),
             records: Arc::default(),
+            wall_clock: Arc::default(),
             forwards: Semaphore::new(FORWARDS_MAX),
             links: Mutex::default(),
         }

@@ -414,6 +414,7 @@ impl Applier {
         let applied = self.applied.as_ref().map_or(0, |applied| applied.index);
         self.view.applied.store(applied, Ordering::Release);
         self.view.at.store(self.machine.at().0, Ordering::Relaxed);
+        *self.view.sync.lock() = self.machine.time_sync();
         let kept = self.machine.retained_bytes();
         self.view.kept_bytes.store(kept, Ordering::Relaxed);
         set(&self.view.revision, self.machine.revision());

@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use millrace_machine::OutboxBatch;
 use millrace_model::log::command::Delivered;
-use millrace_model::{Command, Fault, Outcome, Proposal, Refusal, Unavailable};
+use millrace_model::{Command, Fault, Feature, Outcome, Proposal, Refusal, Unavailable};
 use tokio::time::Instant;
 
 use crate::group::Group;
@@ -116,8 +116,12 @@ async fn deliver(
     node: &Node,
     home: &Group,
     to: &Route,
-    batch: OutboxBatch,
+    mut batch: OutboxBatch,
 ) -> Result<u64, Unavailable> {
+    if node.catalog().has(Feature::TimeSync) {
+        batch.deliver.sent_at = Some(home.clock().started().await);
+    }
+
     let first = batch.deliver.first;
     let last = batch.last();
     let revision = batch.deliver.revision;

@@ -139,6 +139,7 @@ mod tests {
             first: 1,
             revision: Revision(1),
             items: DELAYS.map(carried).to_vec(),
+            sent_at: None,
         }
     }
 

@@ -134,6 +134,7 @@ impl Machine<dyn Tables> {
         }
 
         let at = self.state.time;
+        let sync = self.state.sync;
         let queue = self.queues.touch(id).expect("the queue is local");
         let is_repair = self.format.has(Feature::SafeRepairs);
         let capacity = if is_repair {
@@ -149,7 +150,11 @@ impl Machine<dyn Tables> {
         let may_dead_letter = queue.rules().dead_letter.is_some();
         let arrival = Arrival {
             payload,
-            delay_ms: Some(message.deliver_at.map_or(0, |due| due.since(at))),
+            delay_ms: Some(
+                message
+                    .deliver_at
+                    .map_or(0, |due| sync.to_group(due).since(at)),
+            ),
             letter: message.letter.clone(),
             accepted_at: None,
             marks: message.marks,

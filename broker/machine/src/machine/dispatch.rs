@@ -52,6 +52,7 @@ impl Machine<dyn Tables> {
             Command::WithRemoteQueues(within) => {
                 return self.run_with_vacancies(within, payloads, body);
             }
+            Command::SyncTime(sync) => self.sync_time(sync),
             Command::Tick => return self.tick(),
             Command::Deliver(deliver) => return self.apply_deliveries(deliver, payloads),
             Command::Delivered(delivered) => return self.drop_delivered(&delivered),

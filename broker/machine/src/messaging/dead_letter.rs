@@ -89,7 +89,7 @@ impl Machine<dyn Tables> {
 
         // A dead letter has no expiry time, so a redrive would deliver this one.
         let expires_at = arrival.marks.expires_at;
-        if expires_at.is_some_and(|expiry| expiry <= self.state.time) {
+        if expires_at.is_some_and(|real| self.state.sync.to_group(real) <= self.state.time) {
             return false;
         }
 

@@ -3,6 +3,7 @@
 //! Each source numbers its deliveries, and the inbox stores the last number applied. So a batch
 //! that is sent again after a lost response or a change of leader has no effect.
 
+use millrace_model::admin::health::TIME_OFFSET_MS;
 use millrace_model::log::command::{
     Deliver, OutboxItem, OutboxTarget, Park, Receiver, RestoreOrder,
 };
@@ -72,7 +73,15 @@ impl Machine<dyn Tables> {
         if deliver.first > last + 1 {
             return Ok(Outcome::Carried(last));
         }
-        for (sequence, carried) in (deliver.first..).zip(deliver.items) {
+
+        // If the source's time is behind, its items would seem older than they are.
+        let lag_ms = deliver
+            .sent_at
+            .map(|sent_at| self.state.time.since(sent_at));
+        let shift_ms = lag_ms.filter(|ms| *ms > TIME_OFFSET_MS).unwrap_or(0);
+
+        for (sequence, mut carried) in (deliver.first..).zip(deliver.items) {
+            carried.accepted_at = carried.accepted_at.plus_ms(shift_ms);
             let payload = payload_at(payloads, carried.payload)?;
             if sequence <= self.inboxes.touch(deliver.source).last {
                 continue;

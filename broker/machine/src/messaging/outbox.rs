@@ -233,6 +233,7 @@ impl Machine<dyn Tables> {
                 first,
                 revision: Revision(0),
                 items: Vec::with_capacity(rows.len()),
+                sent_at: None,
             },
             payloads: Vec::new(),
         };

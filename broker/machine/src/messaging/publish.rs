@@ -240,7 +240,10 @@ impl Machine<dyn Tables> {
 
     /// Splits the plan of a new event into its local and remote parts.
     pub(crate) fn split_new_event<'a>(&self, planned: PlannedEvent<'a>) -> SplitPlan<'a> {
-        let delay_ms = planned.event.options.delay_ms_at(self.state.time);
+        let delay_ms = planned
+            .event
+            .options
+            .group_delay_ms(self.state.time, self.state.sync);
         let retained = planned.topic.and_then(|topic| {
             let sequence = self.topics.next_retained(topic)?;
             Some(Origin { topic, sequence })
@@ -388,7 +391,7 @@ impl Machine<dyn Tables> {
         for (index, (options, payload)) in send.events.iter().zip(payloads).enumerate() {
             let mut arrival = Arrival {
                 payload: *payload,
-                delay_ms: options.delay_ms_at(self.state.time),
+                delay_ms: options.group_delay_ms(self.state.time, self.state.sync),
                 letter: None,
                 accepted_at: None,
                 marks: send.marks.get(index).copied().unwrap_or_default(),

@@ -72,7 +72,8 @@ impl Queue {
         let due = enqueued_at.plus_ms(delay_ms);
         // Without a usable expiry time of its own, the queue's time to live counts from the moment
         // when the entry is ready.
-        entry.expires_at = match arrival.marks.expires_at {
+        let own_expiry = arrival.marks.expires_at;
+        entry.expires_at = match own_expiry.map(|real| self.rules.sync.to_group(real)) {
             Some(expiry) if !arrival.is_repair || expiry > at => Some(expiry),
             _ => self.rules.ttl_ms.map(|ttl_ms| due.max(at).plus_ms(ttl_ms)),
         };

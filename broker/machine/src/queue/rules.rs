@@ -1,6 +1,7 @@
 //! A queue's stored settings, and the rules that the machine derives from them.
 
 use millrace_model::admin::recovery::Recovery;
+use millrace_model::admin::time_sync::TimeSync;
 use millrace_model::base::row;
 use millrace_model::config::queue::Overflow;
 use millrace_model::messaging::partition::Partition;
@@ -10,7 +11,7 @@ use millrace_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::group::recovery;
+use crate::group::{GroupState, recovery};
 
 /// The receive whose nack starts the default backoff. Most dead-letter limits are lower.
 const BACKOFF_FROM_RECEIVE: u32 = 5;
@@ -43,12 +44,18 @@ impl Settings {
 pub(crate) struct Conditions {
     pub(crate) format: FormatVersion,
     pub(crate) recovery: Recovery,
+    pub(crate) sync: TimeSync,
 }
 
 impl Conditions {
     pub(crate) fn open(tables: &dyn Tables, format: FormatVersion) -> Result<Self, Fault> {
         let recovery = recovery::open(tables)?.at(format);
-        Ok(Self { format, recovery })
+        let sync = GroupState::open(tables)?.sync;
+        Ok(Self {
+            format,
+            recovery,
+            sync,
+        })
     }
 }
 
@@ -59,6 +66,8 @@ pub(crate) struct Rules {
     pub(crate) format: FormatVersion,
     /// Whether nothing expires, because the cluster is on hold.
     pub(crate) is_held: bool,
+    /// Converts the times that events name into the group's time.
+    pub(crate) sync: TimeSync,
     /// See [`Recovery::first_transaction`].
     pub(crate) first_transaction: u64,
     pub(crate) name: Name,
@@ -99,10 +108,11 @@ pub(crate) struct DeadLetterRule {
 }
 
 impl Rules {
-    pub(crate) fn set_conditions(&mut self, Conditions { format, recovery }: Conditions) {
-        self.format = format;
-        self.is_held = recovery.is_held();
-        self.first_transaction = recovery.first_transaction();
+    pub(crate) fn set_conditions(&mut self, conditions: Conditions) {
+        self.format = conditions.format;
+        self.is_held = conditions.recovery.is_held();
+        self.sync = conditions.sync;
+        self.first_transaction = conditions.recovery.first_transaction();
     }
 
     pub(crate) fn is_fifo(&self) -> bool {
@@ -136,7 +146,7 @@ impl Rules {
         delay.copied().unwrap_or(0)
     }
 
-    pub(crate) fn new(settings: &Settings, Conditions { format, recovery }: Conditions) -> Self {
+    pub(crate) fn new(settings: &Settings, conditions: Conditions) -> Self {
         let ms = |seconds: u64| seconds.saturating_mul(1_000);
         let config = &settings.config;
         let partitions = settings
@@ -147,9 +157,10 @@ impl Rules {
         let dead_letter = config.dead_letter.as_ref().zip(settings.dead_letter);
 
         Self {
-            format,
-            is_held: recovery.is_held(),
-            first_transaction: recovery.first_transaction(),
+            format: conditions.format,
+            is_held: conditions.recovery.is_held(),
+            sync: conditions.sync,
+            first_transaction: conditions.recovery.first_transaction(),
             name: settings.name.clone(),
             transactions: config.transactions,
             rewind_ms: ms(config.rewind_seconds),

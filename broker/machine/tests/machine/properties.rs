@@ -388,6 +388,7 @@ impl Run {
             first: (last + at).saturating_sub(1).max(1),
             revision: Revision(self.revision + u64::from(is_new)),
             items: items.collect(),
+            sent_at: None,
         })
     }
 

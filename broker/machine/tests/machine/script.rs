@@ -103,7 +103,8 @@ impl Script {
             }
             "group" => world.focus(GroupId(line.word(0).parse().unwrap())),
             "carry" => {
-                let (group, applied) = world.carry(GroupId(line.word(0).parse().unwrap()));
+                let to = GroupId(line.word(0).parse().unwrap());
+                let (group, applied) = world.carry(to, line.number("sent").map(Timestamp));
                 return Some(show::applied(group, &applied));
             }
             "hand-over" => {

@@ -130,6 +130,7 @@ fn outcome(group: &Group, outcome: &Outcome) -> Vec<String> {
         Outcome::Corrected(results) => format!("{results:?}"),
         Outcome::Redo(task) => redos::describe(task),
         Outcome::Ticked { work } => format!("did {work}"),
+        Outcome::TimeSynced(offset_ms) => format!("offset {offset_ms}"),
         Outcome::GaveWay(None) => "dropped nothing".to_owned(),
         Outcome::GaveWay(Some((topic, range))) => format!("dropped {range:?} of t{topic}"),
         Outcome::Carried(upto) => format!("carried up to {upto}"),

@@ -14,7 +14,7 @@ use millrace_model::document::JsonDocument;
 use millrace_model::log::command::{
     CatalogCommand, Close, CloseIf, Deduplication, Delivered, Discard, EndTransaction, Expect,
     Publish, Purge, Redrive, RedriveParked, RedriveSelected, RedriveStep, RemoteTargets, RetryNow,
-    Rewind, Send, SettleVerb, Settlement, StartRedrive, StopRedrive,
+    Rewind, Send, SettleVerb, Settlement, StartRedrive, StopRedrive, SyncTime,
 };
 use millrace_model::rollout::deployment::{DeploymentDetails, OldState};
 use millrace_model::{
@@ -89,6 +89,8 @@ const OPTIONS: &[&str] = &[
     "retracts",
     "order",
     "later",
+    "real",
+    "sent",
 ];
 
 /// Builds a refusal by the service, with this code.
@@ -485,6 +487,9 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
             queue: queue(),
             from: line.number("from").unwrap_or(0),
             until: line.number("until"),
+        }),
+        "sync-time" => Command::SyncTime(SyncTime {
+            real: Timestamp(line.number("real").unwrap()),
         }),
         "close" => Command::Close(Close {
             queue: queue(),

@@ -149,9 +149,10 @@ impl World {
     }
 
     /// Delivers the first batch of the outbox for `to`, without confirming it.
-    pub(crate) fn carry(&mut self, to: GroupId) -> (&Group, Applied) {
+    pub(crate) fn carry(&mut self, to: GroupId, sent_at: Option<Timestamp>) -> (&Group, Applied) {
         let batch = self.data.machine.next_outbox_batch(to, 0).unwrap();
-        let batch = batch.expect("something waits");
+        let mut batch = batch.expect("something waits");
+        batch.deliver.sent_at = sent_at;
         let texts = batch
             .payloads
             .iter()

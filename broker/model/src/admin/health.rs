@@ -3,6 +3,7 @@
 //! [`assess`] turns the nodes' reports into symptoms. One table says what each kind of symptom
 //! means for copies, writes, leadership, readiness and alarms, and [`Health`] answers from it.
 
+mod clocks;
 mod condition;
 mod decisions;
 mod facts;
@@ -13,12 +14,13 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::GroupId;
+pub use clocks::{AGREEMENT_MS, TIME_OFFSET_MS};
 use condition::Leading;
 pub use condition::{Condition, Symptom};
 pub use decisions::StopObstacle;
 pub use facts::{
-    GroupFacts, MemberFacts, NodeFacts, Phase, ReplicaProblem, ReplicaVitals, Role, Shortfall,
-    Vitals,
+    ClockVerdict, GroupFacts, GroupTime, MemberFacts, NodeFacts, Phase, ReplicaProblem,
+    ReplicaVitals, Role, Shortfall, Vitals,
 };
 pub use symptoms::{LAG_MAX, LATE_WRITE, SLOW_SYNC, VERY_SLOW_SYNC};
 
@@ -27,6 +29,7 @@ pub use symptoms::{LAG_MAX, LATE_WRITE, SLOW_SYNC, VERY_SLOW_SYNC};
 pub struct Health {
     nodes: BTreeMap<u64, AssessedNode>,
     groups: BTreeMap<GroupId, AssessedGroup>,
+    times: BTreeMap<GroupId, GroupTime>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,6 +61,7 @@ pub fn assess(nodes: &BTreeMap<u64, NodeFacts>, groups: &BTreeMap<GroupId, Group
             .get(node)
             .and_then(|reported| reported.vitals.as_ref())
         {
+            assessed.symptoms.extend(clocks::of_node(*node, vitals));
             assessed.has_reported = true;
             assessed.unreached = vitals.unreached.keys().copied().collect();
             assessed.shortfall = vitals.shortfall;
@@ -77,6 +81,15 @@ pub fn assess(nodes: &BTreeMap<u64, NodeFacts>, groups: &BTreeMap<GroupId, Group
         health
             .groups
             .insert(*id, AssessedGroup { has_leader, voters });
+    }
+
+    // A group's time is its leader's concern, since the leader proposes it.
+    health.times = clocks::group_times(nodes, groups);
+    for symptom in clocks::of_groups(&health.times, health.nodes.len()) {
+        if let Some(leader) = symptom.group.and_then(|id| groups[&id].leader) {
+            let assessed = health.nodes.entry(leader).or_default();
+            assessed.symptoms.push(symptom);
+        }
     }
     health
 }

@@ -199,6 +199,8 @@ pub enum Feature {
     /// A deployment has the terms of a change's trial, and nodes report the same evidence for both.
     /// A rollback or revert ends the trials in its way.
     Guards,
+    /// A group records its offset from real time, and deliveries carry the time of their source.
+    TimeSync,
 }
 
 impl Feature {
@@ -207,7 +209,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::Repairs | Self::Guards => FormatVersion(7),
+            Self::Repairs | Self::Guards | Self::TimeSync => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

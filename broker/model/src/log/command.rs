@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::encoding::json_text;
 use crate::base::id::QueueId;
+use crate::time::Timestamp;
 
 pub use across::{Deliver, Delivered, OutboxItem, OutboxTarget, Receiver, RemoteTargets};
 pub use adopt::{Adopt, CatalogUpdate};
@@ -158,6 +159,8 @@ pub enum Command {
     SplitPart(Box<SplitPart>),
     /// Ends the delays of entries that wait for a retry.
     RetryNow(RetryNow),
+    /// Needs [`crate::Feature::TimeSync`].
+    SyncTime(SyncTime),
 }
 
 json_text::texts!(CatalogCommand, Adopt);
@@ -166,6 +169,13 @@ impl From<CatalogCommand> for Command {
     fn from(command: CatalogCommand) -> Self {
         Self::Catalog(Box::new(command))
     }
+}
+
+/// Records how far the group's time is from real time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyncTime {
+    /// The real time at which this was proposed.
+    pub real: Timestamp,
 }
 
 /// Deletes entries of a queue.

@@ -217,6 +217,8 @@ pub enum Outcome {
         /// It is new.
         created: bool,
     },
+    /// The milliseconds by which the group's time stays ahead of real time, or behind if negative.
+    TimeSynced(i64),
 }
 
 /// The result of the correction of one event.

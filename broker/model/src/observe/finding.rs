@@ -118,6 +118,10 @@ pub enum Cause {
     NodeAway,
     /// A node has damaged data, or has repaired some.
     DataDamaged,
+    /// The clocks of two nodes differ.
+    ClockOffset,
+    /// The time of a group differs from the nodes' clocks.
+    GroupTimeOffset,
     /// The account refuses events because it has reached its storage quota.
     AccountFull,
     /// The cluster is on hold after a restore.
@@ -218,8 +222,6 @@ pub enum Cause {
     PluginsRestart,
     /// A replica lacks many log entries.
     MemberBehind,
-    /// The clocks of two nodes differ.
-    ClockOffset,
     /// A group has fewer replicas than it should.
     TooFewReplicas,
     /// The placement controller has a problem that no move can fix.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::health::Health;
+use crate::admin::time_sync::TimeSync;
 use crate::base::id::GroupId;
 use crate::base::version::FormatVersion;
 
@@ -25,6 +26,10 @@ pub struct ClusterStatus {
     pub is_held: bool,
     /// Whether this node is about to put it on hold.
     pub awaits_hold: bool,
+    /// Whether neither a majority nor the time of group 0 confirms its time of day.
+    pub is_clock_in_doubt: bool,
+    /// The recorded offset of the time of group 0.
+    pub catalog_time: TimeSync,
     /// Its groups.
     pub groups: Vec<GroupStatus>,
     /// The format version of the cluster, as applied here.

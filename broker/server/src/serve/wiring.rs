@@ -281,7 +281,7 @@ fn front(
             watch: Arc::clone(watcher) as _,
             backtests,
         },
-        test_host::clock().map_or_else(Clock::system, Clock::new),
+        service_clock(cluster),
         Entropy::system(),
         millrace_service::Limits::default(),
         &mut registry,
@@ -362,4 +362,10 @@ fn adapters(config: &Config) -> Vec<Arc<dyn ProtocolAdapter>> {
         true => vec![Arc::new(CompatAdapter::new(settings))],
         false => Vec::new(),
     }
+}
+
+/// A node with a wrong clock still gets requests, and must serve them by the majority's time.
+fn service_clock(cluster: &Arc<Cluster>) -> Clock {
+    let cluster = Arc::clone(cluster);
+    test_host::clock().map_or_else(|| Clock::new(move || cluster.time_of_day()), Clock::new)
 }

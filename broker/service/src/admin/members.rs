@@ -1,6 +1,6 @@
 //! Readiness of the node, cluster status and membership changes.
 
-use millrace_model::admin::health::StopObstacle;
+use millrace_model::admin::health::{Condition, StopObstacle};
 use millrace_model::admin::layout::{BalancingUpdate, ClusterPlan, LayoutChange};
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::ports::{ChangeError, ClusterStatus, MemberChange};
@@ -82,6 +82,14 @@ impl Admin<'_> {
         ServiceError::check_range("/node", node, 1, NODE_MAX)?;
         if let MemberChange::Add { address, .. } = &change {
             check_address(address)?;
+        }
+        if matches!(change, MemberChange::Transfer { .. }) {
+            let health = self.context.log().status().health;
+            let mut symptoms = health.symptoms(node).iter();
+            if let Some(symptom) = symptoms.find(|it| it.condition == Condition::WrongClock) {
+                let reason = format!("{}: correct it first", symptom.text);
+                return Err(ChangeError::Conflict(reason).into());
+            }
         }
         if matches!(change, MemberChange::Remove { .. })
             && let Some(obstacle) = self.context.log().status().health.removal_obstacle(node)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
+use millrace_model::admin::time_sync::TimeSync;
 use millrace_model::catalog::Queue;
 use millrace_model::{Catalog, GroupId};
 
@@ -15,12 +16,22 @@ pub struct Leadership {
     pub(crate) groups: BTreeSet<GroupId>,
     /// Whether this node is about to put the cluster on hold.
     pub(crate) awaits_hold: bool,
+    pub(crate) time: TimeBase,
+}
+
+/// What work that follows the time of day depends on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TimeBase {
+    pub(crate) is_clock_in_doubt: bool,
+    /// Converts the timestamps of the catalog into real time.
+    pub(crate) of_catalog: TimeSync,
 }
 
 /// An earlier [`Leadership`], which does not keep its catalog alive.
 pub(crate) struct SeenLeadership {
     catalog: Weak<Catalog>,
     groups: BTreeSet<GroupId>,
+    time: TimeBase,
 }
 
 impl Leadership {
@@ -52,7 +63,7 @@ impl Leadership {
         queues.filter(|queue| self.groups.contains(&queue.group))
     }
 
-    /// Returns whether the catalog or the groups differ from `seen`, which is then updated.
+    /// Returns whether anything differs from `seen`, which is then updated.
     /// Catalogs are compared by identity, because changes of the alarm log do not raise the
     /// revision.
     pub(crate) fn has_changed(&self, seen: &mut Option<SeenLeadership>) -> bool {
@@ -60,8 +71,13 @@ impl Leadership {
         let before = seen.replace(SeenLeadership {
             catalog: catalog.clone(),
             groups: self.groups.clone(),
+            time: self.time,
         });
-        before.is_none_or(|before| !before.catalog.ptr_eq(&catalog) || before.groups != self.groups)
+        before.is_none_or(|before| {
+            !before.catalog.ptr_eq(&catalog)
+                || before.groups != self.groups
+                || before.time != self.time
+        })
     }
 }
 
@@ -70,6 +86,11 @@ impl Context {
     #[must_use]
     pub fn leadership(&self) -> Leadership {
         let status = self.log().status();
+        let time = TimeBase {
+            is_clock_in_doubt: status.is_clock_in_doubt,
+            of_catalog: status.catalog_time,
+        };
+
         let node = Some(status.node);
         let led = status
             .groups
@@ -78,6 +99,7 @@ impl Context {
         Leadership {
             catalog: self.full_catalog(),
             awaits_hold: status.awaits_hold,
+            time,
             groups: led.map(|group| group.id).collect(),
         }
     }

@@ -101,26 +101,30 @@ fn accepted(published: &Published) -> Result<(), ServiceError> {
     Ok(())
 }
 
-/// Returns the tasks that this node must run: one for each version of an enabled schedule.
-fn wanted(leadership: &Leadership) -> BTreeMap<(Name, Revision), Arc<Schedule>> {
-    if !leadership.leads_catalog() || leadership.is_held() {
+/// A version of a schedule, and the real time at which it was written.
+type Wanted = (Arc<Schedule>, Timestamp);
+
+/// Returns the tasks that this node must run: one for each version of an enabled schedule. They
+/// restart after a sync of the time, since they may have followed a wrong clock.
+fn wanted(leadership: &Leadership) -> BTreeMap<(Name, Revision, Timestamp), Wanted> {
+    if !leadership.leads_catalog() || leadership.is_held() || leadership.time.is_clock_in_doubt {
         return BTreeMap::new();
     }
 
+    let sync = leadership.time.of_catalog;
     let schedules = leadership.catalog.schedules.values();
     schedules
         .filter(|schedule| schedule.settings.config.enabled)
         .map(|schedule| {
-            (
-                (schedule.name.clone(), schedule.settings.version),
-                Arc::clone(schedule),
-            )
+            let key = (schedule.name.clone(), schedule.settings.version, sync.at);
+            let written_at = sync.to_real(schedule.settings.updated_at);
+            (key, (Arc::clone(schedule), written_at))
         })
         .collect()
 }
 
 /// Publishes the events of a schedule, one after the other.
-async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>, task: Task) {
+async fn publish_all(jobs: OwnedPart<JobsState>, (schedule, written_at): Wanted, task: Task) {
     let jobs = jobs.part();
     let config = &schedule.settings.config;
     let account = Account::split(schedule.name.as_str()).0;
@@ -128,8 +132,8 @@ async fn publish_all(jobs: OwnedPart<JobsState>, schedule: Arc<Schedule>, task: 
         return tracing::error!(schedule = %schedule.name, "cannot read schedule");
     };
 
-    let mut done = schedule.settings.updated_at;
     let began = jobs.context.clock().now();
+    let mut done = written_at.min(began);
     loop {
         let now = jobs.context.clock().now();
         if let Some(at) = times.next_due(config.missed, done, now) {

@@ -203,6 +203,33 @@ pub(crate) async fn end_hold(call: Call) -> Reply {
     Ok(json::empty(StatusCode::NO_CONTENT))
 }
 
+/// The offsets that the groups have recorded.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct SyncedTime {
+    /// One item for each group.
+    groups: Vec<GroupOffset>,
+}
+
+/// The offset of a group's timestamps from real time.
+#[derive(Serialize, ToSchema)]
+struct GroupOffset {
+    /// The group's number.
+    group: u32,
+    /// How far they are ahead; negative if they are behind. It shrinks by 2 % of the passing time.
+    offset_seconds: i64,
+}
+
+pub(crate) async fn sync_time(call: Call) -> Reply {
+    let offsets_ms = call.service().admin().sync_time(call.principal).await?;
+    let groups = offsets_ms.into_iter().map(|(id, offset_ms)| GroupOffset {
+        group: id.0,
+        offset_seconds: offset_ms / 1_000,
+    });
+    Ok(ok(&SyncedTime {
+        groups: groups.collect(),
+    }))
+}
+
 /// Adds a node: 202, since it catches up before it has a vote.
 pub(crate) async fn add(mut call: Call) -> Reply {
     let AddBody { node, address } = json::body(&mut call).await?;

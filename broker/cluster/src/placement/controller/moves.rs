@@ -38,12 +38,22 @@ impl Controller {
             Disks::of_node(&self.node)
         };
 
-        admission::decide(
-            &catalog,
-            &request,
-            &footprints,
-            disks.sparing_retention(&self.node),
-        )
+        let disks = disks.sparing_retention(&self.node);
+        let (resources, to) = admission::decide(&catalog, &request, &footprints, disks)?;
+        match self.time_obstacle(&resources, to) {
+            Some(obstacle) => Err(ChangeError::Conflict(obstacle)),
+            None => Ok((resources, to)),
+        }
+    }
+
+    /// Why the time of group `to` would make messages of `resources` expire early.
+    fn time_obstacle(&self, resources: &[Movable], to: GroupId) -> Option<String> {
+        let catalog = self.node.catalog();
+        let health = self.node.health(&self.node.statuses());
+        resources.iter().find_map(|resource| {
+            let (from, _) = resource.place(&catalog).ok()?;
+            health.move_obstacle(from, to)
+        })
     }
 
     pub(super) async fn report(&self, layout: &Layout, state: State) -> ClusterPlan {
@@ -154,16 +164,27 @@ impl Controller {
             }
         }
 
-        let proposal = Proposal::bare(Command::from(command.clone()));
-        let refusal = match self.node.meta().propose(proposal).await? {
-            Outcome::Refused(refusal) => Some(format!("{}, but {refusal}", step.reason)),
-            _ => None,
-        };
-
+        let refusal = self.try_commit(&command).await?;
+        let refusal = refusal.map(|refusal| format!("{}, but {refusal}", step.reason));
         if let Some(reason) = &refusal {
             tracing::warn!(reason, "placement step refused");
         }
         inventory.note(command, refusal.as_deref());
         Ok(refusal.is_none().then_some(step))
+    }
+
+    /// Commits the command of a step, or returns why it is refused.
+    async fn try_commit(&self, command: &CatalogCommand) -> Result<Option<String>, Unavailable> {
+        if let CatalogCommand::Move { resources, to } = command
+            && let Some(obstacle) = self.time_obstacle(resources, *to)
+        {
+            return Ok(Some(obstacle));
+        }
+
+        let proposal = Proposal::bare(Command::from(command.clone()));
+        Ok(match self.node.meta().propose(proposal).await? {
+            Outcome::Refused(refusal) => Some(refusal.to_string()),
+            _ => None,
+        })
     }
 }

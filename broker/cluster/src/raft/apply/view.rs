@@ -6,8 +6,10 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use millrace_machine::{Departure, Outbox};
+use millrace_model::admin::time_sync::TimeSync;
 use millrace_model::observe::board::StatsRegistry;
 use millrace_model::{Catalog, GroupId, Revision, Timestamp};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -27,6 +29,8 @@ pub(crate) struct View {
     pub(crate) revision: watch::Sender<Revision>,
     /// The group's time, as of the last applied entry, in ms since 1970.
     pub(crate) at: AtomicU64,
+    /// How that time relates to real time.
+    pub(crate) sync: Mutex<TimeSync>,
     /// The next time at which something is due; [`Timestamp::MAX`] if nothing is.
     pub(crate) due: watch::Sender<Timestamp>,
     /// When the ticker next checks `due`. Only an earlier time needs to wake it.
@@ -98,6 +102,7 @@ impl View {
             catalog,
             revision: watch::Sender::new(Revision(0)),
             at: AtomicU64::new(0),
+            sync: Mutex::default(),
             due: watch::Sender::new(Timestamp::MAX),
             ticker_at: AtomicU64::new(u64::MAX),
             applied: AtomicU64::new(0),

@@ -11,13 +11,15 @@ pub struct Symptom {
     pub group: Option<GroupId>,
     /// A sentence that names the node.
     pub text: String,
-    /// The seconds of a stall, or the entries of a lag.
+    /// The seconds of a stall or an offset, or the entries of a lag.
     pub amount: Option<u64>,
 }
 
 /// The kinds of symptoms, from the least to the most serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
+    /// It leads a group whose time is off by a recorded offset, and approaches real time.
+    TimeConverging,
     /// It has repaired damage since its start.
     Repaired,
     /// Its plugin instances do not fit into their memory budget.
@@ -26,6 +28,10 @@ pub enum Condition {
     Unsteady,
     /// Its disk is slow, but so are those of the others.
     SlowSyncs,
+    /// It leads a group whose time is off by an offset that is not recorded.
+    TimeUnsynced,
+    /// No majority of the voters' clocks agrees.
+    ClockInDoubt,
     /// It had trouble a short time ago.
     Probation,
     /// It is compiling plugins after its start.
@@ -48,6 +54,8 @@ pub enum Condition {
     FullDisk,
     /// It is about to exit.
     Stopping,
+    /// Its wall clock is minutes off.
+    WrongClock,
     /// It is late with a write, a poll or its leader's entries, perhaps only for a moment.
     Late,
     /// It does not vote, and its group has enough voters.
@@ -109,10 +117,13 @@ impl Condition {
         use Readiness::{Out, Ready, Yields};
 
         let (is_copy, accepts_writes, leading, readiness, is_sickness) = match self {
+            Self::TimeConverging => (true,  true,  Fit,    Ready,  false),
             Self::Repaired       => (true,  true,  Fit,    Ready,  false),
             Self::PluginRestarts => (true,  true,  Fit,    Ready,  false),
             Self::Unsteady       => (true,  true,  Fit,    Ready,  false),
             Self::SlowSyncs      => (true,  true,  Fit,    Ready,  false),
+            Self::TimeUnsynced   => (true,  true,  Fit,    Ready,  true),
+            Self::ClockInDoubt   => (true,  true,  Fit,    Ready,  true),
             Self::Probation      => (true,  true,  Keeps,  Ready,  false),
             Self::Loading        => (true,  true,  Keeps,  Out,    false),
             Self::FailedTransfer => (true,  true,  Barred, Ready,  false),
@@ -124,6 +135,7 @@ impl Condition {
             Self::VerySlowDisk   => (true,  false, Leaves, Yields, true),
             Self::FullDisk       => (true,  false, Leaves, Yields, true),
             Self::Stopping       => (true,  false, Leaves, Out,    false),
+            Self::WrongClock     => (true,  true,  Leaves, Yields, true),
             Self::Late           => (true,  false, Barred, Ready,  false),
             Self::NoVote         => (false, false, Barred, Ready,  false),
             Self::Joining        => (false, false, Barred, Yields, false),

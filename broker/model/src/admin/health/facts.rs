@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::GroupId;
+use crate::time::Timestamp;
 
 /// What a node reports about itself. Nodes exchange it as JSON, so fields can be added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +14,10 @@ use crate::GroupId;
 pub struct Vitals {
     /// What keeps the whole node from working, if anything.
     pub phase: Phase,
+    /// Its wall clock. A node of a release up to 0.5.0 reports none.
+    pub time_of_day: Option<Timestamp>,
+    /// What the voters' clocks say about its own.
+    pub clock: ClockVerdict,
     /// Whether its disk refuses events.
     pub is_full: bool,
     /// The free space that its disk lacks.
@@ -35,6 +40,38 @@ pub struct Vitals {
     pub plugin_evictions: u64,
     /// Its replicas. A node of an older release lists none.
     pub replicas: BTreeMap<GroupId, ReplicaVitals>,
+}
+
+/// What the voters' clocks say about that of one node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClockVerdict {
+    /// Too few voters have reported their clocks.
+    #[default]
+    Unknown,
+    /// A majority agrees with it.
+    Confirmed,
+    /// A majority agrees on another time.
+    Outvoted {
+        /// How far the node's clock is ahead of that time; negative if it is behind.
+        offset_ms: i64,
+    },
+    /// No majority agrees on any time.
+    InDoubt {
+        /// The difference between the earliest and the latest clock.
+        spread_ms: u64,
+    },
+}
+
+/// The time of a group on one of its replicas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupTime {
+    /// The time that the replica would propose.
+    pub now: Timestamp,
+    /// How far that is ahead of real time; negative if it is behind.
+    pub offset_ms: i64,
+    /// The part of the offset that the group has not recorded, and so cannot allow for.
+    pub unsynced_ms: i64,
 }
 
 /// The state of a node as a whole.
@@ -64,6 +101,8 @@ pub struct Shortfall {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReplicaVitals {
+    /// The group's time, once the replica keeps it.
+    pub time: Option<GroupTime>,
     /// Why it does not keep up with its leader.
     pub lapse: Option<ReplicaProblem>,
     /// The damage in files that it still needs.

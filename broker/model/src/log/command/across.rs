@@ -64,6 +64,9 @@ pub struct Deliver {
     /// The items to store.
     #[serde(with = "encoding::list")]
     pub items: Vec<OutboxItem>,
+    /// The time of the source group when it sent them. Needs [`crate::Feature::TimeSync`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sent_at: Option<Timestamp>,
 }
 
 /// One delivery or park on its way between groups.

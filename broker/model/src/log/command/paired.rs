@@ -5,7 +5,7 @@ use super::{
     Advance, Close, Command, CorrectEvents, Deliver, Delivered, Discard, EndTransaction, Import,
     Migrate, Publish, Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected,
     RedriveStep, Replay, RetryNow, Rewind, Send, SetState, Settle, StageState, StartRedo,
-    StartRedrive, StopRedo, StopRedrive, TakeOver, Withhold,
+    StartRedrive, StopRedo, StopRedrive, SyncTime, TakeOver, Withhold,
 };
 use crate::Timestamp;
 use crate::base::refusal::Refusal;
@@ -79,5 +79,6 @@ paired! {
     StartRedo => Redo(Box<RedoTask>),
     StopRedo => Redo(Box<RedoTask>),
     Redo => Redo(Box<RedoTask>),
+    SyncTime => TimeSynced(i64),
     CorrectEvents => Corrected(Vec<CorrectionResult>),
 }

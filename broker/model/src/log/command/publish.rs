@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::RemoteTargets;
+use crate::admin::time_sync::TimeSync;
 use crate::base::encoding;
 use crate::base::id::{DeduplicationKey, QueueId, Revision, SubscriptionId, TopicId};
 use crate::base::refusal::EarlyRejection;
@@ -68,7 +69,13 @@ impl EventOptions {
     /// each queue.
     #[must_use]
     pub fn delay_ms_at(&self, at: Timestamp) -> Option<u64> {
-        let until = self.deliver_at.map(|deliver_at| deliver_at.since(at));
+        self.group_delay_ms(at, TimeSync::default())
+    }
+
+    /// The same in the time of a group that differs from real time.
+    #[must_use]
+    pub fn group_delay_ms(&self, at: Timestamp, sync: TimeSync) -> Option<u64> {
+        let until = self.deliver_at.map(|real| sync.to_group(real).since(at));
         until.or(self.delay_ms)
     }
 }

@@ -76,8 +76,17 @@ impl NodeFacts<'_> {
             return None;
         }
 
+        // A larger offset has a finding that names the wrong clock.
         let node = self.node;
         let local = self.status.node;
+        let is_judged = [node, local].into_iter().any(|number| {
+            let health = self.status.health.node(number);
+            health.has(Condition::WrongClock) || health.has(Condition::ClockInDoubt)
+        });
+        if is_judged {
+            return None;
+        }
+
         let text = format!("the clocks of node {node} and node {local} differ by {seconds} s");
         let fix = "Synchronize both clocks with NTP: signed requests and delays depend on them.";
         Some(finding(Cause::ClockOffset, Severity::Warn, text, lasting(seconds)).with(fix))

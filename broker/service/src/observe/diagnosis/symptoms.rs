@@ -20,8 +20,9 @@ pub(super) fn of_all_nodes(status: &ClusterStatus) -> Vec<ResourceFinding> {
                 continue;
             };
             let is_new = match symptom.group {
-                Some(_) => listed.insert(symptom.condition),
-                None => findings
+                // The leaders of groups with one offset share its text.
+                Some(_) if found.code != Cause::GroupTimeOffset => listed.insert(symptom.condition),
+                _ => findings
                     .iter()
                     .all(|known| known.finding.text != found.text),
             };
@@ -64,7 +65,9 @@ fn to_finding(status: &ClusterStatus, node: u64, symptom: &Symptom) -> Option<Fi
         ..Evidence::default()
     };
     match code {
-        Cause::DiskStalled => evidence.seconds = symptom.amount,
+        Cause::DiskStalled | Cause::ClockOffset | Cause::GroupTimeOffset => {
+            evidence.seconds = symptom.amount;
+        }
         Cause::MemberBehind => evidence.messages = symptom.amount,
         _ => {}
     }
@@ -83,6 +86,9 @@ fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
         C::Silent => (Cause::NodeAway, Severity::Bad),
         C::RolledBack => (Cause::NodeRolledBack, Severity::Bad),
         C::CutOff => (Cause::NodesCutOff, Severity::Bad),
+        C::WrongClock | C::ClockInDoubt => (Cause::ClockOffset, Severity::Bad),
+        C::TimeUnsynced => (Cause::GroupTimeOffset, Severity::Bad),
+        C::TimeConverging => (Cause::GroupTimeOffset, Severity::Info),
         C::StalledDisk => (Cause::DiskStalled, Severity::Bad),
         C::FullDisk => (Cause::DiskFull, Severity::Bad),
         C::SlowSyncs | C::SlowDisk | C::VerySlowDisk => (Cause::DiskSlow, Severity::Warn),
@@ -132,6 +138,19 @@ fn fix(status: &ClusterStatus, node: u64, condition: Condition) -> Option<Advice
         ),
         C::CutOff => "Check the firewall rules and routes between their peer addresses. \
                       Meanwhile nodes that all can reach take over their groups."
+            .into(),
+        C::WrongClock | C::ClockInDoubt => {
+            "Synchronize the clocks with NTP; no restart is needed. \
+                                            Meanwhile nothing expires early."
+                .into()
+        }
+        C::TimeUnsynced => Advice::new(
+            "If the clocks are wrong, correct them. Once they are right, run {}, before any \
+             restart. That shortens no lease or retention.",
+            [CliCommand::new("cluster sync-time")],
+        ),
+        C::TimeConverging => "The offset shrinks by 29 minutes a day. `expirytime`, `deliverat` \
+                              and schedules already mean real time."
             .into(),
         C::StalledDisk => "Check the disk and the kernel log of that machine. The node resumes by \
                            itself when the disk does."

@@ -49,6 +49,7 @@ export const findings: Record<Cause, Words> = {
     title: `The clock of node ${names(it)} differs by ${age(it)}`,
     why: '',
   }),
+  group_time_offset: (it) => ({ title: `A group's time is off by ${age(it)}`, why: '' }),
   versions_differ: (it) => ({ title: `Node ${names(it)} runs an older version`, why: '' }),
   format_held: (it) => ({
     title: `Node ${names(it)} is held at an older format`,

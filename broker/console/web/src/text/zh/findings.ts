@@ -42,6 +42,7 @@ export const findings: Record<Cause, Words> = {
   }),
   member_behind: (it) => ({ title: `节点 ${names(it)} 的复制落后`, why: '' }),
   clock_offset: (it) => ({ title: `节点 ${names(it)} 的时钟相差 ${age(it)}`, why: '' }),
+  group_time_offset: (it) => ({ title: `分组的时间偏差 ${age(it)}`, why: '' }),
   versions_differ: (it) => ({ title: `节点 ${names(it)} 运行的是旧版本`, why: '' }),
   format_held: (it) => ({
     title: `节点 ${names(it)} 被限制在旧格式`,
