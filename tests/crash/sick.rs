@@ -276,11 +276,12 @@ fn start_with_clock(trial: &mut CrashRun, seconds: i64) -> Lasting {
     Box::new(())
 }
 
+/// To the nodes, this is the same as a cluster that was founded eight hours ahead.
 fn correct_all_clocks(trial: &mut CrashRun) -> Lasting {
-    restart_with_clocks(&mut trial.cluster, &[1, 2, 3].map(|node| (node, 8 * 3_600)));
+    restart_with_clocks(&mut trial.cluster, &[1, 2, 3].map(|node| (node, 0)));
     trial.heals();
     for node in 1..=3 {
-        set_clock(trial.cluster.node(node), 0);
+        set_clock(trial.cluster.node(node), -8 * 3_600);
     }
     Box::new(())
 }
