@@ -4,6 +4,7 @@ mod corrections;
 mod keyed;
 mod leases;
 mod links;
+mod options;
 mod split;
 mod wrappers;
 
@@ -36,63 +37,6 @@ pub(crate) struct Line<'a> {
     json: Option<&'a str>,
 }
 
-const OPTIONS: &[&str] = &[
-    "project",
-    "late",
-    "after",
-    "rejected",
-    "dropping",
-    "among",
-    "away",
-    "before",
-    "by",
-    "cascade",
-    "declined",
-    "delay",
-    "expect",
-    "following",
-    "found",
-    "from",
-    "group",
-    "id",
-    "idle",
-    "ids",
-    "key",
-    "left",
-    "limit",
-    "max",
-    "nonce",
-    "part",
-    "per_key",
-    "of",
-    "rate",
-    "reason",
-    "request",
-    "revision",
-    "settled",
-    "since",
-    "state",
-    "states",
-    "step",
-    "stuck",
-    "timers",
-    "fires",
-    "now",
-    "to",
-    "until",
-    "upto",
-    "visibility",
-    "window",
-    "sealed",
-    "reseals",
-    "in_place",
-    "retracts",
-    "order",
-    "later",
-    "real",
-    "sent",
-];
-
 /// Builds a refusal by the service, with this code.
 pub(crate) fn declined(code: &str) -> EarlyRejection {
     EarlyRejection {
@@ -114,7 +58,9 @@ impl<'a> Line<'a> {
         let (mut words, mut options) = (Vec::new(), Vec::new());
         for word in all {
             match word.split_once('=') {
-                Some((name, value)) if OPTIONS.contains(&name) => options.push((name, value)),
+                Some((name, value)) if options::OPTIONS.contains(&name) => {
+                    options.push((name, value))
+                }
                 _ => words.push(word),
             }
         }
