@@ -8,4 +8,5 @@ pub(crate) mod health;
 mod import;
 pub(crate) mod process;
 pub(crate) mod proxy;
+mod replicas;
 pub(crate) mod restores;

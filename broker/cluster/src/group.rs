@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use millrace_model::base::digest::Digest;
 use millrace_model::{
     Fault, GroupId, Outcome, PayloadRef, Proposal, Query, QueryResponse, Timestamp, Unavailable,
 };
@@ -38,6 +39,7 @@ use crate::raft::clock::Clock;
 use crate::raft::codec;
 use crate::raft::confirmations::Confirmations;
 use crate::raft::fence::Fence;
+use crate::raft::history::AppliedHistory;
 use crate::raft::incoming_snapshot::SnapshotReceiver;
 use crate::raft::leadership::{Leader, Leadership};
 use crate::raft::log_store::LogStore;
@@ -80,6 +82,8 @@ pub(crate) struct Group {
     confirmations: Confirmations,
     /// The damage in its files, as the repair task last saw it.
     pub(crate) damage: ArcSwapOption<Damage>,
+    /// The recent digests of its rows, by log index.
+    pub(crate) digests: Mutex<BTreeMap<u64, Digest>>,
     pub(crate) progress: Progress,
     pub(crate) records: Arc<HealthRecords>,
     /// The term and the time at which an operator chose this node as the leader.
@@ -103,7 +107,7 @@ impl Group {
         let fault = |error: &dyn std::fmt::Display| Fault::new("start the group", error);
 
         let config = Config {
-            enable_elect: reaches(&log, fence) && !peers.membership.own.is_rolled_back(),
+            enable_elect: reaches(&log, fence) && peers.membership.own.may_stand(id),
             ..config(id)
         };
         let config = Arc::new(config.validate().map_err(|error| fault(&error))?);
@@ -164,6 +168,7 @@ impl Group {
             leadership,
             confirmations: Confirmations::default(),
             damage: ArcSwapOption::empty(),
+            digests: Mutex::default(),
             progress: Progress::new(Instant::now()),
             records,
             wished: Mutex::new(None),
@@ -206,6 +211,11 @@ impl Group {
     /// Its log.
     pub(crate) fn log(&self) -> &GroupLog {
         self.applier.log()
+    }
+
+    /// The entries that it has applied, if any.
+    pub(crate) fn applied_history(&self) -> Option<AppliedHistory<'_>> {
+        AppliedHistory::new(self.log(), self.view.applied.load(Ordering::Acquire))
     }
 
     /// The stored events that its rows refer to.

@@ -6,6 +6,7 @@
 //!
 //! It may use `transfer`, `node`, `routing`, `group`, `peer`, `membership`, `raft` and `waiting`.
 
+pub(crate) mod comparison;
 pub(crate) mod disk_relief;
 pub(crate) mod reconcile;
 mod repair;
@@ -77,7 +78,7 @@ impl Replicas {
                 Some(lane) => Slot::new(node, route, lane, dropped).await?,
                 None => Slot::open(node, route, dropped).await?,
             };
-            if !slot.is_dropped() {
+            if !slot.is_dropped() && !node.membership().own.has_conflict(route.id()) {
                 route.unless_halted(slot.start(node).await)?;
             }
             slots.insert(route.id(), slot);
@@ -121,9 +122,9 @@ impl Replicas {
         let node = &self.node;
         let id = route.id();
 
-        // A halted replica keeps its data, regardless of the layout.
+        // A replica that has halted or is in conflict keeps its data, regardless of the layout.
         if let Some(slot) = self.slots.get_mut(&id)
-            && route.bad_entry().is_some()
+            && (route.bad_entry().is_some() || node.membership().own.has_conflict(id))
         {
             slot.stop().await?;
             spill::remove(node.spiller(), id).await?;
@@ -290,6 +291,7 @@ impl Slot {
         tasks.spawn(purge::run(group(), node.options().snapshot_bytes));
         tasks.spawn(reconcile::run(shared_node(), group()));
         tasks.spawn(repair::run(shared_node(), group()));
+        tasks.spawn(comparison::run(shared_node(), group()));
 
         if replica.id() != GroupId::CATALOG {
             tasks.spawn(catalog_follower::follow(Arc::clone(node.meta()), group()));
@@ -324,7 +326,7 @@ impl Slot {
 
     /// Stops the replica and records its deletion, if the group has removed it.
     async fn try_drop(&mut self, node: &Node) -> Result<(), Fault> {
-        if self.is_read_by_backup() {
+        if self.must_keep_data(node) {
             return Ok(());
         }
         // Without a mirror, the group's statistics would vanish for a moment.
@@ -347,13 +349,15 @@ impl Slot {
         Ok(())
     }
 
-    fn is_read_by_backup(&self) -> bool {
+    /// Whether a backup reads the replica, or it may be the last good copy.
+    fn must_keep_data(&self, node: &Node) -> bool {
         Arc::strong_count(&self.route.readers) > 1
+            || node.membership().own.is_set_apart(self.route.id())
     }
 
-    /// Deletes the replica of a dissolved group. Returns false while a backup still reads it.
+    /// Deletes the replica of a dissolved group. Returns false while it must keep its data.
     async fn dissolve(&mut self, node: &Node) -> Result<bool, Fault> {
-        if self.is_read_by_backup() {
+        if self.must_keep_data(node) {
             return Ok(false);
         }
         self.stop().await?;
@@ -444,12 +448,12 @@ async fn report_halt(node: Arc<Node>, route: Arc<Route>) {
 }
 
 /// Lets the replica stand for election once its log has passed the fence, unless this node's data
-/// was rolled back.
+/// is unfit.
 async fn enable_elections(node: Arc<Node>, group: Arc<Group>) {
     while !group.is_past_fence() {
         tokio::time::sleep(RETRY).await;
     }
-    let may_stand = !node.membership().own.is_rolled_back();
+    let may_stand = node.membership().own.may_stand(group.id());
     group.raft().runtime_config().elect(may_stand);
 }
 

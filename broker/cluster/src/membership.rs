@@ -133,15 +133,10 @@ impl MembershipView {
             ));
         }
         if self.own.is_rolled_back() {
-            let node = self.own.node;
-            let members = self.members.get();
-            let address = members
-                .get(&node)
-                .map_or("HOST:PORT", |member| &member.address);
             return Some(format!(
-                "the log of node {node} went backwards, so it has forgotten entries and votes: \
-                 stop it, and run `millrace cluster replace {node}={address} --data DIR` on its \
-                 machine, with --server set to another node"
+                "the log of node {} went backwards, so it is fenced off: `millrace doctor` has the \
+                 remedy",
+                self.own.node
             ));
         }
 

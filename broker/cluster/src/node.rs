@@ -6,6 +6,7 @@
 pub(crate) mod arrivals;
 mod clocks;
 mod commit;
+mod divergence;
 pub(crate) mod exchange;
 mod groups;
 mod health;

@@ -34,6 +34,7 @@ pub(crate) mod counts;
 pub(crate) mod disk_reserve;
 pub(crate) mod fjall_fault;
 mod flusher;
+mod frozen_rows;
 mod group;
 pub(crate) mod handle;
 mod journal;
@@ -63,6 +64,7 @@ mod tests;
 mod threads;
 mod write;
 
+pub use frozen_rows::FrozenRows;
 pub use group::GroupTables;
 pub use handle::{SpilledTotals, TableHandle};
 pub use metrics::{TableMetrics, TableStats};

@@ -219,7 +219,7 @@ fn a_node_with_an_older_copy_of_its_data_is_fenced_off_even_if_it_led() {
         "{refusal}"
     );
 
-    // No peer is left to remind it.
+    // No peer is left to remind it, or to replace it.
     (1..=3).for_each(|node| cluster.node(node).kill());
     cluster.node(3).spawn();
     cluster.node(3).try_listen().expect("it runs");
@@ -228,7 +228,7 @@ fn a_node_with_an_older_copy_of_its_data_is_fenced_off_even_if_it_led() {
         client
             .get("/readyz")
             .text()
-            .contains(&replace)
+            .contains("It cannot be replaced now")
             .then_some(())
     });
 }

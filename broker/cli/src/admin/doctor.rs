@@ -62,6 +62,8 @@ const CLUSTER_CODES: &[&str] = &[
     "certificate_ends",
     "nodes_cut_off",
     "node_rolled_back",
+    "replica_conflict",
+    "replicas_differ",
     "no_leader",
     "disk_full",
     "node_away",

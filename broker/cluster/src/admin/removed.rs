@@ -61,10 +61,11 @@ fn note(node: &Node, is_removed: bool) {
         return;
     }
     for group in node.groups() {
+        let may_stand = node.membership().own.may_stand(group.id());
         group
             .raft()
             .runtime_config()
-            .elect(!is_removed && group.is_past_fence());
+            .elect(!is_removed && may_stand && group.is_past_fence());
     }
     if is_removed {
         tracing::warn!("this node was removed from the cluster");

@@ -32,6 +32,7 @@ use crate::peer::network::APPENDS_IN_FLIGHT_MAX;
 use crate::peer::snapshot::{Installed, SnapshotHead};
 use crate::placement::controller::Controller;
 use crate::placement::join;
+use crate::platform;
 use crate::raft::codec;
 use crate::raft::incoming_snapshot::{self, IncomingSnapshot};
 use crate::raft::state_machine::Raft;
@@ -201,6 +202,10 @@ impl PeerHandler {
         self.port.node.membership().own.is_rolled_back()
     }
 
+    fn has_conflict(&self, group: u32) -> bool {
+        self.port.node.membership().own.has_conflict(GroupId(group))
+    }
+
     /// The replica of `group`, if it `admits` the message. Otherwise fails request `id`.
     fn replica(
         &self,
@@ -211,6 +216,7 @@ impl PeerHandler {
     ) -> Option<Arc<Group>> {
         let reason = match self.port.node.group(GroupId(group)) {
             _ if self.is_fenced_off() => "its log went backwards, so it is fenced off".to_owned(),
+            _ if self.has_conflict(group) => "it has applied entries of another history".to_owned(),
             Ok(replica) if admits(&replica) => return Some(replica),
             Ok(_) => format!("the message is for an earlier replica of group {group}"),
             Err(_) => format!("this node has no group {group}"),
@@ -245,6 +251,7 @@ impl PeerHandler {
     fn append(&self, id: u64, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (group, _, request) = message::open_append(body)?;
         self.check_sizes(group, &request)?;
+        self.port.node.check_append(GroupId(group), &request);
         if let Some(group) = self.replica(id, requests, group, follows(request.vote)) {
             note_append(&group, &request);
             let raft = group.raft().clone();
@@ -283,7 +290,9 @@ impl PeerHandler {
 
     fn transfer(&self, id: u64, body: &Bytes, requests: &mut Requests) -> io::Result<()> {
         let (question, _) = message::open::<TransferForward>(body)?;
-        if let Some(group) = self.replica(id, requests, question.group, Group::is_past_fence) {
+        let own = &self.port.node.membership().own;
+        let admits = |group: &Group| group.is_past_fence() && own.has_sound_log(group.id());
+        if let Some(group) = self.replica(id, requests, question.group, admits) {
             let raft = group.raft().clone();
             requests.spawn(id, async move {
                 match raft.handle_transfer_leader(question.request()).await {
@@ -307,12 +316,16 @@ impl PeerHandler {
         let Some(group) = self.replica(id, requests, head.group, follows(head.vote.into())) else {
             return Ok(());
         };
+        let node = Arc::clone(&self.port.node);
         requests.spawn(id, async move {
             if verb == Verb::SnapshotBegin {
+                if let Err(fault) = node.check_replaceable(group.id()) {
+                    return failed(&fault);
+                }
                 group.progress.note_snapshot();
                 return done(group.receiving().begin(&arriving, head.vote.term()).await);
             }
-            match install(&arriving, &group, head).await {
+            match install(&node, &arriving, &group, head).await {
                 Ok(installed) => replied(&installed),
                 Err(fault) => failed(&fault),
             }
@@ -329,12 +342,13 @@ impl PeerHandler {
     ) -> io::Result<()> {
         let (group, stream, request) = message::open_append(body)?;
         self.check_sizes(group, &request)?;
+        self.port.node.check_append(GroupId(group), &request);
 
         let is_known = self
             .streams
             .get(&group)
             .is_some_and(|known| known.stream == stream);
-        if !is_known || self.is_fenced_off() {
+        if !is_known || self.is_fenced_off() || self.has_conflict(group) {
             let Some(replica) = self.replica(id, requests, group, follows(request.vote)) else {
                 return Ok(());
             };
@@ -355,11 +369,15 @@ impl PeerHandler {
 
 /// Installs the received snapshot.
 async fn install(
+    node: &Node,
     arriving: &IncomingSnapshot,
     group: &Group,
     head: SnapshotHead,
 ) -> Result<Installed, Fault> {
     let snapshot = incoming_snapshot::finish(arriving).await?;
+    // Dropping a refused snapshot deletes its files.
+    let snapshot =
+        platform::waiting(move || node.check_snapshot(group, &snapshot).map(|()| snapshot))?;
     let installed = group
         .raft()
         .install_full_snapshot(head.vote.into(), snapshot);

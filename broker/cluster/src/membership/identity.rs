@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use millrace_model::admin::health::Divergence;
 use millrace_model::{Fault, FormatVersion, GroupId, base::version};
 use millrace_store::disk::{self as fs, File};
 use serde::{Deserialize, Serialize};
@@ -61,6 +62,9 @@ pub(crate) struct Identity {
     /// Whether a peer has proved that this directory is an older copy of the node's data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rolled_back: bool,
+    /// The replicas that differ from others of their groups.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) divergences: BTreeMap<GroupId, Divergence>,
 }
 
 /// The identity and the path of its file.
@@ -111,6 +115,7 @@ impl IdentityFile {
             dropped: BTreeMap::new(),
             is_joining: false,
             is_rolled_back: false,
+            divergences: BTreeMap::new(),
         };
         let mut file = Self { path, identity };
         file.write(file.identity.clone())?;
@@ -143,6 +148,7 @@ impl IdentityFile {
             dropped: BTreeMap::new(),
             is_joining: false,
             is_rolled_back: false,
+            divergences: BTreeMap::new(),
         };
         let path = dir.join(FILE);
         let mut file = Self {

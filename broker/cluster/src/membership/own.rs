@@ -1,9 +1,12 @@
 //! This node's identity and cluster id.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use millrace_model::{Fault, FormatVersion};
+use arc_swap::ArcSwap;
+use millrace_model::admin::health::Divergence;
+use millrace_model::{Fault, FormatVersion, GroupId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -23,6 +26,7 @@ pub(crate) struct OwnIdentity {
     recorded: Mutex<FormatVersion>,
     cluster: watch::Sender<Option<ClusterId>>,
     is_rolled_back: AtomicBool,
+    divergences: ArcSwap<BTreeMap<GroupId, Divergence>>,
 }
 
 impl OwnIdentity {
@@ -34,6 +38,7 @@ impl OwnIdentity {
             data_groups: who.data_groups,
             cluster: watch::Sender::new(who.cluster),
             is_rolled_back: who.is_rolled_back.into(),
+            divergences: ArcSwap::from_pointee(who.divergences.clone()),
             recorded: Mutex::new(identity.recorded()),
             identity: Mutex::new(identity),
         }
@@ -90,6 +95,69 @@ impl OwnIdentity {
     pub(crate) fn set_rolled_back(&self) -> Result<(), Fault> {
         self.is_rolled_back.store(true, Ordering::Relaxed);
         self.update(|identity| identity.is_rolled_back = true)
+    }
+
+    /// The replicas that differ from others of their groups.
+    pub(crate) fn divergences(&self) -> Arc<BTreeMap<GroupId, Divergence>> {
+        self.divergences.load_full()
+    }
+
+    pub(crate) fn divergence(&self, group: GroupId) -> Option<Divergence> {
+        self.divergences.load().get(&group).copied()
+    }
+
+    /// Whether the replica of `group` has applied entries that its leader does not have.
+    pub(crate) fn has_conflict(&self, group: GroupId) -> bool {
+        matches!(self.divergence(group), Some(Divergence::Conflict(_)))
+    }
+
+    /// Whether the replica of `group` must keep its data until an operator decides.
+    pub(crate) fn is_set_apart(&self, group: GroupId) -> bool {
+        self.divergence(group).is_some_and(Divergence::is_set_apart)
+    }
+
+    /// Whether this node's data is fit for leading `group`, which also takes the right catalog.
+    pub(crate) fn may_stand(&self, group: GroupId) -> bool {
+        !self.is_rolled_back() && !self.is_set_apart(group) && !self.is_set_apart(GroupId::CATALOG)
+    }
+
+    /// Whether this node's log is fit for leading `group`, even if its rows are not.
+    pub(crate) fn has_sound_log(&self, group: GroupId) -> bool {
+        !self.is_rolled_back() && !self.has_conflict(group) && !self.has_conflict(GroupId::CATALOG)
+    }
+
+    /// Records how a replica differs, and returns whether that is news. A conflict is final, and
+    /// only an agreement clears an outvoted replica. Takes effect at once, even if the write fails.
+    pub(crate) fn set_divergence(
+        &self,
+        group: GroupId,
+        divergence: Option<Divergence>,
+    ) -> Result<bool, Fault> {
+        use Divergence::{Conflict, Disputed, Outvoted};
+        let is_news = |known: Option<&Divergence>| {
+            !matches!(
+                (known, divergence),
+                (None, None)
+                    | (Some(Conflict(_)), _)
+                    | (Some(Outvoted(_)), Some(Outvoted(_) | Disputed(_)))
+                    | (Some(Disputed(_)), Some(Disputed(_)))
+            )
+        };
+
+        let before = self.divergences.rcu(|known| {
+            let mut changed = BTreeMap::clone(known);
+            if is_news(known.get(&group)) {
+                changed.remove(&group);
+                changed.extend(divergence.map(|divergence| (group, divergence)));
+            }
+            changed
+        });
+        if !is_news(before.get(&group)) {
+            return Ok(false);
+        }
+
+        self.update(|identity| identity.divergences.clone_from(&self.divergences()))?;
+        Ok(true)
     }
 
     /// A copy of the stored identity.

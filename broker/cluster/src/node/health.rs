@@ -1,5 +1,6 @@
 //! Collects this node's vitals, and passes all known facts to the health model.
 
+use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -131,6 +132,7 @@ impl Node {
             failed_transfers: records.failed_transfers(now),
             repairs: self.readings.repairs.load(Ordering::Relaxed),
             plugin_evictions: plugins.map_or(0, |host| host.evictions_per_minute()),
+            divergences: BTreeMap::clone(&self.membership().own.divergences()),
             ..Vitals::default()
         };
         drop(disk);
@@ -179,6 +181,11 @@ impl Node {
         let mut vitals = ReplicaVitals::default();
         if route.bad_entry().is_some() {
             vitals.is_halted = true;
+            return Some(vitals);
+        }
+
+        // A replica in conflict follows no leader, and that is reported as the cause.
+        if self.membership().own.has_conflict(status.id) {
             return Some(vitals);
         }
 

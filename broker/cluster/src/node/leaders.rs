@@ -28,7 +28,13 @@ const MEMBERS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Polls all other members. Never ends.
 pub(crate) async fn run(node: Arc<Node>) {
-    node.balanced().await;
+    // Without balancing, only a replica that was set apart may not know its leader.
+    let is_needed = || {
+        let own = &node.membership().own;
+        node.is_balanced() || own.divergences().keys().any(|id| own.is_set_apart(*id))
+    };
+    let mut layouts = node.meta().view().layout.subscribe();
+    let _ = layouts.wait_for(|_| is_needed()).await;
 
     // This node counts as polled, so that it never polls itself.
     let mut polled = BTreeSet::from([node.options().node]);

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use millrace_model::admin::health::Health;
+use millrace_model::admin::health::{Condition, Health};
 use millrace_model::ports::GroupStatus;
 use millrace_model::{GroupId, Revision};
 use tokio::time::Instant;
@@ -18,6 +18,11 @@ impl Node {
     /// The reasons why this node is not ready, given the status of its `groups`, which include
     /// group 0. The node is ready if there are none.
     pub(crate) fn reasons(&self, groups: &[GroupStatus], health: &Health) -> Vec<String> {
+        let unfit_data = self.unfit_data_reasons(health);
+        if !unfit_data.is_empty() && !self.membership().members.is_removed() {
+            return unfit_data;
+        }
+
         // Nothing else matters until the node is a member of a cluster.
         if let Some(reason) = self.membership().waits_for() {
             return vec![reason];
@@ -37,6 +42,30 @@ impl Node {
             reasons.push("--hold: the hold is not in force yet".to_owned());
         }
         reasons
+    }
+
+    /// The ways in which this node's log does not fit the cluster's, followed by the remedy.
+    fn unfit_data_reasons(&self, health: &Health) -> Vec<String> {
+        let node = self.options.node;
+        let symptoms = health.symptoms(node).iter();
+        let unfit = Vec::from_iter(symptoms.filter(|symptom| {
+            matches!(
+                symptom.condition,
+                Condition::RolledBack | Condition::Conflict
+            )
+        }));
+        // The remedy for a conflict saves the data first.
+        let Some(condition) = unfit.iter().map(|symptom| symptom.condition).min() else {
+            return Vec::new();
+        };
+
+        let members = self.membership().members.get();
+        let address = members
+            .get(&node)
+            .map_or("HOST:PORT", |member| &member.address);
+        let remedy = health.remedy(node, address, condition);
+        let causes = unfit.into_iter().map(|symptom| symptom.text.clone());
+        causes.chain(remedy.map(|advice| advice.text)).collect()
     }
 
     /// One reason for each unavailable group, or none if the node can serve despite them.
@@ -99,7 +128,7 @@ impl Node {
     }
 
     /// The reason why `group` is unavailable through this node, if any.
-    pub(super) fn unavailable_reason(&self, group: &GroupStatus) -> Option<String> {
+    pub(crate) fn unavailable_reason(&self, group: &GroupStatus) -> Option<String> {
         let id = group.id;
         if let Some(index) = self.routes[id.0 as usize].halted_at() {
             return Some(format!("group {id} has halted at log entry {index}"));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_model::admin::health::Divergence;
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
 use millrace_model::ports::LeasedEvent;
@@ -53,6 +54,13 @@ pub(crate) async fn with_leader<T, F>(
 where
     F: Future<Output = Result<T, Unavailable>>,
 {
+    // In the catalog of another history, names stand for other queues.
+    let own = &node.membership().own;
+    if let Some(conflict @ Divergence::Conflict(_)) = own.divergence(GroupId::CATALOG) {
+        let reason = conflict.describe(GroupId::CATALOG, own.node);
+        return Err(Unavailable::NotReady(reason));
+    }
+
     let mut retry_until = None;
     let mut last_leader = None;
     loop {
@@ -381,9 +389,9 @@ pub(crate) async fn payloads(
             };
 
             // Stored events never change, so a local replica can serve those in its cache.
-            if let Some(events) = group
-                .replica()
-                .and_then(|replica| replica.cached_payloads(portion))
+            if !node.membership().own.is_set_apart(group.id())
+                && let Some(replica) = group.replica()
+                && let Some(events) = replica.cached_payloads(portion)
             {
                 return Ok(events);
             }

@@ -66,7 +66,8 @@ async fn update(node: &Node, route: &Route, mirror: &mut Option<Mirror>) -> u32 
     // A replica that is catching up would make the totals jump back.
     let has_caught_up =
         leader_applied.is_some_and(|applied| applied <= route.view.applied.load(Ordering::Acquire));
-    if route.leadership().is_leader() || (is_assigned && has_caught_up) {
+    let is_sound = !node.membership().own.is_set_apart(route.id());
+    if route.leadership().is_leader() || (is_assigned && has_caught_up && is_sound) {
         route.mirror.store(None);
         *mirror = None;
         return 0;

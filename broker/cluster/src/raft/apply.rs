@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use millrace_machine::Machine;
 use millrace_model::observe::board::{StatsKey, StatsWriter};
-use millrace_model::{Fault, GroupId, Outcome, QueueId, Timestamp, TopicId};
+use millrace_model::{Fault, Feature, GroupId, Outcome, QueueId, Timestamp, TopicId};
 use millrace_store::log::GroupLog;
 use millrace_store::spill::Payloads;
 use millrace_store::tables::{GroupTables, Staging, TableHandle};
@@ -21,7 +21,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::raft::bad_entry;
+use crate::raft::history;
 use crate::raft::position::{self, SnapshotMeta};
+use crate::raft::sampler::{Sample, Sampler};
 use crate::raft::types::{Body, Membership, Outcomes, Position, StoredMembership, TypeConfig};
 use crate::{platform, raft::codec};
 
@@ -128,8 +130,13 @@ impl ApplyLane {
     /// Moves the applier to a new lane, out of reach of the tasks of a stopped Raft instance.
     /// Blocks until the current batch is applied.
     pub(crate) fn detach(&self) -> Self {
+        let mut applier = self.lock().take();
+        if let Some(applier) = &mut applier {
+            // A sample that nobody collects would keep old rows on the disk.
+            applier.sampler = Sampler::default();
+        }
         Self {
-            applier: Arc::new(Mutex::new(self.lock().take())),
+            applier: Arc::new(Mutex::new(applier)),
             ..self.clone()
         }
     }
@@ -154,6 +161,7 @@ fn stopped() -> Fault {
 pub(crate) struct Applier {
     pub(crate) machine: Machine<GroupTables>,
     pub(crate) group: GroupId,
+    pub(crate) sampler: Sampler,
     log: GroupLog,
     view: Arc<View>,
     stats_writer: StatsWriter,
@@ -178,6 +186,7 @@ impl Applier {
             stats_writer: StatsWriter::new(Arc::clone(&view.stats)),
             machine,
             group,
+            sampler: Sampler::default(),
             log,
             view,
             applied,
@@ -192,6 +201,17 @@ impl Applier {
     /// The position of the last applied entry, and the last applied membership.
     pub(crate) fn state(&self) -> (Option<Position>, StoredMembership) {
         (self.applied, self.membership.clone())
+    }
+
+    /// The rows at the last applied entry, unless a fault has left an entry half applied.
+    pub(crate) fn sample_now(&self) -> Option<Sample> {
+        if self.fault.is_some() {
+            return None;
+        }
+        Some(Sample {
+            index: self.applied?.index,
+            rows: self.machine.tables().frozen_rows(),
+        })
     }
 
     /// Makes everything applied durable.
@@ -304,6 +324,7 @@ impl Applier {
             {
                 self.view.traffic.fetch_add(1, Ordering::Relaxed);
             }
+            self.note_term(&entry.log_id)?;
             self.applied = Some(entry.log_id);
             responses.extend(responder.map(|responder| (responder, outcomes)));
         }
@@ -329,6 +350,16 @@ impl Applier {
         platform::note_applied(self.group, term, at.index, body);
     }
 
+    /// Records the entry `at` if it begins a term.
+    fn note_term(&mut self, at: &Position) -> Result<(), Fault> {
+        let id = codec::to_log(at);
+        let last_term = self.applied.as_ref().map(|last| codec::to_log(last).term);
+        if last_term == Some(id.term) || !self.view.catalog.load().has(Feature::TermStarts) {
+            return Ok(());
+        }
+        history::note_term_start(self.machine.tables_mut(), id)
+    }
+
     fn adopt(&mut self, at: Position, membership: Membership) -> Vec<Outcome> {
         self.membership = StoredMembership::new(Some(at), membership);
         let row = codec::encode_membership(&self.membership);
@@ -339,8 +370,11 @@ impl Applier {
     }
 
     fn apply_batch(&mut self, index: u64, body: &[u8]) -> Result<Vec<Outcome>, Fault> {
+        let before = self.machine.at();
         let applied = bad_entry::apply(&mut self.machine, self.group, index, body)
             .inspect_err(|bad_entry| self.view.halt(bad_entry))??;
+        self.sampler
+            .note_entry(index, before, self.machine.at(), self.machine.tables());
 
         for (queue, receivable) in applied.receivable {
             self.view.waiters.update(self.group, queue, receivable);

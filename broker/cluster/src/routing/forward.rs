@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
+use millrace_model::base::digest::Digest;
 use millrace_model::config::queue::QueueCounters;
 use millrace_model::jobs::cursor::Cursor;
 use millrace_model::jobs::redrive::RedriveTask;
@@ -152,6 +153,8 @@ pub(crate) enum Request {
     GuardScore(DeploymentId),
     /// As [`Request::ChangeScore`], with the score of each member. Since format 7.
     MemberScores(Revision),
+    /// The recent digests of a replica's rows. See `hosting::comparison`.
+    RowDigests { group: GroupId, release: String },
 }
 
 impl Request {
@@ -287,6 +290,8 @@ pub(crate) enum Reply {
         hazards: Hazards,
     },
     MemberScores(Box<ChangeScore>, BTreeMap<SubscriptionId, Score>),
+    /// The digests by log index; `None` if the replica takes no part in the comparison.
+    RowDigests(Option<BTreeMap<u64, Digest>>),
 }
 
 /// The wire form of a [`QueryResponse`]. The catalog and audits are never sent.

@@ -6,7 +6,9 @@
 mod clocks;
 mod condition;
 mod decisions;
+mod divergence;
 mod facts;
+mod remedies;
 mod symptoms;
 #[cfg(test)]
 mod tests;
@@ -18,6 +20,7 @@ pub use clocks::{AGREEMENT_MS, TIME_OFFSET_MS};
 use condition::Leading;
 pub use condition::{Condition, Symptom};
 pub use decisions::StopObstacle;
+pub use divergence::{Comparison, Divergence};
 pub use facts::{
     ClockVerdict, GroupFacts, GroupTime, MemberFacts, NodeFacts, Phase, ReplicaProblem,
     ReplicaVitals, Role, Shortfall, Vitals,
@@ -65,6 +68,9 @@ pub fn assess(nodes: &BTreeMap<u64, NodeFacts>, groups: &BTreeMap<GroupId, Group
             assessed.has_reported = true;
             assessed.unreached = vitals.unreached.keys().copied().collect();
             assessed.shortfall = vitals.shortfall;
+            for (group, divergence) in &vitals.divergences {
+                assessed.symptoms.extend(divergence.symptoms(*group, *node));
+            }
         }
     }
 

@@ -201,6 +201,8 @@ pub enum Feature {
     Guards,
     /// A group records its offset from real time, and deliveries carry the time of their source.
     TimeSync,
+    /// The tables record where recent terms began, which shows the history of a snapshot.
+    TermStarts,
 }
 
 impl Feature {
@@ -209,7 +211,7 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::Repairs | Self::Guards | Self::TimeSync => FormatVersion(7),
+            Self::Repairs | Self::Guards | Self::TimeSync | Self::TermStarts => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

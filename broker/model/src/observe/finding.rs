@@ -110,6 +110,10 @@ pub enum Cause {
     NodesCutOff,
     /// A node runs on an older copy of its data.
     NodeRolledBack,
+    /// A replica has stopped, because its leader's log contradicts the entries that it has applied.
+    ReplicaConflict,
+    /// The replicas of a group have different rows.
+    ReplicasDiffer,
     /// A group has no leader.
     NoLeader,
     /// A node refuses events because its disk is full.

@@ -19,6 +19,7 @@ use millrace_model::{Fault, GroupId, PayloadRef, Tables};
 
 use crate::log::SegmentId;
 use crate::tables::counts::Counts;
+use crate::tables::frozen_rows::FrozenRows;
 use crate::tables::key::Key;
 use crate::tables::keyspaces::Keyspaces;
 use crate::tables::metrics::nanos_since;
@@ -89,6 +90,12 @@ impl GroupTables {
     /// Returns a handle for other threads.
     pub fn handle(&self) -> TableHandle {
         TableHandle::new(&self.store, &self.shared)
+    }
+
+    /// Returns the rows as they are now, committed or not. It copies the active overlay, and does
+    /// not wait for the disk.
+    pub fn frozen_rows(&self) -> FrozenRows {
+        FrozenRows::take(&self.store, &self.shared.lock())
     }
 
     /// Returns the id of the group.

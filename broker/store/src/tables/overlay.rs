@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use crate::tables::key::Key;
 
 /// The state of one row in an overlay.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Slot {
     /// A row that exists in no older layer, so removing it needs no tombstone.
     Fresh(Vec<u8>),
@@ -31,7 +31,7 @@ impl Slot {
 
 /// An ordered map of changes that takes precedence over the older layers: the previous overlay
 /// while it is being flushed, and fjall.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Overlay {
     /// One map for each first byte of a key, so that short-lived rows are not searched among those
     /// of a backlog.

@@ -8,11 +8,13 @@ use bytes::Bytes;
 use millrace_model::log::command::Receive;
 use millrace_model::log::outcome::Lease;
 use millrace_model::ports::LeasedEvent;
+use millrace_model::rollout::backtest::BacktestsWanted;
 use millrace_model::{GroupId, Proposal, Query, Revision, Unavailable, base::row};
 use tokio::time::Instant;
 
 use super::PeerPort;
 use crate::group::members::GroupChange;
+use crate::hosting::comparison::own_digests;
 use crate::node::Node;
 use crate::node::exchange;
 use crate::peer::message::{self, cut, length};
@@ -91,6 +93,7 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
             node.postponement.extend(time);
             bare(Reply::Postponed)
         }
+        Request::RowDigests { group, release } => bare(own_digests(node, group, &release)),
         Request::Space => bare(Reply::Space(node.remainder())),
         Request::Reserve { revision, bytes } => bare(reserve(node, revision, bytes).await?),
         Request::Links => bare(node_reports::own_links(node)),
@@ -105,13 +108,14 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::WebhookRefusals(topic) => bare(Reply::WebhookRefusals(
             node_reports::own_webhook_refusals(node, topic),
         )),
-        Request::Backtests(wanted) => {
-            let tasks = node_reports::own_backtests(node, &wanted);
-            bare(Reply::Backtests(row::encode_json(&tasks)))
-        }
+        Request::Backtests(wanted) => bare(backtests(node, &wanted)),
         Request::FullScore(deployment) => bare(node_reports::own_full_score(node, deployment)),
         Request::Score(deployment) => bare(Reply::Score(node_reports::own_score(node, deployment))),
     }
+}
+
+fn backtests(node: &Node, wanted: &BacktestsWanted) -> Reply {
+    Reply::Backtests(row::encode_json(&node_reports::own_backtests(node, wanted)))
 }
 
 async fn run_query(node: &Node, group: GroupId, query: Query) -> Result<Reply, Unavailable> {

@@ -32,6 +32,8 @@ pub enum Condition {
     TimeUnsynced,
     /// No majority of the voters' clocks agrees.
     ClockInDoubt,
+    /// The replicas of one of its groups differ, and no majority of them agrees.
+    Disputed,
     /// It had trouble a short time ago.
     Probation,
     /// It is compiling plugins after its start.
@@ -52,6 +54,10 @@ pub enum Condition {
     VerySlowDisk,
     /// Its disk refuses events.
     FullDisk,
+    /// Its replica of group 0 is outvoted or in conflict.
+    OtherCatalog,
+    /// Its rows differ from those of the majority.
+    Outvoted,
     /// It is about to exit.
     Stopping,
     /// Its wall clock is minutes off.
@@ -68,6 +74,8 @@ pub enum Condition {
     NoAppends,
     /// It has stopped at a bad log entry.
     Halted,
+    /// It has stopped, because its leader's log contradicts the entries that it has applied.
+    Conflict,
     /// Its disk completes no write.
     StalledDisk,
     /// It runs on an older copy of its data.
@@ -124,6 +132,7 @@ impl Condition {
             Self::SlowSyncs      => (true,  true,  Fit,    Ready,  false),
             Self::TimeUnsynced   => (true,  true,  Fit,    Ready,  true),
             Self::ClockInDoubt   => (true,  true,  Fit,    Ready,  true),
+            Self::Disputed       => (true,  true,  Fit,    Ready,  true),
             Self::Probation      => (true,  true,  Keeps,  Ready,  false),
             Self::Loading        => (true,  true,  Keeps,  Out,    false),
             Self::FailedTransfer => (true,  true,  Barred, Ready,  false),
@@ -134,6 +143,8 @@ impl Condition {
             Self::CutOff         => (true,  true,  Leaves, Yields, true),
             Self::VerySlowDisk   => (true,  false, Leaves, Yields, true),
             Self::FullDisk       => (true,  false, Leaves, Yields, true),
+            Self::OtherCatalog   => (true,  true,  Leaves, Yields, false),
+            Self::Outvoted       => (false, true,  Leaves, Ready,  true),
             Self::Stopping       => (true,  false, Leaves, Out,    false),
             Self::WrongClock     => (true,  true,  Leaves, Yields, true),
             Self::Late           => (true,  false, Barred, Ready,  false),
@@ -142,6 +153,7 @@ impl Condition {
             Self::Behind         => (false, false, Barred, Yields, false),
             Self::NoAppends      => (false, false, Barred, Yields, true),
             Self::Halted         => (false, false, Barred, Ready,  true),
+            Self::Conflict       => (false, false, Barred, Out,    true),
             Self::StalledDisk    => (false, false, Leaves, Yields, true),
             Self::RolledBack     => (false, false, Leaves, Out,    true),
             Self::Unresponsive   => (true,  false, Barred, Out,    true),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::divergence::Divergence;
 use crate::GroupId;
 use crate::time::Timestamp;
 
@@ -40,6 +41,9 @@ pub struct Vitals {
     pub plugin_evictions: u64,
     /// Its replicas. A node of an older release lists none.
     pub replicas: BTreeMap<GroupId, ReplicaVitals>,
+    /// Its replicas that differ from others, even if they have since left their groups.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub divergences: BTreeMap<GroupId, Divergence>,
 }
 
 /// What the voters' clocks say about that of one node.

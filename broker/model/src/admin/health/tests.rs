@@ -253,3 +253,111 @@ fn a_node_that_its_leader_cannot_reach_is_no_copy() {
         "node 3 is cut off from the leader, node 1"
     );
 }
+
+#[test]
+fn a_replica_that_differs_is_no_copy_and_gets_no_group() {
+    let cases = [
+        (Divergence::Outvoted(7), Condition::Outvoted, &[1, 2, 3][..]),
+        (Divergence::Conflict(7), Condition::Conflict, &[3]),
+    ];
+    for (divergence, condition, stoppable) in cases {
+        let mut cluster = Cluster::of(3);
+        cluster.vitals(3).divergences.insert(DATA, divergence);
+        let health = cluster.health();
+
+        assert_eq!(
+            health.sickness(3).map(|symptom| symptom.condition),
+            Some(condition)
+        );
+        assert_eq!(health.replica(DATA, 3).rank(), Some(condition));
+        assert_eq!(health.node(3).rank(), None);
+        assert_eq!(health.fewest_copies(), Some(2));
+        assert_eq!(cluster.stoppable(), stoppable);
+    }
+}
+
+#[test]
+fn a_node_with_another_catalog_leads_nothing_and_yields_its_clients() {
+    let mut cluster = Cluster::of(3);
+    let divergences = &mut cluster.vitals(2).divergences;
+    divergences.insert(GroupId::CATALOG, Divergence::Outvoted(7));
+
+    assert!(
+        cluster
+            .health()
+            .replica(DATA, 2)
+            .reason_to_leave()
+            .is_some()
+    );
+    assert_eq!(cluster.health().fewest_copies(), Some(3));
+    assert_eq!(cluster.unready(), [2]);
+}
+
+#[test]
+fn a_dispute_raises_the_alarm_and_blames_nobody() {
+    let mut cluster = Cluster::of(3);
+    cluster
+        .vitals(2)
+        .divergences
+        .insert(DATA, Divergence::Disputed(7));
+    let health = cluster.health();
+
+    assert!(health.sickness(2).is_some());
+    assert_eq!(health.replica(DATA, 2).rank(), None);
+    assert_eq!(health.fewest_copies(), Some(3));
+}
+
+#[test]
+fn only_a_majority_of_equal_digests_decides() {
+    // What the voters 1 to 3 have: a digest, none yet (`?`), or no response (`-`).
+    let cases = [
+        ('a', "aa?", Comparison::Agrees),
+        ('a', "aab", Comparison::Agrees),
+        ('b', "aab", Comparison::Outvoted),
+        ('b', "aa-", Comparison::Outvoted),
+        ('a', "ab?", Comparison::Open),
+        ('a', "a--", Comparison::Open),
+        ('a', "ab-", Comparison::Disputed),
+        ('a', "abc", Comparison::Disputed),
+    ];
+    let digest = |letter: char| crate::base::digest::of(&[letter as u8]);
+    for (own, letters, expected) in cases {
+        let responses = (1..)
+            .zip(letters.chars())
+            .filter_map(|(voter, letter)| match letter {
+                '-' => None,
+                '?' => Some((voter, None)),
+                letter => Some((voter, Some(digest(letter)))),
+            });
+        let comparison = Comparison::of(digest(own), &[1, 2, 3].into(), &responses.collect());
+        assert_eq!(comparison, expected, "{own} against {letters}");
+    }
+}
+
+#[test]
+fn a_replacement_is_advised_only_with_a_majority() {
+    let absences: [fn(&mut Cluster); 3] = [
+        |cluster| cluster.stop(1),
+        |cluster| cluster.vitals(1).phase = Phase::RolledBack,
+        |cluster| cluster.vitals(1).divergences = [(DATA, Divergence::Conflict(7))].into(),
+    ];
+    for condition in [
+        Condition::RolledBack,
+        Condition::Conflict,
+        Condition::Outvoted,
+    ] {
+        let advises_replacement = |cluster: &Cluster| {
+            let remedy = cluster.health().remedy(3, "three:7441", condition);
+            remedy
+                .expect("a remedy")
+                .text
+                .contains("cluster replace 3=three:7441")
+        };
+        assert!(advises_replacement(&Cluster::of(3)));
+        for make_absent in absences {
+            let mut cluster = Cluster::of(3);
+            make_absent(&mut cluster);
+            assert!(!advises_replacement(&cluster), "{condition:?}");
+        }
+    }
+}

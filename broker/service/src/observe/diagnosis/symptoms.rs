@@ -13,12 +13,21 @@ use super::findings::finding;
 /// One finding for each kind of symptom of each node, and one for each cut connection.
 pub(super) fn of_all_nodes(status: &ClusterStatus) -> Vec<ResourceFinding> {
     let mut findings: Vec<ResourceFinding> = Vec::new();
+    let mut disputed = BTreeSet::new();
     for node in status.health.nodes() {
         let mut listed = BTreeSet::new();
         for symptom in status.health.symptoms(node) {
             let Some(found) = to_finding(status, node, symptom) else {
                 continue;
             };
+            // A dispute concerns its group, and blames no node.
+            if let (Condition::Disputed, Some(group)) = (symptom.condition, symptom.group) {
+                if disputed.insert(group) {
+                    findings.push(found.about(Object::Group, &group.to_string()));
+                }
+                continue;
+            }
+
             let is_new = match symptom.group {
                 // The leaders of groups with one offset share its text.
                 Some(_) if found.code != Cause::GroupTimeOffset => listed.insert(symptom.condition),
@@ -64,6 +73,9 @@ fn to_finding(status: &ClusterStatus, node: u64, symptom: &Symptom) -> Option<Fi
         cause: Some(symptom.text.clone()),
         ..Evidence::default()
     };
+    if symptom.condition == Condition::Disputed {
+        evidence.names.clear();
+    }
     match code {
         Cause::DiskStalled | Cause::ClockOffset | Cause::GroupTimeOffset => {
             evidence.seconds = symptom.amount;
@@ -85,6 +97,8 @@ fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
     Some(match symptom.condition {
         C::Silent => (Cause::NodeAway, Severity::Bad),
         C::RolledBack => (Cause::NodeRolledBack, Severity::Bad),
+        C::Conflict => (Cause::ReplicaConflict, Severity::Bad),
+        C::Outvoted | C::Disputed => (Cause::ReplicasDiffer, Severity::Bad),
         C::CutOff => (Cause::NodesCutOff, Severity::Bad),
         C::WrongClock | C::ClockInDoubt => (Cause::ClockOffset, Severity::Bad),
         C::TimeUnsynced => (Cause::GroupTimeOffset, Severity::Bad),
@@ -109,6 +123,7 @@ fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
         | C::Late
         | C::NoVote
         | C::Halted
+        | C::OtherCatalog
         | C::MissesPeer => {
             return None;
         }
@@ -123,7 +138,8 @@ fn fix(status: &ClusterStatus, node: u64, condition: Condition) -> Option<Advice
         .map_or("HOST:PORT", String::as_str);
     let replace = CliCommand::new(&format!("cluster replace {node}={address}"));
     // Without a majority a replacement fails, and every data directory may be needed.
-    let can_replace = status.groups.iter().all(|group| group.leader.is_some());
+    let can_replace =
+        status.groups.iter().all(|group| group.leader.is_some()) && status.health.can_replace(node);
 
     Some(match condition {
         C::Silent if can_replace => Advice::new(
@@ -131,11 +147,9 @@ fn fix(status: &ClusterStatus, node: u64, condition: Condition) -> Option<Advice
              run {}.",
             [replace],
         ),
-        C::RolledBack if can_replace => Advice::new(
-            "It has forgotten entries and votes. Stop it, and run {} on its machine, with its data \
-             directory as DIR and another node as the server.",
-            [replace.options("--data DIR")],
-        ),
+        C::RolledBack | C::Conflict | C::Outvoted | C::Disputed => {
+            status.health.remedy(node, address, condition)?
+        }
         C::CutOff => "Check the firewall rules and routes between their peer addresses. \
                       Meanwhile nodes that all can reach take over their groups."
             .into(),

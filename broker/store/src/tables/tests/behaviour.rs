@@ -31,6 +31,28 @@ fn flushed_commits_survive_a_restart_and_later_ones_do_not() {
 }
 
 #[test]
+fn frozen_rows_merge_memory_with_the_disk_and_ignore_later_writes() {
+    let (_dir, _store, mut tables) = new_tables();
+    for key in [b"B", b"D", b"F"] {
+        tables.put(key, b"stored".to_vec());
+    }
+    commit_and_flush(&mut tables, 1);
+    for key in [b"A", b"D", b"G"] {
+        tables.put(key, b"in memory".to_vec());
+    }
+    tables.remove(b"B");
+    tables.set_system("members", b"n1".to_vec());
+    let expected = all(&tables);
+    let frozen = tables.frozen_rows();
+
+    tables.remove(b"F");
+    tables.put(b"C", b"later".to_vec());
+    commit_and_flush(&mut tables, 2);
+    let rows: Result<Vec<_>, _> = frozen.into_rows().collect();
+    assert_eq!((rows.unwrap(), 4), (expected.clone(), expected.len()));
+}
+
+#[test]
 fn uncommitted_rows_are_never_stored() {
     let (dir, store, mut tables) = new_tables();
     tables.put(b"a", b"1".to_vec());
