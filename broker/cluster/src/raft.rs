@@ -17,5 +17,6 @@ pub(crate) mod sampler;
 pub(crate) mod snapshot;
 pub(crate) mod spill;
 pub(crate) mod state_machine;
+pub(crate) mod term_starts;
 pub(crate) mod types;
 pub(crate) mod wall_clock;

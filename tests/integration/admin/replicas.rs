@@ -220,6 +220,7 @@ fn nodes_that_are_restored_one_by_one_name_a_way_out_that_works() {
             .run()
             .exits(1)
             .text();
+        let report = Vec::from_iter(report.split_whitespace()).join(" ");
         assert!(
             report.contains(way_out) && !report.contains("cluster replace"),
             "{report}"

@@ -203,7 +203,7 @@ fn found(tables: &mut GroupTables, node: u64, member: &Member) -> Result<(), Fau
 
     tables.set_system(position::APPLIED, codec::encode_position(&at));
     tables.set_system(position::MEMBERSHIP, codec::encode_membership(&membership));
-    crate::raft::history::forget_terms(tables)?;
+    crate::raft::term_starts::clear(tables)?;
     tables.commit(applied);
     tables.flush()
 }

@@ -18,9 +18,10 @@ impl Node {
     /// The reasons why this node is not ready, given the status of its `groups`, which include
     /// group 0. The node is ready if there are none.
     pub(crate) fn reasons(&self, groups: &[GroupStatus], health: &Health) -> Vec<String> {
-        let unfit_data = self.unfit_data_reasons(health);
-        if !unfit_data.is_empty() && !self.membership().members.is_removed() {
-            return unfit_data;
+        if !self.membership().members.is_removed()
+            && let Some(reason) = self.unfit_log_reason(health)
+        {
+            return vec![reason];
         }
 
         // Nothing else matters until the node is a member of a cluster.
@@ -44,28 +45,26 @@ impl Node {
         reasons
     }
 
-    /// The ways in which this node's log does not fit the cluster's, followed by the remedy.
-    fn unfit_data_reasons(&self, health: &Health) -> Vec<String> {
+    /// How this node's log does not fit the cluster's, if so, followed by the remedy.
+    fn unfit_log_reason(&self, health: &Health) -> Option<String> {
         let node = self.options.node;
-        let symptoms = health.symptoms(node).iter();
-        let unfit = Vec::from_iter(symptoms.filter(|symptom| {
+        let mut unfit = Vec::from_iter(health.symptoms(node));
+        unfit.retain(|symptom| {
             matches!(
                 symptom.condition,
                 Condition::RolledBack | Condition::Conflict
             )
-        }));
-        // The remedy for a conflict saves the data first.
-        let Some(condition) = unfit.iter().map(|symptom| symptom.condition).min() else {
-            return Vec::new();
-        };
+        });
+        // A conflict comes first, since its remedy saves the data.
+        let condition = unfit.iter().map(|symptom| symptom.condition).min()?;
 
         let members = self.membership().members.get();
         let address = members
             .get(&node)
             .map_or("HOST:PORT", |member| &member.address);
-        let remedy = health.remedy(node, address, condition);
-        let causes = unfit.into_iter().map(|symptom| symptom.text.clone());
-        causes.chain(remedy.map(|advice| advice.text)).collect()
+        let remedy = health.remedy(node, address, condition)?;
+        let causes = Vec::from_iter(unfit.iter().map(|symptom| symptom.text.as_str()));
+        Some(format!("{}. {}", causes.join("; "), remedy.text))
     }
 
     /// One reason for each unavailable group, or none if the node can serve despite them.

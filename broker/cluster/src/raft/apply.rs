@@ -21,9 +21,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::raft::bad_entry;
-use crate::raft::history;
 use crate::raft::position::{self, SnapshotMeta};
 use crate::raft::sampler::{Sample, Sampler};
+use crate::raft::term_starts;
 use crate::raft::types::{Body, Membership, Outcomes, Position, StoredMembership, TypeConfig};
 use crate::{platform, raft::codec};
 
@@ -357,7 +357,7 @@ impl Applier {
         if last_term == Some(id.term) || !self.view.catalog.load().has(Feature::TermStarts) {
             return Ok(());
         }
-        history::note_term_start(self.machine.tables_mut(), id)
+        term_starts::add(self.machine.tables_mut(), id)
     }
 
     fn adopt(&mut self, at: Position, membership: Membership) -> Vec<Outcome> {

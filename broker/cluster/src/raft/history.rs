@@ -5,44 +5,15 @@
 //! of the other history to this one. So messages are checked before they reach it.
 
 use millrace_model::Fault;
-use millrace_model::base::row;
 use millrace_store::log::{GroupLog, LogId};
-use millrace_store::tables::GroupTables;
 use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 
 use crate::platform;
 use crate::raft::codec;
 use crate::raft::snapshot::{Snapshot, SnapshotData};
+use crate::raft::term_starts;
 use crate::raft::types::{Body, Entry, TypeConfig};
-
-/// System row with the first entries of recent terms, as pairs of term and index. They show where
-/// the history of a snapshot has branched off.
-pub(crate) const TERM_STARTS: &str = "terms";
-
-/// The most terms in [`TERM_STARTS`].
-const TERM_STARTS_MAX: usize = 256;
-
-/// Records that `first` is the first entry of its term.
-pub(super) fn note_term_start(tables: &mut GroupTables, first: LogId) -> Result<(), Fault> {
-    let mut starts = term_starts(tables.system(TERM_STARTS)?.as_deref())?;
-    starts.push((first.term, first.index));
-    starts.drain(..starts.len().saturating_sub(TERM_STARTS_MAX));
-    tables.set_system(TERM_STARTS, row::encode(&starts));
-    Ok(())
-}
-
-/// Forgets all terms, for a restored group, whose terms start again.
-pub(crate) fn forget_terms(tables: &mut GroupTables) -> Result<(), Fault> {
-    if tables.system(TERM_STARTS)?.is_some() {
-        tables.set_system(TERM_STARTS, row::encode(&Vec::<(u64, u64)>::new()));
-    }
-    Ok(())
-}
-
-fn term_starts(stored: Option<&[u8]>) -> Result<Vec<(u64, u64)>, Fault> {
-    stored.map_or(Ok(Vec::new()), |bytes| row::decode("the terms", bytes))
-}
 
 /// The entries that a replica has applied. They are committed, so every later leader has them.
 pub(crate) struct AppliedHistory<'a> {
@@ -99,12 +70,7 @@ impl<'a> AppliedHistory<'a> {
     pub(crate) fn conflicts_with_snapshot(&self, snapshot: &Snapshot) -> Result<bool, Fault> {
         let mut committed = Vec::from_iter(snapshot.meta.last_log_id.as_ref().map(codec::to_log));
         if let SnapshotData::Received(staging) = &snapshot.snapshot {
-            let starts = term_starts(staging.system(TERM_STARTS)?.as_deref())?;
-            committed.extend(
-                starts
-                    .into_iter()
-                    .map(|(term, index)| LogId { term, index }),
-            );
+            committed.extend(term_starts::of_snapshot(staging)?);
         }
         Ok(committed.into_iter().any(|id| self.excludes(id)))
     }
