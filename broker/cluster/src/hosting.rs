@@ -288,7 +288,8 @@ impl Slot {
         ));
         tasks.spawn(leaders::announce(shared_node(), group(), route()));
         tasks.spawn(ticker::run(shared_node(), group()));
-        tasks.spawn(purge::run(group(), node.options().snapshot_bytes));
+        let log = Arc::clone(node.log());
+        tasks.spawn(purge::run(group(), log, node.options().snapshot_bytes));
         tasks.spawn(reconcile::run(shared_node(), group()));
         tasks.spawn(repair::run(shared_node(), group()));
         tasks.spawn(comparison::run(shared_node(), group()));

@@ -9,3 +9,7 @@ pub(crate) use fjall::{
 
 #[cfg(simulation)]
 pub(crate) use crate::simulation::kv::*;
+
+mod files;
+
+pub(crate) use files::{Files, STALE_SHARE};

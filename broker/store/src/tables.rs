@@ -48,6 +48,7 @@ mod overlay;
 mod page;
 pub(crate) mod payload;
 mod recent;
+mod reclaim;
 mod references;
 pub(crate) mod rows;
 pub(crate) mod shared;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use millrace_store::log::Log;
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::group::Group;
@@ -28,7 +29,7 @@ const OLD_EVERY: Duration = Duration::from_secs(5);
 
 /// Takes a snapshot and purges the log whenever `bytes` of bodies were applied since the last
 /// snapshot, or the group has entries that far back in the node's log.
-pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
+pub(crate) async fn run(group: Arc<Group>, log: Arc<Log>, bytes: u64) {
     let mut applied = group.view().applied_bytes.subscribe();
     let mut next = bytes;
     loop {
@@ -47,7 +48,7 @@ pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
         match waited {
             Ok(true) => {}
             Ok(false) => return,
-            Err(_) if has_old_entries(&group, bytes) => {}
+            Err(_) if has_old_entries(&group, &log, bytes) => {}
             Err(_) => continue,
         }
         next = *applied.borrow() + bytes;
@@ -61,15 +62,19 @@ pub(crate) async fn run(group: Arc<Group>, bytes: u64) {
 /// Whether applied entries of the group lie more than `bytes` before the retained part of the log.
 /// All groups share the log, so one entry of a quiet group pins a whole segment. Also, the count of
 /// applied bytes resets at each start.
-fn has_old_entries(group: &Group, bytes: u64) -> bool {
+fn has_old_entries(group: &Group, log: &Log, bytes: u64) -> bool {
     let applied = group.view().applied.load(Ordering::Acquire);
     let purged = group.log().purged().map_or(0, |purged| purged.index);
     let kept = if has_others(group) { KEEP_BYTES } else { 0 };
-    let old = || group.log().before_last_bytes(bytes.saturating_add(kept));
+    let has_entries_before = |bytes| group.log().before_last_bytes(bytes) > Some(purged);
     let pins_damage = group.log().last_in_damaged_segments() > Some(purged);
-    // A full disk takes no more entries, so it would never reach `bytes`.
+
+    // A disk that is full or short of space may never reach `bytes`, and would keep deleted events.
     applied > purged
-        && (pins_damage || group.log().space().full || old().is_some_and(|old| old > purged))
+        && (pins_damage
+            || log.space().full
+            || has_entries_before(bytes.saturating_add(kept))
+            || (has_entries_before(kept.max(1)) && log.is_short_of_space()))
 }
 
 async fn snapshot_and_purge(

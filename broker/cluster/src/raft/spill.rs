@@ -14,9 +14,6 @@ use crate::platform;
 /// Seconds of pause for each second of work, so that spilling uses at most a tenth of a core.
 const REST: u32 = 9;
 
-/// Spilled payloads are compacted when they take this much more than 1.5 times their live size.
-const TIDY_SLACK_BYTES: u64 = 32 << 20;
-
 /// The spiller of a node. Each round holds the lock, so taking it waits for the current round.
 pub(crate) type Shared = Arc<Mutex<Spiller>>;
 
@@ -31,7 +28,7 @@ pub(crate) async fn run(spiller: Shared, pause: Duration) {
         match platform::blocking(move || round(&spiller)).await {
             Ok(Ok(())) => {}
             Ok(Err(fault)) => {
-                tracing::warn!(%fault, "could not move payloads out of the log; retrying");
+                tracing::warn!(%fault, "could not free the space of deleted events; retrying");
             }
             Err(panic) => {
                 tracing::error!(%panic, "stopped moving payloads out of the log");
@@ -44,8 +41,10 @@ pub(crate) async fn run(spiller: Shared, pause: Duration) {
 
 fn round(spiller: &Shared) -> Result<(), Fault> {
     let mut spiller = spiller.lock();
+    // On a full disk, either step may fail until the other has made space.
+    let compacted = spiller.compact();
     spiller.round()?;
-    spiller.compact(TIDY_SLACK_BYTES)
+    compacted
 }
 
 /// Runs [`Spiller::repair`], after the current round.

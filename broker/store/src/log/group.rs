@@ -313,13 +313,20 @@ impl GroupLog {
         LogPin::all(&self.shared)
     }
 
-    /// Returns the last index that this group may purge while retaining the newest `bytes` of the
-    /// log, or `None` if it has no older entries. Counts whole segments, which all groups share.
+    /// Returns the last index that this group may purge while retaining the last `bytes` that were
+    /// written to the log, or `None` if it has no older entries. Counts whole segments, which all
+    /// groups share.
     pub fn before_last_bytes(&self, bytes: u64) -> Option<u64> {
         let state = self.shared.lock();
         let mut newer_bytes = 0;
         let mut older_segments = BTreeSet::new();
+        let mut newer_id: Option<SegmentId> = None;
         for (id, segment) in state.segments.iter().rev() {
+            // Ids are consecutive, so a gap stands for segments that were filled and recycled.
+            let recycled_count = newer_id.map_or(0, |newer| newer.0 - id.0 - 1);
+            newer_bytes += recycled_count * u64::from(self.shared.options.segment_bytes);
+            newer_id = Some(*id);
+
             if newer_bytes >= bytes {
                 older_segments.insert(*id);
             }

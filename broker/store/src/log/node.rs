@@ -212,6 +212,11 @@ impl Log {
         })
     }
 
+    /// Returns whether the disk is full, or has a [`Self::shortfall`].
+    pub fn is_short_of_space(&self) -> bool {
+        self.space().full || self.shortfall().is_ok_and(|lacking| lacking.to_target > 0)
+    }
+
     /// Returns the free space that a copy must leave on a small disk, so that
     /// [`Self::shortfall`] stays 0 even if the copy starts a new segment.
     #[must_use]

@@ -12,9 +12,11 @@ use crate::log::SegmentId;
 pub struct SpillOptions {
     /// Segments with at most this share of live bytes are always emptied, in percent: 25.
     pub sparse_percent: u64,
-    /// Fuller segments are emptied too, sparsest first, once disk use exceeds 1.5 times the live
-    /// bytes by this much, 128 MiB. Together with the active and spare segments, this makes up a
-    /// node's allowed overhead of 256 MiB.
+    /// The dead bytes that the disk may hold beside the slack, in percent of the live bytes: 50.
+    pub dead_percent: u64,
+    /// Fuller segments are emptied too, sparsest first, once the dead bytes exceed `dead_percent`
+    /// by this much, 128 MiB. Together with the active and spare segments, this makes up a node's
+    /// allowed overhead of 256 MiB.
     pub slack_bytes: u64,
     /// The most segments that one round empties, 16.
     pub segments_max: usize,
@@ -33,7 +35,7 @@ pub struct SpillOptions {
 
 impl SpillOptions {
     fn disk_bytes_max(&self, live_bytes: u64) -> u64 {
-        live_bytes + live_bytes / 2 + self.slack_bytes
+        live_bytes + live_bytes * self.dead_percent / 100 + self.slack_bytes
     }
 }
 
@@ -41,6 +43,7 @@ impl Default for SpillOptions {
     fn default() -> Self {
         Self {
             sparse_percent: 25,
+            dead_percent: 50,
             slack_bytes: 128 << 20,
             segments_max: 16,
             round_bytes_max: 64 << 20,
@@ -57,7 +60,7 @@ const WORTHWHILE_PERCENT: u64 = 66;
 
 /// The overhead of a spilled payload: two keys, a count and a checksum. Its command in the log has
 /// a similar overhead.
-const PAYLOAD_OVERHEAD_BYTES: u64 = 64;
+pub(crate) const PAYLOAD_OVERHEAD_BYTES: u64 = 64;
 
 /// A sealed segment that is retained only for its payloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

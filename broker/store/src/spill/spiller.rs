@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use millrace_model::Fault;
+use millrace_model::{Fault, GroupId};
 
 use crate::clock::Instant;
 use crate::log::{Log, SegmentId};
-use crate::spill::choose::{Candidate, Estimates, choose};
+use crate::spill::choose::{Candidate, Estimates, PAYLOAD_OVERHEAD_BYTES, choose};
 use crate::spill::round::{GoodCopies, Repair, Round, repair};
 use crate::spill::{ReferencesOf, SNAPSHOT_AGE_MAX, SpillOptions};
 use crate::tables::counts::SegmentRefs;
@@ -26,8 +26,8 @@ pub struct Spiller {
     options: SpillOptions,
     estimates: Estimates,
     counters: Arc<SpillCounters>,
-    /// The time of the last compaction.
-    compacted_at: Option<Instant>,
+    /// The time of each group's last compaction.
+    compacted_at: BTreeMap<GroupId, Instant>,
     /// When the last measurement began, and how long it took.
     last_measurement: Option<(Instant, Duration)>,
 }
@@ -39,8 +39,12 @@ const MEASUREMENT_REST_FACTOR: u32 = 100;
 const MEASURED_SEGMENTS_MAX: usize = 512;
 const SEGMENT_SAMPLES: u64 = 1_024;
 
-/// The minimum time between two compactions.
+/// The minimum time between two compactions of a group while a snapshot keeps their old files.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The deleted bytes that a group's spilled payloads may keep: usually, and if space is short.
+const DELETED_BYTES_MAX: u64 = 32 << 20;
+const DELETED_BYTES_MAX_IF_SHORT: u64 = 8 << 20;
 
 /// Counts what has been spilled since the node started.
 #[derive(Debug, Default)]
@@ -69,7 +73,7 @@ impl Spiller {
             options,
             estimates: Estimates::default(),
             counters: Arc::default(),
-            compacted_at: None,
+            compacted_at: BTreeMap::new(),
             last_measurement: None,
         }
     }
@@ -85,7 +89,7 @@ impl Spiller {
     }
 
     /// Stops moving the payloads of a group.
-    pub fn remove(&mut self, group: millrace_model::GroupId) {
+    pub fn remove(&mut self, group: GroupId) {
         self.groups.retain(|tables| tables.id() != group);
     }
 
@@ -105,12 +109,7 @@ impl Spiller {
         let spilled_totals = self.groups.iter().map(TableHandle::spilled_totals);
         let spilled_bytes = spilled_totals.map(|totals| totals.bytes).sum();
 
-        let mut options = self.options;
-        // On a full disk, tolerate less unused space, so that more segments are emptied now.
-        if self.log.space().full {
-            options.slack_bytes = 0;
-        }
-
+        let options = self.current_options()?;
         self.measure(
             self.estimates
                 .doubtful(&candidates, spilled_bytes, &options),
@@ -144,24 +143,54 @@ impl Spiller {
         repair(&self.log, group, self.references, copies)
     }
 
-    /// Reclaims the space of deleted payloads and rows with [`TableHandle::compact`]. Does nothing
-    /// for a minute after a compaction: while a snapshot is read, dead data cannot be removed, and
-    /// another attempt would only rewrite the live data.
+    /// Frees the space of deleted payloads and rows in the tables of all groups. Blocks.
     ///
     /// # Errors
-    /// A write failed, or the tables are closed.
-    pub fn compact(&mut self, slack_bytes: u64) -> Result<(), Fault> {
-        if let Some(compacted_at) = self.compacted_at
-            && compacted_at.elapsed() < COMPACTION_INTERVAL
-        {
+    /// As [`TableHandle::compact`]. The other groups are compacted nevertheless.
+    pub fn compact(&mut self) -> Result<(), Fault> {
+        let is_short = self.log.is_short_of_space();
+        let mut result = Ok(());
+        for group in self.groups.clone() {
+            result = result.and(self.compact_group(&group, is_short));
+        }
+        result
+    }
+
+    fn compact_group(&mut self, group: &TableHandle, is_short: bool) -> Result<(), Fault> {
+        // While a snapshot keeps the old files, each compaction only adds new ones.
+        let has_freed_files = group.delete_replaced_files()?;
+        let compacted_at = self.compacted_at.get(&group.id());
+        if !has_freed_files && compacted_at.is_some_and(|at| at.elapsed() < COMPACTION_INTERVAL) {
             return Ok(());
         }
-        for group in &self.groups {
-            if group.compact(slack_bytes)? {
-                self.compacted_at = Some(Instant::now());
-            }
+
+        let slack_bytes = if is_short {
+            DELETED_BYTES_MAX_IF_SHORT
+        } else {
+            // A compaction rewrites all keys, so it should free more than they take.
+            DELETED_BYTES_MAX + PAYLOAD_OVERHEAD_BYTES * group.spilled_totals().payloads
+        };
+        if group.compact(slack_bytes)? {
+            self.compacted_at.insert(group.id(), Instant::now());
         }
         Ok(())
+    }
+
+    /// While space is short, every segment is emptied that frees enough for its copy.
+    fn current_options(&self) -> Result<SpillOptions, Fault> {
+        if !self.log.is_short_of_space() {
+            return Ok(self.options);
+        }
+
+        // A round fails unless the disk has space for twice its copies and a flush.
+        let log_bytes = self.log.space().free_bytes;
+        let usable_bytes = self.log.disk()?.free.saturating_sub(log_bytes);
+        Ok(SpillOptions {
+            dead_percent: 0,
+            slack_bytes: 0,
+            round_bytes_max: self.options.round_bytes_max.min(usable_bytes / 4),
+            ..self.options
+        })
     }
 
     /// Corrects the estimates of these segments, unless the last measurement was too recent.

@@ -146,7 +146,8 @@ fn flush_bytes(row_bytes: usize) -> u64 {
     MARGIN_BYTES + 2 * row_bytes as u64
 }
 
-fn free_bytes(dir: &Path) -> Result<u64, Fault> {
+/// Returns the free space of the file system of `dir`.
+pub(crate) fn free_bytes(dir: &Path) -> Result<u64, Fault> {
     let stat = statvfs(dir).map_err(|error| Fault::new("check free space for tables", error))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }

@@ -22,7 +22,7 @@ use crate::tables::{TableMetrics, TableOptions, write};
 const JOURNALS_MAX: usize = 3;
 
 /// A key that no payload has.
-const NO_PAYLOAD: &[u8] = &[0];
+pub(crate) const NO_PAYLOAD: &[u8] = &[0];
 
 /// Lets the owners of all groups register their tables with the flusher, wake it and stop it.
 pub(crate) struct FlusherControl {

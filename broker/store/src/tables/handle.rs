@@ -171,37 +171,6 @@ impl TableHandle {
         }
     }
 
-    /// Reclaims disk space, which fjall does by itself only while more is written. Blocks for up to
-    /// several seconds, and returns whether anything was compacted.
-    ///
-    /// Spilled payloads are compacted when they take more than 1.5 times their live size plus
-    /// `slack_bytes`. Rows are compacted when a quarter of them are tombstones.
-    ///
-    /// # Errors
-    /// A write failed, or the tables are closed.
-    pub fn compact(&self, slack_bytes: u64) -> Result<bool, Fault> {
-        let (_store, shared) = self.upgrade()?;
-        let state = shared.lock();
-        let keyspaces = state.keyspaces.clone();
-        let live_bytes = state.spilled.bytes;
-        let removed_rows = state.removed;
-        drop(state);
-
-        let payload_bytes_max = live_bytes + live_bytes / 2 + slack_bytes;
-        let compacts_payloads = keyspaces.payloads.disk_space() > payload_bytes_max;
-        if compacts_payloads {
-            compact_keyspace(&keyspaces.payloads)?;
-        }
-
-        let compacts_rows = removed_rows >= COMPACTION_ROWS_MIN
-            && removed_rows >= keyspaces.rows.approximate_len() as u64 / 4;
-        if compacts_rows {
-            shared.lock().removed = 0;
-            compact_keyspace(&keyspaces.rows)?;
-        }
-        Ok(compacts_payloads || compacts_rows)
-    }
-
     /// Returns the total length of the referenced payloads in the log, counted once per reference.
     pub fn referred_bytes(&self) -> u64 {
         self.live().values().map(|live| live.bytes).sum()
@@ -226,9 +195,6 @@ impl TableHandle {
         Ok((store, shared))
     }
 }
-
-/// The minimum number of removed rows that is worth a compaction.
-const COMPACTION_ROWS_MIN: u64 = 100_000;
 
 /// Rewrites the live data. Separated values need two passes: the first finds the dead values, and
 /// the second rewrites their files.

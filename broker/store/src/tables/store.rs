@@ -351,7 +351,7 @@ fn separation() -> KvSeparationOptions {
         .compression(CompressionType::None)
         .separation_threshold(SEPARATED_BYTES_MIN)
         .file_target_size(BLOB_FILE_BYTES)
-        .staleness_threshold(0.33)
+        .staleness_threshold(crate::kv::STALE_SHARE)
         .age_cutoff(1.0)
 }
 

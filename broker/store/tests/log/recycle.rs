@@ -286,6 +286,23 @@ fn entries_before_the_retained_bytes_may_be_purged() {
 }
 
 #[test]
+fn an_idle_group_counts_the_segments_that_were_recycled_after_its_entries() {
+    let (_dir, log, _) = new_log();
+    let idle = log.group(GroupId(9));
+    fill(&idle, 1, 1, 100);
+    let last = filled(&log);
+    let written = segments(&log).len() as u64;
+
+    log.group(G).flushed(last, &[].into());
+    purge(&log, last);
+    recycled(&log, written - 2);
+
+    assert_eq!(segments(&log).len(), 2, "the first and the active one");
+    assert_eq!(idle.before_last_bytes(128 << 10), Some(1));
+    assert_eq!(idle.before_last_bytes(written * (64 << 10)), None);
+}
+
+#[test]
 fn a_pin_keeps_segments_until_it_is_dropped_or_too_old() {
     for expires in [false, true] {
         let (_dir, log, _) = new_log();

@@ -66,3 +66,65 @@ fn disk_use_follows_the_live_bytes() {
     drop((node, spiller));
     Node::open(dir.path()).check();
 }
+
+/// Returns a node whose only payloads are about 1.5 MB of spilled ones.
+fn with_spilled_payloads(dir: &Path) -> Node {
+    let mut node = Node::open(dir);
+    node.fill(600);
+    node.thin(|location| location.offset < 5 * PAYLOAD_BYTES);
+    let options = SpillOptions {
+        dead_percent: 0,
+        slack_bytes: 0,
+        segments_max: 4,
+        ..SpillOptions::default()
+    };
+    let groups = vec![node.tables.handle()];
+    let mut spiller = Spiller::new(node.log.clone(), groups, references, options);
+    while spiller.round().unwrap() > 0 {}
+    node.tables.flush().unwrap();
+    assert!(node.tables.handle().spilled_totals().bytes > 1_400_000);
+    node
+}
+
+fn table_bytes(dir: &Path) -> u64 {
+    folder_bytes(&dir.join("tables/keyspaces"))
+}
+
+#[test]
+fn deleting_a_fifth_of_the_spilled_payloads_shrinks_their_files() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let mut node = with_spilled_payloads(dir.path());
+    let bytes_before = table_bytes(dir.path());
+
+    node.thin(|location| location.index > 120);
+    let tables = node.tables.handle();
+    assert!(tables.compact(200_000).unwrap());
+    eventually("the files shrink", || {
+        tables.delete_replaced_files().unwrap();
+        table_bytes(dir.path()) < bytes_before - 200_000
+    });
+
+    assert!(!tables.compact(200_000).unwrap(), "nothing more to free");
+    node.check();
+}
+
+#[test]
+fn files_that_a_snapshot_kept_are_deleted_after_it_without_further_writes() {
+    let dir = millrace_tests::fast_temp_dir().unwrap();
+    let mut node = with_spilled_payloads(dir.path());
+    let tables = node.tables.handle();
+    let first = location(1, 0);
+    let snapshot = tables.snapshot(false).unwrap();
+
+    node.thin(|_| false);
+    assert!(tables.compact(0).unwrap());
+    assert!(!tables.delete_replaced_files().unwrap());
+    assert_eq!(snapshot.payload(first).unwrap().unwrap(), bytes(first));
+
+    drop(snapshot);
+    let mut spiller = node.spiller();
+    eventually("the files are deleted", || {
+        spiller.compact().unwrap();
+        table_bytes(dir.path()) < 300_000
+    });
+}
