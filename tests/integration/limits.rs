@@ -5,5 +5,6 @@ pub(crate) mod bad_input;
 pub(crate) mod bounds;
 pub(crate) mod crowds;
 pub(crate) mod disk;
+pub(crate) mod freed_space;
 pub(crate) mod fuzz;
 pub(crate) mod probe;

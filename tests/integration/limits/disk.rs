@@ -220,7 +220,7 @@ fn a_timer_waits_for_a_full_disk_and_names_it() {
 }
 
 /// Fills the disk to its last page.
-fn fill(ballast: &Path) {
+pub(super) fn fill(ballast: &Path) {
     let mut file = File::create(ballast).expect("a new file");
     for bytes in [16 << 20, 1 << 20, 4096] {
         while file.write_all(&vec![0; bytes]).is_ok() {}
@@ -250,7 +250,7 @@ fn an_empty_broker_takes_little_of_the_disk() {
 }
 
 /// What the files below `folder` take on the disk, in bytes: the journal of the tables has holes.
-fn taken_below(folder: &Path) -> u64 {
+pub(super) fn taken_below(folder: &Path) -> u64 {
     let entries = fs::read_dir(folder).expect("a folder");
     let taken = entries.map(|entry| {
         let path = entry.expect("an entry").path();

@@ -1,6 +1,9 @@
 //! Drops retained events early if that gives a majority of a group enough disk space, so that its
 //! queues keep accepting events. The audit log names each dropped range.
 
+mod effect;
+mod plan;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,82 +16,178 @@ use millrace_model::config::subscription::DestinationRef;
 use millrace_model::log::command::CatalogCommand;
 use millrace_model::observe::board::{StatsKey, StatsRegistry};
 use millrace_model::observe::metric::{QueueStats, Stats as _, TopicStats};
-use millrace_model::{Catalog, Command, GroupId, Outcome, Proposal, TopicId, Unavailable};
+use millrace_model::{Catalog, Command, Feature, GroupId, Outcome, Proposal, TopicId, Unavailable};
+use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::node::{Node, request};
+use effect::{Effect, Reading};
+use plan::Retained;
 
 /// Interval at which the leader checks the free disk space.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Pause after dropping events: the log regains the space only once the tables are flushed.
-const REST: Duration = Duration::from_secs(15);
+/// Interval at which it checks whether a drop shows. Nodes report their space as often.
+const EFFECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a node must have led before it drops events, so that its predecessor's last drop shows.
+const LEADER_AGE_MIN: Duration = Duration::from_secs(15);
+
+/// A step that ends for lack of budget has dropped more events than this.
+const STEP_EVENTS_MIN: u64 = millrace_model::limit::TICK_WORK_MAX as u64 / 2;
 
 /// The drops that the audit log does not have yet.
 type Unrecorded = BTreeMap<TopicId, EarlyDrop>;
 
+/// What a group drops for the disk of one member.
+struct Relief {
+    member: u64,
+    /// The bytes that all of the member's groups drop together.
+    planned_bytes: u64,
+    /// The bytes that each topic of this group drops.
+    parts: Vec<(TopicId, u64)>,
+}
+
 /// Checks the disks until the replica stops. Skips the check while topics retain no events.
 pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
+    let mut followed_at = Instant::now();
     loop {
         tokio::time::sleep_until(millrace_transport::next_tick(POLL_INTERVAL)).await;
-        if kept(&group) == 0 || !group.is_leader() {
+        if !group.is_leader() {
+            followed_at = Instant::now();
+        }
+        if kept(&group) == 0 || followed_at.elapsed() < LEADER_AGE_MIN {
             continue;
         }
-        let Some(bytes) = bytes_to_drop(&node, group.id()) else {
-            continue;
-        };
 
-        let mut drops = Unrecorded::new();
-        if let Err(unavailable) = drop_retained(&node, &group, bytes, &mut drops).await {
-            tracing::debug!(group = %group.id(), %unavailable, "could not reduce topic retention");
+        if let Some(relief) = plan_relief(&node, group.id()) {
+            relieve(&node, &group, &relief).await;
         }
-        for dropped in drops.values() {
-            record(&node, dropped).await;
-        }
-        tokio::time::sleep(REST).await;
     }
 }
 
-/// The group's share of what must go, if anything must.
-fn bytes_to_drop(node: &Node, group: GroupId) -> Option<u64> {
+/// Drops the events, and returns once that shows on the member's disk. If it never does, they were
+/// still needed or something else has taken their space, and more would be lost in vain.
+async fn relieve(node: &Node, group: &Group, relief: &Relief) {
+    let before = read_disk(node, relief.member);
+    let mut drops = Unrecorded::new();
+    for (topic, bytes) in &relief.parts {
+        if let Err(unavailable) = drop_retained(node, group, *topic, *bytes, &mut drops).await {
+            tracing::debug!(group = %group.id(), %unavailable, "could not reduce topic retention");
+            break;
+        }
+    }
+    if drops.is_empty() {
+        return;
+    }
+    for dropped in drops.values() {
+        record(node, dropped).await;
+    }
+
+    let dropped_at = Instant::now();
+    let own_bytes = relief.parts.iter().map(|(_, bytes)| bytes).sum();
+    let mut effect = Effect::new(relief.planned_bytes, own_bytes, before);
+    let mut has_warned = false;
+    while !effect.shows_in(read_disk(node, relief.member), dropped_at.elapsed()) {
+        if !has_warned && dropped_at.elapsed() > effect::SETTLED_AFTER {
+            tracing::warn!(
+                group = %group.id(), node = relief.member,
+                "dropping retained events has freed no disk space; the others are kept"
+            );
+            has_warned = true;
+        }
+        tokio::time::sleep_until(millrace_transport::next_tick(EFFECT_INTERVAL)).await;
+    }
+}
+
+/// This node's own writes stand in for those of the member, which reports none.
+fn read_disk(node: &Node, member: u64) -> Reading {
+    Reading {
+        lacking_bytes: node.health(&node.statuses()).shortfall(member).to_target,
+        written_bytes: node.log().metrics().read().bytes_written,
+    }
+}
+
+/// The group's share of what must go, if anything must and that can help.
+fn plan_relief(node: &Node, group: GroupId) -> Option<Relief> {
     let health = node.health(&node.statuses());
     // The estimate visits every topic, so first see whether any amount would be needed.
     health.space_to_free(group, |_| u64::MAX)?;
 
     let catalog = node.catalog();
-    let mut by_group = BTreeMap::<GroupId, u64>::new();
-    for route in catalog.topics.values() {
-        let bytes = droppable_bytes(node, &catalog, route).unwrap_or(0);
-        *by_group.entry(route.topic.group).or_default() += bytes;
-    }
+    let by_group = candidates(node, &catalog);
+
+    // Less than a segment may free no file.
+    let segment_bytes = u64::from(node.options().log.segment_bytes);
     let droppable_on = |member| {
         let groups = by_group.iter();
         let held = groups.filter(|(id, _)| catalog.layout.assigns(**id, member) != Some(false));
-        held.map(|(_, bytes)| bytes).sum()
+        let bytes = held.map(|(_, topics)| plan::droppable_bytes(topics)).sum();
+        if bytes < segment_bytes { 0 } else { bytes }
     };
+    let (member, lacking_bytes) = health.space_to_free(group, droppable_on)?;
+    let planned_bytes = lacking_bytes.max(segment_bytes);
 
-    let (member, lacking) = health.space_to_free(group, droppable_on)?;
-    Some(share(lacking, *by_group.get(&group)?, droppable_on(member)))
+    // The groups share the disk and check it at the same time, so each drops only its proportion.
+    let topics = by_group.get(&group)?;
+    let own_bytes = plan::share(
+        planned_bytes,
+        plan::droppable_bytes(topics),
+        droppable_on(member),
+    );
+    Some(Relief {
+        member,
+        planned_bytes,
+        parts: plan::divide(own_bytes, topics),
+    })
+}
+
+/// The topics that each group can make drop events.
+fn candidates(node: &Node, catalog: &Catalog) -> BTreeMap<GroupId, Vec<Retained>> {
+    let mut by_group = BTreeMap::<GroupId, Vec<Retained>>::new();
+    for route in catalog.topics.values() {
+        let topics = by_group.entry(route.topic.group).or_default();
+        topics.extend(retained(node, catalog, route));
+    }
+
+    // In older formats, the machine always chooses the largest topic.
+    if !catalog.has(Feature::TopicRelief) {
+        for topics in by_group.values_mut() {
+            let largest = topics.iter().max_by_key(|retained| retained.bytes);
+            *topics = Vec::from_iter(largest.copied());
+        }
+    }
+    by_group
 }
 
 /// Estimates the space that a topic can free. Its newest events free none while a cursor has yet
-/// to process them, or a queue shares their bytes.
-fn droppable_bytes(node: &Node, catalog: &Catalog, route: &TopicRoute) -> Option<u64> {
+/// to process them, or a queue shares their bytes. Returns `None` if cursors need all of them.
+fn retained(node: &Node, catalog: &Catalog, route: &TopicRoute) -> Option<Retained> {
     let topic = &route.topic;
     let group = node.route(topic.group).ok()?;
     let registry = group.stats();
-    let stats = TopicStats::read(&registry.get(StatsKey::Topic(topic.id))?)?;
+    let bytes = retained_bytes(&registry, topic.id)?;
 
     let pinned_bytes = group.replica().and_then(|replica| {
         let lane = replica.applier();
         lane.ask(|applier| Ok(applier.machine.pinned_bytes(topic.id)))
             .ok()
     });
+    if pinned_bytes >= Some(bytes) {
+        return None;
+    }
+
     let needed_bytes = largest_backlog(catalog, &registry, route).max(pinned_bytes);
-    stats
-        .state
-        .retained_bytes
-        .checked_sub(needed_bytes.unwrap_or(0))
+    Some(Retained {
+        topic: topic.id,
+        bytes,
+        droppable_bytes: bytes.saturating_sub(needed_bytes.unwrap_or(0)),
+    })
+}
+
+fn retained_bytes(registry: &StatsRegistry, topic: TopicId) -> Option<u64> {
+    let stats = TopicStats::read(&registry.get(StatsKey::Topic(topic))?)?;
+    Some(stats.state.retained_bytes)
 }
 
 /// The bytes in the fullest queue of the topic's group that gets its events unchanged.
@@ -115,24 +214,27 @@ fn kept(group: &Group) -> u64 {
     group.view().kept_bytes.load(Ordering::Relaxed)
 }
 
-/// The share of `lacking` bytes that a group drops if it retains `own` of `all` bytes. The groups
-/// share the disk and check it at the same time, so each drops only its proportion.
-fn share(lacking: u64, own: u64, all: u64) -> u64 {
-    let share = (u128::from(lacking) * u128::from(own)).div_ceil(u128::from(all.max(own).max(1)));
-    u64::try_from(share).unwrap_or(lacking)
-}
-
-/// Lets topics drop `bytes` of events, in steps. Drops less if subscriptions have yet to process
+/// Lets a topic drop `bytes` of events, in steps. Drops less if subscriptions have yet to process
 /// the remaining events.
 async fn drop_retained(
     node: &Node,
     group: &Group,
+    topic: TopicId,
     bytes: u64,
     drops: &mut Unrecorded,
 ) -> Result<(), Unavailable> {
-    let left = kept(group).saturating_sub(bytes);
-    while let Some(bytes @ 1..) = kept(group).checked_sub(left) {
-        let proposal = Proposal::bare(Command::GiveWay { bytes });
+    let registry = node.route(group.id())?.stats();
+    let topic_bytes = || retained_bytes(&registry, topic).unwrap_or(0);
+    let staying_bytes = topic_bytes().saturating_sub(bytes);
+
+    while let Some(bytes @ 1..) = topic_bytes().checked_sub(staying_bytes) {
+        let command = if node.catalog().has(Feature::TopicRelief) {
+            Command::TopicGivesWay { topic, bytes }
+        } else {
+            Command::GiveWay { bytes }
+        };
+
+        let proposal = Proposal::bare(command);
         let Outcome::GaveWay(Some((id, sequences))) = group.propose(proposal).await? else {
             break;
         };
@@ -144,6 +246,11 @@ async fn drop_retained(
         } else if let Some(route) = catalog.topics.values().find(|route| route.topic.id == id) {
             let topic = route.topic.name.clone();
             drops.insert(id, EarlyDrop { topic, first, last });
+        }
+
+        // A step that a tick's budget has not limited is the last, whatever was published since.
+        if last - first < STEP_EVENTS_MIN || id != topic {
+            break;
         }
     }
     Ok(())
@@ -165,19 +272,5 @@ async fn record(node: &Node, dropped: &EarlyDrop) {
         .is_err()
     {
         tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::share;
-
-    #[test]
-    fn groups_together_drop_the_bytes_that_are_lacking() {
-        let kept = [6 << 30, 2 << 30, 0];
-        let shares = kept.map(|own| share(400 << 20, own, 8 << 30));
-        assert_eq!(shares, [300 << 20, 100 << 20, 0]);
-        assert_eq!(share(400, 1, 1), 400);
-        assert_eq!(share(1, 1, u64::MAX), 1);
     }
 }

@@ -58,7 +58,10 @@ impl Machine<dyn Tables> {
             Command::Delivered(delivered) => return self.drop_delivered(&delivered),
             Command::TakeOver(take_over) => return self.take_over(take_over, payloads),
             Command::TakeTopic(part) => return self.apply_topic_move(part, payloads),
-            Command::GiveWay { bytes } => return self.free_disk_space(bytes),
+            Command::GiveWay { bytes } => return self.free_disk_space(None, bytes),
+            Command::TopicGivesWay { topic, bytes } => {
+                return self.free_disk_space(Some(topic), bytes);
+            }
             Command::Advance(advance) => return self.advance(&advance, payloads),
             Command::Replay(replay) => return self.replay(&replay),
             Command::SetState(set) => return self.set_state(&set),

@@ -88,12 +88,16 @@ impl Machine<dyn Tables> {
         due_times.into_iter().flatten().min()
     }
 
-    /// Drops the oldest retained events of the largest topic, in a bounded step.
-    pub(crate) fn free_disk_space(&mut self, bytes: u64) -> Result<Outcome, Fault> {
+    /// Drops the oldest retained events of `topic`, or else of the largest, in a bounded step.
+    pub(crate) fn free_disk_space(
+        &mut self,
+        topic: Option<TopicId>,
+        bytes: u64,
+    ) -> Result<Outcome, Fault> {
         self.topics.write_pending(&mut self.tables);
-        let dropped = self
-            .topics
-            .free_disk_space(&mut self.tables, bytes, limit::TICK_WORK_MAX)?;
+        let dropped =
+            self.topics
+                .free_disk_space(&mut self.tables, topic, bytes, limit::TICK_WORK_MAX)?;
         Ok(Outcome::GaveWay(dropped))
     }
 

@@ -147,15 +147,17 @@ impl Topics {
         topic.drop_first(tables, id, budget, should_drop)
     }
 
-    /// Drops about `bytes` of the oldest events of the largest topic, except pinned ones, within
-    /// `budget`. Returns the topic and the sequences, if it dropped any.
+    /// Drops about `bytes` of the oldest events of the `chosen` topic, or else of the largest,
+    /// within `budget`. Pinned ones stay. Returns the topic and the sequences, if it dropped any.
     pub(crate) fn free_disk_space(
         &mut self,
         tables: &mut dyn Tables,
+        chosen: Option<TopicId>,
         bytes: u64,
         budget: usize,
     ) -> Result<Option<(TopicId, RangeInclusive<u64>)>, Fault> {
         let topics = self.topics.iter();
+        let topics = topics.filter(|(id, _)| chosen.is_none_or(|chosen| chosen == *id));
         let unpinned = topics.filter(|(id, topic)| !topic.is_pinned(self.pinned(*id)));
         let largest = unpinned.max_by_key(|(id, topic)| (topic.bytes, Reverse(*id)));
         let Some((id, retained_bytes)) = largest.map(|(id, topic)| (id, topic.bytes)) else {

@@ -5,13 +5,26 @@ use millrace_model::jobs::cursor::{BlockReason, Cursor};
 use millrace_model::log::command::{Advance, Migrate, Replanned, Replay, SetState, StageState};
 use millrace_model::messaging::state::{ImportPart, Size, StateSelection, Value, Write};
 use millrace_model::messaging::timer::TimerId;
-use millrace_model::{Command, Outcome, Query, QueryResponse, Revision, SubscriptionId, Timestamp};
+use millrace_model::{
+    Command, Outcome, Query, QueryResponse, Revision, SubscriptionId, Timestamp, TopicId,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::plans::replanned;
 use crate::words::{self, Line};
 use crate::world::World;
+
+/// Parses `give-way [TOPIC] BYTES`, which drops the events that no cursor needs.
+pub(crate) fn give_way(line: &Line<'_>) -> Command {
+    if let Ok(bytes) = line.word(0).parse() {
+        return Command::GiveWay { bytes };
+    }
+    Command::TopicGivesWay {
+        topic: TopicId(line.id(0)),
+        bytes: line.word(1).parse().unwrap(),
+    }
+}
 
 /// Parses a write to a plugin's state: `total=5`, or `seen=x!9000` with an expiry time. `total`
 /// alone deletes the key.

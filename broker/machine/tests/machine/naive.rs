@@ -108,7 +108,7 @@ impl Naive {
             | Command::StartRedo(_)
             | Command::StopRedo(_)
             | Command::Redo(_) => panic!("the model knows nothing of {command:?}"),
-            Command::GiveWay { .. } => {
+            Command::GiveWay { .. } | Command::TopicGivesWay { .. } => {
                 self.free_disk_space();
                 Outcome::GaveWay(None)
             }

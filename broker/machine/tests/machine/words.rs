@@ -482,9 +482,7 @@ pub(crate) fn data(line: &Line<'_>, revision: Revision) -> Option<Proposal> {
         }),
         "confirm" => links::confirm(line),
         "tick" => Command::Tick,
-        "give-way" => Command::GiveWay {
-            bytes: line.word(0).parse().unwrap(),
-        },
+        "give-way" => cursors::give_way(line),
         _ => cursors::command(line, revision, &mut payloads)
             .or_else(|| redos::command(line, revision, &mut payloads))?,
     };

@@ -203,6 +203,8 @@ pub enum Feature {
     TimeSync,
     /// The tables record where recent terms began, which shows the history of a snapshot.
     TermStarts,
+    /// A leader names the topic that drops retained events for lack of disk space.
+    TopicRelief,
 }
 
 impl Feature {
@@ -211,7 +213,11 @@ impl Feature {
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
-            Self::Repairs | Self::Guards | Self::TimeSync | Self::TermStarts => FormatVersion(7),
+            Self::Repairs
+            | Self::Guards
+            | Self::TimeSync
+            | Self::TermStarts
+            | Self::TopicRelief => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

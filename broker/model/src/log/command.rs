@@ -161,6 +161,13 @@ pub enum Command {
     RetryNow(RetryNow),
     /// Needs [`crate::Feature::TimeSync`].
     SyncTime(SyncTime),
+    /// As [`Command::GiveWay`], for a chosen topic. Needs [`crate::Feature::TopicRelief`].
+    TopicGivesWay {
+        /// The topic.
+        topic: crate::TopicId,
+        /// The bytes to drop.
+        bytes: u64,
+    },
 }
 
 json_text::texts!(CatalogCommand, Adopt);

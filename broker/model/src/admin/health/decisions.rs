@@ -87,12 +87,19 @@ impl Health {
         ))
     }
 
+    /// The free space that a node's disk lacks. A node without a report lacks none.
+    #[must_use]
+    pub fn shortfall(&self, node: u64) -> Shortfall {
+        let assessed = self.nodes.get(&node);
+        assessed
+            .map(|assessed| assessed.shortfall)
+            .unwrap_or_default()
+    }
+
     /// Whether a node's disk is about to refuse events.
     #[must_use]
     pub fn is_short_of_space(&self, node: u64) -> bool {
-        self.nodes
-            .get(&node)
-            .is_some_and(|assessed| assessed.shortfall.to_minimum > 0)
+        self.shortfall(node).to_minimum > 0
     }
 
     fn why_unwritable_without(
