@@ -18,6 +18,9 @@ use crate::failure::{self, Usage, code};
 /// The pause between attempts to remove or add the node.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The pause between two notes on what the command waits for.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(15);
+
 /// The longest wait for an election, since the lost node may have been the leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -81,13 +84,13 @@ async fn remove(client: &mut Client, node: u64) -> Result<()> {
 
 /// Adds the node, and retries until it runs and the others have learned of its removal.
 async fn add(client: &mut Client, member: &Member, deadline: Instant) -> Result<()> {
-    let mut has_prompted = false;
+    let mut noted_at: Option<Instant> = None;
     loop {
         let Err(error) = add_member(client, member).await else {
             return Ok(());
         };
         // A node that starts with --join adds itself.
-        if has_prompted
+        if noted_at.is_some()
             && code(&error) == "cluster_conflict"
             && is_member(client, member.node).await?
         {
@@ -97,12 +100,26 @@ async fn add(client: &mut Client, member: &Member, deadline: Instant) -> Result<
         if !should_retry || Instant::now() >= deadline {
             return Err(error);
         }
-        if !has_prompted {
+        if noted_at.is_none() {
             failure::note(&format!("start the broker of node {} now", member.node));
-            has_prompted = true;
+            noted_at = Some(Instant::now());
+        } else if noted_at.is_some_and(|at| at.elapsed() >= REMINDER_INTERVAL) {
+            failure::note(&reminder(member.node, &error, deadline));
+            noted_at = Some(Instant::now());
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Says why the node could not be added yet.
+fn reminder(node: u64, error: &anyhow::Error, deadline: Instant) -> String {
+    let seconds = deadline.saturating_duration_since(Instant::now()).as_secs();
+    let reason = error.to_string();
+    let reason = reason.lines().next().unwrap_or_default();
+    format!(
+        "waiting up to {seconds} s more for node {node}: {reason}\n\
+         If its broker has exited, its log says why. Start it again; this command goes on."
+    )
 }
 
 async fn is_member(client: &mut Client, node: u64) -> Result<bool> {

@@ -92,7 +92,8 @@ fn reasons(problem: Problem) -> Vec<String> {
 pub(super) fn silent(client: &Client, error: &anyhow::Error) -> Finding {
     let text = format!("{} is not responding: {error:#}", client.authority());
     let text = text.lines().next().unwrap_or_default().to_owned();
-    let fix = "Check that the broker is running and that this is its client address.";
+    let fix = "Check that the broker is running and that this is its client address. If its log \
+               names the limit of connections, close some or raise its limit of open files.";
     Finding::new(Severity::Bad, "node_silent", text, fix)
 }
 

@@ -70,7 +70,11 @@ impl Candidates {
 
     pub(super) fn latest(&self) -> Result<&Candidate> {
         let Some(latest) = self.changes.last() else {
-            bail!("the project has no change: `millrace changes` lists those of all projects");
+            bail!(
+                "the project has no change: `millrace changes` lists those of all projects. A \
+                 canary outside a change ends with `millrace plugin promote` or `millrace plugin \
+                 rollback`"
+            );
         };
         Ok(latest)
     }
