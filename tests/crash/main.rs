@@ -27,6 +27,7 @@ mod kill;
 mod links;
 mod lost_disk;
 mod machine;
+mod memory;
 mod misconfigured;
 mod moves;
 mod partition;

@@ -12,6 +12,7 @@
 mod binary;
 mod broker;
 mod certificates;
+mod cgroup;
 mod cli;
 mod client;
 mod closed;
@@ -41,6 +42,7 @@ mod watch;
 pub use binary::{millrace, repository};
 pub use broker::{Broker, Groups};
 pub use certificates::Certificates;
+pub use cgroup::MemoryLimit;
 pub use cli::{Cli, Finished, cli};
 pub use client::{Client, TestResponse};
 pub use closed::closed_address;

@@ -8,7 +8,7 @@ use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
@@ -22,9 +22,6 @@ const BACKLOG: u32 = 65_535;
 /// The delay after a failed `accept`. The usual cause is a lack of file descriptors, so an
 /// immediate retry would spin.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-
-/// The shortest time between two warnings about the limit of connections.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 const STACK_BYTES: usize = 256 * 1024;
 
@@ -107,19 +104,9 @@ fn accept(
     serve: &impl Fn(TcpStream, OwnedSemaphorePermit),
 ) {
     let _context = runtime.enter();
-    let mut warned_at: Option<Instant> = None;
     while let Ok(permit) = runtime.block_on(Arc::clone(slots).acquire_owned()) {
         match listener.accept() {
-            Ok((stream, _)) => {
-                let is_warning_due = || warned_at.is_none_or(|at| at.elapsed() > WARNING_INTERVAL);
-                if slots.available_permits() == 0 && is_warning_due() {
-                    tracing::warn!(
-                        "the limit of connections is reached: new clients wait, also for /readyz"
-                    );
-                    warned_at = Some(Instant::now());
-                }
-                serve(stream, permit);
-            }
+            Ok((stream, _)) => serve(stream, permit),
             Err(_) if slots.is_closed() => return,
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
