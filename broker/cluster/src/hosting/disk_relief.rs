@@ -150,12 +150,8 @@ fn candidates(node: &Node, catalog: &Catalog) -> BTreeMap<GroupId, Vec<Retained>
         topics.extend(retained(node, catalog, route));
     }
 
-    // In older formats, the machine always chooses the largest topic.
     if !catalog.has(Feature::TopicRelief) {
-        for topics in by_group.values_mut() {
-            let largest = topics.iter().max_by_key(|retained| retained.bytes);
-            *topics = Vec::from_iter(largest.copied());
-        }
+        by_group.values_mut().for_each(plan::keep_reachable_by_size);
     }
     by_group
 }
@@ -215,7 +211,7 @@ fn kept(group: &Group) -> u64 {
 }
 
 /// Lets a topic drop `bytes` of events, in steps. Drops less if subscriptions have yet to process
-/// the remaining events.
+/// the remaining events. In older formats, the machine takes the largest topic instead.
 async fn drop_retained(
     node: &Node,
     group: &Group,
@@ -224,16 +220,22 @@ async fn drop_retained(
     drops: &mut Unrecorded,
 ) -> Result<(), Unavailable> {
     let registry = node.route(group.id())?.stats();
-    let topic_bytes = || retained_bytes(&registry, topic).unwrap_or(0);
-    let staying_bytes = topic_bytes().saturating_sub(bytes);
+    let can_name_topic = node.catalog().has(Feature::TopicRelief);
+    let held_bytes = || {
+        if can_name_topic {
+            retained_bytes(&registry, topic).unwrap_or(0)
+        } else {
+            kept(group)
+        }
+    };
+    let staying_bytes = held_bytes().saturating_sub(bytes);
 
-    while let Some(bytes @ 1..) = topic_bytes().checked_sub(staying_bytes) {
-        let command = if node.catalog().has(Feature::TopicRelief) {
+    while let Some(bytes @ 1..) = held_bytes().checked_sub(staying_bytes) {
+        let command = if can_name_topic {
             Command::TopicGivesWay { topic, bytes }
         } else {
             Command::GiveWay { bytes }
         };
-
         let proposal = Proposal::bare(command);
         let Outcome::GaveWay(Some((id, sequences))) = group.propose(proposal).await? else {
             break;
@@ -249,7 +251,7 @@ async fn drop_retained(
         }
 
         // A step that a tick's budget has not limited is the last, whatever was published since.
-        if last - first < STEP_EVENTS_MIN || id != topic {
+        if last - first < STEP_EVENTS_MIN {
             break;
         }
     }

@@ -41,6 +41,16 @@ pub(super) fn divide(bytes: u64, topics: &[Retained]) -> Vec<(TopicId, u64)> {
     )
 }
 
+/// Keeps the topics that a machine gets to if it always takes the largest. It cannot pass one of
+/// which a queue or cursor needs more than the few events in flight.
+pub(super) fn keep_reachable_by_size(topics: &mut Vec<Retained>) {
+    topics.sort_by_key(|retained| Reverse(retained.bytes));
+    let is_needed = |retained: &Retained| retained.droppable_bytes < retained.bytes / 10 * 9;
+    if let Some(position) = topics.iter().position(is_needed) {
+        topics.truncate(position.max(1));
+    }
+}
+
 pub(super) fn droppable_bytes(topics: &[Retained]) -> u64 {
     topics.iter().map(|retained| retained.droppable_bytes).sum()
 }
@@ -79,6 +89,22 @@ mod tests {
     fn a_dominant_topic_drops_alone_and_similar_ones_drop_together() {
         assert_eq!(parts(100, &[50, 900, 50]), [(1, 100)]);
         assert_eq!(parts(100, &[300, 300, 300]), [(0, 50), (1, 50)]);
+    }
+
+    #[test]
+    fn older_formats_reach_no_topic_behind_a_larger_one_that_is_needed() {
+        let reachable = |sizes: &[(u64, u64)]| {
+            let topics = sizes.iter().map(|&(bytes, droppable_bytes)| Retained {
+                topic: TopicId(0),
+                bytes,
+                droppable_bytes,
+            });
+            let mut topics = Vec::from_iter(topics);
+            keep_reachable_by_size(&mut topics);
+            droppable_bytes(&topics)
+        };
+        assert_eq!(reachable(&[(100, 100), (200, 199), (50, 0), (20, 20)]), 299);
+        assert_eq!(reachable(&[(100, 100), (200, 30)]), 30);
     }
 
     #[test]
