@@ -1,4 +1,4 @@
-//! The memory that many clients cost when they do not read their responses.
+//! Many clients: their memory when they do not read their responses, and the limit of connections.
 
 use std::fs;
 use std::io::Write as _;
@@ -55,4 +55,29 @@ fn clients_that_ask_for_much_and_read_nothing_cost_a_fixed_amount() {
         let answer = client.post("/v1/queues/q/receive", &json!({"max": 8}));
         answer.status == 200 && answer.json()["messages"].as_array().map(Vec::len) == Some(8)
     });
+}
+
+#[test]
+fn the_log_and_the_doctor_name_the_limit_of_connections() {
+    let with_few_files = ["/bin/sh", "-c", r#"ulimit -n 400 && exec "$@""#, "sh"];
+    let broker =
+        Broker::start_with(|broker| broker.run_in(with_few_files.map(str::to_owned).into()));
+    let warning = "the limit of connections is reached";
+    let has_finding = || {
+        broker
+            .cli("doctor")
+            .run()
+            .text()
+            .contains("its limit of connections")
+    };
+    assert!(!broker.log().contains(warning) && !has_finding());
+
+    let connect = |_| TcpStream::connect(broker.address()).unwrap();
+    let connections = Vec::from_iter((0..310).map(connect));
+    eventually(warning, Duration::from_secs(60), || {
+        broker.log().contains(warning)
+    });
+
+    drop(connections);
+    assert!(has_finding());
 }

@@ -7,9 +7,11 @@ mod providers;
 mod routes;
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use crate::http::metrics::problems::Problems;
@@ -37,6 +39,8 @@ pub struct Metrics {
     problems: Arc<Problems>,
     /// Requests without a token.
     anonymous: Counter,
+    /// When the last free connection was taken, in seconds since 1970.
+    connection_limit_at: Gauge,
 }
 
 impl Metrics {
@@ -56,11 +60,16 @@ impl Metrics {
         let anonymous = Counter::default();
         let help = "Requests accepted without a token because the node requires none";
         registry.register("millrace_http_anonymous_requests", help, anonymous.clone());
+        let connection_limit_at = Gauge::default();
+        let name = "millrace_http_connection_limit_timestamp_seconds";
+        let help = "When the node last reached its limit of connections, in Unix time; 0 if never";
+        registry.register(name, help, connection_limit_at.clone());
         Self {
             registry,
             routes,
             problems,
             anonymous,
+            connection_limit_at,
         }
     }
 
@@ -81,6 +90,16 @@ impl Metrics {
 
     pub(crate) fn count_anonymous(&self) {
         self.anonymous.inc();
+    }
+
+    /// Records that the last free connection was taken. Logs it unless that is happening often.
+    pub(crate) fn note_connection_limit(&self) {
+        let elapsed = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = i64::try_from(elapsed.as_secs()).unwrap_or(i64::MAX);
+        let previous = self.connection_limit_at.set(now);
+        if now - previous > 60 {
+            tracing::warn!("the limit of connections is reached: new clients and probes wait");
+        }
     }
 
     /// Encodes all metrics in the format at index `format` of [`FORMATS`].

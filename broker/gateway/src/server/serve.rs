@@ -117,6 +117,14 @@ struct Clients {
 impl Clients {
     /// Serves a connection in a new task, which holds `permit` until the connection ends.
     fn serve(&self, stream: std::net::TcpStream, permit: OwnedSemaphorePermit) {
+        if permit.semaphore().available_permits() == 0 {
+            self.protocols
+                .gateway
+                .state
+                .metrics()
+                .note_connection_limit();
+        }
+
         let config = self.protocols.gateway.state.config();
         let stream = match configure(stream, config.unread_max) {
             Ok(stream) => stream,

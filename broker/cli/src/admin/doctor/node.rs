@@ -18,6 +18,9 @@ const SYNC_MAX: f64 = 0.05;
 /// The most journals that healthy tables have. The broker removes old ones when there are four.
 const JOURNALS_MAX: f64 = 5.0;
 
+/// How long it is reported that a node has reached its limit of connections, in seconds.
+const CONNECTION_LIMIT_AGE_MAX: f64 = 600.0;
+
 /// File systems that do not keep data, and when they lose it.
 const EPHEMERAL: [(&str, &str); 3] = [
     ("tmpfs", "at a reboot"),
@@ -130,7 +133,26 @@ fn check_node(node: &NodeReport, hints: &Hints) -> Vec<Finding> {
         Finding::new(Severity::Warn, "clock_offset", text, fix)
     });
     let findings = not_ready.chain(clock).chain(check_metrics(node, hints));
+    let findings = findings.chain(check_connections(node));
     findings.chain(check_storage(node)).collect()
+}
+
+/// A node at its limit of connections accepts the doctor only after a client has left.
+fn check_connections(node: &NodeReport) -> Option<Finding> {
+    let series = "millrace_http_connection_limit_timestamp_seconds";
+    let reached_at = samples(&node.metrics, series).next()?;
+    let node_time = Timestamp::now().as_second() + node.offset;
+    if node_time as f64 - reached_at > CONNECTION_LIMIT_AGE_MAX {
+        return None;
+    }
+
+    let text = format!(
+        "{} has reached its limit of connections in the last ten minutes",
+        node.name
+    );
+    let fix = "New clients and probes wait meanwhile. Use fewer connections, or add nodes. A limit \
+               of open files below 65,536 can lower that of connections, so raise it and restart.";
+    Some(Finding::new(Severity::Warn, "connection_limit", text, fix))
 }
 
 /// Checks the data directory of a node.
