@@ -231,7 +231,11 @@ fn nothing_is_dropped_if_another_program_takes_more_than_topics_can_free() {
     topic(&client, "t");
     store(&client, "topics/t", 100);
 
+    // Halfway through, the broker would see a shortfall that the topic can cover.
+    broker.signal("STOP");
     fill(&disk.path().join("ballast"));
+    broker.signal("CONT");
+
     std::thread::sleep(SEVERAL_CHECKS);
     assert_eq!(oldest_sequence(&client, "t"), 1);
 }
