@@ -7,6 +7,16 @@ pub(crate) use fjall::{
     OwnedWriteBatch, PersistMode, Readable, Result, Snapshot, UserValue as Value,
 };
 
+/// Returns the path and the checksum of each of a keyspace's sorted files.
+#[cfg(not(simulation))]
+pub(crate) fn sorted_files(keyspace: &Keyspace) -> Vec<(std::path::PathBuf, u128)> {
+    let version = fjall::AbstractTree::current_version(&keyspace.tree);
+    let tables = version.iter_tables();
+    tables
+        .map(|table| (table.path.to_path_buf(), table.checksum().into_u128()))
+        .collect()
+}
+
 #[cfg(simulation)]
 pub(crate) use crate::simulation::kv::*;
 

@@ -28,7 +28,8 @@
 //!    from a full disk (`disk_reserve`). Rows wait in memory, and owners block once that is full.
 //! 7. A reference is counted exactly once: for a log segment, or for a spilled payload
 //!    ([`crate::spill`]). A spilled payload is deleted in the same batch as its count.
-//! 8. After a fault, nothing more is written, and every fallible call returns that fault.
+//! 8. After a fault, nothing more is written, and every fallible call returns that fault. Damage in
+//!    rows stops only their group, and only until it installs a snapshot.
 
 pub(crate) mod counts;
 pub(crate) mod disk_reserve;
@@ -38,6 +39,7 @@ mod frozen_rows;
 mod group;
 pub(crate) mod handle;
 mod journal;
+mod journal_repair;
 pub(crate) mod key;
 pub(crate) mod keyspaces;
 mod merge;
@@ -63,6 +65,7 @@ pub(crate) mod store;
 mod tests;
 #[cfg_attr(simulation, path = "tables/threads_simulated.rs")]
 mod threads;
+mod verify;
 mod write;
 
 pub use frozen_rows::FrozenRows;
@@ -73,3 +76,4 @@ pub use options::TableOptions;
 pub use snapshot::TableSnapshot;
 pub use staging::Staging;
 pub use store::TableStore;
+pub use verify::TableVerification;

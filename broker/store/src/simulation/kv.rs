@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use super::{Loss, node_of, world};
 
+pub(crate) use maintenance::sorted_files;
 pub(crate) use options::*;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -121,9 +122,6 @@ fn apply_write(image: &mut Image, write: &Write) {
 /// An error of the simulated database.
 #[derive(Debug)]
 pub(crate) enum Error {
-    /// fjall's error for a torn journal. The simulation never returns it.
-    #[allow(dead_code, reason = "the real one has it")]
-    JournalRecovery(String),
     /// The disk is dead.
     Off(std::io::Error),
 }
@@ -133,7 +131,6 @@ pub(crate) type Result<T> = std::result::Result<T, Error>;
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::JournalRecovery(reason) => f.write_str(reason),
             Self::Off(error) => error.fmt(f),
         }
     }

@@ -90,6 +90,11 @@ impl SnapshotSource {
         Chunks::new(Arc::clone(self))
     }
 
+    fn record_row_damage(&self, fault: Fault) -> Fault {
+        let generation = self.tables.keyspaces().generation;
+        self.handle.record_row_damage(generation, fault)
+    }
+
     fn payloads(&self, locations: &[PayloadRef]) -> Result<Vec<Bytes>, Fault> {
         let read_spilled = |location| {
             let result = self.tables.payload(location);
@@ -214,7 +219,8 @@ impl Chunks {
             }
             let tables = &self.source.tables;
             let references = self.source.references;
-            let reference_counts = window(tables, references, after, WINDOW_PAYLOADS, |_| true)?;
+            let reference_counts = window(tables, references, after, WINDOW_PAYLOADS, |_| true)
+                .map_err(|fault| self.source.record_row_damage(fault))?;
             self.window_is_last = reference_counts.len() < WINDOW_PAYLOADS;
             after = reference_counts.keys().next_back().copied().or(after);
             self.window = reference_counts.into_iter().collect::<Vec<_>>().into_iter();
@@ -246,7 +252,7 @@ impl Chunks {
             let Some(row) = rows.next() else {
                 return Ok(Stage::Last);
             };
-            let (key, value) = row?;
+            let (key, value) = row.map_err(|fault| self.source.record_row_damage(fault))?;
             self.add_record(RECORD_ROW, &key, &value)?;
         }
         Ok(Stage::Rows(rows))

@@ -124,7 +124,7 @@ impl Spiller {
             let segment_refs = group.live();
             let is_used = |candidate: &&Candidate| segment_refs.contains_key(&candidate.id);
             let segments: Vec<_> = chosen_segments.iter().filter(is_used).copied().collect();
-            if !segments.is_empty() {
+            if !segments.is_empty() && group.row_damage().is_none() {
                 emptied_ids.extend(self.empty_segments(&group, &segments)?);
             }
         }
@@ -211,7 +211,7 @@ impl Spiller {
             let used = group.live();
             let ids = segments.iter().map(|segment| segment.id);
             let ids = BTreeSet::from_iter(ids.filter(|id| used.contains_key(id)));
-            if !ids.is_empty() {
+            if !ids.is_empty() && group.row_damage().is_none() {
                 let round = Round::begin(group, self.log.group(group.id()), ids)?;
                 round.sample(
                     self.references,

@@ -24,6 +24,9 @@ const JOURNALS_MAX: usize = 3;
 /// A key that no payload has.
 pub(crate) const NO_PAYLOAD: &[u8] = &[0];
 
+/// fjall compacts a keyspace when four files are flushed. With this many, one more flush is safe.
+const FLUSHED_FILES_SAFE: usize = 2;
+
 /// Lets the owners of all groups register their tables with the flusher, wake it and stop it.
 pub(crate) struct FlusherControl {
     inner: Mutex<ControlState>,
@@ -165,14 +168,29 @@ impl Flusher {
             return Ok(());
         };
         state.awaits_space = false;
+        let damage = state.damage.clone();
         drop(state);
+
+        // A compaction that meets the damage would make fjall fail for all groups.
+        if let Some(damage) = damage
+            && is_near_compaction(&frozen)
+        {
+            stop_damaged(shared, damage);
+            return Ok(());
+        }
 
         if !self.make_space(&frozen)? {
             shared.lock().await_space();
             shared.notify_all();
             return Ok(());
         }
-        let removals = self.write(&frozen)?;
+        let removals = match self.write(&frozen) {
+            Err(fault) if fault.is_damage() => {
+                stop_damaged(shared, fault);
+                return Ok(());
+            }
+            written => written?,
+        };
 
         let mut state = shared.lock();
         if state.views_wanted > 0 {
@@ -295,4 +313,18 @@ impl Flusher {
         let deadlines = [freeze_at, self.sync_at(groups, now), refill_at];
         deadlines.into_iter().flatten().min()
     }
+}
+
+fn is_near_compaction(frozen: &FrozenOverlay) -> bool {
+    let rows = &frozen.keyspaces.rows;
+    rows.l0_table_count() + rows.sealed_memtable_count() >= FLUSHED_FILES_SAFE
+}
+
+/// Fails one group, and drops its rows in flight. The log still has their entries.
+fn stop_damaged(shared: &SharedState, damage: Fault) {
+    let mut state = shared.lock();
+    state.fail(damage);
+    state.in_flight = None;
+    drop(state);
+    shared.notify_all();
 }

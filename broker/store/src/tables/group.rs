@@ -45,6 +45,8 @@ pub struct GroupTables {
     references: Vec<(PayloadRef, i64)>,
     /// The bytes of log applied since the last request for a sync.
     log_bytes: u64,
+    /// Whether `get` and `scan` find no rows.
+    is_hidden: bool,
 }
 
 impl GroupTables {
@@ -78,6 +80,7 @@ impl GroupTables {
             references: Vec::new(),
             recent: RefCell::new(RecentPages::new()),
             log_bytes: 0,
+            is_hidden: false,
         })
     }
 
@@ -101,6 +104,12 @@ impl GroupTables {
     /// Returns the id of the group.
     pub fn id(&self) -> GroupId {
         self.shared.id
+    }
+
+    /// Makes `get` and `scan` find no rows, or find them again. A state machine can thus be created
+    /// before it reads rows that may be damaged.
+    pub fn hide_rows(&mut self, is_hidden: bool) {
+        self.is_hidden = is_hidden;
     }
 
     /// Reads the system row `name`. System rows are hidden from `get` and `scan`, and so from
@@ -230,16 +239,24 @@ impl GroupTables {
 
     /// Durably replaces all rows with the staged snapshot. A crash leaves either all old rows or
     /// all new rows. The log's entries up to the snapshot's position are no longer read, and the
-    /// caller should purge them.
+    /// caller should purge them. This also revives tables that have failed on damage.
     ///
     /// # Errors
     /// A write failed, or the snapshot is incomplete or belongs to another group. The old tables
     /// are unchanged, unless [`GroupTables::health`] fails.
     ///
     /// # Panics
-    /// In the middle of a batch.
+    /// In the middle of a batch, unless damage has interrupted it.
     pub fn install(&mut self, mut staging: Staging) -> Result<(), Fault> {
-        self.lock_between_commits().check()?;
+        let mut state = self.shared.lock();
+        state.check_unless_damaged()?;
+        if state.fault.is_some() {
+            state.in_batch = false;
+            self.references.clear();
+        }
+        drop(state);
+        drop(self.lock_between_commits());
+
         let staged = staging.complete(self.id())?;
         let old = self.switch(staged)?;
         if let Err(fault) = self.store.delete_keyspaces(old) {
@@ -259,9 +276,13 @@ impl GroupTables {
             applied,
             spilled,
         } = staged;
-        let state = self.shared.lock();
+        let mut state = self.shared.lock();
+        // A fault would end the wait at once. An open batch keeps further rows from being frozen.
+        state.fault.take_if(|fault| fault.is_damage());
+        state.in_batch = true;
         let mut state = self.shared.wait(state, State::is_being_written);
-        state.check()?;
+        state.in_batch = false;
+        state.check_unless_damaged()?;
 
         let at = Position {
             seq: state.committed.seq + 1,
@@ -276,6 +297,7 @@ impl GroupTables {
         self.store.metrics.report(&mut state);
         drop(state);
 
+        *self.shared.payload_damage() = None;
         self.shared.synced(at, &*self.store.options.segments);
         self.shared.notify_all();
         self.applied = at.applied;
@@ -305,7 +327,7 @@ impl GroupTables {
         });
         state.check()?;
         if is_behind(&state) {
-            return Err(Fault::new("flush tables", "the disk is full"));
+            return Err(Fault::disk_full("flush tables", "the disk is full"));
         }
         Ok(())
     }
@@ -389,7 +411,7 @@ fn validate_key(key: &[u8]) -> Key {
 
 impl Tables for GroupTables {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-        if key < rows::FIRST {
+        if key < rows::FIRST || self.is_hidden {
             return self.health().map(|()| None);
         }
         self.read(key)
@@ -397,7 +419,7 @@ impl Tables for GroupTables {
 
     fn scan(&self, from: &[u8], until: &[u8], limit: usize) -> Result<Vec<Row>, Fault> {
         let from = from.max(rows::FIRST);
-        if from >= until || limit == 0 {
+        if from >= until || limit == 0 || self.is_hidden {
             return self.health().map(|()| Vec::new());
         }
 

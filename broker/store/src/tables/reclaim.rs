@@ -32,6 +32,11 @@ impl TableHandle {
     /// The disk lacks the space for the rewritten files, a write failed, or the tables are closed.
     pub fn compact(&self, slack_bytes: u64) -> Result<bool, Fault> {
         let (store, shared) = self.upgrade()?;
+        // A compaction that meets damage would end all groups' tables.
+        if self.row_damage().is_some() {
+            return Ok(false);
+        }
+
         let state = shared.lock();
         let keyspaces = state.keyspaces.clone();
         let removed_rows = state.removed;
@@ -75,6 +80,9 @@ impl TableHandle {
             || keyspaces.payloads.has_replaced_files() || keyspaces.rows.has_replaced_files();
         if !has_replaced_files() {
             return Ok(true);
+        }
+        if self.row_damage().is_some() {
+            return Ok(false);
         }
 
         flush(&store, &keyspaces)?;

@@ -23,6 +23,10 @@ pub(crate) const FORMAT: &[u8] = &[RESERVED, b'f'];
 /// The [`FORMAT`] that this broker writes, and the newest that it reads.
 pub(crate) const FORMAT_MAX: u64 = 1;
 
+/// The key of the [`stamp`](crate::tables::journal::stamp) in a batch of fjall. Only the journal's
+/// verification reads it.
+pub(crate) const STAMP: &[u8] = &[RESERVED, b'n'];
+
 /// The key of the group's [`SpillState`](crate::tables::spilled::SpillState).
 pub(crate) const SPILLED: &[u8] = &[RESERVED, b'z'];
 

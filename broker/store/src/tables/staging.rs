@@ -14,7 +14,7 @@ use crate::tables::page::{Packer, PageKey};
 use crate::tables::shared::SharedState;
 use crate::tables::spilled::SpillState;
 use crate::tables::store::StoreInner;
-use crate::tables::{payload, rows};
+use crate::tables::{journal, payload, rows};
 
 /// The rows and payloads that will replace those of a group. The group does not change until
 /// [`GroupTables::install`](crate::tables::GroupTables::install). Staged data is deleted on drop,
@@ -49,7 +49,7 @@ pub(crate) struct StagedTables {
 impl Staging {
     pub(crate) fn begin(store: &Arc<StoreInner>, shared: &Arc<SharedState>) -> Result<Self, Fault> {
         let mut state = shared.lock();
-        state.check()?;
+        state.check_unless_damaged()?;
         if state.staging {
             let reason = format!("group {}: another snapshot is being received", shared.id);
             return Err(Fault::new("receive a snapshot", reason));
@@ -149,6 +149,7 @@ impl Staging {
         self.spilled.floor = applied;
         let mut batch = self.store.db.batch().durability(Some(PersistMode::SyncAll));
         batch.insert(&keyspaces.rows, rows::SPILLED, self.spilled.encode());
+        journal::stamp(&self.store.db, &mut batch, &keyspaces.rows);
         batch.commit().map_err(fault("complete a snapshot"))?;
         self.applied = Some(applied);
         Ok(())

@@ -91,6 +91,8 @@ pub(crate) struct State {
     pub(crate) space_waits: u64,
     /// The first fault. Once it is set, `check` fails and no more rows are frozen.
     pub(crate) fault: Option<Fault>,
+    /// Damage in the keyspaces' sorted files that the owner may not have met yet.
+    pub(crate) damage: Option<Fault>,
     /// The keyspaces of fjall that the rows are written to.
     pub(crate) keyspaces: Keyspaces,
     /// Which payloads were moved from the log into the tables.
@@ -143,6 +145,7 @@ impl State {
             awaits_space: false,
             space_waits: 0,
             fault: None,
+            damage: None,
             keyspaces,
             spilled,
             spilled_changed: false,
@@ -171,6 +174,21 @@ impl State {
     /// Returns the first fault, if there was one.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         self.fault.clone().map_or(Ok(()), Err)
+    }
+
+    /// As [`State::check`], for steps that replace damaged rows.
+    pub(crate) fn check_unless_damaged(&self) -> Result<(), Fault> {
+        match self.check() {
+            Err(fault) if fault.is_damage() => Ok(()),
+            health => health,
+        }
+    }
+
+    /// Keeps the first damage, unless the keyspaces of `generation` were replaced.
+    pub(crate) fn record_damage(&mut self, generation: u64, damage: Fault) {
+        if self.keyspaces.generation == generation {
+            self.damage.get_or_insert(damage);
+        }
     }
 
     /// Keeps the first fault.

@@ -19,7 +19,7 @@ use crate::disk::{self, File};
 use crate::log::SegmentId;
 use crate::tables::counts::SegmentRefs;
 use crate::tables::disk_reserve::DiskReserve;
-use crate::tables::fjall_fault::fault;
+use crate::tables::fjall_fault::{fault, fault_at_open};
 use crate::tables::flusher::{Flusher, FlusherControl};
 use crate::tables::keyspaces::Keyspaces;
 use crate::tables::rows::Part;
@@ -41,6 +41,10 @@ pub(crate) struct StoreInner {
     pub(crate) options: TableOptions,
     pub(crate) metrics: Arc<TableMetrics>,
     pub(crate) control: Arc<FlusherControl>,
+    /// The damaged batch that the verification has found, until its journal is deleted.
+    pub(crate) damaged_journal: parking_lot::Mutex<Option<journal::Place>>,
+    /// Held while that journal is replaced.
+    pub(crate) journal_repair: parking_lot::Mutex<()>,
     flusher: Option<FlusherThread>,
 }
 
@@ -129,26 +133,16 @@ impl fmt::Debug for TableStore {
     }
 }
 
-/// Opens fjall's database. If its journal is torn, repairs it and tries again.
+/// Opens fjall's database, after its journals are verified.
 fn open_database(dir: &Path, options: &TableOptions) -> Result<Database, Fault> {
-    match try_open(dir, options) {
-        Err(error @ crate::kv::Error::JournalRecovery(_)) => {
-            let cut = journal::cut_torn_end(dir)?;
-            tracing::warn!(%error, cut, "the end of the tables' journal was torn");
-            try_open(dir, options)
-        }
-        other => other,
-    }
-    .map_err(fault("open tables"))
-}
-
-fn try_open(dir: &Path, options: &TableOptions) -> crate::kv::Result<Database> {
+    journal::recover(dir)?;
     Database::builder(dir)
         .cache_size(options.cache_bytes)
         .max_journaling_size(JOURNALS_BYTES)
         .journal_compression(CompressionType::None)
         .worker_threads(WORKERS)
         .open()
+        .map_err(fault_at_open)
 }
 
 /// Makes the directory entry of `dir` durable.
@@ -184,6 +178,8 @@ impl StoreInner {
             options,
             metrics,
             control,
+            damaged_journal: parking_lot::Mutex::default(),
+            journal_repair: parking_lot::Mutex::default(),
             flusher: Some(flusher),
         })
     }
@@ -211,7 +207,7 @@ impl StoreInner {
                 return self.create(group);
             }
             let reason = format!("the tables are damaged: group {group} has no complete copy");
-            return Err(Fault::new("open tables", reason));
+            return Err(Fault::damage("open tables", reason));
         };
 
         let leftovers = generations.len();
@@ -325,6 +321,7 @@ impl StoreInner {
         let format = rows::number(rows::FORMAT_MAX);
         batch.insert(&keyspaces.rows, rows::FORMAT, format);
         batch.insert(&keyspaces.rows, rows::APPLIED, rows::number(applied));
+        journal::stamp(&self.db, &mut batch, &keyspaces.rows);
         batch.commit()
     }
 

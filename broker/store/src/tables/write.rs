@@ -8,7 +8,7 @@ use crate::tables::fjall_fault::fault;
 use crate::tables::keyspaces::Keyspaces;
 use crate::tables::overlay::Overlay;
 use crate::tables::page::{self, PageKey};
-use crate::tables::rows;
+use crate::tables::{journal, rows};
 
 /// A fjall batch that merges adjacent rows of a sequence into pages. Rows must arrive in key order.
 struct Batch<'a> {
@@ -35,7 +35,7 @@ pub(crate) fn write(db: &Database, keyspaces: &Keyspaces, overlay: &Overlay) -> 
         let value = slot.value().map(Vec::as_slice);
         key.with_bytes(|key| batch.put(key, value))?;
     }
-    batch.commit()
+    batch.commit(db)
 }
 
 impl<'a> Batch<'a> {
@@ -92,8 +92,9 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    fn commit(mut self) -> Result<u64, Fault> {
+    fn commit(mut self, db: &Database) -> Result<u64, Fault> {
         self.end_page()?;
+        journal::stamp(db, &mut self.batch, &self.keyspaces.rows);
         self.batch.commit().map_err(fault("write rows"))?;
         Ok(self.removals)
     }

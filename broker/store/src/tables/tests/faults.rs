@@ -115,7 +115,7 @@ fn the_flusher_sleeps_when_rows_of_a_failed_group_are_due() {
 }
 
 /// Copies a directory, except for the journals.
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (path, name) = entry
