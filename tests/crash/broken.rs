@@ -58,6 +58,7 @@ fn fails(fault: &'static str, what: &str, is_leader: bool) {
         "it does not say why: {log}"
     );
     assert!(!log.contains("panicked at"), "{log}");
+    assert!(!log.contains("cluster replace"), "no damage: {log}");
     let said = log.lines().rfind(|line| line.starts_with("millrace: "));
     let said = said.unwrap_or_default();
     println!("ended after {ended:.2?}, the others served after {served:.2?}; it said: {said}");

@@ -16,24 +16,25 @@ pub(super) fn at_start(config: &Config, fault: &Fault) -> anyhow::Error {
     anyhow!("{reason}\n  `millrace check {data}` lists all damaged data.\n{remedies}")
 }
 
-/// Why a running broker had to stop. openraft hands on only the text of a fault, so damage cannot
-/// be told from a failed write here: `millrace check` tells.
+/// Why a running broker had to stop. Only known damage gets the commands that replace data.
 pub(super) fn while_running(config: &Config, fault: &Fault) -> anyhow::Error {
     let data = config.data.display();
     if fault.is_disk_full() {
         return anyhow!(
             "{fault}
-  Another program has taken the space that the broker had kept. Nothing is lost: free space on the
-  disk of {data}, and restart the broker."
+  Nothing is lost: free space on the disk of {data}, and restart the broker."
         );
     }
+    if !fault.is_damage() {
+        return anyhow!(
+            "{fault}
+  Remove the cause, such as a failing disk or a low limit of open files, and restart the broker.
+  If it fails again, run `millrace check {data}`, and see \"Troubleshooting\" in the manual."
+        );
+    }
+
     let remedies = remedies(config);
-    anyhow!(
-        "{fault}
-  Run `millrace check {data}`. If it finds no damage, check the disk and restart the broker.
-  If the data is damaged, it must be replaced.
-{remedies}"
-    )
+    anyhow!("{fault}\n  `millrace check {data}` lists all damaged data.\n{remedies}")
 }
 
 /// The two ways to get whole data again.
@@ -43,7 +44,7 @@ fn remedies(config: &Config) -> String {
     let address = config.cluster.addresses().get(&node);
     let address = address.map_or("HOST:PORT", String::as_str);
     format!(
-        "  If other nodes of the cluster are running, rebuild this node from them:
+        "  If a majority of the cluster is running without this node, rebuild it from the others:
     millrace cluster replace {node}={address} --data {data} --server URL-OF-ANOTHER-NODE
   Otherwise, keep all data directories, and create a new cluster from an earlier backup or from
   them. Name each with --data; --salvage drops only what cannot be read:
