@@ -127,7 +127,13 @@ fn fate(trial: &mut CrashRun, patient: u64) -> Fate {
     });
 
     let broker = trial.cluster.node(patient);
-    if !is_read || broker.has_ended() {
+    // A read may fail while the node restores its rows, but then it must serve again.
+    if !is_read {
+        eventually("an exit or a repair", KNOWN_WITHIN, || {
+            broker.has_ended() || reads_bulk(&client)
+        });
+    }
+    if broker.has_ended() {
         let end = broker.wait_for_end(KNOWN_WITHIN);
         return ended(broker, end);
     }
@@ -155,7 +161,7 @@ fn ended(broker: &Broker, end: ExitStatus) -> Fate {
     assert_eq!(end.code(), Some(1), "{log}");
     assert!(!log.contains("panicked at"), "{log}");
     assert!(log.contains("millrace cluster replace"), "{log}");
-    // The error itself must name the damage, since the advice below it always mentions damage.
+    // The error itself must name the damage, not only the advice below it.
     let error = log.lines().rfind(|line| line.starts_with("millrace: "));
     let error = error.unwrap_or_else(|| panic!("the node ended without an error: {log}"));
     Fate::Ended(reason(error))

@@ -4,7 +4,8 @@ use std::any::Any;
 use std::time::Duration;
 
 use millrace_tests::{
-    Certificates, Client, Cluster, Hosts, LoopDisk, Setting, SlowDisk, cli, flip_bit, scene,
+    Certificates, Client, Cluster, Hosts, LoopDisk, Setting, SlowDisk, cli, eventually, flip_bit,
+    flip_bits_in_rows, flip_journal_bit, scene,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -66,6 +67,14 @@ sicknesses! {
         name: "sick: damaged events",
         setting: Setting::default,
         begin: damage_two_nodes,
+        finding: ("data_damaged", "damaged data"),
+        needed: &[],
+        cure: |_| {},
+    };
+    damaged_rows: Sickness {
+        name: "sick: damaged rows",
+        setting: Setting::default,
+        begin: damage_tables_of_two_nodes,
         finding: ("data_damaged", "damaged data"),
         needed: &[],
         cure: |_| {},
@@ -251,6 +260,33 @@ fn damage_two_nodes(trial: &mut CrashRun) -> Lasting {
     for node in [1, PATIENT] {
         let log = trial.cluster.node(node).data().join("log");
         flip_bit(&log, &retained_text(node)).expect("the event is in the log");
+    }
+    Box::new(())
+}
+
+/// Damages the journals, whose repair writes the rows to sorted files, and then those files.
+fn damage_tables_of_two_nodes(trial: &mut CrashRun) -> Lasting {
+    /// Several passes of the verification.
+    const PATIENCE: Duration = Duration::from_secs(180);
+    let nodes = [1, PATIENT];
+
+    let journals = nodes.map(|node| flip_journal_bit(trial.cluster.node(node).data()));
+    for node in nodes {
+        let broker = trial.cluster.node(node);
+        eventually("a new journal", PATIENCE, || {
+            broker.log().contains("repaired the damaged data")
+        });
+    }
+    assert!(journals.iter().all(|journal| !journal.exists()));
+
+    for node in nodes {
+        let _ = flip_bits_in_rows(trial.cluster.node(node).data());
+    }
+    for node in nodes {
+        let broker = trial.cluster.node(node);
+        eventually("the restoration", PATIENCE, || {
+            broker.log().contains("restored the rows from another")
+        });
     }
     Box::new(())
 }

@@ -3,6 +3,7 @@
 pub(crate) mod backups;
 pub(crate) mod containers;
 pub(crate) mod damage;
+mod damaged_rows;
 pub(crate) mod growth;
 pub(crate) mod health;
 mod import;

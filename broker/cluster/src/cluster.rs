@@ -217,7 +217,7 @@ impl Cluster {
         tasks.spawn(Arc::clone(&self.controller).run(node.is_new()));
         tasks.spawn(version::run(Arc::clone(node), node.is_new()));
         tasks.spawn(removed::run(Arc::clone(node)));
-        tasks.spawn(Arc::clone(node).verify_stored_events());
+        tasks.spawn(Arc::clone(node).verify_stored_data());
         tasks.spawn(Arc::clone(node).leave_groups_when_sick());
     }
 
@@ -291,12 +291,21 @@ impl Cluster {
         let deadline = Instant::now() + PATIENCE;
         let leadership = self.node.possible_routes()[group.id().0 as usize].leadership();
         let mut leader = leadership.subscribe();
-        let _ = tokio::time::timeout_at(
-            deadline,
-            leader.wait_for(|leader| *leader != Leader::Unknown),
-        )
-        .await;
-        Ok(())
+        let mut suspensions = group.view().is_suspended.subscribe();
+        let is_settled = async {
+            tokio::select! {
+                biased;
+                _ = leader.wait_for(|leader| *leader != Leader::Unknown) => {}
+                _ = suspensions.wait_for(|is_suspended| *is_suspended) => {}
+            }
+        };
+        let _ = tokio::time::timeout_at(deadline, is_settled).await;
+
+        // No other node can bring this catalog up to date.
+        match group.applier().tables().row_damage() {
+            Some(damage) if group.id() == GroupId::CATALOG && group.is_suspended() => Err(damage),
+            _ => Ok(()),
+        }
     }
 
     /// Warns if `--cluster`, which applies only to the first start, differs from the members.
@@ -340,6 +349,10 @@ impl Cluster {
                 )
                 .await;
                 if let Some(fault) = failures.into_iter().flatten().flatten().next() {
+                    // Raft keeps only the text of a fault, but the log knows of its damage.
+                    if self.node.log().damage().is_some() && !fault.is_disk_full() {
+                        return Fault::damage("the log is damaged", fault);
+                    }
                     return fault;
                 }
                 tokio::time::sleep_until(millrace_transport::next_tick(FAILURE_INTERVAL)).await;

@@ -317,6 +317,9 @@ impl Group {
         let confirmation = self.confirmations.sure(|| confirm(&self.raft));
         let deadline = deadline.min(Instant::now() + SURE_MAX);
         let confirmation = tokio::time::timeout_at(deadline, confirmation).await;
+        if self.is_suspended() {
+            return Err(Unavailable::NoQuorum);
+        }
         confirmation.unwrap_or(Err(Unavailable::NoQuorum))
     }
 
@@ -331,7 +334,20 @@ impl Group {
         let patience = deadline.saturating_duration_since(Instant::now());
         let wait = self.raft.wait(Some(patience));
         let applied = wait.applied_index_at_least(Some(index), "a linearizable read");
-        applied.await.map(|_| ()).map_err(|_| Unavailable::NoQuorum)
+        applied.await.map_err(|_| Unavailable::NoQuorum)?;
+
+        // Raft counts deferred entries as applied.
+        let mut suspensions = self.view.is_suspended.subscribe();
+        let resumed = suspensions.wait_for(|is_suspended| !is_suspended);
+        match tokio::time::timeout_at(deadline, resumed).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Unavailable::NoQuorum),
+        }
+    }
+
+    /// Whether the replica defers its entries, because of damaged rows.
+    pub(crate) fn is_suspended(&self) -> bool {
+        *self.view.is_suspended.borrow()
     }
 
     /// Proposes a command to the group, which this node leads.

@@ -10,6 +10,7 @@ pub(crate) mod comparison;
 pub(crate) mod disk_relief;
 pub(crate) mod reconcile;
 mod repair;
+mod restoration;
 pub(crate) mod succession;
 pub(crate) mod ticker;
 
@@ -293,6 +294,7 @@ impl Slot {
         tasks.spawn(reconcile::run(shared_node(), group()));
         tasks.spawn(repair::run(shared_node(), group()));
         tasks.spawn(comparison::run(shared_node(), group()));
+        tasks.spawn(restoration::stand_aside(shared_node(), group(), route()));
 
         if replica.id() != GroupId::CATALOG {
             tasks.spawn(catalog_follower::follow(Arc::clone(node.meta()), group()));

@@ -57,7 +57,7 @@ pub use machine::{HostLoadMonitor, parts as machine_parts};
 pub use mail_server::{Mail, MailServer};
 pub use memory::fast_temp_dir;
 pub use mount::{LoopDisk, SlowDisk, TmpDisk};
-pub use rot::flip_bit;
+pub use rot::{flip_bit, flip_bits_in_rows, flip_journal_bit};
 pub use script::{Session, differences};
 pub use terminal::Terminal;
 pub use text::{assert_contains, assert_contains_all};

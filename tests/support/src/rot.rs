@@ -1,4 +1,4 @@
-//! Damages stored events, also those of a running broker.
+//! Damages stored events and rows, also those of a running broker.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -29,4 +29,47 @@ pub fn flip_bit(folder: &Path, text: &str) -> Option<PathBuf> {
             .ok()?;
         Some(path)
     })
+}
+
+/// Flips a bit in the sequence number of the first batch in the tables' journal, which fjall's
+/// checksum leaves out. The repair of a running node writes all its rows to sorted files.
+///
+/// # Panics
+/// If the data directory does not have its first journal any more.
+#[must_use]
+pub fn flip_journal_bit(data: &Path) -> PathBuf {
+    let journal = data.join("tables/0.jnl");
+    flip_at(&journal, 7);
+    journal
+}
+
+/// Flips bits all over the rows of the largest sorted file of the tables, and returns that file.
+///
+/// # Panics
+/// If the data directory has no such file.
+#[must_use]
+pub fn flip_bits_in_rows(data: &Path) -> PathBuf {
+    let keyspaces = fs::read_dir(data.join("tables/keyspaces")).expect("the tables");
+    let (len, path) = keyspaces
+        .flatten()
+        // fjall's own keyspace lists the others.
+        .filter(|keyspace| keyspace.file_name() != "0")
+        .filter_map(|keyspace| fs::read_dir(keyspace.path().join("tables")).ok())
+        .flatten()
+        .flatten()
+        .filter_map(|file| Some((file.metadata().ok()?.len(), file.path())))
+        .max()
+        .expect("a sorted file");
+
+    // The start of the file has the group's position, and its end has the indexes.
+    (2..16).for_each(|part| flip_at(&path, len * part / 20));
+    path
+}
+
+fn flip_at(path: &Path, offset: u64) {
+    let opened = OpenOptions::new().read(true).write(true).open(path);
+    let file = opened.expect("the file");
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, offset).expect("readable");
+    file.write_all_at(&[byte[0] ^ 1], offset).expect("writable");
 }

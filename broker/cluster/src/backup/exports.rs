@@ -1,4 +1,4 @@
-//! Snapshots that this node keeps open for the backups of any node.
+//! Snapshots that this node keeps open for the backups and repairs of any node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_model::{Fault, GroupId, Unavailable, limit};
-use millrace_store::snapshot::Chunks;
+use millrace_store::snapshot::{Chunks, SnapshotSource};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -54,6 +54,38 @@ impl Exports {
         });
         let (marks, view) = taken.await.map_err(failed)??;
 
+        let id = self.insert(view, reader);
+        let node = node.options().node;
+        Ok(PlacementReply::Export { node, id, marks })
+    }
+
+    /// Takes a snapshot of the local replica that includes entry `at_least`, for another replica
+    /// whose rows are damaged.
+    pub(crate) async fn open_copy(
+        &self,
+        node: &Node,
+        group: GroupId,
+        at_least: u64,
+    ) -> Result<PlacementReply, Unavailable> {
+        if self.0.lock().len() >= OPEN_MAX {
+            return Err(Unavailable::Overloaded);
+        }
+
+        let reader = Arc::clone(&node.route(group)?.readers);
+        let group = node.group(group)?;
+        group.applied(at_least, node.commit_deadline()).await?;
+        let taken = platform::blocking(move || match group.applier().tables().row_damage() {
+            Some(damage) => Err(damage),
+            None => view(&group),
+        });
+        let view = taken.await.map_err(failed)??;
+
+        let applied = view.applied();
+        let id = self.insert(view, reader);
+        Ok(PlacementReply::Copy { id, applied })
+    }
+
+    fn insert(&self, view: SnapshotSource, reader: Arc<()>) -> u64 {
         let id = platform::uuid().as_u64_pair().1;
         self.0.lock().insert(
             id,
@@ -63,8 +95,7 @@ impl Exports {
                 _reader: reader,
             },
         );
-        let node = node.options().node;
-        Ok(PlacementReply::Export { node, id, marks })
+        id
     }
 
     /// The next chunk. The snapshot is closed at its end, and after an error.

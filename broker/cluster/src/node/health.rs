@@ -195,6 +195,7 @@ impl Node {
         if let Some(damage) = replica.damage.load_full() {
             vitals.damage = Some(damage.description.clone());
             vitals.repair_failure.clone_from(&damage.repair_failure);
+            vitals.is_halted = damage.repair_failure.is_some() && replica.is_suspended();
         }
         Some(vitals)
     }

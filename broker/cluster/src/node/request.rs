@@ -83,7 +83,7 @@ where
         }
         let until = *retry_until.get_or_insert(now + LEADER_MAX);
         if now >= until.min(deadline) {
-            return Err(no_leader(node));
+            return Err(no_leader(node, group));
         }
 
         // Retry when the leader changes. A known leader is also retried after a short delay.
@@ -122,7 +122,13 @@ where
 }
 
 /// The error for a client when there is no leader.
-fn no_leader(node: &Node) -> Unavailable {
+fn no_leader(node: &Node, group: &Route) -> Unavailable {
+    if *group.view.is_suspended.borrow() {
+        return Unavailable::NotReady(format!(
+            "group {} has no leader, and its rows on this node are damaged: see `millrace doctor`",
+            group.id()
+        ));
+    }
     match node.membership().waits_for() {
         Some(reason) => Unavailable::NotReady(reason),
         None => Unavailable::NoQuorum,
@@ -448,7 +454,7 @@ pub(crate) async fn adopted(
     let deadline = node.commit_deadline();
     while *group.adopted.borrow() < revision {
         if Instant::now() >= deadline || group.leader() == Leader::Unknown {
-            return Err(no_leader(node));
+            return Err(no_leader(node, group));
         }
         group.stands_at(revision, LEADER_MAX).await;
     }

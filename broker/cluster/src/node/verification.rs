@@ -1,9 +1,10 @@
-//! Reads all stored events again and again, so that damage is found while peers still have good
+//! Reads all stored data again and again, so that damage is found while peers still have good
 //! copies. The store records it, and `hosting::repair` acts on it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::Fault;
 use millrace_store::tables::TableHandle;
 use tokio::time::{Instant, sleep};
 
@@ -28,20 +29,36 @@ const STEP_BYTES: u32 = 2 << 20;
 
 impl Node {
     /// The first pass leaves out the segments that the start has read. Never ends.
-    pub(crate) async fn verify_stored_events(self: Arc<Self>) {
+    pub(crate) async fn verify_stored_data(self: Arc<Self>) {
         sleep(DELAY).await;
         loop {
             let began = Instant::now();
+            if let Err(fault) = self.verify_tables().await {
+                tracing::warn!(%fault, "cannot verify the tables");
+            }
             self.verify_log().await;
             let tables =
                 Vec::from_iter(self.groups().map(|group| group.applier().tables().clone()));
             for of_group in tables {
                 verify_spilled(of_group).await;
             }
-            tracing::debug!(took = ?began.elapsed(), "verified the stored events");
+            tracing::debug!(took = ?began.elapsed(), "verified the stored data");
 
             sleep(REST_MIN.max(began.elapsed() * REST_FACTOR)).await;
             self.log.restart_verification();
+        }
+    }
+
+    async fn verify_tables(&self) -> Result<(), Fault> {
+        let mut verification = platform::waiting(|| self.tables.verification())?;
+        loop {
+            let step = platform::blocking(move || (verification.step(), verification)).await;
+            let bytes;
+            (bytes, verification) = step.map_err(|panic| Fault::new("verify the tables", panic))?;
+            match bytes? {
+                Some(bytes) => pace(bytes).await,
+                None => return Ok(()),
+            }
         }
     }
 

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::message::{self, Verb, WireVote};
 use super::peers::Links;
-use crate::raft::snapshot::{CHUNK_MAX, Snapshot};
+use crate::raft::snapshot::{CHUNK_MAX, Snapshot, SnapshotData};
 use crate::raft::types::{TypeConfig, Vote};
 
 /// The timeout of a chunk, which includes the receiver's disk write.
@@ -69,6 +69,11 @@ pub(crate) async fn send(
     snapshot: &Snapshot,
     mib_per_second: impl Fn() -> u32,
 ) -> Result<SnapshotResponse<TypeConfig>, Error> {
+    if let SnapshotData::Withheld(damage) = &snapshot.snapshot {
+        tokio::time::sleep(DAMAGE_PAUSE_MIN).await;
+        return Err(Unreachable::from_string(damage).into());
+    }
+
     let turn = links.snapshot_turn.lock().await;
     let began = Instant::now();
     let connection = links.snapshots.connection();

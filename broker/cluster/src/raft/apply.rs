@@ -4,6 +4,7 @@
 //! only after its batch and position are committed atomically to the tables, receivers are woken,
 //! and the catalog is published.
 
+mod suspension;
 mod view;
 
 use std::sync::atomic::Ordering;
@@ -171,17 +172,25 @@ pub(crate) struct Applier {
     snapshot: Option<SnapshotMeta>,
     /// The first fault. Nothing is applied after it.
     fault: Option<Fault>,
+    /// While applying is suspended, the last entry that Raft counts as applied.
+    deferred: Option<u64>,
 }
 
 impl Applier {
     fn open(
         group: GroupId,
-        tables: GroupTables,
+        mut tables: GroupTables,
         log: GroupLog,
         view: Arc<View>,
     ) -> Result<Self, Fault> {
         let (applied, membership) = position::read(|name| tables.system(name))?;
-        let machine = Machine::open(group, tables)?;
+
+        // The machine starts empty, so that it can install a snapshot if its rows are damaged.
+        tables.hide_rows(true);
+        let mut machine = Machine::open(group, tables)?;
+        machine.tables_mut().hide_rows(false);
+        let loaded = machine.reload();
+
         let mut applier = Self {
             stats_writer: StatsWriter::new(Arc::clone(&view.stats)),
             machine,
@@ -193,8 +202,16 @@ impl Applier {
             membership,
             snapshot: None,
             fault: None,
+            deferred: None,
         };
-        applier.publish_all();
+        match loaded {
+            Ok(()) => applier.publish_all(),
+            // Without its catalog, a node could not even tell who may call it.
+            Err(_) if applier.has_failed_on_damage() && group != GroupId::CATALOG => {
+                applier.suspend();
+            }
+            Err(fault) => return Err(fault),
+        }
         Ok(applier)
     }
 
@@ -221,7 +238,11 @@ impl Applier {
         if let Some(fault) = &self.fault {
             return Err(fault.clone());
         }
-        self.machine.tables_mut().flush()
+        match self.machine.tables_mut().flush() {
+            // The next start replays the log, and restores the rows.
+            Err(fault) if fault.is_damage() => Ok(()),
+            flushed => flushed,
+        }
     }
 
     /// Records that a snapshot of this group was built. The build started at `began`.
@@ -252,8 +273,9 @@ impl Applier {
         }
 
         let installed = self.take_over(inside, staging);
-        if let Err(fault) = &installed {
-            self.fault.get_or_insert_with(|| fault.clone());
+        match &installed {
+            Ok(()) => self.resume(),
+            Err(fault) => _ = self.fault.get_or_insert_with(|| fault.clone()),
         }
         self.view.installed.add(began);
         installed
@@ -268,6 +290,7 @@ impl Applier {
         staging.finish(0)?;
         self.take_over(position::snapshot_meta(|_| Ok(None))?, staging)?;
         self.snapshot = None;
+        self.resume();
         Ok(())
     }
 
@@ -298,7 +321,7 @@ impl Applier {
         if let Some(fault) = &self.fault {
             return Err(fault.clone());
         }
-        let result = self.apply(entries);
+        let result = self.apply_or_defer(entries);
         self.fault = result.clone().err();
         result
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use millrace_model::Unavailable;
 use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -42,6 +43,15 @@ pub(crate) struct Leadership {
     now: AtomicU64,
     /// The number of disk stalls seen while this node led.
     hangs: AtomicU64,
+    office: Mutex<Office>,
+}
+
+/// The inputs from which the leader follows.
+#[derive(Debug)]
+struct Office {
+    elected: Leader,
+    /// A replica that applies no entries cannot serve as the leader, even if it is elected.
+    is_suspended: bool,
 }
 
 /// Sentinel values of [`Leader`]. All other values are node numbers, which are far smaller.
@@ -121,6 +131,10 @@ impl Leadership {
             watched: watch::Sender::new(now),
             now: AtomicU64::new(now.number()),
             hangs: AtomicU64::new(0),
+            office: Mutex::new(Office {
+                elected: now,
+                is_suspended: false,
+            }),
         }
     }
 
@@ -142,6 +156,23 @@ impl Leadership {
 
     /// Sets the leader. Returns whether it changed.
     pub(crate) fn set(&self, leader: Leader) -> bool {
+        let mut office = self.office.lock();
+        office.elected = leader;
+        self.publish(&office)
+    }
+
+    /// Sets whether the local replica is suspended. Returns whether the leader changed.
+    pub(crate) fn set_suspended(&self, is_suspended: bool) -> bool {
+        let mut office = self.office.lock();
+        office.is_suspended = is_suspended;
+        self.publish(&office)
+    }
+
+    fn publish(&self, office: &Office) -> bool {
+        let leader = match office.elected {
+            Leader::Local | Leader::SoleVoter if office.is_suspended => Leader::Unknown,
+            elected => elected,
+        };
         self.now.store(leader.number(), Ordering::Release);
         self.watched.send_if_modified(|before| {
             let changed = *before != leader;

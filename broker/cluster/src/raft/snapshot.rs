@@ -24,7 +24,8 @@ use tokio::time::Instant;
 
 use crate::platform;
 use crate::raft::apply::ApplyLane;
-use crate::raft::position::snapshot_meta;
+use crate::raft::codec;
+use crate::raft::position::{SnapshotMeta, snapshot_meta};
 use crate::raft::types::TypeConfig;
 
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
@@ -46,17 +47,20 @@ pub(crate) enum SnapshotData {
     Built(Arc<SnapshotSource>),
     /// Received from another node, complete and verified, but not installed yet.
     Received(Staging),
+    /// Stands in for a snapshot that this damage has prevented.
+    Withheld(Fault),
 }
 
 impl SnapshotData {
     /// All chunks in order, read on demand. Blocks on the disk, and ends after the first error.
     ///
     /// # Errors
-    /// The snapshot was received, not built here.
+    /// The snapshot was received or withheld.
     pub(crate) fn chunks(&self) -> Result<Chunks, Fault> {
         match self {
             Self::Built(source) => Ok(source.chunks()),
             Self::Received(_) => Err(Fault::new("send a snapshot", "it was not built here")),
+            Self::Withheld(damage) => Err(damage.clone()),
         }
     }
 
@@ -73,6 +77,7 @@ impl SnapshotData {
     pub(crate) fn into_staging(self, lane: &ApplyLane) -> Result<Staging, Fault> {
         match self {
             Self::Received(staging) => Ok(staging),
+            Self::Withheld(damage) => Err(damage),
             Self::Built(source) => {
                 let mut incoming = snapshot::Incoming::begin(lane.tables())?;
                 for chunk in source.chunks() {
@@ -124,7 +129,35 @@ pub(crate) struct Builder(pub(crate) ApplyLane);
 impl Builder {
     /// Takes a snapshot of the current state without blocking the applier. With `synced`, its
     /// position is durable on return, so the log may be purged up to there.
+    ///
+    /// An error stops Raft, so damaged rows yield a withheld snapshot instead.
     pub(crate) fn build(lane: &ApplyLane, synced: bool) -> Result<Snapshot, Fault> {
+        let tables = lane.tables();
+        loop {
+            let generation = tables.generation();
+            match (Self::take(lane, synced), generation) {
+                (Err(fault), Some(generation)) if fault.is_damage() => {
+                    let damage = tables.record_row_damage(generation, fault);
+                    return Ok(Self::withhold(lane, damage));
+                }
+                // Restored rows have replaced the old ones meanwhile.
+                (Err(_), _) if tables.generation() > generation => {}
+                (taken, _) => return taken,
+            }
+        }
+    }
+
+    /// Its position lets Raft purge no more than it has purged already.
+    fn withhold(lane: &ApplyLane, damage: Fault) -> Snapshot {
+        let meta = SnapshotMeta {
+            last_log_id: lane.log().purged().map(codec::from_log),
+            ..SnapshotMeta::default()
+        };
+        let snapshot = SnapshotData::Withheld(damage);
+        Snapshot { meta, snapshot }
+    }
+
+    fn take(lane: &ApplyLane, synced: bool) -> Result<Snapshot, Fault> {
         let source = SnapshotSource::take(
             lane.tables(),
             lane.log().clone(),

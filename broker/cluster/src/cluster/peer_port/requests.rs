@@ -154,6 +154,7 @@ async fn placement(port: &PeerPort, request: PlacementRequest) -> Served {
         R::Statistics { group, after } => mirror::page(leads(node, group)?.route(group)?, after),
         R::PauseRelays { group, is_paused } => backup::pause_relays(node.route(group)?, is_paused),
         R::OpenExport { group } => port.exports.open(node, group).await?,
+        R::OpenCopy { group, at_least } => port.exports.open_copy(node, group, at_least).await?,
         R::ReadExport(id) => {
             follows.extend(port.exports.read(id).await?);
             PlacementReply::Done

@@ -65,6 +65,8 @@ pub(crate) struct View {
     pub(crate) bad_entry: OnceLock<BadEntry>,
     /// Notified when `bad_entry` is set.
     pub(crate) halted: Notify,
+    /// Whether the replica defers its entries, because of damaged rows.
+    pub(crate) is_suspended: watch::Sender<bool>,
 }
 
 /// The count and total duration of an operation.
@@ -120,6 +122,7 @@ impl View {
             installed: Timed::default(),
             bad_entry: OnceLock::new(),
             halted: Notify::new(),
+            is_suspended: watch::Sender::new(false),
         }
     }
 }

@@ -37,6 +37,9 @@ pub(crate) enum PlacementRequest {
     ReadExport(u64),
     /// Releases that snapshot.
     CloseExport(u64),
+    /// Takes a snapshot of any intact replica, once it has applied entry `at_least`. It is read and
+    /// released as one for a backup. Releases up to 0.5.0 refuse it.
+    OpenCopy { group: GroupId, at_least: u64 },
 }
 
 /// Variants are only ever added at the end.
@@ -57,6 +60,10 @@ pub(crate) enum PlacementReply {
         node: u64,
         id: u64,
         marks: Marks,
+    },
+    Copy {
+        id: u64,
+        applied: u64,
     },
 }
 

@@ -72,7 +72,7 @@ pub enum Condition {
     Behind,
     /// It gets no entries from its leader.
     NoAppends,
-    /// It has stopped at a bad log entry.
+    /// It has stopped at a bad log entry, or at damaged rows that it cannot restore.
     Halted,
     /// It has stopped, because its leader's log contradicts the entries that it has applied.
     Conflict,

@@ -113,7 +113,7 @@ pub struct ReplicaVitals {
     pub damage: Option<String>,
     /// Why the last attempt to repair that damage failed.
     pub repair_failure: Option<String>,
-    /// Whether it has stopped at a bad log entry.
+    /// Whether it has stopped at a bad log entry, or at damaged rows that it cannot restore.
     pub is_halted: bool,
 }
 

@@ -257,7 +257,10 @@ impl<'a> Facts<'a> {
             .and_then(|vitals| vitals.replicas.get(&id))
         {
             if replica.is_halted {
-                let text = format!("group {id} has halted on node {node}");
+                let text = match replica.damage {
+                    Some(_) => format!("node {node} has stopped group {id} at damaged data"),
+                    None => format!("group {id} has halted on node {node}"),
+                };
                 symptoms.push(symptom(Condition::Halted, text));
             }
             match (&replica.damage, &replica.repair_failure) {

@@ -28,7 +28,7 @@ impl Observe<'_> {
         status: &ClusterStatus,
         sees_all: bool,
     ) -> Vec<ResourceFinding> {
-        let mut findings = Vec::from_iter(leaderless(status));
+        let mut findings = Vec::from_iter(leaderless(status, sees_all));
         if let Some(on_hold) = hold(status) {
             findings.push(on_hold.about(Object::Group, "0"));
         }
@@ -103,10 +103,11 @@ pub(super) fn hold(status: &ClusterStatus) -> Option<Finding> {
 }
 
 /// Reports all groups without a leader in one finding. A halted group has a finding of its own.
-fn leaderless(status: &ClusterStatus) -> Option<ResourceFinding> {
+fn leaderless(status: &ClusterStatus, sees_all: bool) -> Option<ResourceFinding> {
     let names: Vec<String> = status
         .groups
         .iter()
+        .filter(|group| !sees_all || !symptoms::is_stopped_by_damage(status, group))
         .filter(|group| group.leader.is_none() && !status.halted.contains_key(&group.id))
         .map(|group| group.id.to_string())
         .collect();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use millrace_model::admin::health::{Condition, Symptom};
 use millrace_model::observe::finding::{Cause, Evidence, Finding, ResourceFinding, Severity};
 use millrace_model::observe::metric::Object;
-use millrace_model::ports::ClusterStatus;
+use millrace_model::ports::{ClusterStatus, GroupStatus};
 use millrace_model::{Advice, CliCommand};
 
 use super::findings::finding;
@@ -41,6 +41,15 @@ pub(super) fn of_all_nodes(status: &ClusterStatus) -> Vec<ResourceFinding> {
         }
     }
     findings
+}
+
+/// Whether all replicas of a group have stopped at damaged rows, which their findings explain.
+pub(super) fn is_stopped_by_damage(status: &ClusterStatus, group: &GroupStatus) -> bool {
+    let has_stopped = |node| {
+        let replica = status.health.replica(group.id, node);
+        replica.has(Condition::Halted) && replica.has(Condition::Unrepaired)
+    };
+    !group.members.is_empty() && group.members.iter().all(|member| has_stopped(member.node))
 }
 
 /// The full and stalled disks of this node and of `leaders`, which stop any caller's requests.
@@ -178,8 +187,9 @@ fn fix(status: &ClusterStatus, node: u64, condition: Condition) -> Option<Advice
         }
         C::Unrepaired => "It keeps trying, so keep it running, start any missing nodes, and free \
                           disk space. If that fails and another node is intact, replace this one. \
-                          If none is, delete the messages that failing receives name, or follow \
-                          \"Disaster recovery\" in the manual, with --salvage."
+                          If none is, delete any messages that failing receives name. Otherwise \
+                          restore a backup, or follow \"Disaster recovery\" in the manual, with \
+                          --salvage."
             .into(),
         C::PluginRestarts => {
             "Each start takes milliseconds. Raise --plugin-memory-bytes-max: 1,000 small jq rules \
