@@ -90,7 +90,7 @@ pub(crate) fn recover(dir: &Path) -> Result<(), Fault> {
     }
 
     let fault = place.damage(dir);
-    tracing::warn!(%fault, "cutting off a torn or damaged part of the journal; the log replaces it");
+    tracing::warn!(%fault, "cutting the journal at a torn or damaged batch");
     let opened = OpenOptions::new()
         .write(true)
         .open(path(dir, place.journal));
