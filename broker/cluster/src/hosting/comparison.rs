@@ -63,7 +63,7 @@ pub(crate) async fn run(node: Arc<Node>, group: Arc<Group>) {
         let Ok((replicas, voters)) = members::settled(&group) else {
             continue;
         };
-        if replicas.len() < 2 {
+        if replicas.len() < 2 || group.is_suspended() {
             continue;
         }
 

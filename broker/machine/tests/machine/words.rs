@@ -59,7 +59,7 @@ impl<'a> Line<'a> {
         for word in all {
             match word.split_once('=') {
                 Some((name, value)) if options::OPTIONS.contains(&name) => {
-                    options.push((name, value))
+                    options.push((name, value));
                 }
                 _ => words.push(word),
             }

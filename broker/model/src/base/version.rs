@@ -210,6 +210,10 @@ pub enum Feature {
 impl Feature {
     /// The version that introduced it.
     #[must_use]
+    #[expect(
+        clippy::too_many_lines,
+        reason = "a table with one row for each feature"
+    )]
     pub const fn since(self) -> FormatVersion {
         match self {
             Self::Rehearsal => FormatVersion::REHEARSAL,
