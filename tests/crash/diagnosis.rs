@@ -116,6 +116,34 @@ fn each_fault_of_the_network_comes_first() {
 }
 
 #[test]
+fn a_firewall_around_one_node_is_named_with_its_direction() {
+    let _alone = alone();
+    let cluster = Cluster::start_on_hosts(3);
+    let cases = [
+        ([(3, 1), (3, 2)], "node 3 cannot connect to node 1"),
+        ([(1, 3), (2, 3)], "node 1 cannot connect to node 3"),
+    ];
+
+    for (blocked, cause) in cases {
+        for (from, to) in blocked {
+            let member = cluster.member(to);
+            let (_, port) = member.rsplit_once(':').unwrap();
+            cluster.hosts().block_connections(from, to, port);
+        }
+        wait_for_first(&cluster.url(1), |code, text| {
+            code == "nodes_cut_off" && text.contains(cause)
+        });
+        let findings = cli("doctor").server(&cluster.url(1)).run().stdout;
+        for wrong_advice in ["cluster replace", "start or reconnect"] {
+            assert!(!findings.contains(wrong_advice), "{findings}");
+        }
+
+        cluster.hosts().heal();
+        wait_until_whole(&cluster);
+    }
+}
+
+#[test]
 fn each_fault_of_a_disk_comes_first() {
     let _alone = alone();
     let disks = (1..=3).map(|node| (node, LoopDisk::make(DISK_MEBIBYTES)));

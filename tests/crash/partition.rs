@@ -135,6 +135,41 @@ fn a_ring_of_five_serves() {
     trial.end();
 }
 
+/// The old leader's heartbeats still reach one node of the majority, which must vote nevertheless.
+#[test]
+fn a_connected_majority_of_five_elects_a_leader() {
+    let _alone = alone();
+    let trial = on_hosts("leader of five reaches one", 5);
+    trial.cluster.wait("five voters of the catalog", |cluster| {
+        let status = cluster.client(1).get("/v1/cluster").json();
+        let members = status["groups"][0]["members"].as_array()?.iter();
+        let voters = members.filter(|it| it["state"] == "leader" || it["state"] == "follower");
+        (voters.count() == 5).then_some(())
+    });
+    let leader = trial.leader();
+    let others = trial.others(&[leader]);
+    let (majority, absent) = (&others[..3], others[3]);
+
+    let hosts = trial.cluster.hosts();
+    hosts.isolate(absent);
+    for node in &majority[1..] {
+        hosts.part(leader, *node);
+    }
+    trial.cluster.wait("a leader of the majority", |cluster| {
+        let groups = cluster.view(majority[1])?;
+        let elected = groups.first()?.leader?;
+        majority.contains(&elected).then_some(())
+    });
+    trial.cluster.wait("a read of the catalog", |cluster| {
+        let listed = cluster.command(majority[1], &["topic", "list"]);
+        listed.is_ok().then_some(())
+    });
+
+    trial.cluster.hosts().heal();
+    trial.heals();
+    trial.end();
+}
+
 #[test]
 fn a_network_that_loses_packets_loses_no_event() {
     let _alone = alone();

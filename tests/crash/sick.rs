@@ -4,8 +4,8 @@ use std::any::Any;
 use std::time::Duration;
 
 use millrace_tests::{
-    Certificates, Client, Cluster, Hosts, LoopDisk, Setting, SlowDisk, cli, eventually, flip_bit,
-    flip_bits_in_rows, flip_journal_bit, scene,
+    Certificates, Client, Cluster, Hosts, LoopDisk, Setting, SlowDisk, SlowSyncs, cli, eventually,
+    flip_bit, flip_bits_in_rows, flip_journal_bit, scene,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -110,6 +110,22 @@ sicknesses! {
         finding: ("group_time_offset", "8 h ahead of"),
         needed: &[],
         cure: |trial| _ = trial.cluster.command(WITNESS, &["sync-time"]).ok(),
+    };
+    a_small_mtu: Sickness {
+        name: "sick: small MTU",
+        setting: on_own_hosts,
+        begin: drop_large_packets,
+        finding: ("nodes_cut_off", "node 3 can exchange small packets"),
+        needed: &[1, 2],
+        cure: |trial| trial.cluster.hosts().heal(),
+    };
+    all_disks_slow: Sickness {
+        name: "sick: all disks slow",
+        setting: Setting::default,
+        begin: slow_down_all_disks,
+        finding: ("disk_slow", "for its disk"),
+        needed: &[],
+        cure: |trial| (1..=3).for_each(|node| SlowSyncs::detach(trial.cluster.node(node))),
     };
     an_older_copy_of_the_data: Sickness {
         name: "sick: rolled back",
@@ -320,6 +336,59 @@ fn correct_all_clocks(trial: &mut CrashRun) -> Lasting {
         set_clock(trial.cluster.node(node), -8 * 3_600);
     }
     Box::new(())
+}
+
+fn drop_large_packets(trial: &mut CrashRun) -> Lasting {
+    trial.cluster.wait("the patient to lead", |cluster| {
+        let transfer = cluster.command(WITNESS, &["transfer", &PATIENT.to_string()]);
+        transfer.is_ok().then_some(())
+    });
+    trial.cluster.hosts().drop_large_packets(PATIENT);
+    await_large_publish(&trial.cluster, WITNESS);
+    Box::new(())
+}
+
+/// Ends with a delay at which the rolling restart can keep its deadlines.
+fn slow_down_all_disks(trial: &mut CrashRun) -> Lasting {
+    let syncs = SlowSyncs::make();
+    for node in 1..=3 {
+        syncs.attach(trial.cluster.node(node));
+        restart_when_allowed(trial, node);
+    }
+    trial.cluster.command(1, &["can-stop", "1", "--wait"]).ok();
+    let leader = trial.leader();
+    let survivor = trial.others(&[leader])[0];
+
+    syncs.set(Duration::from_millis(600));
+    await_large_publish(&trial.cluster, survivor);
+    trial.cluster.node(leader).kill();
+    trial.cluster.wait("new leaders", |cluster| {
+        let groups = cluster.view(survivor)?;
+        let mut leaders = groups.iter().map(|group| group.leader);
+        leaders
+            .all(|it| it.is_some_and(|it| it != leader))
+            .then_some(())
+    });
+    await_large_publish(&trial.cluster, survivor);
+
+    syncs.set(Duration::from_millis(60));
+    trial.cluster.node(leader).spawn();
+    trial.heals();
+    Box::new(syncs)
+}
+
+/// Publishes an event that needs several packets, until a node acknowledges it.
+fn await_large_publish(cluster: &Cluster, node: u64) {
+    let client = Client::patient(&cluster.url(node), Duration::from_secs(30));
+    let json = [("content-type", "application/json")];
+    let event = json!("x".repeat(3_000)).to_string();
+    cluster.wait("a large event to be stored", |_| {
+        let topic = "/v1/topics/large";
+        client.call("PUT", topic, &json, Some(b"{}")).ok()?;
+        let path = format!("{topic}/messages");
+        let response = client.call("POST", &path, &json, Some(event.as_bytes()));
+        (response.ok()?.status == 200).then_some(())
+    });
 }
 
 fn roll_back(trial: &mut CrashRun) -> Lasting {

@@ -25,7 +25,7 @@ use millrace_model::watch::{Range, TimeSeries};
 use millrace_model::{
     BoxFuture, Catalog, Decision, EntryMetadata, Event, GroupId, Outcome, PayloadRef, Plan,
     PlanRequest, Proposal, Query, QueryResponse, QueueId, Refusal, ReplicatedLog, Revision, Router,
-    Timestamp, TopicId, Unavailable, Watch,
+    TopicId, Unavailable, Watch,
 };
 use millrace_service::{Clock, Entropy, Limits, Ports, Service};
 use millrace_store::simulation;

@@ -219,6 +219,7 @@ impl Cluster {
         tasks.spawn(removed::run(Arc::clone(node)));
         tasks.spawn(Arc::clone(node).verify_stored_data());
         tasks.spawn(Arc::clone(node).leave_groups_when_sick());
+        tasks.spawn(Arc::clone(node).probe_large_packets());
     }
 
     /// Forms, joins or resumes the cluster.
@@ -248,7 +249,8 @@ impl Cluster {
 
         // A single node is its own majority, and need not wait for a poll.
         let (_, voters) = self.node.meta().members().await?;
-        self.node.compare_clocks(&voters, &BTreeMap::new());
+        self.node
+            .compare_clocks(&Vec::from_iter(voters), &BTreeMap::new());
 
         self.recover().await?;
         version::raise_alone(&self.node).await;

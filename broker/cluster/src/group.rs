@@ -10,6 +10,7 @@ pub(crate) mod purge;
 pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -38,6 +39,7 @@ use crate::raft::apply::{ApplyLane, View};
 use crate::raft::clock::Clock;
 use crate::raft::codec;
 use crate::raft::confirmations::Confirmations;
+use crate::raft::election_pause::ElectionPause;
 use crate::raft::fence::Fence;
 use crate::raft::history::AppliedHistory;
 use crate::raft::incoming_snapshot::SnapshotReceiver;
@@ -85,6 +87,7 @@ pub(crate) struct Group {
     /// The recent digests of its rows, by log index.
     pub(crate) digests: Mutex<BTreeMap<u64, Digest>>,
     pub(crate) progress: Progress,
+    pub(crate) election_pause: Arc<ElectionPause>,
     pub(crate) records: Arc<HealthRecords>,
     /// The term and the time at which an operator chose this node as the leader.
     wished: Mutex<Option<(u64, Instant)>>,
@@ -113,8 +116,10 @@ impl Group {
         let config = Arc::new(config.validate().map_err(|error| fault(&error))?);
 
         let (applied, _) = applier.call(|applier| Ok(applier.state()))?;
+        let election_pause = Arc::<ElectionPause>::default();
         let log_store = LogStore {
             log: log.clone(),
+            election_pause: Arc::clone(&election_pause),
             applied_at_start: applied.map(|position| position.index),
         };
         let records = Arc::clone(&peers.records);
@@ -129,6 +134,7 @@ impl Group {
             group: id.0,
             peers,
             catalog: Arc::clone(&view.catalog),
+            election_pause: Arc::clone(&election_pause),
         };
         let raft = Raft::new(
             options.node,
@@ -170,6 +176,7 @@ impl Group {
             damage: ArcSwapOption::empty(),
             digests: Mutex::default(),
             progress: Progress::new(Instant::now()),
+            election_pause,
             records,
             wished: Mutex::new(None),
             changes: Arc::default(),
@@ -312,15 +319,22 @@ impl Group {
     ///
     /// # Errors
     /// [`Unavailable::NoQuorum`] if it does not lead, or gets no confirmation before `deadline` or
-    /// within [`SURE_MAX`].
+    /// within [`SURE_MAX`] and two syncs.
     pub(crate) async fn linear(&self, deadline: Instant) -> Result<u64, Unavailable> {
-        let confirmation = self.confirmations.sure(|| confirm(&self.raft));
-        let deadline = deadline.min(Instant::now() + SURE_MAX);
-        let confirmation = tokio::time::timeout_at(deadline, confirmation).await;
+        let mut confirmation = pin!(self.confirmations.sure(|| confirm(&self.raft)));
+        let usual_end = deadline.min(Instant::now() + SURE_MAX);
+        let mut confirmed = tokio::time::timeout_at(usual_end, &mut confirmation).await;
+
+        // This node applies an entry only once its own disk has it.
+        if confirmed.is_err() {
+            let slow_end = deadline.min(usual_end + 2 * self.fastest_sync());
+            confirmed = tokio::time::timeout_at(slow_end, confirmation).await;
+        }
+
         if self.is_suspended() {
             return Err(Unavailable::NoQuorum);
         }
-        confirmation.unwrap_or(Err(Unavailable::NoQuorum))
+        confirmed.unwrap_or(Err(Unavailable::NoQuorum))
     }
 
     /// Waits until entry `index` is applied here.
@@ -467,6 +481,9 @@ async fn confirm(raft: &Raft) -> Result<u64, Unavailable> {
 /// longest election timeout, **and then** for its own timeout. So it campaigns 1.5 to 1.9 s after a
 /// dead leader's last heartbeat; the target is 3 s. The log and the batcher enforce the size
 /// limits, because openraft counts entries and not bytes.
+///
+/// [`ElectionPause`] stretches the timers on slow disks. `quorum_loss_probe_interval` stays off: it
+/// would turn each delay of 900 ms into an election. `hosting::resignation` does its job.
 fn config(id: GroupId) -> Config {
     Config {
         cluster_name: format!("millrace-{id}"),

@@ -10,6 +10,7 @@ pub(crate) mod comparison;
 pub(crate) mod disk_relief;
 pub(crate) mod reconcile;
 mod repair;
+mod resignation;
 mod restoration;
 pub(crate) mod succession;
 pub(crate) mod ticker;

@@ -13,6 +13,7 @@ mod health;
 mod lanes;
 pub(crate) mod leaders;
 mod monitor;
+mod packet_probes;
 mod payloads;
 mod polls;
 mod postponement;

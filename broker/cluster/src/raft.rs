@@ -7,6 +7,7 @@ pub(crate) mod bad_entry;
 pub(crate) mod clock;
 pub(crate) mod codec;
 pub(crate) mod confirmations;
+pub(crate) mod election_pause;
 pub(crate) mod fence;
 pub(crate) mod history;
 pub(crate) mod incoming_snapshot;

@@ -142,6 +142,30 @@ impl Hosts {
         self.others(node).for_each(|other| self.part(node, other));
     }
 
+    /// `from` can open no connection to a port of `to`, and loses those that it has opened. Those
+    /// that `to` opens still work.
+    pub fn block_connections(&self, from: u64, to: u64, port: &str) {
+        let from = self.address(from);
+        self.nft(
+            to,
+            &format!("add rule inet faults input ip saddr {from} tcp dport {port} drop"),
+        );
+    }
+
+    /// Packets of over 1,400 bytes between a node and the others are lost without a notice, as
+    /// behind a tunnel with too small an MTU.
+    pub fn drop_large_packets(&self, node: u64) {
+        for other in self.others(node) {
+            for (from, to) in [(node, other), (other, node)] {
+                let from = self.address(from);
+                self.nft(
+                    to,
+                    &format!("add rule inet faults input ip saddr {from} ip length > 1400 drop"),
+                );
+            }
+        }
+    }
+
     /// Each packet between nodes is lost with this probability, in percent.
     pub fn lose(&self, percent: u32) {
         let drop = format!("numgen random mod 100 < {percent} drop");

@@ -95,7 +95,7 @@ async fn examine(mut client: Client, mut nodes: Vec<Client>, out: Output) -> Res
     let has_code = |code: &str| findings.iter().any(|finding| finding.code == code);
     let is_down = has_code("no_leader") || has_code("group_halted");
     // These checks would only time out on the missing nodes.
-    if !has_code("node_away") && !is_down {
+    if !has_code("node_away") && !has_code("nodes_cut_off") && !is_down {
         cli_findings.extend(placement::check(&mut client).await);
     }
     if !is_down {

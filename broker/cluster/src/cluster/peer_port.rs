@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -37,6 +38,9 @@ use crate::raft::codec;
 use crate::raft::incoming_snapshot::{self, IncomingSnapshot};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{Body, Entry, TypeConfig, Vote};
+
+/// A busy connection records only one of its requests in this time.
+const CALL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Admits members and joining nodes.
 #[derive(Clone)]
@@ -80,7 +84,7 @@ impl Admission for PeerPort {
             Ok((welcome, hello)) => Ok(AdmittedPeer {
                 welcome: handshake::encode_welcome(&welcome),
                 handler: (hello.purpose != Purpose::Greeting)
-                    .then(|| Session::Member(PeerHandler::new(self))),
+                    .then(|| Session::Member(PeerHandler::new(self, hello.from))),
             }),
             Err(refused) => {
                 self.on_rejected(caller.from, &refused.reason);
@@ -119,6 +123,9 @@ fn check_certificate(caller: &Caller, hello: Hello) -> Result<Hello, Refused> {
 /// Serves the requests of one peer over one connection.
 pub(crate) struct PeerHandler {
     port: Arc<PeerPort>,
+    peer: u64,
+    /// When a request of the peer was last recorded.
+    call_noted_at: Option<Instant>,
     /// The stream of appends to each group.
     streams: BTreeMap<u32, Appends>,
     arriving: IncomingSnapshot,
@@ -156,6 +163,7 @@ impl Handler for PeerHandler {
             Verb::Vote | Verb::PreVote => self.vote(id, verb, &body, requests)?,
             Verb::Transfer => self.transfer(id, &body, requests)?,
             Verb::Request => {
+                self.note_call();
                 let port = Arc::clone(&self.port);
                 requests.spawn(id, async move { Ok(requests::answer(&port, body).await) });
             }
@@ -190,11 +198,22 @@ fn invalid(reason: String) -> io::Error {
 }
 
 impl PeerHandler {
-    fn new(port: &PeerPort) -> Self {
+    fn new(port: &PeerPort, peer: u64) -> Self {
         Self {
             port: Arc::new(port.clone()),
+            peer,
+            call_noted_at: None,
             streams: BTreeMap::new(),
             arriving: IncomingSnapshot::default(),
+        }
+    }
+
+    /// Records that the peer runs, even if this node cannot connect to it.
+    fn note_call(&mut self) {
+        let now = Instant::now();
+        if self.call_noted_at.is_none_or(|at| now - at > CALL_INTERVAL) {
+            self.call_noted_at = Some(now);
+            self.port.node.peers().records.note_call(self.peer, now);
         }
     }
 
@@ -277,7 +296,8 @@ impl PeerHandler {
                 };
                 let answered = match verb {
                     Verb::Vote => raft.vote(request).await,
-                    _ => raft.pre_vote(request).await,
+                    _ if group.election_pause.may_grant() => raft.pre_vote(request).await,
+                    _ => return failed(&"an election is under way"),
                 };
                 match answered {
                     Ok(response) => replied(&VoteAnswer::from(&response)),
@@ -293,6 +313,7 @@ impl PeerHandler {
         let own = &self.port.node.membership().own;
         let admits = |group: &Group| group.is_past_fence() && own.has_sound_log(group.id());
         if let Some(group) = self.replica(id, requests, question.group, admits) {
+            group.election_pause.note_election(group.fastest_sync());
             let raft = group.raft().clone();
             requests.spawn(id, async move {
                 match raft.handle_transfer_leader(question.request()).await {

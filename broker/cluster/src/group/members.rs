@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_model::admin::health::{self, Health, LAG_MAX};
+use millrace_model::admin::health::{self, Condition, Health, LAG_MAX};
 use millrace_model::ports::{ChangeError, GroupStatus};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
@@ -18,6 +18,9 @@ use crate::raft::types::{Member, TypeConfig};
 
 /// How long a transfer of the leadership may take.
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(5);
+
+/// An election syncs three votes in a row, and each may wait for the sync before it.
+const SYNCS_PER_ELECTION: u32 = 6;
 
 /// How long one step of a membership change may take.
 const STEP_MAX: Duration = Duration::from_secs(10);
@@ -185,7 +188,7 @@ fn led_status(group: &Group) -> GroupStatus {
 }
 
 /// The health of the members of a group that this node leads.
-fn led_health(group: &Group) -> Health {
+pub(crate) fn led_health(group: &Group) -> Health {
     let groups = [(group.id(), status::facts(&led_status(group)))];
     health::assess(&group.records.facts(Instant::now()), &groups.into())
 }
@@ -313,6 +316,11 @@ pub(crate) async fn leave_if_sick(group: Arc<Group>) {
         return;
     };
 
+    // The target may lack entries that this node cannot send, and the transfer then fails.
+    if symptom.condition == Condition::LosesPackets {
+        group.election_pause.abstain();
+    }
+
     let reason = &symptom.text;
     match transfer(&group, to, TRANSFER_MAX).await {
         Ok(()) => tracing::info!(group = %id, to, reason, "transferred leadership"),
@@ -354,6 +362,7 @@ pub(crate) async fn transfer(
         .await
         .map_err(stopped)?;
 
+    let patience = patience + SYNCS_PER_ELECTION * group.fastest_sync();
     let result = await_election(group, to, Instant::now() + patience).await;
     group
         .records

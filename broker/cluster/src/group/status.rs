@@ -19,11 +19,26 @@ impl Group {
         recent_heartbeat(&self.raft.metrics().borrow_watched(), node).unwrap_or(false)
     }
 
-    /// The voters, as this replica knows them.
-    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+    /// The sync time of the voter with the fastest disk: no leader could do better.
+    pub(crate) fn fastest_sync(&self) -> Duration {
+        self.sync_times().into_iter().min().unwrap_or_default()
+    }
+
+    /// The sync time of the running voter with the slowest disk.
+    pub(crate) fn slowest_sync(&self) -> Duration {
+        self.sync_times().into_iter().max().unwrap_or_default()
+    }
+
+    fn sync_times(&self) -> Vec<Duration> {
+        let voters = self.voters().into_iter();
+        Vec::from_iter(voters.filter_map(|voter| self.records.sync_time(voter)))
+    }
+
+    /// The voters of the latest membership, even if it is not committed.
+    pub(crate) fn voters(&self) -> Vec<u64> {
         let metrics = self.raft.server_metrics();
-        let config = &metrics.borrow_watched().membership_config;
-        config.membership().voter_ids().collect()
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().voter_ids().collect()
     }
 
     /// The group's status as this node sees it. Only the leader knows the members' progress.

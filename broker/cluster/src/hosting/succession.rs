@@ -1,14 +1,16 @@
 //! Handles leadership changes: wakes waiting requests, and transfers leadership away from a node
-//! whose disk hangs.
+//! whose disk hangs, or that commits nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::admin::health::{LATE_WRITE, TOLERATED_SYNC};
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::Instant;
 
+use super::resignation::Tenure;
 use crate::group::Group;
 use crate::group::members;
 use crate::peer::peers::Peers;
@@ -21,9 +23,13 @@ use crate::routing::route::Route;
 /// does again. The other voters start an election at about the same time.
 const MAJORITY_LOST_AFTER: Duration = Duration::from_millis(1500);
 
-/// A leader hands over if its own disk has synced no pending entry for this long. It could serve no
-/// request, yet its heartbeats would keep the others from electing a new leader.
-const DISK_HANGS_AFTER: Duration = millrace_model::admin::health::LATE_WRITE;
+/// A leader hands over if its own disk has trailed a follower's for this long, and for one sync of
+/// the fastest disk. It could serve no request, yet its heartbeats would keep the others from
+/// electing a new leader.
+const DISK_HANGS_AFTER: Duration = LATE_WRITE;
+
+/// If no follower is ahead, all disks may be slow, and an entry may wait for two syncs.
+const ALL_DISKS_HANG_AFTER: Duration = LATE_WRITE.saturating_add(TOLERATED_SYNC.saturating_mul(2));
 
 /// How often a leader checks whether it has lost its majority, or its disk hangs.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,14 +39,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) async fn follow(group: Arc<Group>, route: Arc<Route>, peers: Arc<Peers>) {
     let mut metrics = group.raft().server_metrics();
     let mut disk = OwnDisk::new();
+    let mut tenure = Tenure::new(0);
     loop {
         let seen = metrics.borrow_watched().clone();
         let elected = leader(&seen);
+        if elected == Leader::Local {
+            tenure
+                .review(&group, &peers, seen.vote.leader_id().term)
+                .await;
+        }
 
         // A leader that cannot commit counts as none, so that requests do not wait for it.
         let has_lost_majority = elected == Leader::Local && has_lost_majority(group.raft());
-        let hangs = elected == Leader::Local && disk.hangs(group.raft());
-        let effective = if has_lost_majority || hangs {
+        let hangs = elected == Leader::Local && disk.hangs(&group);
+        let has_resigned = elected == Leader::Local && tenure.has_resigned();
+        let effective = if has_lost_majority || hangs || has_resigned {
             Leader::Unknown
         } else {
             elected
@@ -108,6 +121,8 @@ fn has_lost_majority(raft: &Raft) -> bool {
 struct OwnDisk {
     synced: Option<u64>,
     since: Instant,
+    /// When no follower was last ahead of it, or it last made progress.
+    level_at: Instant,
     fled: Option<Instant>,
 }
 
@@ -116,22 +131,33 @@ impl OwnDisk {
         Self {
             synced: None,
             since: Instant::now(),
+            level_at: Instant::now(),
             fled: None,
         }
     }
 
     /// Whether no pending entry has been synced for too long. This node must lead the group.
-    fn hangs(&mut self, raft: &Raft) -> bool {
-        let metrics = raft.metrics().borrow_watched().clone();
+    fn hangs(&mut self, group: &Group) -> bool {
+        let metrics = group.raft().metrics().borrow_watched().clone();
         let replication = metrics.replication.as_ref();
         let own = replication.and_then(|replication| replication.get(&metrics.id));
         let synced = own.and_then(|own| own.as_ref()).map(|own| own.index);
         if synced != self.synced || synced == metrics.last_log_index {
             self.synced = synced;
             self.since = Instant::now();
+            self.level_at = self.since;
             self.fled = None;
         }
-        self.since.elapsed() > DISK_HANGS_AFTER
+
+        let mut matched = replication.into_iter().flat_map(BTreeMap::values).flatten();
+        if matched.all(|entry| Some(entry.index) <= synced) {
+            self.level_at = Instant::now();
+        }
+
+        let trailing_for = self.level_at.elapsed();
+        let is_trailing = trailing_for > DISK_HANGS_AFTER
+            && trailing_for > DISK_HANGS_AFTER + group.fastest_sync();
+        is_trailing || self.fled.is_some() || self.since.elapsed() > ALL_DISKS_HANG_AFTER
     }
 
     /// Whether to hand over now: immediately at first, then periodically until a node takes over.

@@ -1,6 +1,6 @@
 //! Compares this node's wall clock with those that the voters report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use millrace_model::admin::health::{AGREEMENT_MS, ClockVerdict, GroupTime, Vitals};
@@ -13,7 +13,7 @@ use crate::raft::wall_clock::{Opinion, RunningTime};
 
 impl Node {
     /// Forms a new opinion from the `reports` that other members have just given.
-    pub(crate) fn compare_clocks(&self, voters: &BTreeSet<u64>, reports: &BTreeMap<u64, Vitals>) {
+    pub(crate) fn compare_clocks(&self, voters: &[u64], reports: &BTreeMap<u64, Vitals>) {
         let own_time = Timestamp(platform::time_of_day_ms());
         let time_of = |voter: &u64| {
             if *voter == self.options.node {

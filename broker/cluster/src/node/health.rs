@@ -129,6 +129,7 @@ impl Node {
             sync_time: disk.syncs.typical(),
             last_sync: disk.syncs.last(),
             writing_for: self.log.metrics().writing_for(),
+            has_resigned: records.has_resigned(self.options.node, now),
             failed_transfers: records.failed_transfers(now),
             repairs: self.readings.repairs.load(Ordering::Relaxed),
             plugin_evictions: plugins.map_or(0, |host| host.evictions_per_minute()),
@@ -144,6 +145,13 @@ impl Node {
                 vitals.connected_for = vitals.connected_for.max(unchanged_for);
             } else {
                 vitals.unreached.insert(peer, unchanged_for);
+                if let Some(calling_for) = records.calling_for(peer, now) {
+                    vitals.callers.insert(peer, calling_for);
+                    vitals.connected_for = vitals.connected_for.max(calling_for);
+                }
+            }
+            if records.is_lossy(peer) {
+                vitals.lossy_peers.insert(peer);
             }
         }
 

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::Node;
+use crate::peer::message::{self, Verb};
 use crate::peer::records::LogMark;
 use crate::routing::forward::{self, Remainder, Reply, Request};
 
@@ -75,10 +76,15 @@ impl Node {
 
     /// A poll changes no replicated state, so it is tried at any format: an upgrade needs it most.
     async fn poll(&self, peer: u64, unreached: &[u64]) -> Option<Response> {
+        let deadline = Instant::now() + RESPONSE_MAX;
+        if self.peers.records.has_lost_probe(peer)
+            && let Some(response) = self.poll_briefly(peer, deadline).await
+        {
+            return Some(response);
+        }
         if unreached.contains(&peer) {
             return None;
         }
-        let deadline = Instant::now() + RESPONSE_MAX;
         let ask = |request| async move {
             let asked = forward::ask(self.peers(), peer, &request, Vec::new(), deadline).await;
             asked.ok().map(|(reply, _)| reply)
@@ -109,6 +115,36 @@ impl Node {
             response.remainder = remainder;
         }
         Some(response)
+    }
+
+    /// Polls a peer while large packets are lost, which keeps breaking the connection for requests.
+    async fn poll_briefly(&self, peer: u64, deadline: Instant) -> Option<Response> {
+        let control = &self.peers.member(peer)?.control;
+        let parts = vec![message::head(&Request::BriefVitals)];
+        let mut sent = control
+            .send(Verb::Request as u8, parts, deadline)
+            .await
+            .ok()?;
+
+        let body = sent.response(deadline).await.ok()?;
+        match message::open(&body).ok()? {
+            (Reply::Vitals(json), _) => serde_json::from_slice(&json).ok(),
+            _ => None,
+        }
+    }
+
+    /// Reports at most one replica, a damaged or halted one. Leaders know the lag of the others.
+    pub(crate) fn respond_briefly(&self) -> Reply {
+        let mut vitals = self.vitals(&self.statuses());
+        let replicas = std::mem::take(&mut vitals.replicas).into_iter();
+        let broken = replicas.filter(|(_, replica)| replica.damage.is_some() || replica.is_halted);
+        vitals.replicas.extend(broken.take(1));
+
+        Reply::Vitals(row::encode_json(&Response {
+            vitals,
+            remainder: self.remainder(),
+            ..Response::default()
+        }))
     }
 
     pub(crate) fn respond_to_poll(&self, last_mark: Option<LogMark>, unreached: &[u64]) -> Reply {

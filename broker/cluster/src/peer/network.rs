@@ -33,6 +33,7 @@ use super::held::DeferredAppends;
 use super::message::{self, AppendReply, Verb};
 use super::peers::{Links, Peers, count};
 use super::snapshot;
+use crate::raft::election_pause::{self, ElectionPause};
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::types::{Member, Position, TypeConfig, Vote};
 
@@ -57,6 +58,7 @@ pub(crate) struct Network {
     pub(crate) group: u32,
     pub(crate) peers: Arc<Peers>,
     pub(crate) catalog: Arc<ArcSwap<Catalog>>,
+    pub(crate) election_pause: Arc<ElectionPause>,
 }
 
 /// The Raft client for one member of one group.
@@ -65,6 +67,7 @@ pub(crate) struct Peer {
     peers: Arc<Peers>,
     links: Arc<Links>,
     catalog: Arc<ArcSwap<Catalog>>,
+    election_pause: Arc<ElectionPause>,
     /// Whether it is for heartbeats, which must not wait behind entries.
     is_control: bool,
 }
@@ -92,6 +95,7 @@ impl Network {
             peers: Arc::clone(&self.peers),
             links: self.peers.to(target, member),
             catalog: Arc::clone(&self.catalog),
+            election_pause: Arc::clone(&self.election_pause),
             is_control,
         }
     }
@@ -142,10 +146,10 @@ impl Peer {
         verb: Verb,
         action: RPCTypes,
         question: &Q,
-        option: &RPCOption,
+        ttl: Duration,
     ) -> Result<A, Error> {
         let parts = vec![message::head(question)];
-        reply(&self.call(verb, action, parts, option.soft_ttl()).await?)
+        reply(&self.call(verb, action, parts, ttl).await?)
     }
 
     /// Requests a vote or a pre-vote.
@@ -153,10 +157,10 @@ impl Peer {
         &self,
         verb: Verb,
         request: &VoteRequest<TypeConfig>,
-        option: &RPCOption,
+        ttl: Duration,
     ) -> Result<VoteResponse<TypeConfig>, Error> {
         let question = message::VoteForward::new(self.group, request);
-        let answer = self.ask(verb, RPCTypes::Vote, &question, option).await;
+        let answer = self.ask(verb, RPCTypes::Vote, &question, ttl).await;
         answer.map(|answer: message::VoteAnswer| answer.into())
     }
 
@@ -368,9 +372,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Error> {
-        self.ask_vote(Verb::Vote, &request, &option).await
+        // The voter syncs its vote first. A late one still counts if the election is not over.
+        self.ask_vote(Verb::Vote, &request, election_pause::STEP_MAX)
+            .await
     }
 
     async fn pre_vote(
@@ -378,7 +384,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Error> {
-        self.ask_vote(Verb::PreVote, &request, &option).await
+        if !self.election_pause.may_stand() {
+            return Err(
+                Unreachable::from_string("this node does not stand for election yet").into(),
+            );
+        }
+        self.ask_vote(Verb::PreVote, &request, option.soft_ttl())
+            .await
     }
 
     async fn full_snapshot(
@@ -409,7 +421,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<TransferLeaderResponse<TypeConfig>, Error> {
         let question = message::TransferForward::new(self.group, &request);
         let answer: message::TransferAnswer = self
-            .ask(Verb::Transfer, RPCTypes::TransferLeader, &question, &option)
+            .ask(
+                Verb::Transfer,
+                RPCTypes::TransferLeader,
+                &question,
+                option.soft_ttl(),
+            )
             .await?;
         Ok(answer.into())
     }

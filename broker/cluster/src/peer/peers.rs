@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use millrace_model::Unavailable;
 use millrace_transport::{ConnectError, GreetedStream, Link};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
 
 use super::records::HealthRecords;
 use crate::membership::MembershipView;
@@ -17,6 +19,9 @@ use crate::raft::wall_clock::WallClock;
 
 /// The most forwarded client requests in flight, including long polls.
 const FORWARDS_MAX: usize = 16_384;
+
+/// Longer than a connection or an attempt to open one lasts without a response.
+const BREAKING_WITHIN: Duration = Duration::from_secs(3);
 
 /// Counts of the messages to peers.
 #[derive(Debug, Default)]
@@ -56,6 +61,8 @@ pub(crate) struct Links {
     /// the snapshots of two groups would keep aborting each other.
     pub(crate) snapshot_turn: tokio::sync::Mutex<()>,
     pub(crate) requests: Link,
+    /// The last attempt to open the connection for entries or the one for requests.
+    reconnected_at: Arc<Mutex<Instant>>,
 }
 
 impl Peers {
@@ -126,10 +133,15 @@ impl Peers {
 
 impl Links {
     fn open(membership: &Arc<MembershipView>, node: u64, member: &Member) -> Self {
+        let reconnected_at = Arc::new(Mutex::new(Instant::now()));
         let link = |purpose| {
             let membership = Arc::clone(membership);
             let member = member.clone();
+            let reconnected_at = Arc::clone(&reconnected_at);
             Link::open(format!("node {node}, {purpose:?}"), move || {
+                if matches!(purpose, Purpose::Entries | Purpose::Requests) {
+                    *reconnected_at.lock() = Instant::now();
+                }
                 connect(Arc::clone(&membership), node, member.clone(), purpose)
             })
         };
@@ -141,7 +153,14 @@ impl Links {
             snapshots: link(Purpose::Snapshots),
             snapshot_turn: tokio::sync::Mutex::default(),
             requests: link(Purpose::Requests),
+            reconnected_at,
         }
+    }
+
+    /// Whether a connection that carries events is down, or has just been. One whose packets are
+    /// lost breaks every two seconds, whereas a slow one stays open.
+    pub(crate) fn is_breaking(&self) -> bool {
+        self.reconnected_at.lock().elapsed() < BREAKING_WITHIN
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_model::Timestamp;
-use millrace_model::admin::health::{NodeFacts, Vitals};
+use millrace_model::admin::health::{NodeFacts, TOLERATED_SYNC, Vitals};
 use millrace_store::log::LogOffset;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,17 @@ const RECENT: Duration = Duration::from_secs(120);
 /// The pause after a failed transfer of leadership. It doubles with each further failure.
 const TRANSFER_PAUSE_MIN: Duration = Duration::from_secs(10);
 const TRANSFER_PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// How long a node gets no group after it has resigned from one. It doubles with each relapse.
+const RESIGNED_FOR_MIN: Duration = Duration::from_secs(30);
+const RESIGNED_FOR_MAX: Duration = Duration::from_secs(600);
+
+/// A running node polls more often than this.
+const CALL_GAP_MAX: Duration = Duration::from_secs(3);
+
+/// Large packets count as lost after so many probes in a row. Each needs a new connection, which
+/// proves that small ones pass.
+const LOST_PROBES_MIN: u32 = 3;
 
 /// How far a node had synced its log at some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +60,12 @@ struct Record {
     gaps: Vec<Instant>,
     /// Whether this node has a connection to it, and since when that is so.
     contact: Option<(bool, Instant)>,
+    /// The first and the last of its requests to this node, since the last gap between them.
+    calls: Option<(Instant, Instant)>,
+    /// How many large probes in a row were lost.
+    lost_probes: u32,
+    /// When it last resigned from a group, and for how long that counts. Only for this node.
+    resignation: Option<(Instant, Duration)>,
     is_troubled: bool,
     /// When the last episode of trouble ended.
     recovered_at: Option<Instant>,
@@ -75,6 +92,11 @@ impl Record {
             gaps: self.gaps.iter().filter(|at| now - **at < RECENT).count(),
             is_on_probation: self.is_troubled || has_just_recovered,
         }
+    }
+
+    fn calling_since(&self, now: Instant) -> Option<Instant> {
+        let (first, last) = self.calls?;
+        (now - last <= CALL_GAP_MAX).then_some(first)
     }
 
     fn pauses_transfers(&self, now: Instant) -> bool {
@@ -134,6 +156,66 @@ impl HealthRecords {
                 .take_if(|(was_connected, _)| *was_connected != is_connected);
             let (_, since) = record.contact.get_or_insert((is_connected, now));
             now - *since
+        })
+    }
+
+    /// Records that `node` has sent a request.
+    pub(crate) fn note_call(&self, node: u64, now: Instant) {
+        self.update(node, |record| {
+            let first = record.calling_since(now).unwrap_or(now);
+            record.calls = Some((first, now));
+        });
+    }
+
+    /// For how long `node` has been sending requests, if it still does.
+    pub(crate) fn calling_for(&self, node: u64, now: Instant) -> Option<Duration> {
+        self.update(node, |record| Some(now - record.calling_since(now)?))
+    }
+
+    /// Records whether a large probe was lost although `node` is connected.
+    pub(crate) fn note_probe(&self, node: u64, is_lost: bool) {
+        self.update(node, |record| {
+            record.lost_probes = if is_lost { record.lost_probes + 1 } else { 0 };
+        });
+    }
+
+    /// Whether the last large probe to `node` was lost.
+    pub(crate) fn has_lost_probe(&self, node: u64) -> bool {
+        self.update(node, |record| record.lost_probes > 0)
+    }
+
+    /// Whether large packets to or from `node` keep getting lost.
+    pub(crate) fn is_lossy(&self, node: u64) -> bool {
+        self.update(node, |record| record.lost_probes >= LOST_PROBES_MIN)
+    }
+
+    /// Records that this node, `own`, has given up a group in which it committed nothing.
+    pub(crate) fn note_resignation(&self, own: u64, now: Instant) {
+        self.update(own, |record| {
+            let lasts = match record.resignation {
+                Some((at, lasts)) if now < at + lasts => lasts,
+                Some((at, lasts)) if now < at + lasts + RESIGNED_FOR_MAX => {
+                    RESIGNED_FOR_MAX.min(lasts * 2)
+                }
+                _ => RESIGNED_FOR_MIN,
+            };
+            record.resignation = Some((now, lasts));
+        });
+    }
+
+    /// Whether the last resignation of this node, `own`, still counts.
+    pub(crate) fn has_resigned(&self, own: u64, now: Instant) -> bool {
+        let resignation = self.update(own, |record| record.resignation);
+        resignation.is_some_and(|(at, lasts)| now < at + lasts)
+    }
+
+    /// How long a sync takes on `node` by its last report, up to [`TOLERATED_SYNC`]. The latest
+    /// writes count too, since a deadline cannot wait for the median.
+    pub(crate) fn sync_time(&self, node: u64) -> Option<Duration> {
+        self.update(node, |record| {
+            let vitals = record.vitals.as_ref()?;
+            let latest = vitals.last_sync.unwrap_or_default().max(vitals.writing_for);
+            Some(vitals.sync_time.max(latest).min(TOLERATED_SYNC))
         })
     }
 
@@ -249,6 +331,21 @@ mod tests {
         assert_eq!([29, 30].map(is_paused), [true, false]);
         records.note_transfer(1, true, at(11));
         assert!(!is_paused(11));
+    }
+
+    #[test]
+    fn a_resignation_counts_longer_after_each_relapse() {
+        let (records, at) = one_member();
+        let counts = |seconds| records.has_resigned(1, at(seconds));
+
+        // Several groups at once are one episode.
+        records.note_resignation(1, at(0));
+        records.note_resignation(1, at(1));
+        assert_eq!([30, 31].map(counts), [true, false]);
+        records.note_resignation(1, at(40));
+        assert_eq!([99, 100].map(counts), [true, false]);
+        records.note_resignation(1, at(1_000));
+        assert_eq!([1_029, 1_030].map(counts), [true, false]);
     }
 
     #[test]

@@ -10,8 +10,10 @@ use millrace_store::log::{GroupLog, LogError};
 use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::raft::codec;
+use crate::raft::election_pause::ElectionPause;
 use crate::raft::types::{Entry, Position, TypeConfig, Vote};
 
 /// The byte limit of one read for replication. Openraft limits only the number of entries, and each
@@ -29,6 +31,8 @@ const DAMAGE_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     pub(crate) log: GroupLog,
+    /// Learns how long each vote takes to sync.
+    pub(crate) election_pause: Arc<ElectionPause>,
     /// The last entry that the tables had applied at the start.
     pub(crate) applied_at_start: Option<u64>,
 }
@@ -127,8 +131,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        let vote = codec::encode_vote(vote);
-        durable(|done| self.log.save_vote(vote.into(), done)).await
+        let began = Instant::now();
+        let encoded = codec::encode_vote(vote);
+        durable(|done| self.log.save_vote(encoded.into(), done)).await?;
+
+        if vote.is_committed() {
+            self.election_pause.note_winner(began.elapsed());
+        } else {
+            self.election_pause.note_election(began.elapsed());
+        }
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<Position>) -> Result<(), io::Error> {

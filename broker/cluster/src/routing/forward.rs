@@ -155,6 +155,10 @@ pub(crate) enum Request {
     MemberScores(Revision),
     /// The recent digests of a replica's rows. See `hosting::comparison`.
     RowDigests { group: GroupId, release: String },
+    /// Returns the bytes that follow. See `node::packet_probes`.
+    Echo,
+    /// As [`Request::Vitals`], with a response that fits into a small packet.
+    BriefVitals,
 }
 
 impl Request {
@@ -292,6 +296,8 @@ pub(crate) enum Reply {
     MemberScores(Box<ChangeScore>, BTreeMap<SubscriptionId, Score>),
     /// The digests by log index; `None` if the replica takes no part in the comparison.
     RowDigests(Option<BTreeMap<u64, Digest>>),
+    /// The bytes of the request follow.
+    Echo,
 }
 
 /// The wire form of a [`QueryResponse`]. The catalog and audits are never sent.

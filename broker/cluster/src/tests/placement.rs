@@ -67,6 +67,7 @@ async fn a_replica_is_deleted_and_its_successor_refuses_the_old_membership() {
         group: 1,
         peers,
         catalog,
+        election_pause: std::sync::Arc::default(),
     }
     .new_client(other, &member)
     .await;

@@ -42,6 +42,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Stores {
         let stores = (
             LogStore {
                 log: log.group(group),
+                election_pause: Arc::default(),
                 applied_at_start: None,
             },
             StateMachine(applier),

@@ -8,6 +8,7 @@ mod condition;
 mod decisions;
 mod divergence;
 mod facts;
+mod packets;
 mod remedies;
 mod symptoms;
 #[cfg(test)]
@@ -25,7 +26,7 @@ pub use facts::{
     ClockVerdict, GroupFacts, GroupTime, MemberFacts, NodeFacts, Phase, ReplicaProblem,
     ReplicaVitals, Role, Shortfall, Vitals,
 };
-pub use symptoms::{LAG_MAX, LATE_WRITE, SLOW_SYNC, VERY_SLOW_SYNC};
+pub use symptoms::{LAG_MAX, LATE_WRITE, SLOW_SYNC, TOLERATED_SYNC, VERY_SLOW_SYNC};
 
 /// The health of all nodes and replicas, as one node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,13 +41,14 @@ struct AssessedNode {
     /// Its own symptoms, followed by those of its replicas.
     symptoms: Vec<Symptom>,
     has_reported: bool,
+    /// The members to which it has no connection, or none that carries large packets.
     unreached: BTreeSet<u64>,
     shortfall: Shortfall,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct AssessedGroup {
-    has_leader: bool,
+    leader: Option<u64>,
     voters: Vec<u64>,
 }
 
@@ -67,6 +69,7 @@ pub fn assess(nodes: &BTreeMap<u64, NodeFacts>, groups: &BTreeMap<GroupId, Group
             assessed.symptoms.extend(clocks::of_node(*node, vitals));
             assessed.has_reported = true;
             assessed.unreached = vitals.unreached.keys().copied().collect();
+            assessed.unreached.extend(&vitals.lossy_peers);
             assessed.shortfall = vitals.shortfall;
             for (group, divergence) in &vitals.divergences {
                 assessed.symptoms.extend(divergence.symptoms(*group, *node));
@@ -83,10 +86,8 @@ pub fn assess(nodes: &BTreeMap<u64, NodeFacts>, groups: &BTreeMap<GroupId, Group
                 voters.push(*node);
             }
         }
-        let has_leader = group.leader.is_some();
-        health
-            .groups
-            .insert(*id, AssessedGroup { has_leader, voters });
+        let leader = group.leader;
+        health.groups.insert(*id, AssessedGroup { leader, voters });
     }
 
     // A group's time is its leader's concern, since the leader proposes it.
@@ -120,6 +121,18 @@ impl Health {
         self.nodes
             .get(&node)
             .is_some_and(|assessed| assessed.has_reported)
+    }
+
+    /// Whether a node is known to run, even if its reports do not arrive.
+    #[must_use]
+    pub fn is_running(&self, node: u64) -> bool {
+        self.has_reported(node) || self.node(node).has(Condition::Unreachable)
+    }
+
+    /// The leader of a group, as far as this node knows.
+    #[must_use]
+    pub fn leader(&self, group: GroupId) -> Option<u64> {
+        self.groups.get(&group)?.leader
     }
 
     /// The main reason why a running node needs an operator.

@@ -206,7 +206,7 @@ impl Aggregator {
                 Some(report) => node_stats(report, previous),
                 // A silent node keeps its last stats. It may be cut off from this node only.
                 None => NodeStats {
-                    up: self.health.has_reported(*node).into(),
+                    up: self.health.is_running(*node).into(),
                     ready: 0,
                     ..previous
                         .map(|report| report.node)
@@ -229,12 +229,17 @@ impl Aggregator {
 
         for group in groups {
             let key = StatsKey::Group(*group);
+            // A network fault can hold up the report of a leader that works.
+            let is_led_unseen = self.health.leader(*group).is_some_and(|leader| {
+                self.health.is_running(leader) && reports.iter().all(|(node, _)| *node != leader)
+            });
+
             let mut reports = reports.iter();
             let reported = reports.find_map(|(node, report)| {
                 group_stats(*group, report, self.last_reports.get(node))
             });
             let mut stats = reported.unwrap_or_else(|| GroupStats {
-                has_leader: 0,
+                has_leader: is_led_unseen.into(),
                 ..now(watch, key)
                     .or_else(|| last(watch, key))
                     .unwrap_or_default()

@@ -85,10 +85,10 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         Request::Report => bare(Reply::Report(node_reports::own_report(node).await.into())),
         Request::Halted => bare(Reply::Halted(node_reports::own_halted(node))),
         Request::LacksPlugins(digests) => bare(node_reports::own_lack(node, &digests)),
-        Request::Vitals {
-            last_mark,
-            unreached,
-        } => bare(node.respond_to_poll(last_mark, &unreached)),
+        #[rustfmt::skip]
+        Request::Vitals { last_mark, unreached } => bare(node.respond_to_poll(last_mark, &unreached)),
+        Request::BriefVitals => bare(node.respond_briefly()),
+        Request::Echo => Ok((Reply::Echo, vec![follows])),
         Request::PostponeChanges(time) => {
             node.postponement.extend(time);
             bare(Reply::Postponed)

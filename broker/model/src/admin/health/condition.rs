@@ -40,6 +40,8 @@ pub enum Condition {
     Loading,
     /// It recently failed to take over a group.
     FailedTransfer,
+    /// It recently gave up a group in which it committed nothing.
+    Resigned,
     /// It has a damaged file, and is repairing it.
     Damaged,
     /// It has a damaged file, and could not repair it so far.
@@ -58,6 +60,8 @@ pub enum Condition {
     OtherCatalog,
     /// Its rows differ from those of the majority.
     Outvoted,
+    /// Large packets between it and several other nodes are lost.
+    LosesPackets,
     /// It is about to exit.
     Stopping,
     /// Its wall clock is minutes off.
@@ -82,6 +86,8 @@ pub enum Condition {
     RolledBack,
     /// It acknowledges heartbeats, but has not responded to polls for a while.
     Unresponsive,
+    /// It connects to other nodes, but none can connect to it.
+    Unreachable,
     /// It is down or unreachable.
     Silent,
 }
@@ -136,6 +142,7 @@ impl Condition {
             Self::Probation      => (true,  true,  Keeps,  Ready,  false),
             Self::Loading        => (true,  true,  Keeps,  Out,    false),
             Self::FailedTransfer => (true,  true,  Barred, Ready,  false),
+            Self::Resigned       => (true,  true,  Barred, Ready,  false),
             Self::Damaged        => (false, true,  Leaves, Ready,  true),
             Self::Unrepaired     => (false, true,  Leaves, Ready,  true),
             Self::SlowDisk       => (true,  true,  Leaves, Ready,  true),
@@ -145,6 +152,7 @@ impl Condition {
             Self::FullDisk       => (true,  false, Leaves, Yields, true),
             Self::OtherCatalog   => (true,  true,  Leaves, Yields, false),
             Self::Outvoted       => (false, true,  Leaves, Ready,  true),
+            Self::LosesPackets   => (false, false, Leaves, Yields, true),
             Self::Stopping       => (true,  false, Leaves, Out,    false),
             Self::WrongClock     => (true,  true,  Leaves, Yields, true),
             Self::Late           => (true,  false, Barred, Ready,  false),
@@ -157,6 +165,7 @@ impl Condition {
             Self::StalledDisk    => (false, false, Leaves, Yields, true),
             Self::RolledBack     => (false, false, Leaves, Out,    true),
             Self::Unresponsive   => (true,  false, Barred, Out,    true),
+            Self::Unreachable    => (false, false, Barred, Out,    true),
             Self::Silent         => (false, false, Barred, Out,    false),
         };
         Effects { is_copy, accepts_writes, leading, readiness, is_sickness }

@@ -118,14 +118,11 @@ impl Health {
         }
 
         // One of the remaining voters must be able to lead a majority.
-        let has_majority = writers.iter().any(|leader| {
-            let followers = writers
-                .iter()
-                .filter(|other| self.are_connected(*leader, **other));
-            followers.count() >= group.majority()
-        });
-        if has_majority || group.voters.is_empty() {
-            return (!group.has_leader).then(|| "there is no leader".to_owned());
+        if self.has_connected_majority(group, &writers) || group.voters.is_empty() {
+            return group
+                .leader
+                .is_none()
+                .then(|| "there is no leader".to_owned());
         }
 
         for (position, first) in writers.iter().enumerate() {
@@ -153,6 +150,65 @@ impl Health {
             1 => format!("node {node} has the only replica"),
             voters => format!("a majority needs all {voters} voters"),
         })
+    }
+
+    /// Whether one of `voters` could lead a majority of the group that consists only of them. Their
+    /// lag does not count, since a new leader can end it.
+    #[must_use]
+    pub fn could_serve_alone(&self, id: GroupId, voters: &[u64]) -> bool {
+        let Some(group) = self.groups.get(&id) else {
+            return false;
+        };
+
+        // If one of them has just failed as a leader too, the fault is not the present leader's.
+        let able = Vec::from_iter(voters.iter().copied().filter(|voter| {
+            let replica = self.replica(id, *voter);
+            self.node(*voter).write_obstacle().is_none()
+                && !replica.has(Condition::Halted)
+                && !replica.has(Condition::Resigned)
+        }));
+        self.has_connected_majority(group, &able)
+    }
+
+    /// Whether one of `voters` reaches so many of the others that they are a majority.
+    fn has_connected_majority(&self, group: &AssessedGroup, voters: &[u64]) -> bool {
+        voters.iter().any(|leader| {
+            let followers = voters
+                .iter()
+                .filter(|other| self.are_connected(*leader, **other));
+            followers.count() >= group.majority()
+        })
+    }
+
+    /// What keeps a group from electing a leader although most of its voters run with their data.
+    #[must_use]
+    pub fn election_obstacle(&self, id: GroupId) -> Option<&Symptom> {
+        use Condition as C;
+
+        let group = self.groups.get(&id)?;
+        let running = Vec::from_iter(group.voters.iter().filter(|voter| {
+            self.is_running(**voter) && !self.node(**voter).has(Condition::RolledBack)
+        }));
+        if running.len() < group.majority() {
+            return None;
+        }
+
+        let symptoms = running.into_iter().flat_map(|voter| self.symptoms(*voter));
+        let obstacles = symptoms.filter(|symptom| {
+            matches!(
+                symptom.condition,
+                C::SlowSyncs
+                    | C::SlowDisk
+                    | C::VerySlowDisk
+                    | C::StalledDisk
+                    | C::FullDisk
+                    | C::Resigned
+                    | C::CutOff
+                    | C::LosesPackets
+                    | C::Unreachable
+            )
+        });
+        obstacles.max_by_key(|symptom| symptom.condition)
     }
 
     fn are_connected(&self, first: u64, second: u64) -> bool {

@@ -31,8 +31,14 @@ pub struct Vitals {
     pub writing_for: Duration,
     /// The members to which it has no connection, and for how long.
     pub unreached: BTreeMap<u64, Duration>,
-    /// The age of its oldest connection to a member.
+    /// Those of the `unreached` members that send it requests, and for how long they have.
+    pub callers: BTreeMap<u64, Duration>,
+    /// The members with which it can exchange small packets, but no large ones.
+    pub lossy_peers: BTreeSet<u64>,
+    /// The age of its oldest connection to or from a member.
     pub connected_for: Duration,
+    /// Whether it recently gave up a group in which it committed nothing.
+    pub has_resigned: bool,
     /// The members that recently failed to take over a group from it.
     pub failed_transfers: BTreeSet<u64>,
     /// How often it has repaired damage since its start.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::packets::LossyLinks;
 use super::{Condition, GroupFacts, NodeFacts, Phase, ReplicaProblem, Role, Symptom, Vitals};
 use crate::GroupId;
 
@@ -12,8 +13,11 @@ pub const LAG_MAX: u64 = 256;
 /// Each publish waits for a sync, so longer ones are worth a warning.
 pub const SLOW_SYNC: Duration = Duration::from_millis(50);
 
-/// With longer syncs, a node misses the deadlines of heartbeats and votes.
+/// With longer syncs, a node holds up elections.
 pub const VERY_SLOW_SYNC: Duration = Duration::from_millis(300);
+
+/// The deadlines of elections and writes grow with the duration of a sync, up to this one.
+pub const TOLERATED_SYNC: Duration = Duration::from_secs(2);
 
 /// A slow disk matters for leadership if another node syncs this many times faster.
 const SLOWER_FACTOR: u32 = 4;
@@ -36,6 +40,7 @@ pub(super) struct Facts<'a> {
     groups: &'a BTreeMap<GroupId, GroupFacts>,
     /// For each node, the running nodes from which it is cut off in at least one direction.
     cut_peers: BTreeMap<u64, BTreeSet<u64>>,
+    lossy_links: LossyLinks,
 }
 
 fn symptom(condition: Condition, text: String) -> Symptom {
@@ -56,7 +61,9 @@ impl<'a> Facts<'a> {
             nodes,
             groups,
             cut_peers: BTreeMap::new(),
+            lossy_links: LossyLinks::default(),
         };
+        facts.lossy_links = LossyLinks::new(facts.reports());
 
         let settled: BTreeMap<_, _> = facts
             .reports()
@@ -91,10 +98,16 @@ impl<'a> Facts<'a> {
     /// The symptoms that concern all replicas of a node.
     pub(super) fn of_node(&self, node: u64) -> Vec<Symptom> {
         let Some(vitals) = self.vitals(node) else {
-            return vec![self.silence(node)];
+            return vec![
+                self.blocked_port(node)
+                    .unwrap_or_else(|| self.silence(node)),
+            ];
         };
 
         let mut symptoms = self.cut_links(node);
+        for (condition, text) in self.lossy_links.symptoms(node) {
+            symptoms.push(symptom(condition, text));
+        }
         symptoms.extend(self.slow_disk(node, vitals));
         symptoms.extend(pending_write(node, vitals));
 
@@ -134,6 +147,23 @@ impl<'a> Facts<'a> {
                 "has found and repaired damaged data since its start",
             );
         }
+
+        symptoms.extend(self.recent_trouble(node, vitals));
+        symptoms
+    }
+
+    /// The symptoms that come from a node's past.
+    fn recent_trouble(&self, node: u64, vitals: &Vitals) -> Vec<Symptom> {
+        let mut symptoms = Vec::new();
+        let mut add = |condition, predicate: &str| {
+            symptoms.push(symptom(condition, format!("node {node} {predicate}")));
+        };
+        if vitals.has_resigned {
+            add(
+                Condition::Resigned,
+                "recently gave up a group, because its entries did not reach the other nodes",
+            );
+        }
         if self
             .reports()
             .any(|(_, other)| other.failed_transfers.contains(&node))
@@ -157,6 +187,21 @@ impl<'a> Facts<'a> {
             add(Condition::Unsteady, &predicate);
         }
         symptoms
+    }
+
+    /// A node that nobody can poll shows by its own requests that it runs.
+    fn blocked_port(&self, node: u64) -> Option<Symptom> {
+        let has_settled = |since: Option<&Duration>| since >= Some(&CONNECTIONS_SETTLE);
+        let (witness, _) = self.reports().find(|(_, vitals)| {
+            has_settled(vitals.unreached.get(&node)) && has_settled(vitals.callers.get(&node))
+        })?;
+
+        let text = format!(
+            "node {node} is running and connects to node {witness}, but node {witness} cannot \
+             connect to node {node} at {}",
+            self.address(node)
+        );
+        Some(symptom(Condition::Unreachable, text))
     }
 
     /// A node without a report may still acknowledge the heartbeats of its leaders.
@@ -361,10 +406,13 @@ impl<'a> Facts<'a> {
 }
 
 fn pending_write(node: u64, vitals: &Vitals) -> Option<Symptom> {
+    // On a slow disk, it is normal for a write to wait for a sync or two.
+    let late_after = LATE_WRITE + 2 * vitals.sync_time.min(TOLERATED_SYNC);
+
     // A write also waits when the disk is full, and then that is the cause.
     let condition = if vitals.writing_for >= STALL && !vitals.is_full {
         Condition::StalledDisk
-    } else if vitals.writing_for >= LATE_WRITE {
+    } else if vitals.writing_for >= late_after {
         Condition::Late
     } else {
         return None;

@@ -183,6 +183,90 @@ fn a_node_that_is_still_connecting_is_not_cut_off_but_cannot_stand_in() {
 }
 
 #[test]
+fn a_firewall_in_one_direction_is_named_with_that_direction() {
+    let mut outgoing = Cluster::of(3);
+    outgoing.vitals(3).unreached = [(1, MINUTE), (2, MINUTE)].into();
+    let health = outgoing.health();
+    let text = &health.sickness(3).expect("cut off").text;
+    assert!(text.starts_with("node 3 cannot connect to node"), "{text}");
+    assert_eq!(outgoing.unready(), [3]);
+
+    let mut incoming = Cluster::of(3);
+    incoming.stop(3);
+    incoming.vitals(1).unreached.insert(3, MINUTE);
+    // A node that has just started calls before the others have connected to it.
+    incoming.vitals(1).callers.insert(3, LATE_WRITE);
+    assert!(!incoming.health().is_running(3));
+
+    incoming.vitals(1).callers.insert(3, MINUTE);
+    let health = incoming.health();
+    let text = &health.sickness(3).expect("unreachable").text;
+    assert!(text.contains("node 1 cannot connect to node 3"), "{text}");
+    assert!(health.is_running(3));
+    assert_eq!(incoming.stoppable(), [3]);
+}
+
+#[test]
+fn lost_large_packets_are_blamed_on_the_node_that_all_lossy_links_share() {
+    let mut cluster = Cluster::of(3);
+    let ranks = |cluster: &Cluster| [1, 2, 3].map(|node| cluster.health().node(node).rank());
+    let cut_off = Some(Condition::CutOff);
+
+    cluster.vitals(1).lossy_peers.insert(3);
+    assert_eq!(ranks(&cluster), [cut_off, None, cut_off]);
+
+    cluster.vitals(2).lossy_peers.insert(3);
+    assert_eq!(ranks(&cluster), [None, None, Some(Condition::LosesPackets)]);
+    assert_eq!(cluster.stoppable(), [3]);
+    assert_eq!(cluster.unready(), [3]);
+    assert!(cluster.health().could_serve_alone(DATA, &[1, 2]));
+
+    cluster.vitals(1).lossy_peers.insert(2);
+    assert_eq!(ranks(&cluster), [cut_off; 3]);
+    assert!(cluster.stoppable().is_empty());
+    assert!(cluster.unready().is_empty());
+    assert!(!cluster.health().could_serve_alone(DATA, &[1, 2]));
+}
+
+#[test]
+fn a_stalled_leader_is_relieved_only_by_a_majority_that_works() {
+    let troubles: [fn(&mut Cluster); 6] = [
+        |all| all.vitals(3).is_full = true,
+        |all| all.vitals(3).writing_for = MINUTE,
+        |all| all.vitals(3).has_resigned = true,
+        |all| all.replica(3).is_halted = true,
+        |all| all.cut(1, 3),
+        |all| all.stop(3),
+    ];
+    for (row, trouble) in troubles.into_iter().enumerate() {
+        let mut cluster = Cluster::of(3);
+        assert!(cluster.health().could_serve_alone(DATA, &[1, 3]));
+        trouble(&mut cluster);
+        assert!(!cluster.health().could_serve_alone(DATA, &[1, 3]), "{row}");
+    }
+}
+
+#[test]
+fn slow_disks_explain_a_missing_leader_unless_the_majority_is_missing_too() {
+    let mut cluster = Cluster::of(3);
+    assert_eq!(cluster.health().election_obstacle(DATA), None);
+
+    for node in 1..=3 {
+        cluster.vitals(node).sync_time = TOLERATED_SYNC;
+        cluster.vitals(node).writing_for = TOLERATED_SYNC;
+    }
+    assert_eq!(cluster.stoppable(), [1, 2, 3]);
+
+    cluster.stop(3);
+    let health = cluster.health();
+    let obstacle = health.election_obstacle(DATA).expect("a slow disk");
+    assert_eq!(obstacle.condition, Condition::SlowSyncs);
+
+    cluster.stop(2);
+    assert_eq!(cluster.health().election_obstacle(DATA), None);
+}
+
+#[test]
 fn a_learner_beside_enough_voters_is_ready() {
     let mut cluster = Cluster::of(4);
     cluster.member(4).role = Role::Learner;

@@ -104,24 +104,43 @@ pub(super) fn hold(status: &ClusterStatus) -> Option<Finding> {
 
 /// Reports all groups without a leader in one finding. A halted group has a finding of its own.
 fn leaderless(status: &ClusterStatus, sees_all: bool) -> Option<ResourceFinding> {
-    let names: Vec<String> = status
+    let groups: Vec<_> = status
         .groups
         .iter()
         .filter(|group| !sees_all || !symptoms::is_stopped_by_damage(status, group))
         .filter(|group| group.leader.is_none() && !status.halted.contains_key(&group.id))
-        .map(|group| group.id.to_string())
+        .map(|group| group.id)
         .collect();
+    let names = Vec::from_iter(groups.iter().map(ToString::to_string));
     let first = names.first()?.clone();
 
-    let text = match names.len() {
+    let mut text = match names.len() {
         1 => format!("group {first} has no leader: its topics and queues are unavailable"),
         _ => format!(
             "groups {} have no leader: their topics and queues are unavailable",
             names.join(", ")
         ),
     };
-    let fix = "Start the missing nodes. If they are lost for good, or all are running, keep all \
-               data directories and follow \"Disaster recovery\" in the manual.";
+
+    // A recovery is the last resort, so it is advised only if some group has no other explanation.
+    let obstacles: Option<Vec<_>> = groups
+        .iter()
+        .map(|group| status.health.election_obstacle(*group))
+        .collect();
+    let fix = match obstacles.as_deref() {
+        Some([obstacle, ..]) => {
+            if sees_all {
+                text = format!("{text}, and {}", obstacle.text);
+            }
+            "Most nodes are running and have their data. Fix their disks or their network, and they \
+             elect a leader by themselves."
+        }
+        _ => {
+            "Start the missing nodes. If they are lost for good, or all are running and this lasts \
+             for minutes, keep all data directories and follow \"Disaster recovery\" in the manual."
+        }
+    };
+
     let evidence = Evidence {
         names,
         ..Evidence::default()

@@ -27,7 +27,7 @@ impl Observe<'_> {
         let has_outage = earlier.iter().any(|other| {
             matches!(
                 other.finding.code,
-                Cause::NodeAway | Cause::NoLeader | Cause::GroupHalted
+                Cause::NodeAway | Cause::NodesCutOff | Cause::NoLeader | Cause::GroupHalted
             )
         });
         if has_outage || !scope.catalog.has(Feature::Layout) {

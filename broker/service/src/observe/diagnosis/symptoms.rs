@@ -108,7 +108,8 @@ fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
         C::RolledBack => (Cause::NodeRolledBack, Severity::Bad),
         C::Conflict => (Cause::ReplicaConflict, Severity::Bad),
         C::Outvoted | C::Disputed => (Cause::ReplicasDiffer, Severity::Bad),
-        C::CutOff => (Cause::NodesCutOff, Severity::Bad),
+        C::CutOff | C::LosesPackets | C::Unreachable => (Cause::NodesCutOff, Severity::Bad),
+        C::Resigned => (Cause::NodesCutOff, Severity::Warn),
         C::WrongClock | C::ClockInDoubt => (Cause::ClockOffset, Severity::Bad),
         C::TimeUnsynced => (Cause::GroupTimeOffset, Severity::Bad),
         C::TimeConverging => (Cause::GroupTimeOffset, Severity::Info),
@@ -159,12 +160,20 @@ fn fix(status: &ClusterStatus, node: u64, condition: Condition) -> Option<Advice
         C::RolledBack | C::Conflict | C::Outvoted | C::Disputed => {
             status.health.remedy(node, address, condition)?
         }
-        C::CutOff => "Check the firewall rules and routes between their peer addresses. \
-                      Meanwhile nodes that all can reach take over their groups."
+        C::CutOff => "Check the firewall rules, routes and MTU between their peer addresses. \
+                      Meanwhile a group works if one of its nodes reaches a majority."
             .into(),
+        C::Unreachable => "Check the firewall rules and routes towards that address, and that the \
+                           node listens on it (--peer-listen)."
+            .into(),
+        C::LosesPackets | C::Resigned => {
+            "Check that the MTU of its network interface fits the whole path to the other nodes, \
+             including any tunnel, and that no packets are lost. It then recovers by itself."
+                .into()
+        }
         C::WrongClock | C::ClockInDoubt => {
-            "Synchronize the clocks with NTP; no restart is needed. \
-                                            Meanwhile nothing expires early."
+            "Synchronize the clocks with NTP; no restart is needed. Meanwhile nothing expires \
+             early."
                 .into()
         }
         C::TimeUnsynced => Advice::new(

@@ -1,0 +1,67 @@
+//! Finds out whether large packets reach the other members. With a wrong MTU, heartbeats and pings
+//! pass, and only events are lost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use millrace_transport::{RequestError, next_tick};
+use tokio::time::{Instant, sleep_until};
+
+use super::Node;
+use crate::peer::message::{self, Verb};
+use crate::routing::forward::Request;
+
+/// More than a jumbo frame holds.
+static PADDING: [u8; 10 << 10] = [0; 10 << 10];
+
+/// The interval between the probes of a member whose connections break.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Other members are probed in one of so many rounds.
+const ROUNDS: u32 = 10;
+
+/// Longer than a connection lasts without a sign of life.
+const RESPONSE_MAX: Duration = Duration::from_secs(4);
+
+impl Node {
+    /// Probes the other members. Never ends.
+    pub(crate) async fn probe_large_packets(self: Arc<Self>) {
+        for round in (0..ROUNDS).cycle() {
+            sleep_until(next_tick(INTERVAL)).await;
+            let peers = self.other_members().into_iter();
+            join_all(peers.map(|peer| self.probe(peer, round == 0))).await;
+        }
+    }
+
+    /// Has `peer` echo the padding, if the probe `is_due` or there is a suspicion.
+    async fn probe(&self, peer: u64, is_due: bool) {
+        let records = &self.peers.records;
+        let Some(links) = self.peers.member(peer) else {
+            return;
+        };
+        if links.control.connection().is_none() {
+            records.note_probe(peer, false);
+            return;
+        }
+        if !is_due && !links.is_breaking() && !records.has_lost_probe(peer) {
+            return;
+        }
+
+        // A lost probe breaks its connection, so it takes the one that is needed least.
+        let Some(connection) = links.snapshots.connection() else {
+            return;
+        };
+        let parts = vec![message::head(&Request::Echo), Bytes::from_static(&PADDING)];
+        let deadline = Instant::now() + RESPONSE_MAX;
+        let Ok(mut sent) = connection.send(Verb::Request as u8, parts, deadline).await else {
+            return;
+        };
+
+        // An older release refuses the request, which also shows that it has arrived.
+        let response = sent.response(deadline).await;
+        let is_lost = response == Err(RequestError::Lost) && !connection.is_open();
+        records.note_probe(peer, is_lost);
+    }
+}
