@@ -31,10 +31,11 @@ pub(crate) fn one_leads_all(cluster: &Cluster) -> u64 {
 
 /// One run of one fault on one cluster.
 pub(crate) struct CrashRun {
-    pub(crate) cluster: Cluster,
     pub(crate) load: Load,
     pub(crate) run: Run,
     watch: Watch,
+    /// Dropped last, so that no client outlives its addresses.
+    pub(crate) cluster: Cluster,
 }
 
 impl CrashRun {
@@ -43,10 +44,10 @@ impl CrashRun {
         let load = Load::start(&cluster.urls(), seed);
         let watch = Watch::start(&cluster.urls());
         Self {
-            cluster,
             load,
             run: Run::new(fault),
             watch,
+            cluster,
         }
     }
 

@@ -197,6 +197,17 @@ impl Load {
     }
 }
 
+/// A failed test leaves its clients behind, and they must not call addresses that it has given up.
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.shared.publishing.store(false, Ordering::Relaxed);
+        self.shared.consuming.store(false, Ordering::Relaxed);
+        if let Ok(mut doors) = self.shared.doors.write() {
+            *doors = vec![format!("http://{}", crate::closed::closed_address())];
+        }
+    }
+}
+
 fn is_empty(caller: &mut Caller, queue: &str) -> bool {
     let answer = caller.call("GET", &format!("/v1/queues/{queue}"), &[], None);
     answer.is_some_and(|answer| {

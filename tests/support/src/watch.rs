@@ -37,10 +37,10 @@ impl Watch {
     ///
     /// # Panics
     /// When two nodes were leaders of one group in one term.
-    pub fn end(self) -> usize {
+    pub fn end(mut self) -> usize {
         self.is_over.store(true, Ordering::Relaxed);
         let mut leaders = BTreeMap::new();
-        for watcher in self.watchers {
+        for watcher in self.watchers.drain(..) {
             for view in watcher.join().expect("a watcher looks only") {
                 let Some(leader) = view.leader else { continue };
                 let first = *leaders.entry((view.group, view.term)).or_insert(leader);
@@ -53,6 +53,12 @@ impl Watch {
             }
         }
         leaders.len()
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.is_over.store(true, Ordering::Relaxed);
     }
 }
 
