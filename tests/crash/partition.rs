@@ -160,9 +160,11 @@ fn a_connected_majority_of_five_elects_a_leader() {
         let elected = groups.first()?.leader?;
         majority.contains(&elected).then_some(())
     });
-    trial.cluster.wait("a read of the catalog", |cluster| {
-        let listed = cluster.command(majority[1], &["topic", "list"]);
-        listed.is_ok().then_some(())
+    trial.cluster.wait("a change of the catalog", |cluster| {
+        let json = [("content-type", "application/json")];
+        let client = cluster.client(majority[1]);
+        let response = client.call("PUT", "/v1/topics/after", &json, Some(b"{}"));
+        (response.ok()?.status < 300).then_some(())
     });
 
     trial.cluster.hosts().heal();

@@ -121,7 +121,7 @@ sicknesses! {
     };
     all_disks_slow: Sickness {
         name: "sick: all disks slow",
-        setting: Setting::default,
+        setting: all_on_own_disks,
         begin: slow_down_all_disks,
         finding: ("disk_slow", "for its disk"),
         needed: &[],
@@ -247,6 +247,13 @@ fn restart_when_allowed(trial: &mut CrashRun, node: u64) {
 fn on_own_disk() -> Setting {
     Setting {
         disks: [(PATIENT, LoopDisk::make(1024))].into(),
+        ..Setting::default()
+    }
+}
+
+fn all_on_own_disks() -> Setting {
+    Setting {
+        disks: (1..=3).map(|node| (node, LoopDisk::make(1024))).collect(),
         ..Setting::default()
     }
 }

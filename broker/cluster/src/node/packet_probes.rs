@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use millrace_transport::{RequestError, next_tick};
+use millrace_transport::{Connection, next_tick};
 use tokio::time::{Instant, sleep_until};
 
 use super::Node;
@@ -41,27 +41,31 @@ impl Node {
         let Some(links) = self.peers.member(peer) else {
             return;
         };
-        if links.control.connection().is_none() {
+        let Some(control) = links.control.connection() else {
             records.note_probe(peer, false);
             return;
-        }
+        };
         if !is_due && !links.is_breaking() && !records.has_lost_probe(peer) {
             return;
         }
 
         // A lost probe breaks its connection, so it takes the one that is needed least.
-        let Some(connection) = links.snapshots.connection() else {
-            return;
-        };
-        let parts = vec![message::head(&Request::Echo), Bytes::from_static(&PADDING)];
-        let deadline = Instant::now() + RESPONSE_MAX;
-        let Ok(mut sent) = connection.send(Verb::Request as u8, parts, deadline).await else {
-            return;
-        };
+        if let Some(connection) = links.snapshots.connection() {
+            let is_lost = !echoes(&connection, &PADDING).await && !connection.is_open();
+            records.note_probe(peer, is_lost);
+        } else if records.has_lost_probe(peer) {
+            // A TLS handshake has large packets too, so the connection may not come back.
+            records.note_probe(peer, echoes(&control, &[]).await);
+        }
+    }
+}
 
-        // An older release refuses the request, which also shows that it has arrived.
-        let response = sent.response(deadline).await;
-        let is_lost = response == Err(RequestError::Lost) && !connection.is_open();
-        records.note_probe(peer, is_lost);
+/// Whether the peer responds to `padding`. An older release refuses it, which also counts.
+async fn echoes(connection: &Arc<Connection>, padding: &'static [u8]) -> bool {
+    let parts = vec![message::head(&Request::Echo), Bytes::from_static(padding)];
+    let deadline = Instant::now() + RESPONSE_MAX;
+    match connection.send(Verb::Request as u8, parts, deadline).await {
+        Ok(mut sent) => sent.response(deadline).await.is_ok(),
+        Err(_) => false,
     }
 }

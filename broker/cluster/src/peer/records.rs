@@ -31,8 +31,8 @@ const RESIGNED_FOR_MAX: Duration = Duration::from_secs(600);
 /// A running node polls more often than this.
 const CALL_GAP_MAX: Duration = Duration::from_secs(3);
 
-/// Large packets count as lost after so many probes in a row. Each needs a new connection, which
-/// proves that small ones pass.
+/// Large packets count as lost after so many probes in a row. Each needs a new connection or a
+/// response on another one, which proves that small packets pass.
 const LOST_PROBES_MIN: u32 = 3;
 
 /// How far a node had synced its log at some time.

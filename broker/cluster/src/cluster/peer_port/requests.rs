@@ -77,16 +77,15 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
         }
         // Boxed, to keep the future small for forwarded events.
         Request::Placement(request) => Box::pin(placement(port, request)).await,
-        Request::DiskShortfall => {
-            let lacking = node.log().shortfall()?.to_target;
-            bare(Reply::DiskShortfall { lacking })
-        }
+        Request::DiskShortfall => bare(disk_shortfall(node)?),
         Request::PluginLog(query) => bare(Reply::PluginLog(node_reports::own_log(node, &query))),
         Request::Report => bare(Reply::Report(node_reports::own_report(node).await.into())),
         Request::Halted => bare(Reply::Halted(node_reports::own_halted(node))),
         Request::LacksPlugins(digests) => bare(node_reports::own_lack(node, &digests)),
-        #[rustfmt::skip]
-        Request::Vitals { last_mark, unreached } => bare(node.respond_to_poll(last_mark, &unreached)),
+        Request::Vitals {
+            last_mark,
+            unreached,
+        } => bare(node.respond_to_poll(last_mark, &unreached)),
         Request::BriefVitals => bare(node.respond_briefly()),
         Request::Echo => Ok((Reply::Echo, vec![follows])),
         Request::PostponeChanges(time) => {
@@ -116,6 +115,11 @@ async fn serve(port: &PeerPort, request: Request, follows: Bytes) -> Served {
 
 fn backtests(node: &Node, wanted: &BacktestsWanted) -> Reply {
     Reply::Backtests(row::encode_json(&node_reports::own_backtests(node, wanted)))
+}
+
+fn disk_shortfall(node: &Node) -> Result<Reply, Unavailable> {
+    let lacking = node.log().shortfall()?.to_target;
+    Ok(Reply::DiskShortfall { lacking })
 }
 
 async fn run_query(node: &Node, group: GroupId, query: Query) -> Result<Reply, Unavailable> {

@@ -24,6 +24,11 @@ impl LossyLinks {
         Self(links)
     }
 
+    /// Whether the link between two nodes loses large packets.
+    pub(super) fn contains(&self, node: u64, peer: u64) -> bool {
+        self.0.get(&node).is_some_and(|peers| peers.contains(&peer))
+    }
+
     /// One symptom for a node that is to blame. Otherwise, one for each link that nobody is to
     /// blame for.
     pub(super) fn symptoms(&self, node: u64) -> Vec<(Condition, String)> {

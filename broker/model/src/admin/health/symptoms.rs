@@ -71,7 +71,10 @@ impl<'a> Facts<'a> {
             .collect();
         for (node, vitals) in &settled {
             for (peer, unreached_for) in &vitals.unreached {
-                if *unreached_for >= CONNECTIONS_SETTLE && settled.contains_key(peer) {
+                // A TLS handshake needs large packets, so their loss also looks like a cut.
+                let is_cut = *unreached_for >= CONNECTIONS_SETTLE
+                    && !facts.lossy_links.contains(*node, *peer);
+                if is_cut && settled.contains_key(peer) {
                     facts.cut_peers.entry(*node).or_default().insert(*peer);
                     facts.cut_peers.entry(*peer).or_default().insert(*node);
                 }

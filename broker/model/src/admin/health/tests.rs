@@ -216,6 +216,7 @@ fn lost_large_packets_are_blamed_on_the_node_that_all_lossy_links_share() {
     assert_eq!(ranks(&cluster), [cut_off, None, cut_off]);
 
     cluster.vitals(2).lossy_peers.insert(3);
+    cluster.cut(2, 3);
     assert_eq!(ranks(&cluster), [None, None, Some(Condition::LosesPackets)]);
     assert_eq!(cluster.stoppable(), [3]);
     assert_eq!(cluster.unready(), [3]);

@@ -132,8 +132,8 @@ fn leaderless(status: &ClusterStatus, sees_all: bool) -> Option<ResourceFinding>
             if sees_all {
                 text = format!("{text}, and {}", obstacle.text);
             }
-            "Most nodes are running and have their data. Fix their disks or their network, and they \
-             elect a leader by themselves."
+            "Most nodes are running and have their data. Fix their disks or their network, and \
+             they elect a leader by themselves."
         }
         _ => {
             "Start the missing nodes. If they are lost for good, or all are running and this lasts \
