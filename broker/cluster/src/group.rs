@@ -124,12 +124,8 @@ impl Group {
         };
         let records = Arc::clone(&peers.records);
         let wall_clock = Arc::clone(&peers.wall_clock);
-        let clock = Arc::new(Clock::new(
-            id,
-            Arc::clone(&view),
-            wall_clock,
-            options.test_clock,
-        ));
+        let clock = Clock::new(id, Arc::clone(&view), wall_clock, options.test_clock);
+        let clock = Arc::new(clock);
         let network = Network {
             group: id.0,
             peers,

@@ -106,6 +106,15 @@ impl Messaging<'_> {
         work: impl AsyncFnOnce(Messaging<'_>) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let owned = self.owned();
+
+        // Simulated time stands still while a real thread runs, so the work would wait for ever.
+        if cfg!(simulation) {
+            let task = tokio::task::spawn_local(async move { work(owned.part()).await });
+            return task
+                .await
+                .map_err(|_| ServiceError::bug("a scan panicked"))?;
+        }
+
         let runtime = tokio::runtime::Handle::current();
         let job = move || {
             runtime.block_on(async {

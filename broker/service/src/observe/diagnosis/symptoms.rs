@@ -140,6 +140,7 @@ fn classify(symptom: &Symptom) -> Option<(Cause, Severity)> {
     })
 }
 
+#[expect(clippy::too_many_lines, reason = "a table: one arm for each condition")]
 fn fix(status: &ClusterStatus, node: u64, condition: Condition) -> Option<Advice> {
     use Condition as C;
     let address = status
