@@ -164,6 +164,7 @@ impl ReplicatedLog for Cluster {
             is_held: self.catalog().recovery.is_held(),
             awaits_hold: self.node.awaits_hold.load(Ordering::Relaxed),
             is_clock_in_doubt: self.node.is_clock_in_doubt(),
+            is_clock_steady: self.node.is_clock_steady(),
             catalog_time: *self.node.meta().view().sync.lock(),
             groups,
             version: self.catalog().version,

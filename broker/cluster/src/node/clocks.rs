@@ -42,8 +42,13 @@ impl Node {
 
     /// Whether neither a majority nor the time of group 0 confirms this node's time of day.
     pub(crate) fn is_clock_in_doubt(&self) -> bool {
-        let is_stray = |time: GroupTime| time.unsynced_ms.unsigned_abs() > AGREEMENT_MS;
-        self.peers.wall_clock.agreed().is_none() && self.meta.clock().report().is_none_or(is_stray)
+        self.peers.wall_clock.agreed().is_none() && !self.is_clock_steady()
+    }
+
+    /// Whether this node's time of day is close to the time that group 0 has kept.
+    pub(crate) fn is_clock_steady(&self) -> bool {
+        let is_close = |time: GroupTime| time.unsynced_ms.unsigned_abs() <= AGREEMENT_MS;
+        self.meta.clock().report().is_some_and(is_close)
     }
 
     /// The real time of the latest entry of any group; `None` in a new cluster.

@@ -28,6 +28,8 @@ pub struct ClusterStatus {
     pub awaits_hold: bool,
     /// Whether neither a majority nor the time of group 0 confirms its time of day.
     pub is_clock_in_doubt: bool,
+    /// Whether its time of day is close to the time that group 0 has kept.
+    pub is_clock_steady: bool,
     /// The recorded offset of the time of group 0.
     pub catalog_time: TimeSync,
     /// Its groups.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_model::admin::health::AGREEMENT_MS;
 use millrace_model::catalog::Schedule;
 use millrace_model::config::schedule::Missed;
 use millrace_model::config::subscription::Destination;
@@ -133,9 +134,14 @@ async fn publish_all(jobs: OwnedPart<JobsState>, (schedule, written_at): Wanted,
     };
 
     let began = jobs.context.clock().now();
-    let mut done = written_at.min(began);
+    let mut done = written_at;
     loop {
         let now = jobs.context.clock().now();
+        // A clock that was ahead has been corrected, so the times up to `done` are yet to come.
+        if done.since(now) > AGREEMENT_MS && jobs.context.log().status().is_clock_steady {
+            done = now;
+        }
+
         if let Some(at) = times.next_due(config.missed, done, now) {
             // An earlier leader may have published the events that were due before this task began.
             let accepted = jobs.last_accepted(&schedule, &times, at, began).await;
