@@ -127,6 +127,13 @@ fn assert_real_time(client: &Client, queue: &str) {
     });
     assert!(ready < 100, "the schedule made up for hours: {ready}");
     assert!(client.delete(&path).status < 300);
+
+    // The group's offset is no part of a message's age.
+    let counted = scene::counter(client, queue, "oldest_ready_age_seconds");
+    assert!(counted < 1_800, "{counted}");
+    let summary = &client.read("/v1/diagnosis")["summary"];
+    let oldest = summary["oldest_seconds"].as_u64().unwrap();
+    assert!(oldest < 1_800, "{summary}");
 }
 
 #[test]
@@ -151,6 +158,35 @@ fn a_corrected_clock_means_real_time_after_one_command_and_ends_nothing() {
         let left = finding(&client, "group_time_offset").unwrap();
         assert_eq!(left["severity"], "info", "{left}");
     }
+}
+
+#[test]
+fn a_clock_that_was_ahead_for_a_moment_stops_no_schedule_and_is_not_reported() {
+    let _alone = alone();
+    let mut broker = Broker::idle(&[]);
+    set_clock(&mut broker, 0);
+    broker.restart();
+    let client = broker.client();
+    scene::queue(&client, "ticks");
+    let schedule = json!({"every_seconds": 2, "to": {"queue": "ticks"}, "event": {"type": "t"}});
+    client.put("/v1/schedules/tick", &schedule).expect(201);
+
+    let await_tick = |is_ahead: bool| {
+        Wait::at_most(PATIENCE).value("a scheduled event", || {
+            let ticks = scene::receive_with(&client, "ticks", &json!({"max": 1_000}));
+            let times = ticks.iter().filter_map(|it| it["event"]["time"].as_str());
+            let mut are_ahead = times.map(|time| *time > *in_seconds(3_600));
+            let is_found = are_ahead.any(|it| it == is_ahead);
+            is_found.then_some(()).ok_or(json!(ticks))
+        });
+    };
+    set_clock(&mut broker, 5 * DAY);
+    await_tick(true);
+
+    set_clock(&mut broker, 0);
+    await_tick(false);
+    let doctor = broker.cli("doctor").run();
+    assert!(!doctor.stdout.contains("the clock of"), "{}", doctor.stdout);
 }
 
 #[test]

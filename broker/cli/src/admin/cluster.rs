@@ -139,8 +139,9 @@ async fn sync_time(client: &mut Client, out: Output) -> Result<()> {
     }
 
     let sentence = "`expirytime` and `deliverat` of new events, and schedules, mean real time. \
-                    Timestamps, searches by time and plugins' timers keep these offsets, and a \
-                    group's time runs 2 % slow or fast until its offset is gone:";
+                    Timestamps, the times of searches, rewinds and replays, and plugins' timers \
+                    keep these offsets, and a group's time runs 2 % slow or fast until its \
+                    offset is gone:";
     out.headed_rows(sentence, &groups, &["group", "offset_seconds"], &response)
 }
 

@@ -122,12 +122,13 @@ fn install(
         if group.group == 0 {
             catalog = machine.catalog();
         }
+        let group_now = machine.time_sync().to_group(now);
         // A moving queue has messages in two groups.
-        for (id, count) in machine.overdue_messages(now)? {
+        for (id, count) in machine.overdue_messages(group_now)? {
             let most = overdue_by_queue.entry(id).or_insert(count);
             *most = count.max(*most);
         }
-        expired_events.extend(old_events(&machine, &catalog, now)?);
+        expired_events.extend(old_events(&machine, &catalog, group_now)?);
     }
 
     let data_groups = manifest.groups.last().map_or(0, |group| group.group);

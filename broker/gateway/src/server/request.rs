@@ -3,7 +3,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -72,6 +72,7 @@ where
         payer: Payer::Known(Account::DEFAULT),
         accepts_gzip: encoding::accepts_gzip(&head.headers),
         is_from_console: cookie::is_from_console(&head.headers),
+        shows_clock: head.uri.path() == "/readyz",
         gateway: gateway.state.clone(),
         exchange,
     };
@@ -296,6 +297,9 @@ struct Responder {
     payer: Payer,
     accepts_gzip: bool,
     is_from_console: bool,
+    /// The doctor reads the node's clock from this response's `Date`. hyper's own stands still
+    /// after the clock was set back.
+    shows_clock: bool,
 }
 
 impl Responder {
@@ -344,6 +348,11 @@ impl Responder {
 
         let headers = response.headers_mut();
         headers.insert(X_REQUEST_ID, self.id);
+        if self.shows_clock
+            && let Ok(date) = httpdate::fmt_http_date(SystemTime::now()).try_into()
+        {
+            headers.insert(http::header::DATE, date);
+        }
         if self.is_from_console {
             cookie::remove_basic_challenge(headers);
         }

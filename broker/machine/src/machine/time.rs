@@ -26,6 +26,12 @@ impl Machine<dyn Tables> {
             }
         };
         self.queues.set_conditions(self.conditions());
+
+        // The statistics of these have an age in real time, so they change too.
+        let waiting = self.queues.iter().filter(|(_, queue)| queue.ready() > 0);
+        for id in Vec::from_iter(waiting.map(|(id, _)| id)) {
+            self.queues.touch(id);
+        }
         Outcome::TimeSynced(self.state.sync.offset_ms)
     }
 

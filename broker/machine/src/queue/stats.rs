@@ -19,7 +19,10 @@ impl Queue {
             bytes: self.row.bytes,
             fill: self.fill_ratio(),
             // When the oldest waiting entry began to wait, in Unix seconds, or 0 if none waits.
-            oldest: self.waiting_since.map_or(0, |since| since.0 / 1_000),
+            // Readers subtract it from real time.
+            oldest: self
+                .waiting_since
+                .map_or(0, |since| self.rules.sync.to_real(since).0 / 1_000),
         };
         if let Some(in_transit) = self.incoming() {
             state.ready += in_transit.ready;

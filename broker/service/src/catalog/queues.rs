@@ -213,8 +213,10 @@ impl CatalogApi<'_> {
     pub(crate) async fn count_partition(self, queue: &Queue) -> GroupResult<QueueCounters> {
         let query = Query::Counters(queue.id);
         let counted = self.context.read::<QueueCounters>(queue.group, query);
+        // From this format on no leader is that old, and a group's time may differ from the clock.
+        let may_be_stale = !self.context.format().has(Feature::TimeSync);
         let mut counted = match counted.await? {
-            Ok(counted) if counted.oldest_ready_age_seconds.is_some() => counted,
+            Ok(counted) if may_be_stale && counted.oldest_ready_age_seconds.is_some() => counted,
             other => return Ok(other),
         };
 

@@ -172,7 +172,12 @@ fn fix(status: &ClusterStatus, node: u64, condition: Condition) -> Option<Advice
              including any tunnel, and that no packets are lost. It then recovers by itself."
                 .into()
         }
-        C::WrongClock | C::ClockInDoubt => {
+        C::WrongClock => {
+            "Synchronize the clocks with NTP; no restart is needed. If this clock is the right \
+             one, hurry: the cluster follows the others, and messages can expire early."
+                .into()
+        }
+        C::ClockInDoubt => {
             "Synchronize the clocks with NTP; no restart is needed. Meanwhile nothing expires \
              early."
                 .into()
