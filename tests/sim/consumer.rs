@@ -45,6 +45,7 @@ impl Client {
             wait_seconds: Some(u32::try_from(below(2)).unwrap()),
             visibility_seconds: Some(1 + u32::try_from(below(4)).unwrap()),
             max_per_key: max_per_key.filter(|_| self.scene.plant.get() != Some(Plant::Portion)),
+            untried: false,
         };
 
         let asked_at = self.scene.history.tick();
@@ -165,6 +166,7 @@ impl Client {
             wait_seconds: None,
             visibility_seconds: Some(2),
             max_per_key: self.choose_max_per_key(queue),
+            untried: false,
         };
         let (asked, asked_at) = (
             receipts.iter().copied().map(Some).collect(),

@@ -70,6 +70,7 @@ impl Client {
                 wait_seconds: Some(0),
                 visibility_seconds: Some(1),
                 max_per_key: None,
+                untried: false,
             };
             let received = self
                 .service

@@ -145,6 +145,7 @@ impl Client {
             max_per_key: None,
             wait_seconds: Some(wait_seconds),
             visibility_seconds: Some(up_to(3)),
+            untried: false,
         }
     }
 

@@ -69,6 +69,7 @@ pub(crate) use entry::Entry;
 pub(crate) use incoming::{Chunk, Incoming};
 pub(crate) use lanes::OpenLane;
 pub use receivable::Receivable;
+pub(crate) use receive::Wanted;
 pub(crate) use redrive::Availability;
 pub(crate) use rules::{Conditions, Rules, Settings};
 pub(crate) use settle::DeadEntry;

@@ -479,6 +479,7 @@ impl PushQueue {
             wait_seconds: Some(WAIT_SECONDS),
             visibility_seconds: Some(posts * seconds + SETTLE_SECONDS),
             max_per_key: self.max_per_key(),
+            untried: false,
         };
 
         let service = &self.shared.service;

@@ -193,6 +193,46 @@ fn max_per_key_is_refused_for_other_kinds_before_anything_is_acked() {
 }
 
 #[test]
+fn an_untried_receive_passes_over_failed_messages_in_every_partition() {
+    let broker = Broker::start();
+    let client = broker.client();
+    for kind in ["standard", "fifo", "fair"] {
+        let config = json!({"kind": kind, "partitions": 2, "visibility_seconds": 600});
+        queue_with(&client, kind, &config);
+        let path = format!("/v1/queues/{kind}/receive");
+        let untried = |fields: Value| {
+            let mut request = fields;
+            request["untried"] = json!(true);
+            request["max"] = json!(10);
+            receive_with(&client, kind, &request)
+        };
+
+        send(&client, kind, "a1 b1 c1 d1");
+        let mut failed = Vec::new();
+        while failed.len() < 4 {
+            let messages = untried(json!({"visibility_seconds": 0}));
+            assert!(!messages.is_empty(), "{kind}: only {}", ids(&failed));
+            failed.extend(messages);
+        }
+        assert_eq!(ids(&untried(json!({}))), "");
+
+        // A repeated attempt gets its messages again, and an ack goes first.
+        send(&client, kind, "e1");
+        let named = json!({"attempt": "the-same-name"});
+        assert_eq!(ids(&untried(named.clone())), "e1");
+        let repeated = untried(named);
+        assert_eq!(ids(&repeated), "e1");
+        assert_eq!(ids(&untried(json!({"ack": [repeated[0]["receipt"]]}))), "");
+        assert_eq!(counter(&client, kind, "leased"), 0);
+        assert_eq!(counter(&client, kind, "ready"), 4);
+
+        client
+            .post(&path, &json!({"untried": true, "wait_seconds": 1}))
+            .fails(422, "conflicting_settings");
+    }
+}
+
+#[test]
 fn an_ordered_batch_stops_at_its_first_refused_event() {
     let broker = Broker::start_with_one_group();
     let client = broker.client();
@@ -377,6 +417,7 @@ fn flow_control_waits_for_the_upgrade() {
     queue_with(&client, "jobs", &json!({"kind": "fifo"}));
     for (verb, body) in [
         ("receive", json!({"max_per_key": 1})),
+        ("receive", json!({"untried": true})),
         ("nack", json!({"receipts": [], "reason": "no"})),
     ] {
         client

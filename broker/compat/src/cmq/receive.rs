@@ -63,6 +63,7 @@ async fn receive_some(call: &Call, max: u32) -> Result<Received, Fault> {
         wait_seconds: parameters.number("pollingWaitSeconds", 0, limit::WAIT_SECONDS_MAX.into())?,
         visibility_seconds: None,
         max_per_key: None,
+        untried: false,
     };
     let started = Instant::now();
     let client_closed = || call.request.closed(started);

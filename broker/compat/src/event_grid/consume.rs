@@ -66,6 +66,7 @@ pub(super) async fn receive(
         wait_seconds: Some(wait.map_or(longest, |wait| wait.min(longest))),
         visibility_seconds: None,
         max_per_key: None,
+        untried: false,
     };
 
     let started = Instant::now();

@@ -197,6 +197,7 @@ impl Receive {
             wait_seconds: self.wait_time_seconds.and_then(|wait| wait.try_into().ok()),
             visibility_seconds: self.visibility_timeout.map(visibility).transpose()?,
             max_per_key: None,
+            untried: false,
         })
     }
 }

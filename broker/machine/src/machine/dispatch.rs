@@ -4,6 +4,7 @@ use millrace_model::{Command, Fault, Outcome, PayloadRef, Refusal, Tables};
 
 use super::Machine;
 use crate::messaging::publish::BatchMode;
+use crate::queue::Wanted;
 
 impl Machine<dyn Tables> {
     /// Runs one command. `payloads` point into `body`, the body of its batch.
@@ -30,10 +31,11 @@ impl Machine<dyn Tables> {
                 return self.confirm(&tallied.confirm, &tallied.tally.values());
             }
             Command::Pull(pull) => return self.pull(&pull, payloads),
-            Command::Receive(receive) => return self.receive(&receive, None),
+            Command::Receive(receive) => return self.receive(&receive, Wanted::Next),
             Command::ReceiveAfter(ranged) => {
-                return self.receive(&ranged.receive, Some(ranged.after));
+                return self.receive(&ranged.receive, Wanted::After(ranged.after));
             }
+            Command::ReceiveUntried(untried) => return self.receive(&untried.0, Wanted::Untried),
             Command::Rewind(rewind) => return self.rewind(&rewind),
             Command::RetryNow(retry) => return self.retry_now(retry),
             Command::Settle(settle) => return self.settle(&settle),

@@ -4,14 +4,11 @@ use millrace_model::log::command::{Purge, Receive, RetryNow, Rewind, Settle};
 use millrace_model::{Fault, Outcome, Refusal, Tables};
 
 use crate::Machine;
+use crate::queue::Wanted;
 
 impl Machine<dyn Tables> {
     /// Leases ready entries. Those that turn out to have expired may become dead letters.
-    pub(crate) fn receive(
-        &mut self,
-        receive: &Receive,
-        after: Option<u64>,
-    ) -> Result<Outcome, Fault> {
+    pub(crate) fn receive(&mut self, receive: &Receive, wanted: Wanted) -> Result<Outcome, Fault> {
         let Some(queue) = self.queues.touch(receive.queue) else {
             return Ok(self.refuse_queue(receive.queue));
         };
@@ -20,7 +17,7 @@ impl Machine<dyn Tables> {
         }
 
         let at = self.state.time;
-        let (leases, mut dead_entries) = queue.receive(&mut self.tables, at, receive, after)?;
+        let (leases, mut dead_entries) = queue.receive(&mut self.tables, at, receive, wanted)?;
 
         // A lease of zero length ends at once.
         let zero_leases = leases.iter().filter(|lease| lease.visible_at <= at);

@@ -20,6 +20,7 @@ mod dormant;
 mod key_limit;
 mod prefetch;
 mod receive;
+mod untried;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -16,6 +16,17 @@ use super::{DeadEntry, Queue};
 use crate::storage::keys;
 use crate::storage::scan::damaged;
 
+/// Which of the ready entries a receive takes.
+#[derive(Clone, Copy)]
+pub(crate) enum Wanted {
+    /// Those whose turn it is.
+    Next,
+    /// Those after this sequence.
+    After(u64),
+    /// Those that were never received, unless their first attempt would be their last.
+    Untried,
+}
+
 /// The leases that one receive has collected so far.
 pub(super) struct ReceiveBatch {
     pub(super) at: Timestamp,
@@ -48,14 +59,13 @@ impl ReceiveBatch {
 }
 
 impl Queue {
-    /// Leases ready entries, within the limits of the request, the response and the queue. With
-    /// `after`, only takes entries after that sequence.
+    /// Leases ready entries, within the limits of the request, the response and the queue.
     pub(crate) fn receive(
         &mut self,
         tables: &mut dyn Tables,
         at: Timestamp,
         receive: &Receive,
-        after: Option<u64>,
+        wanted: Wanted,
     ) -> Result<(Vec<Lease>, Vec<DeadEntry>), Fault> {
         if self.rules.is_temporary {
             self.row.used_at = at;
@@ -73,6 +83,10 @@ impl Queue {
             return Ok((self.leases_of(at, receive.nonce), Vec::new()));
         }
 
+        if matches!(wanted, Wanted::Untried) && self.rules.has_one_attempt() {
+            return Ok((Vec::new(), Vec::new()));
+        }
+
         let mut batch = ReceiveBatch {
             at,
             max: max.min(self.leases_left()),
@@ -82,15 +96,22 @@ impl Queue {
             dead: Vec::new(),
         };
         if self.rules.kind.has_lanes() {
-            match after {
-                Some(after) => self.receive_lanes_after(tables, &mut batch, term, after)?,
-                None => self.receive_lanes(tables, &mut batch, term, receive)?,
+            match wanted {
+                Wanted::Next => self.receive_lanes(tables, &mut batch, term, receive)?,
+                Wanted::After(after) => {
+                    self.receive_lanes_after(tables, &mut batch, term, after)?;
+                }
+                Wanted::Untried => self.receive_lanes_untried(tables, &mut batch, term, receive)?,
             }
             return Ok((batch.leases, batch.dead));
         }
 
         // Fresh entries are never skipped: they are taken in order.
-        let from = after.map(|after| after.saturating_add(1).min(self.row.fresh));
+        let from = match wanted {
+            Wanted::Next => None,
+            Wanted::After(after) => Some(after.saturating_add(1).min(self.row.fresh)),
+            Wanted::Untried => Some(self.row.fresh),
+        };
         while batch.remaining() > 0 {
             let next = match from {
                 Some(from) => self.next_ready(tables, from)?,

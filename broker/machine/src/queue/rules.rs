@@ -119,6 +119,12 @@ impl Rules {
         self.kind == QueueKind::Fifo
     }
 
+    /// Whether an entry's first attempt is its last.
+    pub(crate) fn has_one_attempt(&self) -> bool {
+        self.dead_letter.is_some_and(|rule| rule.receives_max <= 1)
+            || self.transactions.is_some_and(|rule| rule.max_queries <= 1)
+    }
+
     pub(crate) fn dead_letters_expired(&self) -> bool {
         self.dead_letter.is_some_and(|rule| rule.takes_expired)
     }

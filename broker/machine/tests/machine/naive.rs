@@ -91,6 +91,7 @@ impl Naive {
             | Command::Transfer(_)
             | Command::SplitPart(_)
             | Command::RetryNow(_)
+            | Command::ReceiveUntried(_)
             | Command::SyncTime(_)
             | Command::Confirm(_)
             | Command::Pull(_)

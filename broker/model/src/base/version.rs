@@ -205,6 +205,8 @@ pub enum Feature {
     TermStarts,
     /// A leader names the topic that drops retained events for lack of disk space.
     TopicRelief,
+    /// A receive can pass over the entries that were received before.
+    UntriedReceives,
 }
 
 impl Feature {
@@ -221,7 +223,8 @@ impl Feature {
             | Self::Guards
             | Self::TimeSync
             | Self::TermStarts
-            | Self::TopicRelief => FormatVersion(7),
+            | Self::TopicRelief
+            | Self::UntriedReceives => FormatVersion(7),
             // This list is final since release 0.5.0.
             Self::Changes
             | Self::Health

@@ -55,7 +55,9 @@ pub use publish::{
 };
 pub use redo::{MessageLocation, Redo, RedoDetails, StartRedo, StopRedo};
 pub use redrives::{Redrive, RedriveSelected, RedriveStep, StartRedrive, StopRedrive};
-pub use settle::{Receive, ReceiveAfter, RetryNow, Rewind, Settle, SettleVerb, Settlement};
+pub use settle::{
+    Receive, ReceiveAfter, ReceiveUntried, RetryNow, Rewind, Settle, SettleVerb, Settlement,
+};
 pub use split::SplitPart;
 pub use topic_move::TakeTopic;
 pub use within::WithRemoteQueues;
@@ -168,6 +170,8 @@ pub enum Command {
         /// The bytes to drop.
         bytes: u64,
     },
+    /// Needs [`crate::Feature::UntriedReceives`].
+    ReceiveUntried(ReceiveUntried),
 }
 
 json_text::texts!(CatalogCommand, Adopt);

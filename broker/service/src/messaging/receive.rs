@@ -3,6 +3,7 @@
 mod acking;
 mod limited;
 mod partitioned;
+mod passing;
 mod pushed;
 
 use std::future::Future;
@@ -38,6 +39,8 @@ pub struct ReceiveRequest {
     pub wait_seconds: Option<u32>,
     /// The length of the leases, in seconds. Defaults to the queue's setting.
     pub visibility_seconds: Option<u32>,
+    /// Whether to pass over the messages that were received before. Such a receive does not wait.
+    pub untried: bool,
 }
 
 /// Leased messages with their events.
@@ -183,6 +186,10 @@ impl<'a> Messaging<'a> {
         self.check_receive(queue, request).await?;
         self.context.responses().check()?;
 
+        if request.untried {
+            return Box::pin(self.receive_untried(nonce, binding, queue, request)).await;
+        }
+
         let begun = Instant::now();
         let leased = self.context.locate_as(queue, binding, |catalog, queue| {
             // A long poll must not keep an old catalog alive.
@@ -202,6 +209,10 @@ impl<'a> Messaging<'a> {
 
     async fn check_receive(self, queue: &str, request: ReceiveRequest) -> Result<(), ServiceError> {
         request.check()?;
+        if request.untried {
+            self.check_untried(request)?;
+        }
+
         match request.max_per_key {
             // Boxed, to keep the future of a long poll small.
             Some(max) => Box::pin(self.check_max_per_key(queue, "/max_per_key", max)).await,

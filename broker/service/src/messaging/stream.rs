@@ -198,6 +198,7 @@ impl MessageStream {
             max_per_key: self.request.max_per_key,
             wait_seconds: Some(wait_seconds),
             visibility_seconds: Some(self.next_lease_seconds()),
+            untried: false,
         };
         let messaging = self.messaging.part();
         let binding = Binding::Id(self.id);

@@ -59,7 +59,7 @@ const ADDITIONS: &[(&str, Reach)] = &[
     ("diagnose_all", Own("it leaves out the resources that the caller may not read")),
     ("QueueConfig.paused QueueConfig.max_leased QueueConfig.max_leased_per_key", Own("they delay the deliveries of the queue, as `delay_seconds` does")),
     ("CloudEvent.deduplicationid CloudEvent.deliverat CloudEvent.expirytime CloudEvent.partitionkey CloudEvent.priority CloudEvent.routingkey CloudEvent.tags CloudEvent.traceparent CloudEvent.tracestate", Own("0.1.0 accepted these attributes without listing them")),
-    ("ReceiveBody.max_per_key NackBody.reason", Own("they narrow a receive, and describe a failure")),
+    ("ReceiveBody.max_per_key ReceiveBody.untried NackBody.reason", Own("they narrow a receive, and describe a failure")),
     ("put_link LinkConfig.direction LinkConfig.local", Needs("queue:send", "PUT", NEW, |it| inbound(it, &json!({})))),
     ("LinkConfig.remote LinkConfig.start", Needs("topic:peek", "PUT", NEW, |it| outbound(it, &json!({"start": {"sequence": 1}})))),
     ("put_link", Needs("subscription:put", "PUT", NEW, |it| outbound(it, &json!({})))),

@@ -43,6 +43,9 @@ pub(crate) struct ReceiveBody<'a> {
     #[schema(minimum = 0, maximum = 43_200)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     visibility_seconds: Option<u32>,
+    /// Passes over the messages that were received before, and does not wait. Returns nothing if
+    /// the queue allows only one attempt.
+    untried: bool,
     /// A client-chosen id for this attempt, 1 to 128 bytes. If the response is lost, retry with the
     /// same id to get the messages that were leased.
     attempt: Option<String>,
@@ -59,6 +62,7 @@ impl Default for ReceiveBody<'_> {
             max_per_key: None,
             wait_seconds: None,
             visibility_seconds: None,
+            untried: false,
             attempt: None,
             ack: None,
         }
@@ -184,6 +188,7 @@ async fn parse_and_ack(
         max_per_key: body.max_per_key,
         wait_seconds: body.wait_seconds,
         visibility_seconds: body.visibility_seconds,
+        untried: body.untried,
     };
     let attempt = body.attempt.as_deref().map(Attempt::new).transpose()?;
 

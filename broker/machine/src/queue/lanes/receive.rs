@@ -180,7 +180,7 @@ impl Queue {
 
     /// Returns the maximum entries of one turn. A lease locks a FIFO lane, so such a lane gets only
     /// one turn in a receive. A fair queue divides the receive among its lanes.
-    fn share_of_turn(&self, batch: &ReceiveBatch, receive: &Receive) -> usize {
+    pub(super) fn share_of_turn(&self, batch: &ReceiveBatch, receive: &Receive) -> usize {
         let is_crowded = self.awake_lanes() > u64::from(limit::RECEIVE_MESSAGES_MAX);
         let share = match self.rules.kind {
             QueueKind::Fifo => receive.max_per_key.map_or(usize::MAX, |max| max as usize),

@@ -1,12 +1,12 @@
 //! The commands that begin and end leases.
 
-use millrace_model::log::command::{Receive, ReceiveAfter, Settle};
+use millrace_model::log::command::{Receive, ReceiveAfter, ReceiveUntried, Settle};
 use millrace_model::{Command, QueueId};
 
 use super::Line;
 
-/// Parses `receive q1 max=2 nonce=1`. `after=3` skips the entries up to that sequence, and
-/// `per_key=1` takes one of each key.
+/// Parses `receive q1 max=2 nonce=1`. `after=3` skips the entries up to that sequence,
+/// `untried=1` those that were received before, and `per_key=1` takes one of each key.
 pub(super) fn receive(line: &Line<'_>) -> Command {
     let receive = Receive {
         queue: QueueId(line.id(0)),
@@ -17,6 +17,7 @@ pub(super) fn receive(line: &Line<'_>) -> Command {
     };
     match line.number("after") {
         Some(after) => ReceiveAfter { after, receive }.into(),
+        None if line.number("untried").is_some() => ReceiveUntried(receive).into(),
         None => receive.into(),
     }
 }

@@ -27,7 +27,7 @@ pub(super) const OPTIONS: &[&str] = &[
     "max",
     "nonce",
     "part",
-    "per_key",
+    "per_key", "untried",
     "of",
     "rate",
     "reason",

@@ -3,9 +3,9 @@
 use super::Confirm;
 use super::{
     Advance, Close, Command, CorrectEvents, Deliver, Delivered, Discard, EndTransaction, Import,
-    Migrate, Publish, Purge, Receive, ReceiveAfter, Redo, Redrive, RedriveParked, RedriveSelected,
-    RedriveStep, Replay, RetryNow, Rewind, Send, SetState, Settle, StageState, StartRedo,
-    StartRedrive, StopRedo, StopRedrive, SyncTime, TakeOver, Withhold,
+    Migrate, Publish, Purge, Receive, ReceiveAfter, ReceiveUntried, Redo, Redrive, RedriveParked,
+    RedriveSelected, RedriveStep, Replay, RetryNow, Rewind, Send, SetState, Settle, StageState,
+    StartRedo, StartRedrive, StopRedo, StopRedrive, SyncTime, TakeOver, Withhold,
 };
 use crate::Timestamp;
 use crate::base::refusal::Refusal;
@@ -53,6 +53,7 @@ paired! {
     Send => Accepted(Vec<Result<Accepted, Refusal>>),
     Receive => Received(Vec<Lease>),
     ReceiveAfter => Received(Vec<Lease>),
+    ReceiveUntried => Received(Vec<Lease>),
     Settle => Settled(Settled),
     Purge => Purged(u64),
     Close => Closed(Option<Timestamp>),

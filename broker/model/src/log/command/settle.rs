@@ -57,6 +57,11 @@ impl ReceiveAfter {
     pub const LANES_MAX: usize = 256;
 }
 
+/// A receive of entries that were never received, so that a worker can get past messages that keep
+/// failing without using up their attempts. It leases nothing where a first attempt is the last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReceiveUntried(pub Receive);
+
 /// Ends or extends leases of one queue, each on its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {

@@ -45,6 +45,7 @@ impl Messaging<'_> {
 
         // Try to do both in one commit.
         if may_lease
+            && !request.untried
             && let Some(valid) = receipts.iter().copied().collect::<Option<Vec<_>>>()
             && self.context.responses().check().is_ok()
             && let Some(queue) = self.context.known_queue(name)

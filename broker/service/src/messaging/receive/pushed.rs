@@ -1,22 +1,15 @@
 //! The receive of a pusher, which leases no more than its queue's share of the memory for pushes.
 
-use std::time::Duration;
-
 use millrace_model::Feature;
 use millrace_model::Receipt;
 use millrace_model::catalog::Queue;
-use millrace_model::log::command::{Receive, ReceiveAfter};
-use millrace_model::messaging::partition;
 use millrace_model::ports::LeasedEvent;
-use tokio::time::Instant;
 
 use super::Share;
 use super::{Leased, ReceiveRequest, Received};
 use crate::SettleAction;
-use crate::context::commit::GroupResult;
 use crate::limits::memory::response_bytes;
 use crate::limits::memory::shares::Holder;
-use crate::messaging::attempt::to_unread_messages;
 use crate::{Messaging, ServiceError};
 
 impl Messaging<'_> {
@@ -132,47 +125,6 @@ impl Messaging<'_> {
                 }
             });
         leased.await
-    }
-
-    /// Leases messages with a sequence larger than `after`, from the first partition that has any.
-    /// `wait` bounds the wait for the queue's `max_received_per_second`.
-    async fn lease_after(
-        self,
-        queue: &Queue,
-        receive: Receive,
-        after: u64,
-        wait: Duration,
-    ) -> GroupResult<Leased> {
-        let until = Instant::now() + wait;
-        let reservation = self.state.rates.reserve(queue, receive.max, until).await;
-        let max = reservation.count;
-
-        let mut leases = Ok(Vec::new());
-        for index in queue.partition_with(after).partitioning.index..queue.partition_count() {
-            let partition = queue.partition(index);
-            let after = after.max(partition::first_sequence(index) - 1);
-            let receive = Receive {
-                queue: partition.id,
-                max,
-                ..receive
-            };
-            leases = match self
-                .context
-                .commit_bare(partition.group, ReceiveAfter { after, receive })
-                .await
-            {
-                Err(_) if index > 0 => continue,
-                leased => leased?,
-            };
-            if !leases.as_ref().is_ok_and(Vec::is_empty) {
-                break;
-            }
-        }
-
-        Ok(leases.map(|leases| {
-            reservation.spend(leases.len());
-            self.leased(queue, to_unread_messages(leases))
-        }))
     }
 }
 
