@@ -90,6 +90,11 @@ class Scene:
         if self.language in self.WITHOUT_PRODUCER:
             raise Skipped("needs a background producer")
 
+    def need_untried_receives(self) -> None:
+        schemas = self.broker.call("GET", "/openapi.json")["components"]["schemas"]
+        if "untried" not in schemas["ReceiveBody"]["properties"]:
+            raise Skipped("needs a broker with `untried`")
+
     def queue(self, name: str = "", **config: Any) -> str:
         name = name or f"q-{uuid.uuid4().hex[:12]}"
         self.broker.call("PUT", f"/v1/queues/{name}", config)
@@ -112,8 +117,10 @@ class Scene:
         """Sends events past the proxy. The key of each is the first letter of its id."""
         base = {"specversion": "1.0", "source": "/runner", "type": "test"}
         events = [{**base, "id": it, "partitionkey": it[0], "deduplicationid": it} for it in ids]
-        results = self.broker.call("POST", f"/v1/queues/{queue}/messages", events)["messages"]
-        assert all("sequence" in it for it in results), results
+        for start in range(0, len(events), 1000):
+            batch = events[start : start + 1000]
+            results = self.broker.call("POST", f"/v1/queues/{queue}/messages", batch)["messages"]
+            assert all("sequence" in it for it in results), results
 
     def take(self, queue: str, wait: int = 0) -> list[dict[str, Any]]:
         """Receives past the proxy."""

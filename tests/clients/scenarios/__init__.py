@@ -7,6 +7,7 @@ from . import (
     consuming,
     handlers,
     leases,
+    narrowing,
     older,
     package,
     payloads,
@@ -14,8 +15,10 @@ from . import (
     production,
     reporting,
     requesting,
+    slowing,
 )
 
 # The order in which they start: the longest first.
-_LONG = (cluster, package, handlers, leases, producing, consuming, batches, older, connecting)
-MODULES = [it.__name__ for it in (*_LONG, production, requesting, reporting, payloads)]
+_LONG = (slowing, cluster, package, handlers, leases, producing, consuming, narrowing, batches)
+_SHORT = (older, connecting, production, requesting, reporting, payloads)
+MODULES = [it.__name__ for it in (*_LONG, *_SHORT)]

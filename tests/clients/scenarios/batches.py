@@ -69,7 +69,7 @@ def each_message_of_a_batch_can_have_its_own_verdict(scene: Scene):
         dead, client = scene.queue(), scene.client()
         queue = scene.queue(retry_seconds=[600], dead_letter={"queue": dead, "max_receives": 5})
         scene.fill(queue, "a1", "a2", "a3", "a4")
-        worker = scene.work_batches(client, queue, batch_max=4, batch_wait=600)
+        worker = scene.work_batches(client, queue, batch_max=4, batch_wait=600, narrow=False)
         call = client.call(1)
         steps = [settle(call, "nack", "a2"), settle(call, "reject", "a3", reason="a bad row")]
         call.finish(outcome, reason="the commit failed", steps=steps)
@@ -85,7 +85,9 @@ def a_failed_send_that_a_batch_handler_ignores_fails_its_messages(scene: Scene):
     (queue, dead), client = scene.queue_with_dead_letters("standard", 1), scene.client()
     scene.fill(queue, "a1", "a2")
     scene.work_batches(client, queue, batch_max=2, batch_wait=600)
-    client.call(1).finish(steps=[send({"topic": "missing"}, "b1")])
+    for number, ids in enumerate([["a1", "a2"], ["a1"], ["a2"]], 1):
+        equal(client.call(number).ids, ids)
+        client.call(number).finish(steps=[send({"topic": "missing"}, "b1")])
     eventually("the dead letters", lambda: sorted(scene.ids(dead)) == ["a1", "a2"])
 
 

@@ -10,10 +10,9 @@ from harness.scene import Scene, Skipped, equal, scenario
 from harness.waiting import eventually
 
 from .consuming import next_attempts, wait_for_long_poll
-from .reporting import status, wait_for_log
+from .reporting import status
 
 ORDER_WARNING = "is a FIFO queue"
-SLOWED = "slowing down"
 MAINTENANCE = {"content-type": "text/plain"}
 
 
@@ -227,56 +226,6 @@ def a_paused_worker_finishes_its_calls_and_costs_no_attempts(scene: Scene):
     resumed.finish()
     stop(client, worker)
     equal(scene.ids(queue), [])
-
-
-@scenario
-def a_worker_slows_down_while_every_call_fails(scene: Scene):
-    queue, client = scene.queue(retry_seconds=[600]), scene.client()
-    scene.fill(queue, *(f"a{number}" for number in range(80)))
-    client.on_call = lambda call: call.finish("fail", reason="the database is away")
-    scene.work(client, queue, concurrency=4)
-
-    # The pauses double from 50 ms to 2 s, less up to half.
-    wait_for_log(client, SLOWED)
-    began, calls_before = time.monotonic(), len(client.calls)
-    client.call(calls_before + 14)
-    assert time.monotonic() - began > 3, "it did not slow down"
-    equal(scene.proxy.requests("receive")[-1].json["max"], 1)
-
-    receives = len(scene.proxy.requests("receive"))
-    client.on_call = Call.finish
-    client.call(80)
-    assert any(it.json["max"] > 1 for it in scene.proxy.requests("receive")[receives:])
-    equal(client.log().count(SLOWED), 1)
-
-
-@scenario
-def bad_messages_that_keep_returning_hardly_slow_a_worker(scene: Scene):
-    """With long pauses, these calls would outlast the patience of the suite."""
-    queue, client = scene.queue(retry_seconds=[0]), scene.client()
-    scene.fill(queue, *(f"a{number}" for number in range(12)))
-    client.on_call = lambda call: call.finish("fail" if call.id[0] == "a" else "ack", reason="bad")
-    scene.work(client, queue, concurrency=4)
-
-    wait_for_log(client, SLOWED)
-    began, calls_before = time.monotonic(), len(client.calls)
-    client.call(calls_before + 130)
-    assert time.monotonic() - began > 10, "it did not slow down"
-    scene.fill(queue, "b1")
-    client.until("the good message", lambda: any(call.id == "b1" for call in client.calls))
-
-
-@scenario
-def retries_and_rejects_do_not_slow_a_worker_and_are_counted(scene: Scene):
-    queue, client = scene.queue(retry_seconds=[600]), scene.client()
-    outcomes = {"a": "ack", "b": "retry", "c": "reject", "d": "fail"}
-    amounts = {"a": 3, "b": 20, "c": 15, "d": 2}
-    scene.fill(queue, *(f"{key}{number}" for key in amounts for number in range(amounts[key])))
-    client.on_call = lambda call: call.finish(outcomes[call.id[0]], reason="because")
-
-    scene.work(client, queue, until_empty=True).ok()
-    equal(counts(client), (3, 22, 15))
-    assert SLOWED not in client.log()
 
 
 @scenario

@@ -17,6 +17,7 @@ import threading
 import time
 import unittest
 from concurrent.futures import BrokenExecutor, ProcessPoolExecutor, ThreadPoolExecutor
+from concurrent.futures import TimeoutError as FutureTimeout
 from contextlib import closing
 from pathlib import Path
 
@@ -105,6 +106,33 @@ class Handlers(WithQueue, unittest.TestCase):
                 self.assertIsInstance(self.errors.pop(), millrace.NotFound)
         for handler in (catches, adds_a_callback):
             self.assertEqual(self.handle_one(handler), ACKED, handler)
+
+    def test_a_wait_that_timed_out_counts_as_a_look(self):
+        name = f"{self.queue.name}-full"
+        self.client.request("PUT", f"/v1/queues/{name}", {"max_entries": 1}).result()
+        self.client.queue(name).send("first").result()
+        other = millrace.Client(timeout=10 * PATIENCE)
+        self.addCleanup(other.close, 0)
+        sends = []
+
+        def send():
+            sends.append(other.queue(name).send(1))
+            return sends[-1]
+
+        def takes_the_result(_):
+            self.assertRaises(FutureTimeout, send().result, 0.1)
+
+        async def awaits(_):
+            with self.assertRaises(asyncio.TimeoutError):
+                await asyncio.wait_for(send(), 0.1)
+
+        async def acks_itself(message):
+            await awaits(message)
+            await self.queue.ack(message)
+
+        for handler in (takes_the_result, awaits, acks_itself):
+            self.assertEqual(self.handle_one(handler), ACKED, handler)
+        self.assertEqual([send.done() for send in sends], [False] * 3)
 
     def test_a_verdict_from_another_thread_stands(self):
         def handle(message):
@@ -204,7 +232,10 @@ class Handlers(WithQueue, unittest.TestCase):
             self.queue.send(name)
         self.client.flush()
         self.queue.work_batch(
-            handle, until_empty=True, on_error=lambda _, message: failed.append(message.data)
+            handle,
+            narrow=False,
+            until_empty=True,
+            on_error=lambda _, message: failed.append(message.data),
         ).run()
         self.assertEqual(failed, ["a", "c"])
 

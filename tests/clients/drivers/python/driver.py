@@ -73,7 +73,7 @@ def handle(source: millrace.Queue, given: millrace.Message | list[millrace.Messa
 
     for step in order.get("steps", []):
         take_step(source, **step)
-    if error := error_for(order):
+    if error := error_for(order, given if isinstance(given, list) else [given]):
         raise wrapped(error) if order.get("wrapped") else error
 
 
@@ -86,14 +86,15 @@ def take_step(source: millrace.Queue, op: str, look: bool = False, **fields: Any
         publish(**fields)
 
 
-def error_for(order: dict[str, Any]) -> Exception | None:
+def error_for(order: dict[str, Any], messages: list[millrace.Message]) -> Exception | None:
     match order["outcome"]:
         case "fail":
             return RuntimeError(order["reason"])
         case "retry":
             return millrace.Retry(order.get("reason"), seconds=order.get("delay"))
         case "reject":
-            return millrace.Reject(order.get("reason"))
+            named = next((it for it in messages if it.id == order.get("names")), None)
+            return millrace.Reject(order.get("reason"), message=named)
     return None
 
 

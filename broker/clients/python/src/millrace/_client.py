@@ -5,6 +5,7 @@ import os
 import re
 import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, overload
 from urllib.parse import quote, unquote, urlencode
@@ -318,19 +319,19 @@ class Queue(_Destination):
         on_error: ErrorHook | None = None,
         until_empty: bool = False,
         unordered: bool = False,
+        slow_down: bool = True,
     ) -> Worker:
         """A worker that acks a message if `handler` returns, and nacks it if that raises.
 
-        The ack waits for the handler's sends, and a failure that it has not looked at is its error.
         For a FIFO queue set `ordered`, or `unordered` if you need no order. `lease` replaces the
         queue's `visibility_seconds`, and is extended while a handler runs. A handler is cancelled
         after `handler_timeout`, and `grace` after a stop. `on_error(error, message)` takes the
         handler's errors instead of the log. With `until_empty`, the worker runs until no message
-        is ready.
+        is ready. While every call fails it slows down, unless `slow_down` is false.
         """
         callbacks = Callbacks(handler, takes_batches=False, on_error=on_error)
         options = Options(
-            concurrency, ordered, unordered, lease, handler_timeout, grace, until_empty
+            concurrency, ordered, unordered, lease, handler_timeout, grace, until_empty, slow_down
         )
         return Worker(self._client._sessions, self.name, self._path, callbacks, options)
 
@@ -349,12 +350,15 @@ class Queue(_Destination):
         on_error: ErrorHook | None = None,
         until_empty: bool = False,
         unordered: bool = False,
+        slow_down: bool = True,
+        narrow: bool = True,
     ) -> Worker:
         """Like `work`, but `handler` takes a list of up to `max` messages.
 
-        A batch starts when it is full, or `wait` seconds after its first message has arrived. The
-        handler's outcome applies to the messages that it has not settled itself. The batches of a
-        FIFO queue keep its order, unless you set `unordered`.
+        A batch starts when it is full, or `wait` seconds after its first message has arrived. After
+        an error or a `Reject`, the handler gets the unsettled messages again in smaller groups,
+        until the bad ones are alone. With `narrow=False` they all share that outcome. The batches
+        of a FIFO queue keep its order, unless you set `unordered`.
         """
         wait = to_seconds(wait)
         if not (isinstance(max, int) and 1 <= max <= 1000):
@@ -364,8 +368,9 @@ class Queue(_Destination):
 
         callbacks = Callbacks(handler, takes_batches=True, on_error=on_error)
         options = Options(
-            concurrency, ordered, unordered, lease, handler_timeout, grace, until_empty, max, wait
+            concurrency, ordered, unordered, lease, handler_timeout, grace, until_empty, slow_down
         )
+        options = replace(options, batch_max=max, batch_wait=wait, narrow=narrow)
         return Worker(self._client._sessions, self.name, self._path, callbacks, options)
 
     @checks_options

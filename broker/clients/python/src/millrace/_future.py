@@ -32,15 +32,17 @@ class Future(concurrent.futures.Future[T]):
         self._unclaimed: Callable[[T], None] | None = None
         # Whether the application has taken the outcome, or will get it in a callback.
         self._is_observed = False
+        # Whether a wait for it has timed out. The handler that began it then no longer owns it.
+        self._is_given_up = False
         self._awaiting_task: asyncio.Task[Any] | None = None
 
     def __await__(self) -> Generator[Any, None, T]:
-        was_observed = self._is_observed
         self._awaiting_task = asyncio.current_task()
         try:
             result = yield from asyncio.wrap_future(self).__await__()
         except asyncio.CancelledError:
-            self._is_observed = was_observed
+            # This is how asyncio ends a wait that has timed out.
+            self._is_given_up = True
             # The result may have arrived too late for the task that waited for it.
             if self._unclaimed and not self.cancel() and not self.exception():
                 self._unclaimed(self.result())
@@ -71,7 +73,11 @@ class Future(concurrent.futures.Future[T]):
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         if not self._outcomes:
-            self._wait(timeout)
+            try:
+                self._wait(timeout)
+            except concurrent.futures.TimeoutError:
+                self._is_given_up = True
+                raise
         if self._outcomes[0] is _CANCELLED:
             raise concurrent.futures.CancelledError
         self._is_observed = True

@@ -47,6 +47,8 @@ class Callbacks:
 @dataclass(slots=True)
 class _Invocation:
     messages: Sequence[Message]
+    # The messages that an error would fail. None if it would narrow the batch down instead.
+    at_stake: Sequence[Message] | None
     scope: Scope
     span: Processing
     report: Callable[[Outcome], None]
@@ -81,11 +83,15 @@ class Handlers:
         self._tasks: dict[Message, asyncio.Task[None]] = {}
 
     def start(
-        self, messages: Sequence[Message], running: int, report: Callable[[Outcome], None]
+        self,
+        messages: Sequence[Message],
+        at_stake: Sequence[Message] | None,
+        running: int,
+        report: Callable[[Outcome], None],
     ) -> None:
         """Calls the handler, and then `report` on any thread. `running` includes this call."""
         span = Processing(self._queue_name, messages, is_batch=self._callbacks.takes_batches)
-        invocation = _Invocation(messages, Scope(self._client), span, report)
+        invocation = _Invocation(messages, at_stake, Scope(self._client), span, report)
         context = self._context.copy()
         context.run(invocation.scope.enter)
 
@@ -187,7 +193,9 @@ class Handlers:
             return outcome
 
         settled = invocation.scope.settled
-        failed = [message for message in messages if message.receipt not in settled]
+        failed = [it for it in invocation.at_stake or messages if it.receipt not in settled]
+        if failed and invocation.at_stake is None:
+            return outcome
         if not self._callbacks.on_error:
             self._log("the handler", (failed or messages)[0], error)
             return outcome

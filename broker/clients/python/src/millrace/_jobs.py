@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._events import Message
+from ._narrowing import Narrowing
 
 # The route that settles a message, and the fields of its request.
 Verdict = tuple[str, dict[str, Any]]
@@ -34,6 +35,10 @@ class Job:
     # Whether the message is delivered again: it was nacked or released, or has lost its lease.
     comes_back: bool = False
 
+    @property
+    def is_held(self) -> bool:
+        return self.message.receipt in self.call.held
+
 
 class Stage(enum.Enum):
     FILLING = "it is a batch that takes further messages"
@@ -44,13 +49,19 @@ class Stage(enum.Enum):
 
 @dataclass(eq=False, slots=True)
 class Call:
-    """One call of the handler. It occupies a slot until it has ended and its leases are over."""
+    """One call of the handler, and those that narrow it down.
+
+    It occupies a slot until it has ended and its leases are over.
+    """
 
     stage: Stage
     # The end of a batch's wait, and then when the handler started.
     since: float
     # All its messages, in the order of their arrival.
     jobs: list[Job] = field(default_factory=list)
+    # Set once the batch is narrowed down, with the messages that the handler has now.
+    narrowing: Narrowing | None = None
+    part: list[Job] | None = None
     # The messages without a verdict, by their receipts.
     held: dict[str, Job] = field(default_factory=dict)
     # The messages whose verdict the broker has not confirmed.
@@ -91,8 +102,11 @@ class Call:
             self.held[message.receipt] = job
         self.renewed = min(self.renewed, leased_at)
 
+    def running(self) -> list[Job]:
+        return self.part or self.jobs
+
     def messages(self) -> list[Message]:
-        return [job.message for job in self.jobs]
+        return [job.message for job in self.running()]
 
     def leased(self) -> list[Job]:
         return [*self.held.values(), *self.settling]

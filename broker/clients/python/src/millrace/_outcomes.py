@@ -16,6 +16,8 @@ class Outcome:
     is_failure: bool = False
     # The error that ends the worker.
     fatal: BaseException | None = None
+    # The receipt of the message that a rejection names.
+    named: str | None = None
 
 
 SUCCESS = Outcome(ACK)
@@ -43,7 +45,8 @@ def outcome_of(error: BaseException) -> Outcome:
         if isinstance(verdict, Retry):
             fields = {"delay_seconds": verdict.seconds, "reason": cut(verdict.reason)}
             return Outcome(("nack", fields))
-    return Outcome(("reject", {"reason": cut(verdicts[0].reason)}))
+    named = getattr(verdicts[0], "_receipt", None)
+    return Outcome(("reject", {"reason": cut(verdicts[0].reason)}), named=named)
 
 
 def describe(error: BaseException) -> str:

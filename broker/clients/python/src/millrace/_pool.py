@@ -12,6 +12,7 @@ from ._events import Message
 from ._future import Future
 from ._handlers import Handlers
 from ._jobs import RELEASE, Call, Job, Stage, Verdict
+from ._judge import Judge
 from ._leases import Leases
 from ._log import log, warn
 from ._loop import monotonic, wait_for
@@ -19,13 +20,12 @@ from ._outcomes import Outcome
 from ._receiver import Activity, Receiver
 from ._runtime import Runtime
 from ._settler import Settler
+from ._slowdown import Slowdown
 from ._tasks import Tasks
 from ._transport import Transport
 
 # How long the message of a cancelled handler stays leased, so that the handler can return first.
 WIND_DOWN_SECONDS = 5
-# After so many failed messages in a row, the fault is more likely the handler's than theirs.
-SLOWING_FAILURES = 10
 
 
 @dataclass(frozen=True)
@@ -37,9 +37,11 @@ class Options:
     handler_timeout: float
     grace: float
     until_empty: bool
+    slow_down: bool
     # None if the handler takes single messages.
     batch_max: int | None = None
     batch_wait: float = 0
+    narrow: bool = False
 
     def __post_init__(self) -> None:
         if not (isinstance(self.concurrency, int) and 1 <= self.concurrency <= 1000):
@@ -70,15 +72,16 @@ class Pool:
         timeout = min(transport.settings.request_timeout, options.lease / 6)
         self.leases = Leases(transport, path, timeout)
         self.settler = Settler(self.leases, self.tasks, options.lease, self.calls, self._lose)
+        self.slowdown = Slowdown(path, is_enabled=options.slow_down)
         self._receiver = Receiver(self, transport)
+        self._judge = Judge(
+            path, self.settler, self.slowdown, self._receiver, narrows=options.narrow
+        )
         self._runtime = runtime
         self._path = path
         self._handlers = calls
         # With the broker away, a stop waits no longer than a lease lasts.
         self._patience = min(options.lease, transport.settings.timeout)
-        self._failures_in_a_row = 0
-        # Whether the latest failed call had no message on its first attempt.
-        self.has_failed_retry = False
         self._grace_ends: float | None = None
         self._error: BaseException | None = None
 
@@ -93,10 +96,6 @@ class Pool:
     def is_stopping(self) -> bool:
         return self._grace_ends is not None
 
-    @property
-    def is_slowed(self) -> bool:
-        return self._failures_in_a_row >= SLOWING_FAILURES
-
     def stop(self, grace: float | None = None) -> None:
         ends = monotonic() + (self.options.grace if grace is None else grace)
         self._grace_ends = min(ends, self._grace_ends or math.inf)
@@ -109,15 +108,13 @@ class Pool:
         self._receiver.wake.set()
 
     def room(self) -> int:
-        """How many messages the next receive may ask for."""
+        """How many more messages the worker can take."""
         batch_max = self.options.batch_max
         batch = self._open_batch()
         if batch_max and batch:
-            room = batch_max - len(batch.jobs)
-        else:
-            free_slots = self.options.concurrency - sum(call.has_slot for call in self.calls)
-            room = batch_max if batch_max and free_slots > 0 else free_slots
-        return min(room, 1) if self.is_slowed else room
+            return batch_max - len(batch.jobs)
+        free_slots = self.options.concurrency - sum(call.has_slot for call in self.calls)
+        return batch_max if batch_max and free_slots > 0 else free_slots
 
     def batch_wait_left(self) -> float:
         """The seconds until the open batch starts. Infinite if there is none."""
@@ -148,7 +145,7 @@ class Pool:
             self.close_batch()
             batch = self._add_call(Stage.FILLING, monotonic() + self.options.batch_wait)
         batch.add(messages, leased_at)
-        if len(batch.jobs) >= batch_max or self.is_slowed or not self.batch_wait_left():
+        if len(batch.jobs) >= batch_max or self.slowdown.is_on or not self.batch_wait_left():
             self.close_batch()
 
     def hand_over(self, verb: str, receipts: Collection[str], request: Future[None]) -> None:
@@ -263,7 +260,7 @@ class Pool:
         time_ends = call.since + self.options.handler_timeout
         if self.is_stopping or self.is_paused or now >= time_ends:
             call.stage = Stage.ENDED
-            self._settle(call, RELEASE)
+            self._judge.settle(call, RELEASE)
             return math.inf
         if call.stage is Stage.FILLING and now >= call.since:
             call.stage = Stage.WAITING
@@ -284,7 +281,7 @@ class Pool:
 
     def _review_running(self, call: Call, now: float) -> float:
         if call.parting and now >= call.parting[1]:
-            self._settle(call, call.parting[0])
+            self._judge.settle(call, call.parting[0])
             call.parting = None
         if call.is_cancelled:
             return call.parting[1] if call.parting else math.inf
@@ -294,7 +291,7 @@ class Pool:
         if now >= time_ends:
             reason = f"the handler timed out after {self.options.handler_timeout:g} s"
             warn(f"cancelling a handler of {self._path}", reason)
-            self._count_failure(call)
+            self.slowdown.count_failure(call.running())
             self._cancel(call, ("nack", {"reason": reason}))
         elif now >= grace_ends:
             self._cancel(call, RELEASE)
@@ -316,7 +313,7 @@ class Pool:
 
         if call.stage is not Stage.RUNNING:
             call.stage = Stage.ENDED
-            self._settle(call, RELEASE)
+            self._judge.settle(call, RELEASE)
         elif not call.is_cancelled:
             self._cancel(call, RELEASE)
         if not call.held:
@@ -341,14 +338,17 @@ class Pool:
             if is_ordered and not busy_keys.isdisjoint(call.keys()):
                 continue
 
-            call.stage = Stage.RUNNING
-            call.since = now
             running.append(call)
             if is_ordered:
                 busy_keys |= _blocked_keys(call)
-            report = functools.partial(self._runtime.call, self._finish, call)
-            self._handlers.start(call.messages(), len(running), report)
+            self._start(call, len(running))
         return now + self.options.handler_timeout
+
+    def _start(self, call: Call, running: int) -> None:
+        call.stage = Stage.RUNNING
+        call.since = monotonic()
+        report = functools.partial(self._runtime.call, self._finish, call)
+        self._handlers.start(call.messages(), self._judge.at_stake(call), running, report)
 
     def _finish(self, call: Call, outcome: Outcome) -> None:
         call.stage = Stage.ENDED
@@ -358,38 +358,20 @@ class Pool:
 
         # A cancelled handler that returns has not necessarily done its work.
         if call.is_cancelled:
-            self._settle(call, call.parting[0] if call.parting else RELEASE)
+            self._judge.settle(call, call.parting[0] if call.parting else RELEASE)
             return
 
-        self._settle(call, outcome.verdict)
-        if outcome.is_failure:
-            self._count_failure(call)
-        else:
-            self._count_success()
+        self._judge.apply(call, outcome)
+        if not (call.narrowing and call.held):
+            return
+        if self.is_stopping or self.is_paused:
+            self._judge.settle(call, RELEASE)
+            return
 
-    def _settle(self, call: Call, verdict: Verdict) -> None:
-        """Gives the verdict to the messages that have none, unless one would overtake another."""
-        returning_keys: set[str | None] = set()
-        for job in call.jobs:
-            key = job.message.key
-            if job.message.receipt in call.held:
-                self.settler.settle(job, RELEASE if key in returning_keys else verdict)
-            if job.comes_back and self._receiver.is_ordered:
-                returning_keys.add(key)
-
-    def _count_failure(self, call: Call) -> None:
-        was_slowed = self.is_slowed
-        self._failures_in_a_row += len(call.jobs)
-        self.has_failed_retry = all(job.message.receive_count > 1 for job in call.jobs)
-        if self.is_slowed and not was_slowed:
-            cause = f"the calls of {self._failures_in_a_row} messages in a row have failed"
-            warn(f"the worker of {self._path} is slowing down", cause)
-
-    def _count_success(self) -> None:
-        if self.is_slowed:
-            log(f"the handler of {self._path} works again", logging.INFO)
-            self._receiver.wake.set()
-        self._failures_in_a_row = 0
+        is_ordered = self._receiver.is_ordered
+        call.part = call.narrowing.next_part(call.held.values(), is_ordered=is_ordered)
+        # The thread of the call that has just ended is free.
+        self._start(call, 0)
 
 
 def _blocked_keys(running: Call) -> set[str | None]:

@@ -21,8 +21,6 @@ POLL_SECONDS_MAX = 20
 POLL_INTERVAL_MIN = 0.5
 # Between two receives in the last second of a batch's wait, which is too short for a long poll.
 FILL_INTERVAL = 0.1
-# A retry that fails again may be a bad message, which must not hold up the good ones behind it.
-RETRY_PAUSE_LEVEL = 3
 
 
 class Activity(enum.Enum):
@@ -51,7 +49,10 @@ class Receiver:
         self._attempt = str(uuid.uuid4())
         self._may_hold_leases = False
         self._failures = 0
-        self._slowed_receives = 0
+        # Whether the next receive passes the failing messages, and whether the last such one
+        # found nothing.
+        self._is_untried = False
+        self._has_found_no_untried = False
         self._has_warned_of_backlog = False
         self._has_warned_of_order = False
 
@@ -82,6 +83,7 @@ class Receiver:
     async def _await_turn(self) -> bool:
         """Waits for what holds a receive back. Returns whether one can be sent now."""
         pool = self._pool
+        self._is_untried = False
         # A pause still asks for what a lost receive has leased, in order to release it.
         if pool.is_paused and not self._may_hold_leases:
             self._leave_acks(Activity.RESTING)
@@ -90,15 +92,18 @@ class Receiver:
         if pool.room() <= 0:
             await wait_for(self.wake)
             return False
-        if not pool.is_slowed:
-            self._slowed_receives = 0
+        if not pool.slowdown.is_on:
+            self._has_found_no_untried = False
             return True
 
-        self._slowed_receives += 1
-        level = self._slowed_receives
-        if pool.has_failed_retry:
-            level = min(level, RETRY_PAUSE_LEVEL)
-        await self._rest(Activity.RESTING, backoff(level))
+        # A slowed worker takes all untried messages, and between them one other after each pause.
+        is_passing = pool.slowdown.wants_untried and self._transport.supports("untried")
+        if is_passing and not self._has_found_no_untried:
+            self._is_untried = True
+            return True
+
+        self._has_found_no_untried = False
+        await self._rest(Activity.RESTING, pool.slowdown.next_pause(is_passing=is_passing))
         self.activity = Activity.READY
         return not (pool.is_stopping or pool.is_paused)
 
@@ -107,7 +112,9 @@ class Receiver:
         pool = self._pool
         held_messages = bool(pool.calls)
         try:
-            if await self._receive():
+            count = await self._receive()
+            if count or self._is_untried:
+                self._has_found_no_untried = not count
                 self._failures = 0
                 return
             may_end = self._options.until_empty and not (held_messages or pool.is_stopping)
@@ -180,6 +187,9 @@ class Receiver:
             pool.settler.repeat_acks(acks)
             if "attempt" in fields and (error._in_doubt or error.status == 503):
                 self._may_hold_leases = True
+            if "untried" in fields and self._transport.drop_if_unsupported("untried", error):
+                log(f"{self._path}: this broker cannot let good messages pass failing ones")
+                return 0
             if "max_per_key" in fields and self._drops_order(error):
                 self.activity = Activity.READY
                 return await self._receive()
@@ -200,7 +210,10 @@ class Receiver:
         """The fields of the next receive, without its acks."""
         pool = self._pool
         options = self._options
-        fields: dict[str, Any] = {"max": max(pool.room(), 1), "visibility_seconds": options.lease}
+        room = 1 if pool.slowdown.is_on and not self._is_untried else max(pool.room(), 1)
+        fields: dict[str, Any] = {"max": room, "visibility_seconds": options.lease}
+        if self._is_untried:
+            fields["untried"] = True
         if self.is_ordered and self._transport.supports("max_per_key"):
             fields["max_per_key"] = options.batch_max or 1
         elif self.is_ordered and not options.batch_max:
@@ -208,7 +221,8 @@ class Receiver:
 
         # Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
         wait = 0
-        if not (pool.settler.has_acks or pool.is_stopping or options.until_empty):
+        is_prompt = options.until_empty or self._is_untried
+        if not (pool.settler.has_acks or pool.is_stopping or is_prompt):
             wait = int(min(options.lease / 3, POLL_SECONDS_MAX, pool.batch_wait_left()))
         fields["wait_seconds"] = wait
 

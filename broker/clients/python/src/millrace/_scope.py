@@ -70,7 +70,7 @@ class Scope:
 
     def sends(self) -> list[Future[Any]]:
         """The calls that have failed or may still fail the handler."""
-        return [future for future, can_fail in self._calls.copy().items() if can_fail]
+        return [future for future, can_fail in self._owned().items() if can_fail]
 
     def excused_sends(self) -> set[Future[Any]]:
         """The sends that have ended without a failure that the handler has ignored."""
@@ -80,7 +80,11 @@ class Scope:
         return [send for send in self.sends() if send not in excused]
 
     def _unfinished(self) -> list[Future[Any]]:
-        return [future for future in self._calls.copy() if not future.done()]
+        return [future for future in self._owned() if not future.done()]
+
+    def _owned(self) -> dict[Future[Any], bool]:
+        calls = self._calls.copy().items()
+        return {future: can_fail for future, can_fail in calls if not future._is_given_up}
 
 
 _current: contextvars.ContextVar[Scope | None] = contextvars.ContextVar("millrace", default=None)

@@ -4,6 +4,7 @@ import functools
 import math
 from datetime import timedelta
 
+from ._events import Message
 from ._log import log
 from ._options import checks_options, to_seconds
 
@@ -30,10 +31,18 @@ class Retry(Exception):
 
 
 class Reject(Exception):
-    """Raise this in a handler to dead-letter the message, or delete it if its queue cannot."""
+    """Raise this in a handler to dead-letter the message, or delete it if its queue cannot.
 
-    def __init__(self, reason: str | None = None) -> None:
+    In a batch handler, `message` names the bad one. Without it, the batch is narrowed down.
+    """
+
+    def __init__(self, reason: str | None = None, *, message: Message | None = None) -> None:
+        if not isinstance(message, Message | None):
+            raise TypeError("message must be one of the messages that the handler got")
+
         super().__init__(reason)
+        # Unlike a message, its receipt can be pickled by a process pool.
+        self._receipt = message.receipt if message else None
         self.reason = None if reason is None else str(reason)
 
 
