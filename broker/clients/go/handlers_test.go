@@ -50,6 +50,58 @@ func TestAFailureThatWasTakenOrHasAnUnrelatedContextIsAcked(t *testing.T) {
 	same(t, worker.Counts(), millrace.Counts{Acks: 1})
 }
 
+func TestAHandlerNeitherAwaitsNorFailsWithASendWhoseWaitTimedOut(t *testing.T) {
+	for _, style := range []string{"Publish", "Wait", "own ack", "late failure"} {
+		t.Run(style, func(t *testing.T) { giveUpOnASend(t, style) })
+	}
+}
+
+func giveUpOnASend(t *testing.T, style string) {
+	client, queue := realQueue(t, millrace.Event{})
+	mayRefuse, refuse := context.WithCancel(background)
+	output := connect(t, millrace.Config{
+		URLs: fakeBroker(t, func(w http.ResponseWriter, _ *http.Request) {
+			<-mayRefuse.Done()
+			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprint(w, `{"code": "topic_not_found"}`)
+		}),
+	})
+	defer client.Close(background) // Before the other client looks for goroutines that are left.
+	defer refuse()
+
+	send := output.Topic("any").Publish
+	if style != "Publish" {
+		send = func(ctx context.Context, event millrace.Event) (millrace.Accepted, error) {
+			pending, err := output.Topic("any").PublishAsync(ctx, event)
+			if err != nil {
+				return millrace.Accepted{}, err
+			}
+			return pending.Wait(ctx)
+		}
+	}
+	handle := func(ctx context.Context, message *millrace.Message) error {
+		limited, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+		defer cancel()
+		if _, err := send(limited, millrace.Event{}); !errors.Is(err, millrace.ErrOutcomeUnknown) {
+			t.Error(err)
+		}
+
+		switch style {
+		case "own ack":
+			return queue.Ack(ctx, message.Receipt)
+		case "late failure":
+			refuse()
+			_, _ = output.FlushWithReport(ctx)
+		}
+		return nil
+	}
+
+	options := millrace.WorkerOptions{UntilEmpty: true, HandlerTimeout: 30 * time.Second}
+	worker := queue.Worker(handle, options)
+	must(t, worker.Run(background))
+	same(t, worker.Counts(), millrace.Counts{Acks: 1})
+}
+
 func TestAnAckWithAnyContextWaitsForTheSendsOfItsHandler(t *testing.T) {
 	client, queue := realQueue(t, millrace.Event{})
 	handle := func(ctx context.Context, message *millrace.Message) error {

@@ -50,12 +50,23 @@ func (c *ownCalls) end() {
 
 // endSend ends a send, whose result the application may never take.
 func (c *ownCalls) endSend(send *Pending) {
-	if c != nil && send.err != nil {
+	if c == nil || send.hasLeftOwner.Swap(true) {
+		return
+	}
+
+	if send.err != nil {
 		c.mu.Lock()
 		c.failed = append(c.failed, send)
 		c.mu.Unlock()
 	}
 	c.end()
+}
+
+// abandonSend ends a send that has no result yet, since the application has stopped waiting.
+func (c *ownCalls) abandonSend(send *Pending) {
+	if c != nil && !send.hasLeftOwner.Swap(true) {
+		c.end()
+	}
 }
 
 // awaitOwnCalls is await for these handlers, and for the one that ctx comes from, if any.
@@ -97,7 +108,7 @@ func (c *ownCalls) result() (isIdle bool, _ error) {
 	}
 
 	for _, send := range c.failed {
-		if send.takers.Load() == 0 {
+		if !send.isSeen.Load() {
 			return true, send.err
 		}
 	}

@@ -29,7 +29,6 @@ type producer struct {
 // entry is an event in the buffer. It is apart from Pending, which must not keep the body alive.
 type entry struct {
 	result    *Pending
-	owner     *ownCalls   // Of the handler that sent it, if one did.
 	admitted  chan *Error // Gets nil when it enters the buffer, or why it never will.
 	body      []byte
 	key       string
@@ -54,7 +53,7 @@ func (p *producer) add(ctx context.Context, path string, e *entry) (*Pending, *E
 	if ctx.Err() != nil {
 		return nil, interrupted(ctx)
 	}
-	e.result, e.admitted = &Pending{done: make(chan struct{})}, make(chan *Error, 1)
+	e.admitted = make(chan *Error, 1)
 	p.mu.Lock()
 	p.outside[path] = append(p.outside[path], e)
 	p.admit(path)
@@ -154,7 +153,7 @@ func (p *producer) finish(s *sender, entries []*entry) {
 			}
 		}
 		close(e.result.done)
-		e.owner.endSend(e.result)
+		e.result.owner.endSend(e.result)
 	}
 	for path := range p.outside {
 		p.admit(path)

@@ -25,8 +25,8 @@ func (t *Topic) Publish(ctx context.Context, event Event) (Accepted, error) {
 // PublishAsync puts an event into the buffer. It waits only while that is full, and ctx bounds
 // only this wait. The event's data may be changed once it returns.
 //
-// If ctx comes from a handler's context, the handler's ack waits for the event. A failure that
-// [Pending.Wait] has not returned is then the handler's error.
+// Take the result with [Pending.Wait]. As a safety net, the handler whose context ctx comes from
+// waits for an event that nobody has waited for, and its failure is then the handler's error.
 func (t *Topic) PublishAsync(ctx context.Context, event Event) (*Pending, error) {
 	return t.client.submit(ctx, t.path, event)
 }
@@ -46,21 +46,25 @@ type Pending struct {
 	done     chan struct{}
 	accepted Accepted
 	err      *Error
-	takers   atomic.Int32 // The calls of Wait that have got the result, or are waiting for it.
+
+	owner        *ownCalls   // Of the handler that sent it, if one did.
+	isSeen       atomic.Bool // Wait was called, so a failure is the application's to handle.
+	hasLeftOwner atomic.Bool // Its owner no longer waits for it.
 }
 
-// Done is closed when the event has its result.
+// Done is closed when the event has its result. Only [Pending.Wait] takes that result.
 func (p *Pending) Done() <-chan struct{} { return p.done }
 
 // Wait returns the result. If ctx ends first, the error is [ErrOutcomeUnknown], since the event
-// is still on its way. Wait can be called again.
+// is still on its way. The handler that sent it then neither waits for it nor fails with it. Wait
+// can be called again.
 func (p *Pending) Wait(ctx context.Context) (Accepted, error) {
-	p.takers.Add(1)
+	p.isSeen.Store(true)
 	select {
 	case <-p.done:
 	case <-ctx.Done():
 		if !isClosed(p.done) {
-			p.takers.Add(-1)
+			p.owner.abandonSend(p)
 			return Accepted{}, unknown(interrupted(ctx))
 		}
 	}
@@ -87,10 +91,11 @@ func (c *Client) submit(ctx context.Context, path string, event Event) (*Pending
 		return nil, err
 	}
 
-	e.owner = beginCall(ctx)
+	owner := beginCall(ctx)
+	e.result = &Pending{done: make(chan struct{}), owner: owner}
 	pending, err := c.producer.add(ctx, path+"/messages", e)
 	if err != nil {
-		e.owner.end()
+		owner.end()
 	}
 	return pending, err.orNil()
 }
