@@ -31,6 +31,8 @@ pub struct Failure {
     pub(crate) verdict: Verdict,
     /// An error or a panic, with the name of its type. A deliberate retry or reject has none.
     unexpected: Option<(&'static str, Box<AnyError>)>,
+    /// That of the message which a rejection names.
+    pub(crate) named_receipt: Option<String>,
 }
 
 impl Failure {
@@ -40,15 +42,30 @@ impl Failure {
         Self {
             verdict,
             unexpected: None,
+            named_receipt: None,
         }
     }
 
     /// Dead-letters the message, or deletes it if its queue has no dead-letter queue.
+    ///
+    /// A batch is [narrowed down](crate::Worker::narrow) to find the bad message, unless
+    /// [`reject_message`](Self::reject_message) names it.
     pub fn reject(reason: impl Into<String>) -> Self {
         let verdict = Verdict::Reject(Some(reason.into()).filter(|it| !it.is_empty()));
         Self {
             verdict,
             unexpected: None,
+            named_receipt: None,
+        }
+    }
+
+    /// Rejects one message of a batch. The handler then gets the other unsettled ones again.
+    ///
+    /// With a message that is not in the call, this is the same as [`reject`](Self::reject).
+    pub fn reject_message(message: &Message, reason: impl Into<String>) -> Self {
+        Self {
+            named_receipt: Some(message.receipt.clone()),
+            ..Self::reject(reason)
         }
     }
 
@@ -103,13 +120,20 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     /// Calls the hook for each message. Without either, it logs the error once.
-    pub(crate) fn report(&self, path: &str, failure: &Failure, messages: &[&Message]) {
+    pub(crate) fn report<'a>(
+        &self,
+        path: &str,
+        failure: &Failure,
+        messages: impl Iterator<Item = &'a Message>,
+    ) {
         let Some((kind, error)) = &failure.unexpected else {
             return;
         };
         let text = format!("a handler failed: {}", failure.reason().unwrap_or(kind));
-        let (Some(hook), [_, ..]) = (&self.hook, messages) else {
-            return self.log.warn(path, (kind, &text), &text);
+        let mut messages = messages.peekable();
+        let hook = match &self.hook {
+            Some(hook) if messages.peek().is_some() => hook,
+            _ => return self.log.warn(path, (kind, &text), &text),
         };
 
         for message in messages {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Health;
-use crate::http::Answer;
+use crate::http::{Answer, not_a_broker};
 use crate::message::Leased;
 use crate::retry::{Retries, seconds};
 use crate::transport::{Call, Feature, Transport};
@@ -42,6 +42,9 @@ pub(crate) struct Received {
     /// Older brokers do not name the queue's kind.
     #[serde(skip)]
     pub(crate) is_fifo: bool,
+    /// The JSON that this was decoded from.
+    #[serde(skip)]
+    pub(crate) body: Vec<u8>,
 }
 
 #[derive(Deserialize)]
@@ -85,11 +88,15 @@ impl Leases {
         call.has_left = has_left;
 
         let read = |answer: Answer| {
-            let kind = answer.response.headers.get("millrace-queue-kind");
+            let response = answer.success()?;
+            let received = response.json().map_err(|_| not_a_broker())?;
+
+            let kind = response.headers.get("millrace-queue-kind");
             let is_fifo = kind.is_some_and(|kind| kind == "fifo");
             Ok(Received {
                 is_fifo,
-                ..answer.parse()?
+                body: response.body,
+                ..received
             })
         };
         self.attempt(call, read).await

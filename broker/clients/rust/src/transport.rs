@@ -45,6 +45,7 @@ pub(crate) enum Feature {
     MaxPerKey,
     Reason,
     Release,
+    Untried,
 }
 
 /// A request that can be sent any number of times.

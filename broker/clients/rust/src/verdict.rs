@@ -11,3 +11,10 @@ pub(crate) enum Verdict {
     Extend(Duration),
     Release,
 }
+
+impl Verdict {
+    /// Whether the message goes back to its queue.
+    pub(crate) fn returns_message(&self) -> bool {
+        matches!(self, Self::Nack(..) | Self::Release)
+    }
+}

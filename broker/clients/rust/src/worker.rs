@@ -69,6 +69,8 @@ impl Worker {
             follows_kind: false,
             batch_max: 100,
             batch_wait: Duration::from_secs(1),
+            narrow: true,
+            slow_down: true,
             until_empty: false,
             lease: Duration::from_secs(30),
             handler_timeout: Duration::from_secs(3600),
@@ -115,6 +117,25 @@ impl Worker {
         self
     }
 
+    /// Sets whether a failed batch is narrowed down to its bad messages, by default `true`.
+    ///
+    /// After an error or [`Failure::reject`], the handler gets each half of the unsettled messages
+    /// again, until the bad ones are alone. Only those use up an attempt, unless over 30 calls in a
+    /// row fail: the rest is then nacked. With `false`, the whole batch gets the verdict.
+    pub fn narrow(mut self, narrow: bool) -> Self {
+        self.options.narrow = narrow;
+        self
+    }
+
+    /// Sets whether the worker slows down after 10 failed messages in a row, by default `true`.
+    ///
+    /// It then takes one message at a time, after pauses of up to 2 s, so that an outage uses up
+    /// few attempts. After 30 s at most, messages that were never received pass at full speed.
+    pub fn slow_down(mut self, slow_down: bool) -> Self {
+        self.options.slow_down = slow_down;
+        self
+    }
+
     /// Replaces the queue's `visibility_seconds`: 3 s to 12 h, by default 30 s.
     ///
     /// The lease is extended while the handler runs.
@@ -151,8 +172,8 @@ impl Worker {
 
     /// Gives each error or panic of a handler, with its message, to `hook` instead of the log.
     ///
-    /// [`Failure::retry`] and [`Failure::reject`] are not errors. The hook must not block. Its
-    /// panic is logged, and the message is nacked all the same.
+    /// A retry or a rejection is not an error, nor is a failure that only narrows a batch down. The
+    /// hook must not block. Its panic is logged, and the message is nacked all the same.
     pub fn on_error(
         mut self,
         hook: impl Fn(&(dyn StdError + Send + Sync + 'static), &Message) + Send + Sync + 'static,
@@ -186,8 +207,9 @@ impl Worker {
     /// future stops the worker without grace, in the background: its handlers are cancelled, and
     /// dropped after 5 s.
     ///
-    /// The ack waits for the events that the handler's task has put into a buffer. If one fails,
-    /// and the application has not awaited its result, the message is nacked.
+    /// Await each send. As a safety net, the ack waits for the events that the handler's own task
+    /// has put into a buffer and never awaited, and their failure nacks the message. That does not
+    /// cover other tasks or threads, or a limiter or pool that runs sends there.
     pub async fn run<H, F>(self, handler: H) -> Result<()>
     where
         H: Fn(Message) -> F + Send + Sync + 'static,
@@ -211,9 +233,12 @@ impl Worker {
 
     /// Like [`run`](Self::run), with up to [`batch_max`](Self::batch_max) messages in each call.
     ///
-    /// The handler's outcome is the verdict of each message that it has not settled through the
-    /// [`Queue`](crate::Queue). `concurrency` counts batches. In a FIFO queue, a nack or release
-    /// also releases the batch's later messages with that key.
+    /// `Ok` or a retry is the verdict of each message that the handler has not settled through the
+    /// [`Queue`](crate::Queue). An error or a rejection [narrows the batch down](Self::narrow), so
+    /// the handler can see a message again: undo a failed call's work, or make it idempotent.
+    ///
+    /// `concurrency` counts batches. In a FIFO queue, a nack or release also releases the batch's
+    /// later messages with that key.
     pub async fn run_batches<H, F>(self, handler: H) -> Result<()>
     where
         H: Fn(Vec<Message>) -> F + Send + Sync + 'static,

@@ -2,6 +2,10 @@
 //!
 //! `MILLRACE_SERVER` must name a broker in which these tests may create queues.
 
+mod handlers {
+    mod batches;
+}
+
 use std::collections::BTreeMap;
 use std::future::{Ready, pending};
 use std::time::Duration;
@@ -342,57 +346,6 @@ async fn a_hook_gets_the_error_itself_and_its_panic_changes_no_verdict() -> Outc
     assert_eq!(errors.try_recv()?, expected);
     let detail = next(&dead).await?.dead_letter.and_then(|it| it.detail);
     assert_eq!(detail.as_deref(), Some("no disk"));
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_send_through_another_client_fails_a_handler_that_gives_up_waiting() -> Outcome {
-    let (queue, _) = create(&connect()?, json!({"retry_seconds": [600]})).await?;
-    queue.send(Event::default()).await?;
-
-    let missing = connect()?.topic("missing");
-    let handler = move |_| {
-        let missing = missing.clone();
-        async move {
-            // This polls the send once. If it has failed by then, the handler fails too.
-            tokio::select! {
-                biased;
-                result = missing.publish(Event::default()) => drop(result?),
-                () = async {} => {}
-            }
-            Ok(())
-        }
-    };
-
-    let worker = queue.worker().until_empty(true);
-    let health = worker.health();
-    worker.run(handler).await?;
-    assert_eq!((health.counts().acks, health.counts().nacks), (0, 1));
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_verdict_from_another_task_stands_and_the_hook_gets_the_other_messages() -> Outcome {
-    let (queue, _) = create(&connect()?, json!({"retry_seconds": [600]})).await?;
-    for id in ["a1", "a2", "a3"] {
-        queue.send(Event::default().id(id)).await?;
-    }
-
-    let (failed, failed_ids) = std::sync::mpsc::channel();
-    let worker = queue.worker().until_empty(true);
-    let worker = worker.on_error(move |_, message| failed.send(message.id.clone()).unwrap());
-    let health = worker.health();
-    let handler = move |messages: Vec<Message>| {
-        let queue = queue.clone();
-        async move {
-            tokio::spawn(async move { queue.ack(&[&messages[1].receipt]).await }).await??;
-            Err("no disk".into())
-        }
-    };
-
-    worker.run_batches(handler).await?;
-    assert_eq!(failed_ids.try_iter().collect::<Vec<_>>(), ["a1", "a3"]);
-    assert_eq!((health.counts().acks, health.counts().nacks), (1, 2));
     Ok(())
 }
 

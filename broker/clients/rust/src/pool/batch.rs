@@ -1,4 +1,4 @@
-//! The messages for one call of a handler, and its deadlines. A single message is a batch of one.
+//! The messages that a handler gets together, and its deadlines. One message is a batch of one.
 
 use std::collections::HashSet;
 use std::mem;
@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::job::{Job, Lease};
+use super::narrowing::Narrowing;
 use super::{Options, WIND_DOWN};
 use crate::message::Message;
 use crate::verdict::Verdict;
@@ -39,14 +40,15 @@ pub(super) struct Batch {
     /// The number of its first job. The others have the following ones.
     pub(super) number: u64,
     pub(super) jobs: Vec<Job>,
-    /// Until the handler takes them. Copies then remain if `on_error` needs them.
-    pub(super) messages: Vec<Message>,
+    /// Those of the next call, until the handler takes them.
+    messages: Vec<Message>,
+    pub(super) narrowing: Narrowing,
     capacity: usize,
     pub(super) stage: Stage,
     /// While its handler runs.
     pub(super) task: Option<AbortHandle>,
     pub(super) cancellation: CancellationToken,
-    /// When it may start, and then when it has started.
+    /// When it may start, and then when its latest call has started.
     pub(super) since: Instant,
 }
 
@@ -56,6 +58,7 @@ impl Batch {
             number,
             jobs: Vec::new(),
             messages: Vec::new(),
+            narrowing: Narrowing::default(),
             capacity,
             stage: Stage::Waiting,
             task: None,
@@ -77,9 +80,8 @@ impl Batch {
         }
     }
 
-    /// Adds a message from the receive that was `sent` then.
-    pub(super) fn add(&mut self, message: Message, sent: Instant, now: Instant) {
-        self.jobs.push(Job::new(&message, sent));
+    pub(super) fn add(&mut self, job: Job, message: Message, now: Instant) {
+        self.jobs.push(job);
         self.messages.push(message);
 
         if self.room() == 0 {
@@ -93,6 +95,15 @@ impl Batch {
 
     pub(super) fn numbered_jobs(&self) -> impl Iterator<Item = (u64, &Job)> {
         (self.number..).zip(&self.jobs)
+    }
+
+    pub(super) fn jobs_in_call(&self) -> impl Iterator<Item = &Job> {
+        self.jobs.iter().filter(|job| job.is_in_call)
+    }
+
+    /// Whether the latest call had several messages, and has left any unsettled.
+    pub(super) fn is_divisible(&self) -> bool {
+        self.jobs_in_call().count() > 1 && self.jobs_in_call().any(Job::is_held)
     }
 
     /// Messages whose acks can go with the next receive no longer count.
@@ -110,8 +121,21 @@ impl Batch {
         self.task.is_none() && !self.jobs.iter().any(Job::is_leased)
     }
 
+    /// Makes the messages at these positions those of the next call.
+    pub(super) fn select(&mut self, part: &[usize]) {
+        for job in &mut self.jobs {
+            job.is_in_call = false;
+        }
+
+        for position in part {
+            let job = &mut self.jobs[*position];
+            job.is_in_call = true;
+            self.messages.extend(job.message().cloned());
+        }
+    }
+
     /// Takes the messages for the handler.
-    pub(super) fn start(&mut self, now: Instant, keeps_copies: bool) -> Vec<Message> {
+    pub(super) fn start(&mut self, now: Instant) -> Vec<Message> {
         self.stage = Stage::Running;
         self.since = now;
 
@@ -120,12 +144,7 @@ impl Batch {
         for message in &mut self.messages {
             message.cancellation = child.clone();
         }
-
-        if keeps_copies {
-            self.messages.clone()
-        } else {
-            mem::take(&mut self.messages)
-        }
+        mem::take(&mut self.messages)
     }
 
     pub(super) fn cancel(&mut self, verdict: Verdict, now: Instant) {
@@ -142,21 +161,27 @@ impl Batch {
         self.task.iter().for_each(AbortHandle::abort);
     }
 
-    /// What the call's outcome means for each message that is still held.
-    pub(super) fn verdicts(&self, outcome: &Verdict, is_ordered: bool) -> Vec<(u64, Verdict)> {
-        let is_nack = matches!(outcome, Verdict::Nack(..));
+    /// What an outcome for the chosen messages means for those that are still held.
+    pub(super) fn verdicts(
+        &self,
+        outcome: &Verdict,
+        is_chosen: impl Fn(&Job) -> bool,
+        is_ordered: bool,
+    ) -> Vec<(u64, Verdict)> {
         let mut returned_keys = HashSet::new();
         let mut verdicts = Vec::new();
 
         for (number, job) in self.numbered_jobs() {
+            let gets_outcome = job.is_held() && is_chosen(job);
+
             // No message may overtake an earlier one of its key that goes back to the queue.
             if job.is_held() && returned_keys.contains(&job.key) {
                 verdicts.push((number, Verdict::Release));
-            } else if job.is_held() {
+            } else if gets_outcome {
                 verdicts.push((number, outcome.clone()));
             }
 
-            if is_ordered && (job.is_returned || (job.is_held() && is_nack)) {
+            if is_ordered && (job.is_returned || (gets_outcome && outcome.returns_message())) {
                 returned_keys.insert(&job.key);
             }
         }

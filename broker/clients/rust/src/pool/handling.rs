@@ -70,8 +70,7 @@ impl Pool {
                 continue;
             }
 
-            let messages = batch.start(now, self.reporter.hook.is_some());
-            let call = (self.handler)(messages, batch.cancellation.clone());
+            let call = (self.handler)(batch.start(now), batch.cancellation.clone());
             batch.task = Some(self.handlers.spawn(call));
             self.due = self.due.min(now + self.options.handler_timeout);
 
@@ -110,57 +109,32 @@ impl Pool {
         batch.task = None;
 
         let number = batch.number;
-        let verdict = match (mem::replace(&mut batch.stage, Stage::Ended), result) {
+        match mem::replace(&mut batch.stage, Stage::Ended) {
             // A cancelled handler that returns has not necessarily done its work.
-            (Stage::WindingDown(verdict, _), _) => verdict,
-            (Stage::Aborted(_), _) => return,
-            (_, Err(failure)) if failure.is_unexpected() => {
-                self.report(number, &failure);
-                failure.verdict
+            Stage::WindingDown(verdict, _) => self.settle_batch(number, &verdict),
+            Stage::Aborted(_) => {}
+            _ => {
+                self.judge(number, result);
+                self.start_next_part(number);
             }
-            (_, result) => {
-                self.pace.restore();
-                result.map_or_else(|failure| failure.verdict, |()| Verdict::Ack)
-            }
-        };
-        self.settle_batch(number, &verdict);
-    }
-
-    /// Reports a handler's error for each message that it fails.
-    fn report(&mut self, number: u64, failure: &Failure) {
-        let Some(batch) = self.batches.get(&number) else {
-            return;
-        };
-        let size = batch.jobs.len();
-
-        // The error for a single message belongs to it, even if the handler has settled it.
-        let copies = batch.messages.iter().zip(&batch.jobs);
-        let failed = copies.filter(|(_, job)| job.is_held() || size == 1);
-        let messages: Vec<_> = failed.map(|(message, _)| message).collect();
-        self.reporter.report(&self.leases.path, failure, &messages);
-
-        self.record_failure(number);
-    }
-
-    fn record_failure(&mut self, number: u64) {
-        let Some(batch) = self.batches.get(&number) else {
-            return;
-        };
-
-        let is_retry = batch.jobs.iter().all(|job| job.is_retry);
-        if self.pace.record_failure(batch.jobs.len(), is_retry) {
-            let why = "every call fails, so the worker takes one message at a time";
-            self.leases.warn("slowing down", why);
         }
     }
 
-    fn settle_batch(&mut self, number: u64, outcome: &Verdict) {
-        let Some(batch) = self.batches.get(&number) else {
+    /// Goes on with a batch that is narrowed down. It starts at once, to keep its slot and keys.
+    fn start_next_part(&mut self, number: u64) {
+        let Some(batch) = self.batches.get_mut(&number) else {
             return;
         };
-        for (job_number, verdict) in batch.verdicts(outcome, self.is_ordered) {
-            self.settle(job_number, verdict);
+        let Some(part) = batch.narrowing.next_part(&batch.jobs, self.is_ordered) else {
+            return;
+        };
+        if self.phase != Phase::Working || self.health.paused() {
+            return self.settle_batch(number, &Verdict::Release);
         }
+
+        batch.select(&part);
+        let call = (self.handler)(batch.start(Instant::now()), batch.cancellation.clone());
+        batch.task = Some(self.handlers.spawn(call));
     }
 
     /// Leaves these messages of running calls to the application, which is settling them.
@@ -171,7 +145,7 @@ impl Pool {
         for job in running.flat_map(|batch| &mut batch.jobs) {
             if job.is_held() && receipts.contains(&job.receipt) {
                 job.lease = Lease::Over;
-                job.is_returned = matches!(verdict, Verdict::Nack(..) | Verdict::Release);
+                job.is_returned = verdict.returns_message();
                 self.health.count(verdict);
             }
         }

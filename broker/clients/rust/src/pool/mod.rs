@@ -3,6 +3,9 @@
 mod batch;
 mod handling;
 mod job;
+mod judging;
+mod narrowing;
+mod original;
 mod pace;
 mod receiving;
 mod settling;
@@ -40,6 +43,8 @@ pub(crate) struct Options {
     pub(crate) follows_kind: bool,
     pub(crate) batch_max: usize,
     pub(crate) batch_wait: Duration,
+    pub(crate) narrow: bool,
+    pub(crate) slow_down: bool,
     pub(crate) until_empty: bool,
     pub(crate) lease: Duration,
     pub(crate) handler_timeout: Duration,
@@ -116,7 +121,7 @@ impl Pool {
             signals,
             is_paused: false,
             is_ordered: options.ordered.unwrap_or(options.follows_kind),
-            pace: Pace::default(),
+            pace: Pace::new(options.slow_down),
             batches: BTreeMap::new(),
             arrivals: 0,
             handlers: JoinSet::new(),

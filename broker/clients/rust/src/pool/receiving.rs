@@ -12,7 +12,9 @@ use uuid::Uuid;
 
 use super::Pool;
 use super::batch::Batch;
-use super::job::Lease;
+use super::job::{Job, Lease};
+use super::original::Delivery;
+use super::pace::Demand;
 use crate::error::{Error, Result};
 use crate::leases::Received;
 use crate::message::{Leased, Message};
@@ -62,8 +64,7 @@ struct Sent {
     is_named: bool,
     /// Whether the worker held no message.
     was_idle: bool,
-    /// Whether the worker had slowed down.
-    was_slow: bool,
+    demand: Demand,
 }
 
 impl Receiver {
@@ -105,7 +106,8 @@ impl Pool {
                     return;
                 }
 
-                let pause_ends = self.pace.next_receive(now);
+                let can_pass = || self.leases.transport.supports(Feature::Untried);
+                let (demand, pause_ends) = self.pace.next_receive(now, can_pass);
                 if !self.is_due(pause_ends, now) {
                     return;
                 }
@@ -113,19 +115,20 @@ impl Pool {
 
                 // Acks are confirmed at once.
                 let acks = self.due_acks();
-                let state = if acks.is_empty() && !self.options.until_empty {
+                let may_wait = !self.options.until_empty && demand != Demand::Untried;
+                let state = if acks.is_empty() && may_wait {
                     State::Polling
                 } else {
                     State::Fetching
                 };
-                self.receive(state, acks, now);
+                self.receive(state, demand, acks, now);
             }
             State::IdleUntil(_) | State::RecoveringAt(_) if !self.receiver.may_hold_leases => {
                 self.receiver.state = State::Done;
             }
             State::RecoveringAt(at) if !self.is_due(at, now) => {}
             State::IdleUntil(_) | State::RecoveringAt(_) => {
-                self.receive(State::Recovering, Vec::new(), now);
+                self.receive(State::Recovering, Demand::Full, Vec::new(), now);
             }
             _ => {}
         }
@@ -152,8 +155,8 @@ impl Pool {
     }
 
     /// How many messages the next receive asks for.
-    fn wanted(&self, has_max_per_key: bool) -> usize {
-        if self.pace.is_slow() || (self.is_ordered && !has_max_per_key) {
+    fn wanted(&self, demand: Demand, has_max_per_key: bool) -> usize {
+        if demand == Demand::One || (self.is_ordered && !has_max_per_key) {
             return 1;
         }
 
@@ -185,7 +188,7 @@ impl Pool {
         self.leases.warn(subject, cause);
     }
 
-    fn receive(&mut self, state: State, acks: Vec<u64>, at: Instant) {
+    fn receive(&mut self, state: State, demand: Demand, acks: Vec<u64>, at: Instant) {
         let ordered = self.is_ordered;
         let lease = self.options.lease.as_secs();
         let has_max_per_key = ordered && self.leases.transport.supports(Feature::MaxPerKey);
@@ -193,7 +196,8 @@ impl Pool {
         // A name costs the acks a commit of their own, so a busy unordered worker goes without.
         let is_named = ordered || is_poll || self.receiver.may_hold_leases;
         let fields = json!({
-            "max": self.wanted(has_max_per_key),
+            "max": self.wanted(demand, has_max_per_key),
+            "untried": (demand == Demand::Untried).then_some(true),
             "max_per_key": has_max_per_key.then_some(self.options.batch_max),
             "attempt": is_named.then(|| self.receiver.name.to_string()),
             "ack": (!acks.is_empty()).then(|| self.receipts(&acks)),
@@ -225,7 +229,7 @@ impl Pool {
             has_max_per_key,
             is_named,
             was_idle: self.batches.is_empty(),
-            was_slow: self.pace.is_slow(),
+            demand,
         };
         self.spawn(request, |pool, result: Result<Received>| match result {
             Ok(received) => pool.received(sent, received),
@@ -266,7 +270,13 @@ impl Pool {
             self.warn_if_order_is_broken();
         }
 
-        let is_empty = received.messages.is_empty();
+        // A receive of untried messages that finds none does not show that the queue is empty.
+        let is_untried = sent.demand == Demand::Untried;
+        if is_untried && received.messages.is_empty() {
+            self.pace.record_no_untried();
+        }
+
+        let is_empty = received.messages.is_empty() && !is_untried;
         let is_stopping = !self.is_working();
         if self.options.until_empty && is_empty && sent.was_idle && !is_stopping {
             return self.stop_unless_ready(sent);
@@ -295,33 +305,36 @@ impl Pool {
             }
         }
         self.repeat_acks(again);
-        self.fill_batches(&sent, received.messages);
+        self.fill_batches(&sent, received.messages, received.body);
     }
 
-    fn fill_batches(&mut self, sent: &Sent, messages: Vec<Leased>) {
+    fn fill_batches(&mut self, sent: &Sent, messages: Vec<Leased>, body: Vec<u8>) {
         let now = Instant::now();
-        if messages.is_empty()
-            && self.options.until_empty
-            && let Some(batch) = self.batches.values_mut().next_back()
-        {
-            batch.end_wait(now);
-        }
+        let is_last = messages.is_empty() && self.options.until_empty;
+        let is_single = sent.demand == Demand::One;
+        let capacity = if is_single { 1 } else { self.options.batch_max };
 
-        let capacity = if sent.was_slow {
-            1
-        } else {
-            self.options.batch_max
-        };
-        for leased in messages {
+        let needs_originals = capacity > 1 || self.reporter.hook.is_some();
+        let delivery = needs_originals.then(|| Delivery::new(body));
+
+        for (index, leased) in messages.into_iter().enumerate() {
             self.arrivals += 1;
-            if sent.was_slow || self.room_in_batch() == 0 {
+            if is_single || self.room_in_batch() == 0 {
                 let batch = Batch::new(self.arrivals, capacity, now + self.options.batch_wait);
                 self.batches.insert(self.arrivals, batch);
             }
 
+            let message = Message::new(leased);
+            let original = delivery.as_ref().map(|delivery| delivery.original(index));
             if let Some(batch) = self.batches.values_mut().next_back() {
-                batch.add(Message::new(leased), sent.at, now);
+                batch.add(Job::new(&message, original, sent.at), message, now);
             }
+        }
+
+        if (is_last || sent.demand == Demand::Untried)
+            && let Some(batch) = self.batches.values_mut().next_back()
+        {
+            batch.end_wait(now);
         }
     }
 
@@ -340,6 +353,15 @@ impl Pool {
     fn receive_failed(&mut self, sent: Sent, mut error: Error) {
         self.repeat_acks(sent.acks);
 
+        let transport = &self.leases.transport;
+        if sent.demand == Demand::Untried && transport.drop_if_unsupported(Feature::Untried, &error)
+        {
+            let why = "this broker cannot let good messages pass failing ones";
+            self.leases.warn("staying slow", why);
+            self.receiver.state = State::IdleUntil(sent.at);
+            return;
+        }
+
         let is_standard = sent.has_max_per_key && error.code() == "conflicting_settings";
         if is_standard && self.options.ordered.is_none() {
             // The worker follows the queue's kind, which it has now learnt.
@@ -355,7 +377,6 @@ impl Pool {
                     .insert_str(0, "an ordered worker needs a FIFO queue: ");
             }
             // The request is repeated without the feature, and under the same name.
-            let transport = &self.leases.transport;
             error.is_transient |= transport.drop_if_unsupported(Feature::MaxPerKey, &error);
         }
         let receiver = &mut self.receiver;

@@ -24,12 +24,16 @@ impl Pool {
     pub(super) fn settle(&mut self, number: u64, verdict: Verdict) {
         self.health.count(&verdict);
 
-        match verdict {
-            Verdict::Ack => self.mark(&[number], Lease::AckDue),
-            _ => {
-                self.mark(&[number], Lease::Settling);
-                self.verdicts.push((number, verdict));
-            }
+        let Some(job) = self.job_mut(number) else {
+            return;
+        };
+        job.is_returned = verdict.returns_message();
+
+        if verdict == Verdict::Ack {
+            job.lease = Lease::AckDue;
+        } else {
+            job.lease = Lease::Settling;
+            self.verdicts.push((number, verdict));
         }
     }
 

@@ -63,27 +63,29 @@ impl Handler {
     pub async fn handle(self, message: Message) -> Result<(), Failure> {
         let line = json!({"message": show(&message)});
         let finish = self.calls.report(line, &message.cancellation).await?;
-        self.end(finish).await
+        self.end(finish, &[message]).await
     }
 
     pub async fn handle_batch(self, messages: Vec<Message>) -> Result<(), Failure> {
         let shown: Vec<_> = messages.iter().map(show).collect();
         let line = json!({"messages": shown});
         let finish = self.calls.report(line, &messages[0].cancellation).await?;
-        self.end(finish).await
+        self.end(finish, &messages).await
     }
 
-    async fn end(&self, finish: Command) -> Result<(), Failure> {
+    async fn end(&self, finish: Command, messages: &[Message]) -> Result<(), Failure> {
         for step in finish.steps {
             self.take_step(step).await?;
         }
 
         let reason = finish.reason.unwrap_or_default();
         let delay = finish.delay.map(Duration::from_secs);
-        let outcome = match finish.outcome.as_str() {
-            "fail" => Err(std::io::Error::other(reason).into()),
-            "retry" => Err(Failure::retry(reason, delay)),
-            "reject" => Err(Failure::reject(reason)),
+        let is_named = |message: &&Message| finish.names.as_ref() == Some(&message.id);
+        let outcome = match (finish.outcome.as_str(), messages.iter().find(is_named)) {
+            ("fail", _) => Err(std::io::Error::other(reason).into()),
+            ("retry", _) => Err(Failure::retry(reason, delay)),
+            ("reject", Some(message)) => Err(Failure::reject_message(message, reason)),
+            ("reject", None) => Err(Failure::reject(reason)),
             _ => Ok(()),
         };
 

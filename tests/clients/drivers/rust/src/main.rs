@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use millrace_client::{Client, Error, Health, PauseHandle, Pending, Report, StopHandle};
+use millrace_client::{Client, Error, Health, PauseHandle, Pending, Report, StopHandle, Worker};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -114,6 +114,8 @@ impl Driver {
         worker = set(worker, it.batch_wait, |worker, seconds| {
             worker.batch_wait(Duration::from_secs(seconds))
         });
+        worker = set(worker, it.narrow, Worker::narrow);
+        worker = set(worker, it.slow_down, Worker::slow_down);
         worker = worker.until_empty(it.until_empty);
         if it.on_error {
             worker = worker.on_error(|error, message| {
