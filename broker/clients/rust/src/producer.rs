@@ -25,7 +25,8 @@ const LINGERS_MAX: usize = 1000;
 
 /// The result of an event in the buffer. Dropping it does not withdraw the event.
 ///
-/// If a handler drops it without its result, a failure of the event fails the handler's call.
+/// If a handler never polls it, a failure of the event fails the handler's call. Dropping it after
+/// a poll, as a timeout does, gives the event up: the ack neither waits for it nor depends on it.
 #[derive(Debug)]
 pub struct Pending {
     result: oneshot::Receiver<Result<Accepted>>,
@@ -38,7 +39,7 @@ impl Future for Pending {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         if let Some(attention) = &self.attention {
-            attention.set(true);
+            attention.mark_seen();
         }
 
         let result = ready!(Pin::new(&mut self.result).poll(context));
@@ -50,7 +51,7 @@ impl Future for Pending {
 impl Drop for Pending {
     fn drop(&mut self) {
         if let Some(attention) = &self.attention {
-            attention.set(false);
+            attention.withdraw();
         }
     }
 }
@@ -145,9 +146,9 @@ impl Producer {
 
         let event = Buffered::new(body, key, Box::new(finish));
         let dispatched = place.unless_failed(|| self.dispatch(path, event));
-        if let Some(attention) = &attention {
+        if let (Err(_), Some(attention)) = (&dispatched, &attention) {
             // The caller gets this error, so it is not ignored.
-            attention.set(dispatched.is_err());
+            attention.mark_seen();
         }
         dispatched?;
         Ok(Pending { result, attention })

@@ -11,14 +11,22 @@ tokio::task_local! {
     static CURRENT: Sends;
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct State {
     unfinished: usize,
-    failures: Vec<(Attention, Error)>,
+    failures: Vec<(Arc<Marks>, Error)>,
+}
+
+#[derive(Debug, Default)]
+struct Marks {
+    /// Whether the application has taken the result of the send, or has ever waited for it.
+    is_seen: AtomicBool,
+    /// Whether the send no longer counts as unfinished.
+    has_ended: AtomicBool,
 }
 
 /// The sends of one call of a handler, through any client.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Sends(watch::Sender<State>);
 
 impl Sends {
@@ -38,24 +46,47 @@ impl Sends {
         let state = changes.wait_for(|state| state.unfinished == 0).await.ok()?;
 
         let mut failures = state.failures.iter();
-        let (_, error) = failures.find(|(attention, _)| !attention.0.load(SeqCst))?;
+        let (_, error) = failures.find(|(marks, _)| !marks.is_seen.load(SeqCst))?;
         Some(error.clone())
     }
 }
 
-/// Whether the application has taken the result of a send, or is waiting for it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Attention(Arc<AtomicBool>);
+/// Tells a handler's call what the application does about one of its sends.
+#[derive(Clone, Debug)]
+pub(crate) struct Attention {
+    sends: Sends,
+    marks: Arc<Marks>,
+}
 
 impl Attention {
-    pub(crate) fn set(&self, is_paid: bool) {
-        self.0.store(is_paid, SeqCst);
+    /// From now on, a failure of the send is the application's to handle.
+    pub(crate) fn mark_seen(&self) {
+        self.marks.is_seen.store(true, SeqCst);
+    }
+
+    /// If the application was waiting, as under a timeout, the call stops waiting too.
+    pub(crate) fn withdraw(&self) {
+        if self.marks.is_seen.load(SeqCst) {
+            self.end(None);
+        }
+    }
+
+    fn end(&self, failure: Option<Error>) {
+        if self.marks.has_ended.swap(true, SeqCst) {
+            return;
+        }
+
+        self.sends.0.send_modify(|state| {
+            state.unfinished -= 1;
+            if let Some(error) = failure {
+                state.failures.push((self.marks.clone(), error));
+            }
+        });
     }
 }
 
 /// A send of a handler, which is unfinished until this is dropped.
 pub(crate) struct OwnSend {
-    sends: Sends,
     pub(crate) attention: Attention,
     failure: Option<Error>,
 }
@@ -67,8 +98,10 @@ impl OwnSend {
         sends.0.send_modify(|state| state.unfinished += 1);
 
         Some(Self {
-            sends,
-            attention: Attention::default(),
+            attention: Attention {
+                sends,
+                marks: Arc::default(),
+            },
             // It stands if the task that sends the event fails.
             failure: Some(Error::sender_failed()),
         })
@@ -81,11 +114,6 @@ impl OwnSend {
 
 impl Drop for OwnSend {
     fn drop(&mut self) {
-        self.sends.0.send_modify(|state| {
-            state.unfinished -= 1;
-            if let Some(error) = self.failure.take() {
-                state.failures.push((self.attention.clone(), error));
-            }
-        });
+        self.attention.end(self.failure.take());
     }
 }

@@ -4,6 +4,7 @@
 
 mod handlers {
     mod batches;
+    mod sends;
 }
 
 use std::collections::BTreeMap;
