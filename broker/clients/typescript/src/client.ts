@@ -148,7 +148,7 @@ export class Queue<T = unknown> {
     return new Worker(this.#session, this.name, this.#routes.path, handleFirst, settings)
   }
 
-  /** Like `work`, but each call of the handler gets up to `max` messages. */
+  /** Like `work`, with up to `max` messages in a call. A failed batch is narrowed down. */
   workBatch(handler: BatchHandler<T>, options: BatchOptions = {}): Worker<T> {
     const settings = batchSettings(options, this.#log)
     checkHandler(handler)

@@ -1,7 +1,7 @@
 // What a handler is, and what its result means for its message.
 
 import { inspect, types } from 'node:util'
-import type { Message } from './events.js'
+import { Message } from './events.js'
 import { Handling } from './handling.js'
 import type { Log } from './log.js'
 import { check, type WorkSettings } from './options.js'
@@ -17,17 +17,28 @@ import { traced, tracedBatch } from './tracing.js'
  */
 export type Handler<T = unknown> = (message: Message<T>, signal: AbortSignal) => unknown
 
-/** Like `Handler`. Its outcome is the verdict of each message that it has not settled itself. */
+/**
+ * Like `Handler`, for the messages that it does not settle itself. After an error it gets them
+ * again in halves, until the bad ones are alone, so it can see a message several times.
+ */
 export type BatchHandler<T = unknown> = (messages: Message<T>[], signal: AbortSignal) => unknown
 
 /** @internal How a call has ended. `Retry` and `Reject` are no failures. */
 export interface Outcome {
   verdict: Verdict
   hasFailed: boolean
+  /** The receipt of the message that a `Reject` names. */
+  namedReceipt?: string
 }
+
+/** The messages that an error would nack. Undefined if it would narrow their batch down. */
+type AtStake = () => Message[] | undefined
 
 const DELAY_SECONDS_MAX = 3_162_240_000
 const CAUSES_MAX = 10
+
+/** Not a property of `Reject`, which could clash with one of an application's subclass. */
+const namedReceipts = new WeakMap<Error, string>()
 
 /** Throw this in a handler to get the message again, by default after `retry_seconds`. */
 export class Retry extends Error {
@@ -48,6 +59,19 @@ export class Retry extends Error {
 /** Throw this in a handler to dead-letter the message, or delete it if its queue cannot. */
 export class Reject extends Error {
   override name = 'Reject'
+
+  /**
+   * In a batch handler, `only` names the bad message, and the others get another call. Without it,
+   * the batch is narrowed down.
+   */
+  constructor(reason?: string, options?: { only?: Message; cause?: unknown }) {
+    super(reason, options)
+    const only = options?.only
+    if (only == null) return
+
+    if (!(only instanceof Message)) throw new TypeError('`only` must be a message of the handler')
+    namedReceipts.set(this, only.receipt)
+  }
 }
 
 /** Anything can be thrown: `message` may be any value, and reading it may throw. */
@@ -99,10 +123,12 @@ function findVerdict(thrown: unknown, depth = 0): Retry | Reject | undefined {
   return verdicts.find((verdict) => verdict instanceof Retry) ?? verdicts[0]
 }
 
-function verdictOf(thrown: Retry | Reject): Verdict {
+function outcomeOf(thrown: Retry | Reject): Outcome {
   const reason = textOf(() => thrown.message)
-  if (thrown instanceof Retry) return { verb: 'nack', reason, delay_seconds: thrown.delaySeconds }
-  return { verb: 'reject', reason }
+  const verdict: Verdict = thrown instanceof Retry
+    ? { verb: 'nack', reason, delay_seconds: thrown.delaySeconds }
+    : { verb: 'reject', reason }
+  return { verdict, hasFailed: false, namedReceipt: namedReceipts.get(thrown) }
 }
 
 /** @internal */
@@ -122,10 +148,7 @@ export class Caller<T> {
     private readonly options: WorkSettings,
   ) {}
 
-  /** `isSettled` says whether the application has settled the message at an index itself. */
-  async call(
-    messages: Message<T>[], signal: AbortSignal, isSettled: (index: number) => boolean,
-  ): Promise<Outcome> {
+  async call(messages: Message<T>[], signal: AbortSignal, atStake: AtStake): Promise<Outcome> {
     const { queue, options } = this
     const work = async (): Promise<Outcome> => {
       try {
@@ -133,9 +156,9 @@ export class Caller<T> {
         return { verdict: { verb: 'ack' }, hasFailed: false }
       } catch (thrown) {
         const wanted = findVerdict(thrown)
-        if (wanted) return { verdict: verdictOf(wanted), hasFailed: false }
+        if (wanted) return outcomeOf(wanted)
 
-        if (!signal.aborted) this.#report(thrown, messages, isSettled)
+        if (!signal.aborted) this.#report(thrown, messages, atStake)
         throw thrown
       }
     }
@@ -164,9 +187,11 @@ export class Caller<T> {
     this.#log.warn(subject, summaryOf(error))
   }
 
-  #report(thrown: unknown, messages: Message[], isSettled: (index: number) => boolean): void {
+  #report(thrown: unknown, messages: Message[], atStake: AtStake): void {
     const { onError, isBatched } = this.options
-    const affected = isBatched ? messages.filter((_, index) => !isSettled(index)) : messages
+    const affected = isBatched ? atStake() : messages
+    if (!affected) return
+
     if (!onError || !affected.length) {
       const example = affected[0] ?? messages[0]
       return logError(this.#log, `the handler of ${this.queue} threw`, example, thrown)

@@ -49,7 +49,9 @@ export interface WorkOptions {
   handlerTimeoutSeconds?: number
   /** After a stop, handlers are then cancelled, and their messages released: 20. */
   graceSeconds?: number
-  /** Takes each error of the handler in place of the log. It cannot change the nack. */
+  /** Whether the worker slows down while every call fails, which saves attempts: true. */
+  slowDown?: boolean
+  /** Takes each error that nacks a message, in place of the log. It cannot change the nack. */
   onError?(this: void, error: unknown, message: Message): unknown
 }
 
@@ -59,14 +61,21 @@ export interface BatchOptions extends WorkOptions {
   max?: number
   /** How long after its first message a batch starts although it is not full: 1. */
   waitSeconds?: number
+  /**
+   * Whether a failed batch is handed over again in halves, until its bad messages are alone: true.
+   * If false, an error, or a `Reject` that names no message, applies to the whole batch.
+   */
+  narrow?: boolean
 }
 
 const CLIENT_OPTIONS: (keyof ClientOptions)[] = [
   'urls', 'token', 'ca', 'cert', 'key', 'account', 'timeoutSeconds', 'requestTimeoutSeconds',
   'bufferBytes', 'followLeader', 'logger', 'encoder', 'decoder',
 ]
-const WORK_OPTIONS: (keyof WorkOptions)[] =
-  ['concurrency', 'ordered', 'leaseSeconds', 'handlerTimeoutSeconds', 'graceSeconds', 'onError']
+const WORK_OPTIONS: (keyof WorkOptions)[] = [
+  'concurrency', 'ordered', 'leaseSeconds', 'handlerTimeoutSeconds', 'graceSeconds', 'slowDown',
+  'onError',
+]
 
 function checkFunctions(options: Record<string, unknown>): void {
   const wrong = Object.keys(options).find((it) => options[it] && typeof options[it] !== 'function')
@@ -121,13 +130,14 @@ export function workSettings(options: WorkOptions, log: Log): WorkSettings {
 
 /** @internal */
 export function batchSettings(options: BatchOptions, log: Log): WorkSettings {
-  checkOptions('workBatch', options, [...WORK_OPTIONS, 'max', 'waitSeconds'], log)
+  checkOptions('workBatch', options, [...WORK_OPTIONS, 'max', 'waitSeconds', 'narrow'], log)
   const { max = 100, waitSeconds = 1 } = options
   check(isWithin(max, 1, 1000), 'max must be an integer from 1 to 1000')
   check(waitSeconds >= 0, 'waitSeconds cannot be negative')
 
   const batchWaitSeconds = Number(waitSeconds)
-  return { ...sharedSettings(options), isBatched: true, batchMax: max, batchWaitSeconds }
+  const narrow = options.narrow ?? true
+  return { ...sharedSettings(options), isBatched: true, batchMax: max, batchWaitSeconds, narrow }
 }
 
 function sharedSettings(options: WorkOptions) {
@@ -142,7 +152,8 @@ function sharedSettings(options: WorkOptions) {
   return {
     concurrency, leaseSeconds, handlerTimeoutSeconds, graceSeconds, onError,
     ordered: options.ordered ?? undefined,
-    isBatched: false, batchMax: 1, batchWaitSeconds: 0,
+    slowDown: options.slowDown ?? true,
+    isBatched: false, batchMax: 1, batchWaitSeconds: 0, narrow: false,
   }
 }
 

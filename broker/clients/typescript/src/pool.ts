@@ -1,13 +1,13 @@
-// The slots of a worker: it gathers messages into batches, calls the handler, and settles them.
-// A worker for single messages has batches of one.
+// The slots of a worker: it gathers messages into batches, and calls the handler for them.
 
+import { Batch, type Delivery } from './batch.js'
 import type { Message } from './events.js'
 import type { Caller, Outcome } from './handler.js'
+import { Judge, RELEASE, type Counts } from './judge.js'
 import type { Lease, Leases } from './leases.js'
-import type { Log } from './log.js'
-import type { WorkSettings } from './options.js'
+import type { WorkerParts } from './parts.js'
 import type { Verdict } from './routes.js'
-import { Bell, nextTurn, now, sleep } from './time.js'
+import { nextTurn, now, sleep } from './time.js'
 
 // How long the messages of a cancelled handler stay leased, so that the handler can return first.
 const WIND_DOWN_SECONDS = 5
@@ -18,29 +18,6 @@ const START_MICROTASKS = 6
 // After handlers have computed for this long, acks and extensions get a moment to leave.
 const SLICE_SECONDS = 0.1
 const BREAK_SECONDS = 0.005
-// After the calls of so many messages in a row have failed, the worker slows down.
-const FAILURES_MAX = 10
-const RELEASE: Verdict = { verb: 'release' }
-
-/** The verdicts of a worker and its handlers, whether or not the broker has confirmed them. */
-export interface Counts {
-  acks: number
-  nacks: number
-  rejects: number
-}
-
-interface Delivery<T> {
-  readonly message: Message<T>
-  readonly lease: Lease
-  /** How the application has settled the message itself. */
-  ownVerb?: Verdict['verb']
-}
-
-class Batch<T> {
-  readonly deliveries: Delivery<T>[] = []
-  /** Wakes the task that serves the batch. */
-  readonly changed = new Bell()
-}
 
 /** A handler that has not returned. It keeps its slot and keys even without its leases. */
 interface Call {
@@ -48,20 +25,8 @@ interface Call {
   deadline: number
 }
 
-/** @internal What the parts of a worker share. */
-export interface WorkerParts {
-  queue: string
-  options: WorkSettings
-  leases: Leases
-  log: Log
-  stopping: AbortSignal
-  ended: AbortSignal
-  fail: (error: unknown) => void
-}
-
 /** @internal */
 export class Pool<T> {
-  readonly counts: Counts = { acks: 0, nacks: 0, rejects: 0 }
   /** A worker that follows the queue's kind clears this for a standard queue. */
   isOrdered: boolean
   isPaused = false
@@ -69,26 +34,30 @@ export class Pool<T> {
   readonly #parts: WorkerParts
   readonly #leases: Leases
   readonly #caller: Caller<T>
+  readonly #judge: Judge<T>
   /** The batches that have no verdict yet. */
   readonly #undecided = new Set<Batch<T>>()
   /** The batches that may still take a slot: until their call and their leases have ended. */
   readonly #batches = new Set<Batch<T>>()
   /** The batches that wait for a slot, or for a call with one of their keys. */
   readonly #blocked = new Set<Batch<T>>()
+  /** The latest call of each running batch, which also keeps its entry between two calls. */
   readonly #calls = new Map<Batch<T>, Call>()
   /** The messages that the application may settle itself, by their receipts. */
   readonly #inCalls = new Map<string, Delivery<T>>()
   /** The batch that takes further messages until it is due. */
   #filling?: { batch: Batch<T>; due: number }
-  #failuresInARow = 0
-  /** Whether the latest call has failed, and had no message on its first attempt. */
-  hasFailedRetry = false
 
   constructor(parts: WorkerParts, caller: Caller<T>) {
     this.#parts = parts
     this.#leases = parts.leases
     this.#caller = caller
+    this.#judge = new Judge(parts, () => this.isOrdered)
     this.isOrdered = parts.options.ordered ?? parts.options.isBatched
+  }
+
+  get counts(): Counts {
+    return this.#judge.counts
   }
 
   get isDeciding(): boolean {
@@ -97,10 +66,6 @@ export class Pool<T> {
 
   get isIdle(): boolean {
     return !this.isDeciding && !this.#leases.held.size
-  }
-
-  get isSlowed(): boolean {
-    return this.#failuresInARow >= FAILURES_MAX
   }
 
   /** When the batch that is being filled starts. Infinity if there is none. */
@@ -115,7 +80,6 @@ export class Pool<T> {
 
     const freeSlots = this.#freeSlots()
     if (freeSlots <= 0) return 0
-    if (this.isSlowed) return 1
     return isBatched ? batchMax : freeSlots
   }
 
@@ -154,13 +118,13 @@ export class Pool<T> {
     const claimed: Lease[] = []
     for (const receipt of receipts) {
       const delivery = this.#inCalls.get(receipt)
-      if (!delivery || delivery.ownVerb || !this.#leases.held.has(delivery.lease)) continue
-      delivery.ownVerb = verb
+      if (!delivery || delivery.verb || !this.#leases.held.has(delivery.lease)) continue
+      delivery.verb = verb
       claimed.push(delivery.lease)
     }
     if (!claimed.length) return
 
-    this.#count(verb, claimed.length)
+    this.#judge.count(verb, claimed.length)
     this.#leases.handOver(claimed, request)
   }
 
@@ -211,7 +175,7 @@ export class Pool<T> {
     this.#hold(batch, messages, sent)
 
     const isFull = batch.deliveries.length >= batchMax
-    if (isFull || this.isSlowed || !batchWaitSeconds) this.endFilling()
+    if (isFull || this.#parts.slowdown.isOn || !batchWaitSeconds) this.endFilling()
     if (isNew) this.#serve(batch).catch(this.#parts.fail)
   }
 
@@ -240,9 +204,9 @@ export class Pool<T> {
     }
   }
 
-  /** Whether the worker still answers for the message, or the application has settled it. */
+  /** Whether the worker still answers for the message, or it has its verdict. */
   #isKept(delivery: Delivery<T>, time: number): boolean {
-    return delivery.ownVerb !== undefined || this.#leases.isValid(delivery.lease, time)
+    return delivery.verb !== undefined || this.#leases.isValid(delivery.lease, time)
   }
 
   #isIntact(batch: Batch<T>): boolean {
@@ -250,12 +214,14 @@ export class Pool<T> {
     return batch.deliveries.every((delivery) => this.#isKept(delivery, time))
   }
 
+  #isWanted(batch: Batch<T>): boolean {
+    return !this.#isHalted && this.#isIntact(batch)
+  }
+
   /** When the first of the batch's leases runs out, unless it is extended. */
   #expiryOf(batch: Batch<T>): number {
-    const earlier = (oldest: number, { lease }: Delivery<T>) =>
-      lease.renewed < oldest && !lease.isHandedOver && this.#leases.held.has(lease)
-        ? lease.renewed
-        : oldest
+    const earlier = (oldest: number, { lease, verb }: Delivery<T>) =>
+      lease.renewed < oldest && !verb && this.#leases.held.has(lease) ? lease.renewed : oldest
     return batch.deliveries.reduce(earlier, Infinity) + this.#parts.options.leaseSeconds
   }
 
@@ -267,7 +233,7 @@ export class Pool<T> {
   }
 
   async #serve(batch: Batch<T>): Promise<void> {
-    const isWanted = () => !this.#isHalted && this.#isIntact(batch)
+    const isWanted = () => this.#isWanted(batch)
     const isFilling = () => this.#filling?.batch === batch
 
     try {
@@ -282,8 +248,8 @@ export class Pool<T> {
       await this.#waitWhile(batch, mustWait, () => patienceEnds)
       this.#blocked.delete(batch)
 
-      const mayStart = isWanted() && !this.#isBlocked(batch)
-      this.#settle(batch, mayStart ? await this.#handle(batch) : RELEASE)
+      if (isWanted() && !this.#isBlocked(batch)) await this.#handle(batch)
+      else this.#judge.conclude(batch, RELEASE)
     } finally {
       this.#undecided.delete(batch)
       this.#leases.changed.ring()
@@ -297,105 +263,100 @@ export class Pool<T> {
 
     const keys = new Set(batch.deliveries.map(({ message }) => message.key))
     for (const [running, call] of this.#calls) {
-      for (const { message, ownVerb } of running.deliveries) {
+      for (const { message, lease } of running.deliveries) {
         if (!keys.has(message.key)) continue
         // Messages that a subscription delivered without a key are ordered too, under its name.
-        if (message.key !== undefined || call.signal.aborted || ownVerb) return true
+        if (message.key !== undefined || call.signal.aborted || lease.isHandedOver) return true
       }
     }
     return false
   }
 
-  /** Calls the handler. Returns the verdict of the messages that it has not settled itself. */
-  async #handle(batch: Batch<T>): Promise<Verdict> {
-    const { queue, options, log, ended } = this.#parts
-    const { deliveries } = batch
+  /** Calls the handler for the batch, and then for each part into which it is narrowed down. */
+  async #handle(batch: Batch<T>): Promise<void> {
+    for (const delivery of batch.deliveries) this.#inCalls.set(delivery.lease.receipt, delivery)
+
+    let hasReturned = await this.#call(batch)
+    while (hasReturned && batch.narrowing && (await this.#advance(batch))) {
+      hasReturned = await this.#call(batch)
+    }
+
+    for (const { lease } of batch.deliveries) this.#inCalls.delete(lease.receipt)
+    if (hasReturned) this.#vacate(batch)
+  }
+
+  /** Returns whether another part of the batch gets a call. If not, the rest is released. */
+  async #advance(batch: Batch<T>): Promise<boolean> {
+    // Calls that never wait must not keep verdicts and extensions from leaving.
+    await nextTurn()
+    if (this.#isWanted(batch) && this.#judge.advance(batch)) return true
+
+    this.#judge.conclude(batch, RELEASE)
+    return false
+  }
+
+  /** Calls the handler once, and applies its outcome. Returns false if it was cancelled. */
+  async #call(batch: Batch<T>): Promise<boolean> {
     const cancel = new AbortController()
-    const deadline = now() + options.handlerTimeoutSeconds
+    const deadline = now() + this.#parts.options.handlerTimeoutSeconds
     this.#calls.set(batch, { signal: cancel.signal, deadline })
-    for (const delivery of deliveries) this.#inCalls.set(delivery.lease.receipt, delivery)
     // The receiving loop learns when this call would count as stuck.
     this.#leases.changed.ring()
 
     let outcome: Outcome | undefined
-    const messages = deliveries.map(({ message }) => message)
-    const isSettled = (index: number) => deliveries[index].ownVerb !== undefined
-    this.#caller.call(messages, cancel.signal, isSettled).then((result) => {
+    const messages = batch.part.map(({ message }) => message)
+    this.#caller.call(messages, cancel.signal, () => this.#judge.atStake(batch)).then((result) => {
       outcome = result
-      this.#calls.delete(batch)
-      for (const waiter of [batch, ...this.#blocked, this.#leases]) waiter.changed.ring()
+      batch.changed.ring()
+      if (cancel.signal.aborted) this.#vacate(batch)
     }, this.#parts.fail)
 
     const isRunning = () => !outcome && this.#isIntact(batch)
     await this.#waitWhile(batch, isRunning, () => Math.min(deadline, this.graceEnds))
     if (outcome) {
-      this.#noteEnd(batch, outcome.hasFailed)
-      return this.#isIntact(batch) ? outcome.verdict : RELEASE
+      if (this.#isIntact(batch)) this.#judge.apply(batch, outcome)
+      else this.#judge.conclude(batch, RELEASE)
+      if (this.#parts.slowdown.isOn) this.endFilling()
+      return true
     }
 
-    let verdict = RELEASE
+    // A cancelled handler that returns has not necessarily done its work.
+    const verdict = this.#cancel(batch, cancel, deadline)
+    await this.#windDown(batch, () => !outcome)
+    this.#judge.conclude(batch, verdict)
+    return false
+  }
+
+  /** Aborts the signal of the current call. Returns the verdict of its messages. */
+  #cancel(batch: Batch<T>, cancel: AbortController, deadline: number): Verdict {
+    const { queue, options, log, slowdown, ended } = this.#parts
     const isLost = !ended.aborted && !this.#isIntact(batch)
     let reason = isLost ? 'the lease is lost' : 'the worker is stopping'
-    const hasTimedOut = now() >= deadline
-    if (hasTimedOut) {
+    let verdict = RELEASE
+
+    if (now() >= deadline) {
       reason = `the handler timed out after ${options.handlerTimeoutSeconds} s`
       verdict = { verb: 'nack', reason }
       log.warn(`cancelling a handler of ${queue}`, reason)
+      slowdown.countFailure(batch.part.map(({ message }) => message))
+      if (slowdown.isOn) this.endFilling()
     }
-    this.#noteEnd(batch, hasTimedOut)
-    cancel.abort(new DOMException(reason, 'AbortError'))
 
-    // A cancelled handler that returns has not necessarily done its work.
-    // Each lease is looked at, since that is what ends an expired one.
-    const windDownEnds = now() + WIND_DOWN_SECONDS
-    const isWindingDown = () =>
-      !outcome && deliveries.filter((delivery) => this.#isKept(delivery, now())).length > 0
-    await this.#waitWhile(batch, isWindingDown, () => windDownEnds)
+    cancel.abort(new DOMException(reason, 'AbortError'))
     return verdict
   }
 
-  #noteEnd(batch: Batch<T>, hasFailed: boolean): void {
-    const wasSlowed = this.isSlowed
-    this.#failuresInARow = hasFailed ? this.#failuresInARow + batch.deliveries.length : 0
-    this.hasFailedRetry =
-      hasFailed && batch.deliveries.every(({ message }) => message.receiveCount > 1)
-    if (wasSlowed || !this.isSlowed) return
-
-    const { queue, log } = this.#parts
-    const cause = `the calls of ${this.#failuresInARow} messages in a row have failed`
-    log.warn(`the worker of ${queue} is slowing down`, cause)
-    this.endFilling()
+  /** Gives a cancelled handler time to return, while it has messages. */
+  #windDown(batch: Batch<T>, isRunning: () => boolean): Promise<void> {
+    const windDownEnds = now() + WIND_DOWN_SECONDS
+    // Each lease is looked at, since that is what ends an expired one.
+    const kept = () => batch.deliveries.filter((delivery) => this.#isKept(delivery, now()))
+    return this.#waitWhile(batch, () => isRunning() && kept().length > 0, () => windDownEnds)
   }
 
-  /** In order, a message behind a returned one of its key is released, so it cannot overtake. */
-  #settle(batch: Batch<T>, verdict: Verdict): void {
-    const returnedKeys = new Set<string | undefined>()
-    const decided: Lease[] = []
-    const behindReturned: Lease[] = []
-    const time = now()
-
-    for (const { message, lease, ownVerb } of batch.deliveries) {
-      this.#inCalls.delete(lease.receipt)
-      if (!ownVerb && this.#leases.isValid(lease, time)) {
-        if (returnedKeys.has(message.key)) behindReturned.push(lease)
-        else decided.push(lease)
-      }
-
-      const verb = ownVerb ?? verdict.verb
-      if (this.isOrdered && (verb === 'nack' || verb === 'release')) returnedKeys.add(message.key)
-    }
-
-    if (verdict.verb === 'release') {
-      return this.#leases.settle([...decided, ...behindReturned], RELEASE)
-    }
-    this.#count(verdict.verb, decided.length)
-    this.#leases.settle(behindReturned, RELEASE)
-    this.#leases.settle(decided, verdict)
-  }
-
-  #count(verb: Verdict['verb'], messages: number): void {
-    if (verb === 'ack') this.counts.acks += messages
-    if (verb === 'nack') this.counts.nacks += messages
-    if (verb === 'reject') this.counts.rejects += messages
+  /** Frees the slot and the keys of a batch whose last call has returned. */
+  #vacate(batch: Batch<T>): void {
+    this.#calls.delete(batch)
+    for (const waiter of [...this.#blocked, this.#leases]) waiter.changed.ring()
   }
 }

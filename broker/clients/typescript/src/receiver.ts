@@ -5,7 +5,8 @@ import { assertOurs, HandlersStuckError, MillraceError } from './errors.js'
 import { Message, type Received } from './events.js'
 import type { Response } from './http.js'
 import type { Leases } from './leases.js'
-import type { Pool, WorkerParts } from './pool.js'
+import type { WorkerParts } from './parts.js'
+import type { Pool } from './pool.js'
 import type { Routes } from './routes.js'
 import { askedPause, backoff, nextTurn, now, sleep } from './time.js'
 
@@ -13,8 +14,6 @@ const POLL_SECONDS_MAX = 20
 // Between the starts of two polls that return nothing.
 const POLL_INTERVAL_SECONDS = 0.5
 const RETRY_AFTER_SECONDS_MAX = 30
-// A retry that fails again may be a bad message, which must not hold up the good ones behind it.
-const RETRY_PAUSE_LEVEL = 3
 
 /** @internal */
 export class Receiver<T> {
@@ -26,7 +25,9 @@ export class Receiver<T> {
   #attempt = randomUUID()
   #mayHoldLeases = false
   #hasLoggedHoldBack = false
-  #slowedReceives = 0
+  /** Whether the next receive passes the failing messages, and whether the last found none. */
+  #isUntried = false
+  #hasFoundNoUntried = false
 
   constructor(parts: WorkerParts, routes: Routes, pool: Pool<T>) {
     this.#parts = parts
@@ -42,7 +43,7 @@ export class Receiver<T> {
     while (await this.#waitUntilDue()) {
       let pause: number
       try {
-        pause = await (onEmpty ? this.#receiveUntilEmpty(onEmpty) : this.#receiveOrWait())
+        pause = await this.#takeTurn(onEmpty)
         failures = 0
       } catch (error) {
         assertOurs(error)
@@ -71,6 +72,7 @@ export class Receiver<T> {
   /** Asks what the last receive has leased, in order to release it, until the worker gives up. */
   async #repeatLastReceive(): Promise<void> {
     const signal = this.#parts.ended
+    this.#isUntried = false
     await this.#routes.transport
       .retries(Infinity, { signal, harmless: true })
       .run(() => this.#receive(0))
@@ -82,12 +84,13 @@ export class Receiver<T> {
     const pool = this.#pool
 
     for (;;) {
+      this.#isUntried = false
       await this.#waitForRoom()
       // Lets the handlers that return in this turn of the event loop share the request.
       await nextTurn()
 
-      if (pool.isSlowed) await this.#slowDown()
-      else this.#slowedReceives = 0
+      if (this.#parts.slowdown.isOn) await this.#slowDown()
+      this.#hasFoundNoUntried = false
 
       if (this.#isStopping) return false
       if (!pool.isPaused && pool.room()) return true
@@ -116,17 +119,32 @@ export class Receiver<T> {
     }
   }
 
+  /** A slowed worker takes all untried messages, and between them one other after each pause. */
   async #slowDown(): Promise<void> {
-    const levelMax = this.#pool.hasFailedRetry ? RETRY_PAUSE_LEVEL : Infinity
-    const pauseEnds = now() + backoff(Math.min(++this.#slowedReceives, levelMax))
-    this.#leases.expectReceive(false)
+    const { slowdown } = this.#parts
+    const isPassing = slowdown.wantsUntried && this.#routes.transport.supports('untried')
+    this.#isUntried = isPassing && !this.#hasFoundNoUntried
+    if (this.#isUntried) return
 
-    while (this.#pool.isSlowed && !this.#isStopping && now() < pauseEnds) {
+    const pauseEnds = now() + slowdown.nextPause(isPassing)
+    this.#leases.expectReceive(false)
+    while (slowdown.isOn && !this.#isStopping && now() < pauseEnds) {
       await this.#leases.changed.wait(pauseEnds)
     }
   }
 
   /** Makes one attempt. Returns how long to pause before the next. */
+  #takeTurn(onEmpty?: () => void): Promise<number> {
+    if (this.#isUntried) return this.#receiveUntried()
+    return onEmpty ? this.#receiveUntilEmpty(onEmpty) : this.#receiveOrWait()
+  }
+
+  /** Such a receive cannot wait, and an empty one does not show that the queue is empty. */
+  async #receiveUntried(): Promise<number> {
+    this.#hasFoundNoUntried = !(await this.#receive(0))
+    return 0
+  }
+
   async #receiveOrWait(): Promise<number> {
     // Acks are confirmed at once.
     if (this.#leases.hasAcks) {
@@ -209,11 +227,13 @@ export class Receiver<T> {
   }
 
   async #request(wait: number): Promise<Message<T>[]> {
-    const { options, stopping } = this.#parts
+    const { options, slowdown, stopping } = this.#parts
     const { transport } = this.#routes
     const { isOrdered } = this.#pool
     const limitsKeys = isOrdered && transport.supports('max_per_key')
-    const max = isOrdered && !limitsKeys ? 1 : Math.max(this.#pool.room(), 1)
+    const untried = this.#isUntried || undefined
+    const takesOne = (isOrdered && !limitsKeys) || (slowdown.isOn && !untried)
+    const max = takesOne ? 1 : Math.max(this.#pool.room(), 1)
     const acks = this.#leases.takeAcks()
     if (wait) this.#leases.expectReceive(false)
 
@@ -222,6 +242,7 @@ export class Receiver<T> {
     const fields = {
       max,
       max_per_key: limitsKeys ? options.batchMax : undefined,
+      untried,
       attempt,
       ack: acks.length ? acks.map((lease) => lease.receipt) : undefined,
       wait_seconds: wait,
@@ -241,7 +262,9 @@ export class Receiver<T> {
       assertOurs(error)
       if (attempt) this.#mayHoldLeases ||= error.inDoubt || error.status === 503
       // The caller repeats the request without the feature, and under the same name.
-      if (limitsKeys && transport.dropIfUnsupported('max_per_key', error)) error.transient = true
+      // A broker that lacks `max_per_key` lacks `untried` too, so that goes first.
+      const feature = untried ? 'untried' : limitsKeys && 'max_per_key'
+      if (feature && transport.dropIfUnsupported(feature, error)) error.transient = true
       throw error
     }
   }

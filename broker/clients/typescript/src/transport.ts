@@ -9,7 +9,7 @@ import { destinationOf, Nodes } from './nodes.js'
 import type { Settings } from './options.js'
 import { milliseconds, now, Retries, timers, type RetryOptions } from './time.js'
 
-export type Feature = 'ordered' | 'max_per_key' | 'reason' | 'release'
+export type Feature = 'ordered' | 'max_per_key' | 'reason' | 'release' | 'untried'
 
 const UNSUPPORTED = ['unknown_field', 'unknown_parameter', 'not_found', 'upgrade_first']
 const FEATURE_RETRY_SECONDS = 300

@@ -3,12 +3,14 @@
 import { setMaxListeners } from 'node:events'
 import { Caller, type BatchHandler } from './handler.js'
 import { isAwaitedBy, watchChildren } from './handling.js'
+import type { Counts } from './judge.js'
 import { Leases } from './leases.js'
 import { check, type WorkSettings } from './options.js'
-import { Pool, type Counts } from './pool.js'
+import { Pool } from './pool.js'
 import { Receiver } from './receiver.js'
 import { Routes } from './routes.js'
 import type { Session, Supervised } from './session.js'
+import { Slowdown } from './slowdown.js'
 import { checkOptions, isOptions } from './spelling.js'
 import { now, sleep } from './time.js'
 
@@ -59,7 +61,9 @@ export class Worker<T = unknown> {
 
     const stopping = this.#stopping.signal
     const leases = this.#leases
-    const parts = { queue, options, leases, log: this.#log, stopping, ended, fail: this.#fail }
+    const log = this.#log
+    const slowdown = new Slowdown(queue, log, options.slowDown)
+    const parts = { queue, options, leases, slowdown, log, stopping, ended, fail: this.#fail }
     this.#pool = new Pool(parts, this.#caller)
     this.#receiver = new Receiver(parts, this.#routes, this.#pool)
   }

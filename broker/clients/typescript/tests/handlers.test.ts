@@ -7,7 +7,7 @@ import { PassThrough, pipeline, Readable, Writable } from 'node:stream'
 import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Worker as Thread } from 'node:worker_threads'
-import { Reject, Retry, type Message, type Queue } from 'millrace'
+import { Message, Reject, Retry, type Queue } from 'millrace'
 import { client, logging, newQueue, node } from './setup.js'
 
 type Handlers = Record<string, (message: Message, queue: Queue) => unknown>
@@ -66,6 +66,24 @@ test('a failure that a handler has looked at is its own business', async () => {
     },
   }
   assert.deepEqual(await failing(handlers), [])
+})
+
+test('a send or request whose wait has timed out does not fail its message', async () => {
+  const [impatient] = logging({ timeoutSeconds: 3 })
+  const full = await newQueue({ max_entries: 1 })
+  await full.send()
+
+  const handlers: Handlers = {
+    race: () => Promise.race([impatient.queue(full.name).send(), delay(50)]),
+    async signal() {
+      const path = `/v1/queues/${(await newQueue()).name}/receive`
+      const signal = AbortSignal.timeout(50)
+      const options = { body: { wait_seconds: 20 }, waitSeconds: 20, signal }
+      await assert.rejects(client.request('POST', path, options), { name: 'TimeoutError' })
+    },
+  }
+  assert.deepEqual(await failing(handlers), [])
+  assert.equal((await impatient.close({ timeoutSeconds: 60 })).failed, 1)
 })
 
 test('a failed verdict that a handler ignores is logged', async () => {
@@ -184,8 +202,33 @@ test('onError of a batch gets the messages that the handler has not settled', as
     throw new Error('the commit failed')
   }
   const onError = (_: unknown, { data }: Message) => failed.push(data)
-  await queue.workBatch(handler, { max: 3, onError }).run({ untilEmpty: true })
+  await queue.workBatch(handler, { max: 3, narrow: false, onError }).run({ untilEmpty: true })
   assert.deepEqual(failed, ['a', 'c'])
+})
+
+test('a Reject keeps the message and cause of an error, and names only a message', () => {
+  const cause = new Error('no total')
+  const named = new Reject('bad row', { cause, only: Message.of() })
+  assert.deepEqual([named.message, named.cause], ['bad row', cause])
+  assert.equal('cause' in new Reject('bad row', { only: Message.of() }), false)
+  assert.throws(() => new Reject('bad row', { only: 'an id' as never }), TypeError)
+})
+
+test('the event loop turns between the calls that narrow a batch down', async () => {
+  const queue = await newQueue({ retry_seconds: [600] })
+  await Promise.all(['bad', 'a', 'b', 'c'].map((name) => queue.send(name)))
+
+  let turn = 0
+  const turns: number[] = []
+  const worker = queue.workBatch((messages) => {
+    turns.push(turn)
+    setImmediate(() => turn++)
+    if (messages.some(({ data }) => data === 'bad')) throw new Error('a bad row')
+  }, { max: 4 })
+  await worker.run({ untilEmpty: true })
+
+  assert.deepEqual(turns, [0, 1, 2, 3, 4])
+  assert.deepEqual(worker.counts, { acks: 3, nacks: 1, rejects: 0 })
 })
 
 test('a thread and a cluster child send their buffered events before a normal end', async () => {

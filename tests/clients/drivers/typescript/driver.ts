@@ -12,10 +12,10 @@ type Event = EventOptions &
 type Command = Record<'op' | 'queue' | 'method' | 'path' | 'outcome', string> &
   Record<'ref' | 'call' | 'lease', number> &
   Partial<Record<'topic' | 'token' | 'token_file' | 'ca' | 'cert' | 'key' | 'reason', string>> &
-  { header?: string } &
+  Partial<Record<'header' | 'names', string>> &
   Partial<Record<'timeout' | 'request_timeout' | 'buffer_bytes' | 'max' | 'wait', number>> &
   Partial<Record<'concurrency' | 'handler_timeout' | 'grace' | 'delay' | 'limit', number>> &
-  Partial<Record<'ordered' | 'idempotent' | 'follow_leader', boolean>> &
+  Partial<Record<'ordered' | 'idempotent' | 'follow_leader' | 'narrow' | 'slow_down', boolean>> &
   Partial<Record<'batch_max' | 'batch_wait', number>> &
   Partial<Record<'until_empty' | 'on_error' | 'wrapped' | 'look', boolean>> & {
     urls: string[]
@@ -53,9 +53,10 @@ function describe(error: Error) {
   return { kind, code, status, pointer, request_id: requestId, text: message }
 }
 
-/** Announces a call with `shown`, and does what its `finish` says. */
-async function handle(queue: string, shown: object, signal: AbortSignal) {
+/** Announces a call, and does what its `finish` says. */
+async function handle(queue: string, given: Message | Message[], signal: AbortSignal) {
   const call = calls.size + 1
+  const shown = Array.isArray(given) ? { messages: given.map(show) } : { message: show(given) }
   emit({ call, ...shown })
   signal.addEventListener('abort', () => emit({ cancelled: call }))
   const finish = await new Promise<Command>((resolve) => calls.set(call, resolve))
@@ -65,12 +66,13 @@ async function handle(queue: string, shown: object, signal: AbortSignal) {
     if (step.look) await (result as Promise<unknown>).catch(() => {})
   }
 
-  const { outcome, reason, delay, wrapped } = finish
+  const { outcome, reason, delay, wrapped, names } = finish
   if (outcome === 'ack') return
   if (outcome === 'fail') throw new Error(reason)
 
-  const isRetry = outcome === 'retry'
-  const verdict = isRetry ? new Retry({ delaySeconds: delay, reason }) : new Reject(reason)
+  const only = [given].flat().find(({ id }) => id === names)
+  const verdict =
+    outcome === 'retry' ? new Retry({ delaySeconds: delay, reason }) : new Reject(reason, { only })
   if (wrapped) await Promise.any([Promise.reject(verdict)])
   throw verdict
 }
@@ -83,18 +85,16 @@ function newWorker(command: Command): Worker {
     leaseSeconds: command.lease,
     handlerTimeoutSeconds: command.handler_timeout,
     graceSeconds: command.grace,
+    slowDown: command.slow_down,
     onError: command.on_error ? (error, { id }) => emit({ failure: String(error), id }) : undefined,
   }
 
   if (command.batch_max === undefined) {
-    return queue.work(
-      (message, signal) => handle(queue.name, { message: show(message) }, signal),
-      options,
-    )
+    return queue.work((message, signal) => handle(queue.name, message, signal), options)
   }
   return queue.workBatch(
-    (messages, signal) => handle(queue.name, { messages: messages.map(show) }, signal),
-    { ...options, max: command.batch_max, waitSeconds: command.batch_wait },
+    (messages, signal) => handle(queue.name, messages, signal),
+    { ...options, max: command.batch_max, waitSeconds: command.batch_wait, narrow: command.narrow },
   )
 }
 
