@@ -10,9 +10,9 @@ import java.util.concurrent.Future;
 public interface Handler {
     /**
      * Returning acks the message, and throwing nacks it. See also {@link RetryException},
-     * {@link RejectException} and {@link Message#isCancelled}. The ack waits for the sends that
-     * this thread has begun. The library cannot see any other future, so join it before returning,
-     * or use {@link #awaiting}.
+     * {@link RejectException} and {@link Message#isCancelled}. Wait for each send or other future,
+     * with {@code join()} or {@link #awaiting}. As a safety net, the ack waits for the sends that
+     * this thread has begun, but not for those of pools, limiters, callbacks and other threads.
      */
     void handle(Message message) throws Exception;
 

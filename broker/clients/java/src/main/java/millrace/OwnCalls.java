@@ -39,7 +39,7 @@ final class OwnCalls {
         }
 
         for (Begun call : current.begun) {
-            if (call.canFailHandler) {
+            if (call.canFailHandler && !call.result.isGivenUp()) {
                 call.result.await(Time.NEVER);
                 Throwable failure = call.result.unseenFailure();
                 if (failure != null) {
@@ -64,7 +64,9 @@ final class OwnCalls {
         }
 
         for (Begun call : calls.begun) {
-            await(call.result, message);
+            if (!call.result.isGivenUp()) {
+                await(call.result, message);
+            }
         }
         for (Begun call : calls.begun) {
             Throwable failure = call.canFailHandler ? call.result.unseenFailure() : null;

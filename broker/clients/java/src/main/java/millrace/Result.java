@@ -25,6 +25,7 @@ final class Result<T> {
     private final boolean isNested;
     /** Whether the application has taken the outcome, or added a callback. */
     private volatile boolean isSeen;
+    private volatile boolean hasWaitTimedOut;
     /** How many dependents of the future are the library's own, at most. */
     private final AtomicInteger watchers = new AtomicInteger();
 
@@ -83,7 +84,12 @@ final class Result<T> {
         public T get(long timeout, TimeUnit unit)
                 throws InterruptedException, ExecutionException, TimeoutException {
             if (!isDone()) {
-                either().get(timeout, unit);
+                try {
+                    either().get(timeout, unit);
+                } catch (TimeoutException e) {
+                    hasWaitTimedOut = true;
+                    throw e;
+                }
                 report();
             }
             isSeen = true;
@@ -136,13 +142,19 @@ final class Result<T> {
         return future;
     }
 
+    /** Whether the application has stopped waiting for it, so that its handler need not either. */
+    boolean isGivenUp() {
+        // `orTimeout` and `completeOnTimeout` add a callback, and complete the future themselves.
+        return hasWaitTimedOut || isSeen && future.isDone() && !outcome.isDone();
+    }
+
     /** The failure, if there is one and the application has not looked at it. Otherwise null. */
     Throwable unseenFailure() {
         if (!outcome.isCompletedExceptionally()) {
             return null;
         }
         // In this order, since completing the future turns its dependents into the flag.
-        boolean isLookedAt = hasForeignDependents() || isSeen;
+        boolean isLookedAt = hasForeignDependents() || isSeen || hasWaitTimedOut;
         return isLookedAt ? null : outcome.handle((value, error) -> error).join();
     }
 

@@ -1,6 +1,7 @@
 package millrace;
 
 import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertThrows;
 import static org.junit.Assert.assertTrue;
 import static org.junit.Assume.assumeNotNull;
 
@@ -11,9 +12,13 @@ import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.function.Consumer;
 import millrace.Worker.Counts;
 import org.junit.After;
 import org.junit.Before;
@@ -58,6 +63,59 @@ public class HandlerTest {
         return worker.counts();
     }
 
+    /** Its token holds all requests back until the latch opens. */
+    private static Client heldBackUntil(CountDownLatch latch) {
+        return Client.builder().token(() -> {
+            latch.await();
+            return System.getenv("MILLRACE_TOKEN");
+        }).build();
+    }
+
+    private static void timeOut(CompletableFuture<?> sent) {
+        assertThrows(TimeoutException.class, () -> sent.get(1, TimeUnit.MILLISECONDS));
+    }
+
+    private void assertAckedBeforeItsSend(Consumer<CompletableFuture<?>> wait, boolean acksItself)
+            throws InterruptedException {
+        var acked = new CountDownLatch(1);
+        try (Client other = heldBackUntil(acked)) {
+            try {
+                assertEquals(ACKED, handleOne(message -> {
+                    wait.accept(other.topic(queue.name()).publish(EVENT));
+                    if (acksItself) {
+                        queue.ack(List.of(message.receipt())).join();
+                    }
+                }));
+                assertEquals(1, other.flush(Duration.ZERO).pending());
+            } finally {
+                acked.countDown();
+            }
+        }
+    }
+
+    @Test
+    public void anAckDoesNotWaitForASendWhoseWaitHasTimedOut() throws Exception {
+        assertAckedBeforeItsSend(HandlerTest::timeOut, false);
+        assertAckedBeforeItsSend(HandlerTest::timeOut, true);
+
+        assertAckedBeforeItsSend(sent -> assertThrows(
+            CompletionException.class, sent.orTimeout(1, TimeUnit.MILLISECONDS)::join), false);
+        assertAckedBeforeItsSend(
+            sent -> sent.completeOnTimeout(null, 1, TimeUnit.MILLISECONDS).join(), false);
+    }
+
+    @Test
+    public void aFailureAfterAWaitHasTimedOutIsTheApplications() throws Exception {
+        var timedOut = new CountDownLatch(1);
+        try (Client other = heldBackUntil(timedOut)) {
+            assertEquals(ACKED, handleOne(message -> {
+                timeOut(other.topic(queue.name()).publish(EVENT));
+                timedOut.countDown();
+                assertEquals(1, other.flush(Duration.ofMinutes(1)).failed());
+            }));
+        }
+    }
+
     @Test
     public void anIgnoredFailureFailsTheHandlerThroughAnyClient() throws Exception {
         try (Client other = Client.create()) {
@@ -94,14 +152,8 @@ public class HandlerTest {
 
     @Test
     public void aFailureThatWasCaughtThroughAllOfIsTheApplications() throws Exception {
-        // The token holds the request back until `allOf` has its future.
         var combined = new CountDownLatch(1);
-        Client.Builder builder = Client.builder().token(() -> {
-            combined.await();
-            return System.getenv("MILLRACE_TOKEN");
-        });
-
-        try (Client other = builder.build()) {
+        try (Client other = heldBackUntil(combined)) {
             assertEquals(ACKED, handleOne(message -> {
                 var all = CompletableFuture.allOf(other.topic(queue.name()).publish(EVENT));
                 combined.countDown();
