@@ -212,6 +212,8 @@ public final class Driver {
         it.time("handler_timeout").ifPresent(builder::handlerTimeout);
         it.time("grace").ifPresent(builder::grace);
         it.flag("until_empty").ifPresent(builder::untilEmpty);
+        it.flag("slow_down").ifPresent(builder::slowDown);
+        it.flag("narrow").ifPresent(builder::narrow);
         if (it.flag("on_error").orElse(false)) {
             builder.onError(
                 (error, message) -> emit("failure", error.getMessage(), "id", message.id()));
@@ -227,13 +229,13 @@ public final class Driver {
     private void handle(MessageQueue queue, Message message) throws IOException {
         int number = numbers.incrementAndGet();
         emit("call", number, "message", show(message));
-        finish(queue, awaitOrder(number, message));
+        finish(queue, List.of(message), awaitOrder(number, message));
     }
 
     private void handleBatch(MessageQueue queue, List<Message> messages) throws IOException {
         int number = numbers.incrementAndGet();
         emit("call", number, "messages", messages.stream().map(Driver::show).toArray());
-        finish(queue, awaitOrder(number, messages.get(0)));
+        finish(queue, messages, awaitOrder(number, messages.get(0)));
     }
 
     private Fields awaitOrder(int number, Message message) {
@@ -250,7 +252,8 @@ public final class Driver {
         }
     }
 
-    private void finish(MessageQueue queue, Fields order) throws IOException {
+    private void finish(MessageQueue queue, List<Message> messages, Fields order)
+            throws IOException {
         for (JsonElement step : order.get("steps").orElse(new JsonArray()).getAsJsonArray()) {
             takeStep(queue, new Fields(step.getAsJsonObject()));
         }
@@ -259,12 +262,18 @@ public final class Driver {
         RuntimeException verdict = switch (order.orNull("outcome")) {
             case "fail" -> throw new IOException(reason);
             case "retry" -> new RetryException(reason, order.time("delay").orElse(null));
-            case "reject" -> new RejectException(reason);
+            case "reject" -> rejection(reason, order.orNull("names"), messages);
             default -> null;
         };
         if (verdict != null) {
             throw order.flag("wrapped").orElse(false) ? new CompletionException(verdict) : verdict;
         }
+    }
+
+    private static RejectException rejection(String reason, String id, List<Message> messages) {
+        return messages.stream().filter(message -> message.id().equals(id)).findFirst()
+            .map(named -> new RejectException(reason, named))
+            .orElseGet(() -> new RejectException(reason));
     }
 
     private void takeStep(MessageQueue queue, Fields step) {

@@ -8,8 +8,9 @@ import java.util.Set;
 import millrace.Job.Lease;
 
 /**
- * The messages of one call of a handler: just one, unless that is a batch handler. It occupies a
- * slot until its leases are over and its handler has returned. The pool's monitor guards it.
+ * The messages of one call of a handler, and of the calls that narrow it down: just one message,
+ * unless that is a batch handler. It occupies a slot until its leases are over and its handler has
+ * returned. The pool's monitor guards it.
  */
 final class Batch {
     /** How long the messages of a cancelled handler stay leased, so that it can return first. */
@@ -18,7 +19,11 @@ final class Batch {
     enum Stage { WAITING, RUNNING, RETURNED }
 
     final List<Job> jobs = new ArrayList<>();
-    /** From when it may start, which is in the future while it fills. Then when it started. */
+    /** The messages of the current call: all, until the batch is narrowed down. */
+    List<Job> part = jobs;
+    /** Null until then. */
+    Narrowing narrowing;
+    /** From when it may start, which is in the future while it fills. Then when its call began. */
     double since;
     Stage stage = Stage.WAITING;
     /** Whether the worker has decided on all messages, and so no longer waits for the handler. */
@@ -32,10 +37,6 @@ final class Batch {
 
     Batch(double since) {
         this.since = since;
-    }
-
-    List<Message> messages() {
-        return jobs.stream().map(job -> job.message).toList();
     }
 
     /** Whether it takes further messages. */
@@ -101,7 +102,7 @@ final class Batch {
 
         parting = instead;
         partingDue = Time.now() + WIND_DOWN_SECONDS;
-        jobs.forEach(job -> job.message.isCancelled = true);
+        part.forEach(job -> job.message.isCancelled = true);
         if (thread != null) {
             thread.interrupt();
         }

@@ -3,6 +3,7 @@ package millrace;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.UndeclaredThrowableException;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.function.BiConsumer;
@@ -10,8 +11,12 @@ import java.util.function.Supplier;
 
 /** Calls a worker's handler, reports its errors, and turns its outcome into a settlement. */
 final class Invoker {
-    /** A retry or reject is no error. */
-    record Outcome(Settlement verdict, boolean isError) { }
+    /** A retry or reject is no error. The receipt is null unless a rejection names a message. */
+    record Outcome(Settlement verdict, boolean isError, String namedReceipt) {
+        Outcome(Settlement verdict, boolean isError) {
+            this(verdict, isError, null);
+        }
+    }
 
     final Log log = new Log();
     private final String path;
@@ -28,8 +33,8 @@ final class Invoker {
         this.onError = onError;
     }
 
-    /** {@code unsettled} gives the messages that the handler has not settled itself. */
-    Outcome call(List<Message> messages, Supplier<List<Message>> unsettled) {
+    /** An error is reported for the messages of {@link Judge#atStake}, unless that is absent. */
+    Outcome call(List<Message> messages, Supplier<Optional<List<Message>>> atStake) {
         try {
             handler.handle(messages);
             return new Outcome(Settlement.ACK, false);
@@ -38,14 +43,16 @@ final class Invoker {
             while (onlyWraps(cause)) {
                 cause = cause.getCause();
             }
-            if (cause instanceof RejectException) {
-                return new Outcome(Settlement.reject(cause.getMessage()), false);
+            if (cause instanceof RejectException reject) {
+                Settlement rejection = Settlement.reject(reject.getMessage());
+                return new Outcome(rejection, false, reject.namedReceipt);
             } else if (cause instanceof RetryException retry) {
                 return new Outcome(Settlement.nack(retry.seconds, retry.getMessage()), false);
             }
 
             if (!messages.get(0).isCancelled) {
-                report(thrown, messages, takesBatches ? unsettled.get() : messages);
+                atStake.get().ifPresent(
+                    failed -> report(thrown, messages, takesBatches ? failed : messages));
             }
             return new Outcome(Settlement.nack(null, thrown.toString()), true);
         }

@@ -12,8 +12,8 @@ final class Job {
     /** When the request that last set the lease was sent. The broker's lease began no earlier. */
     double renewed;
     Lease lease = Lease.HELD;
-    /** The verdict that the application has given it, or null. */
-    Settlement ownVerdict;
+    /** The verdict that the worker or the application has given it, or null. */
+    Settlement verdict;
 
     Job(Message message, Batch batch, double sent) {
         this.message = message;
@@ -23,6 +23,14 @@ final class Job {
 
     static List<String> receipts(List<Job> jobs) {
         return jobs.stream().map(job -> job.message.receipt()).toList();
+    }
+
+    static List<Message> messages(List<Job> jobs) {
+        return jobs.stream().map(job -> job.message).toList();
+    }
+
+    static List<Job> held(List<Job> jobs) {
+        return jobs.stream().filter(Job::isHeld).toList();
     }
 
     /** Whether it has its lease, and no verdict yet. */

@@ -16,9 +16,9 @@ import millrace.MillraceException.HandlersStuck;
 import millrace.MillraceException.OutcomeUnknown;
 
 /**
- * The messages of a running worker: it forms their batches, starts and cancels their handlers, and
- * decides their verdicts. Its monitor guards all state, and is never held during a request or a
- * handler. {@link #review} makes all decisions that depend on time, and runs after every change.
+ * The messages of a running worker: it forms their batches, and starts and cancels their handlers.
+ * Its monitor guards all state, and is never held during a request or a handler. {@link #review}
+ * makes all decisions that depend on time, and runs after every change.
  */
 final class Pool {
     /** After a release, the message would end the next process too, and never be dead-lettered. */
@@ -28,7 +28,7 @@ final class Pool {
     enum Order { BY_KEY, NONE, UNSTATED, AS_QUEUE }
 
     record Options(int concurrency, Order order, long lease, double handlerTimeout, double grace,
-        boolean untilEmpty, int batchMax, double batchWait) { }
+        boolean untilEmpty, boolean slowDown, int batchMax, double batchWait, boolean narrow) { }
 
     private enum State { RUNNING, STOPPING, ENDED }
 
@@ -39,6 +39,7 @@ final class Pool {
     /** A worker that follows the queue's kind is ordered until the broker refuses that. */
     volatile boolean isOrdered;
     private final Invoker invoker;
+    private final Judge judge = new Judge(this);
     private final Receiver receiver;
     private final ExecutorService tasks = Threads.growing("worker", true);
     // Daemons, since a handler that hangs must not block the exit.
@@ -55,7 +56,7 @@ final class Pool {
         this.options = options;
         this.invoker = invoker;
         isOrdered = options.order == Order.BY_KEY || options.order == Order.AS_QUEUE;
-        pace = new Pace(leases.path());
+        pace = new Pace(leases.path(), options.slowDown);
         settler = new Settler(this);
         receiver = new Receiver(this, leases);
     }
@@ -118,7 +119,7 @@ final class Pool {
         graceEnds = Math.min(graceEnds, Time.now() + grace);
         for (Batch batch : batches) {
             if (!batch.isDecided && batch.isExiting()) {
-                decide(batch, EXITED);
+                judge.decide(batch, EXITED);
             }
         }
         notifyAll();
@@ -257,7 +258,7 @@ final class Pool {
         Batch batch = job.batch;
         batch.cancel(Settlement.RELEASE);
         if (!batch.isRunning() || batch.jobs.stream().noneMatch(Job::isHeld)) {
-            decide(batch, Settlement.RELEASE);
+            judge.decide(batch, Settlement.RELEASE);
         }
         notifyAll();
     }
@@ -314,7 +315,7 @@ final class Pool {
         double timeEnds = batch.since + options.handlerTimeout;
         if (batch.isWaiting()) {
             if (isStopping() || isPaused || now >= timeEnds) {
-                decide(batch, Settlement.RELEASE);
+                judge.decide(batch, Settlement.RELEASE);
                 return Time.NEVER;
             }
             return batch.isFilling(now) ? batch.since : timeEnds;
@@ -333,7 +334,7 @@ final class Pool {
         if (now < batch.partingDue) {
             return batch.partingDue;
         }
-        decide(batch, batch.parting);
+        judge.decide(batch, batch.parting);
         return Time.NEVER;
     }
 
@@ -344,7 +345,7 @@ final class Pool {
 
         batch.hasTimedOut = true;
         batch.cancel(Settlement.nack(null, reason));
-        pace.failed(batch);
+        pace.failed(batch.part);
     }
 
     /** When to give up on handlers that keep every slot from other messages. */
@@ -377,16 +378,21 @@ final class Pool {
             }
 
             freeSlots--;
-            batch.stage = Stage.RUNNING;
-            batch.since = now;
             if (isOrdered) {
                 batch.addBusyKeys(busyKeys);
             }
-            handlers.execute(() -> handle(batch));
+            startCall(batch, now);
         }
     }
 
-    private void handle(Batch batch) {
+    private void startCall(Batch batch, double now) {
+        batch.stage = Stage.RUNNING;
+        batch.since = now;
+        List<Job> part = batch.part;
+        handlers.execute(() -> handle(batch, Job.messages(part)));
+    }
+
+    private void handle(Batch batch, List<Message> messages) {
         synchronized (this) {
             batch.thread = Thread.currentThread();
             if (batch.isCancelled()) {
@@ -397,48 +403,39 @@ final class Pool {
         // Stays if even describing the failure fails.
         var outcome = new Outcome(Settlement.nack(null, null), true);
         try {
-            outcome = invoker.call(batch.messages(), () -> withoutOwnVerdict(batch));
+            outcome = invoker.call(messages, () -> atStake(batch));
         } finally {
             finish(batch, outcome);
         }
     }
 
-    private synchronized List<Message> withoutOwnVerdict(Batch batch) {
-        return batch.jobs.stream().filter(job -> job.ownVerdict == null)
-            .map(job -> job.message).toList();
+    private synchronized Optional<List<Message>> atStake(Batch batch) {
+        return judge.atStake(batch);
     }
 
     private synchronized void finish(Batch batch, Outcome outcome) {
         batch.stage = Stage.RETURNED;
         batch.thread = null;
-
-        if (outcome.isError() && !batch.isCancelled()) {
-            pace.failed(batch);
-        } else if (!batch.hasTimedOut) {
-            pace.restore();
-        }
+        notifyAll();
 
         // A cancelled handler that returns has not necessarily done its work.
-        decide(batch, batch.isCancelled() ? batch.parting : outcome.verdict());
-        notifyAll();
-    }
-
-    /** Gives the verdict to each message that has none. */
-    private void decide(Batch batch, Settlement verdict) {
-        batch.isDecided = true;
-
-        // In order, no message may overtake an earlier one of its key that returns to the queue.
-        var returningKeys = new HashSet<Optional<String>>();
-        for (Job job : batch.jobs) {
-            Optional<String> key = job.message.key();
-            Settlement given = job.ownVerdict;
-            if (job.isHeld()) {
-                given = returningKeys.contains(key) ? Settlement.RELEASE : verdict;
-                settler.settle(job, given);
+        if (batch.isCancelled()) {
+            if (!batch.hasTimedOut) {
+                pace.restore();
             }
-            if (isOrdered && given != null && given.returnsMessage()) {
-                returningKeys.add(key);
-            }
+            judge.decide(batch, batch.parting);
+            return;
+        }
+
+        judge.apply(batch, outcome);
+        List<Job> held = batch.narrowing == null ? List.of() : Job.held(batch.jobs);
+        if (held.isEmpty()) {
+            batch.isDecided = true;
+        } else if (isStopping() || isPaused) {
+            judge.decide(batch, Settlement.RELEASE);
+        } else {
+            batch.part = batch.narrowing.nextPart(held, isOrdered);
+            startCall(batch, Time.now());
         }
     }
 }

@@ -21,9 +21,12 @@ final class Receiver {
     /** How the broker refuses {@code max_per_key} on a standard queue. */
     private static final String NOT_FIFO = "conflicting_settings";
 
+    /** A slowed worker asks for {@code ONE} message, or for the {@code UNTRIED} ones. */
+    private enum Demand { ANY, ONE, UNTRIED }
+
     /** What a receive asks for and carries, and the pool's state when it was sent. */
     private record Plan(
-        double sent, int max, long waitSeconds, List<Job> acks, boolean wasIdle, boolean isSlow) { }
+        double sent, Demand demand, int max, long waitSeconds, List<Job> acks, boolean wasIdle) { }
 
     private final Pool pool;
     private final Leases leases;
@@ -39,6 +42,8 @@ final class Receiver {
     private boolean mayHoldLeases;
     /** Whether the latest receive found nothing while the worker held nothing. */
     private boolean isDrained;
+    /** Whether the latest receive asked for untried messages, and found none. */
+    private boolean hasFoundNoUntried;
     private boolean hasLoggedHeldBack;
     private boolean hasWarnedOfOrder;
 
@@ -119,12 +124,13 @@ final class Receiver {
     private Plan awaitTurn() throws InterruptedException {
         synchronized (pool) {
             awaitRoom();
-            if (pool.pace.isSlow()) {
-                double pauseEnds = Time.now() + pool.pace.nextPause();
-                leaveAcks();
-                while (!pool.isStopping() && pool.pace.isSlow() && Time.now() < pauseEnds) {
-                    pool.await(pauseEnds);
-                }
+
+            // A slowed worker takes all untried messages, and between them one other after a pause.
+            boolean isPassing = pool.pace.wantsUntried() && leases.transport().supports("untried");
+            boolean asksForUntried = isPassing && !hasFoundNoUntried;
+            hasFoundNoUntried = false;
+            if (pool.pace.isSlow() && !asksForUntried) {
+                pauseWhileSlow(pool.pace.nextPause(isPassing));
                 awaitRoom();
             }
 
@@ -132,7 +138,21 @@ final class Receiver {
                 leaveAcks();
                 return null;
             }
-            return plan();
+            return plan(asksForUntried ? Demand.UNTRIED : usualDemand());
+        }
+    }
+
+    private Demand usualDemand() {
+        synchronized (pool) {
+            return pool.pace.isSlow() ? Demand.ONE : Demand.ANY;
+        }
+    }
+
+    private void pauseWhileSlow(double seconds) throws InterruptedException {
+        double pauseEnds = Time.now() + seconds;
+        leaveAcks();
+        while (!pool.isStopping() && pool.pace.isSlow() && Time.now() < pauseEnds) {
+            pool.await(pauseEnds);
         }
     }
 
@@ -165,7 +185,7 @@ final class Receiver {
         try {
             while (mayHoldLeases && !pool.hasEnded()) {
                 try {
-                    receive(plan());
+                    receive(plan(usualDemand()));
                 } catch (MillraceException error) {
                     retries.after(error);
                 }
@@ -188,6 +208,11 @@ final class Receiver {
         } catch (MillraceException error) {
             mayHoldLeases |= fields.has("attempt") && (error.inDoubt || error.status == 503);
             pool.settler.repeatAcks(plan.acks);
+            if (fields.has("untried") && leases.transport().dropIfUnsupported("untried", error)) {
+                Log.write(Level.WARNING,
+                    leases.path() + ": this broker cannot let good messages pass failing ones");
+                return 0;
+            }
             if (!fields.has("max_per_key")) {
                 throw error;
             }
@@ -205,22 +230,22 @@ final class Receiver {
         }
     }
 
-    private Plan plan() {
+    private Plan plan(Demand demand) {
         synchronized (pool) {
             double now = Time.now();
-            boolean isSlow = pool.pace.isSlow();
-            int max = isSlow ? 1 : Math.max(pool.room(), 1);
+            int max = demand == Demand.ONE ? 1 : Math.max(pool.room(), 1);
             List<Job> acks = pool.settler.takeAcks();
 
             // Acks are confirmed at once.
-            boolean mayWait = acks.isEmpty() && !pool.isStopping() && !options.untilEmpty();
+            boolean isPrompt = options.untilEmpty() || demand == Demand.UNTRIED;
+            boolean mayWait = acks.isEmpty() && !pool.isStopping() && !isPrompt;
             long wait = mayWait ? pollSeconds(now) : 0;
             if (wait > 0) {
                 polling = Thread.currentThread();
                 pollSent = now;
                 leaveAcks();
             }
-            return new Plan(now, max, wait, acks, pool.isIdle(), isSlow);
+            return new Plan(now, demand, max, wait, acks, pool.isIdle());
         }
     }
 
@@ -235,6 +260,9 @@ final class Receiver {
         var fields = new JsonObject();
         fields.addProperty("max", plan.max);
         fields.addProperty("visibility_seconds", options.lease());
+        if (plan.demand == Demand.UNTRIED) {
+            fields.addProperty("untried", true);
+        }
         if (!plan.acks.isEmpty()) {
             fields.add("ack", Json.GSON.toJsonTree(Job.receipts(plan.acks).toArray(String[]::new)));
         }
@@ -266,16 +294,22 @@ final class Receiver {
         synchronized (pool) {
             takesAcks = !pool.isStopping();
             pool.settler.confirmAcks(plan.acks, Leases.codes(response.optionalList("failed")));
-            if (plan.isSlow) {
+            if (plan.demand == Demand.ONE) {
                 // Its message is a batch by itself, so that a failure costs one attempt.
                 pool.stopFilling();
             }
             pool.add(messages, plan.sent);
-            if (plan.isSlow || options.untilEmpty() && messages.isEmpty()) {
+            if (plan.demand != Demand.ANY || options.untilEmpty() && messages.isEmpty()) {
                 pool.stopFilling();
             }
         }
 
+        // A queue without untried messages may still have others.
+        if (plan.demand == Demand.UNTRIED) {
+            hasFoundNoUntried = messages.isEmpty();
+            isDrained = false;
+            return 0;
+        }
         isDrained = plan.wasIdle && messages.isEmpty();
         return messages.isEmpty() && plan.acks.isEmpty() ? plan.sent + POLL_INTERVAL : 0;
     }

@@ -36,6 +36,10 @@ record Settlement(String verb, Long seconds, String reason) {
         return !verb.equals("extend");
     }
 
+    boolean isReject() {
+        return verb.equals("reject");
+    }
+
     /** Whether the message will be received again. */
     boolean returnsMessage() {
         return verb.equals("nack") || verb.equals("release");

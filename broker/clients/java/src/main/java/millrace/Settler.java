@@ -37,6 +37,7 @@ final class Settler {
 
     void settle(Job job, Settlement how) {
         count(how);
+        job.verdict = how;
         if (how.equals(Settlement.ACK)) {
             job.lease = Lease.ACK_QUEUED;
             acks.add(job);
@@ -49,7 +50,7 @@ final class Settler {
     /** Gives up a lease that the application settles with a request of its own. */
     void leaveToApplication(Job job, Settlement how) {
         count(how);
-        job.ownVerdict = how;
+        job.verdict = how;
         job.endLease();
     }
 

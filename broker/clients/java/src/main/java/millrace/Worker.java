@@ -103,6 +103,8 @@ public final class Worker implements AutoCloseable {
         private double handlerTimeout = 3600;
         private double grace = 20;
         private boolean untilEmpty;
+        private boolean slowDown = true;
+        private boolean narrow = true;
         private BiConsumer<Throwable, Message> onError;
 
         Builder(Client client, String path, BatchHandler handler, Batching batching) {
@@ -166,9 +168,29 @@ public final class Worker implements AutoCloseable {
         }
 
         /**
+         * Slows down after 10 failed messages in a row, until a call succeeds, so that an outage
+         * does not use up the attempts of a whole queue: true. After at most 30 s, messages that
+         * were never tried pass the failing ones at full speed.
+         */
+        public Builder slowDown(boolean value) {
+            slowDown = value;
+            return this;
+        }
+
+        /**
+         * Hands a failed batch over again in halves, until its bad messages are alone: true. If
+         * false, an error, or a rejection that names no message, applies to the whole batch.
+         */
+        public Builder narrow(boolean value) {
+            narrow = value;
+            return this;
+        }
+
+        /**
          * Takes each error of the handler instead of the log, on the handler's thread and before
          * the nack. A retry, a reject and the outcome of a cancelled handler are no errors. For a
-         * batch, it is called with each message that the handler has not settled itself.
+         * batch, it is called with each message that the error fails, and not if the batch is
+         * {@link #narrow narrowed down} instead.
          */
         public Builder onError(BiConsumer<Throwable, Message> hook) {
             onError = Objects.requireNonNull(hook);
@@ -181,7 +203,7 @@ public final class Worker implements AutoCloseable {
             double limit = Math.min(client.transport.settings.requestTimeout(), lease / 6.0);
             var leases = new Leases(client.transport, path, limit, new Health());
             var options = new Pool.Options(concurrency, order, lease, handlerTimeout, grace,
-                untilEmpty, batching.max, batching.waitSeconds);
+                untilEmpty, slowDown, batching.max, batching.waitSeconds, narrow);
             var pool = new Pool(leases, options, new Invoker(path, handler, takesBatches, onError));
 
             var worker = new Worker(client, pool);
