@@ -16,19 +16,27 @@ import (
 // deadline of HandlerTimeout. It also ends when the lease is lost or the grace is over. Once it
 // has ended, the outcome is ignored.
 //
-// After a return of nil, the handler counts as running until the sends and other calls with an
-// effect that were begun with its context, or one derived from it, have their results.
+// Wait for each send, and return its error. As a safety net, after a return of nil the handler
+// counts as running until the sends and other calls with an effect that were begun with its
+// context, or one derived from it, have their results. That misses a send which a limiter, a pool
+// or another goroutine begins later, or with another context.
 type Handler func(ctx context.Context, message *Message) error
 
 // BatchHandler is like a [Handler] for several messages. Its outcome is the verdict of each one
 // that it has not settled itself, as with [Queue.Reject]. Its context has no message's trace.
+//
+// After an error, a panic or a [Reject], the batch is narrowed down instead: the handler gets the
+// unsettled messages again in halves, until the bad ones are alone. It can therefore see a message
+// several times in one attempt, so a failed call should have no effect, and change no message.
+// After 31 failed calls in a row, the rest is nacked. See also [RejectMessage].
 type BatchHandler func(ctx context.Context, messages []*Message) error
 
 // ErrorHandler gets each error and panic of a [Handler], on its goroutine and with its context,
 // before the message is nacked. It does not get a retry, a reject or the error of the ended
 // context. If it panics, that is logged and changes nothing.
 //
-// For a [BatchHandler], it is called for each message that the handler has not settled itself.
+// For a [BatchHandler], it is called for each message that the error fails and the handler has not
+// settled itself. It does not get an error after which the batch is narrowed down.
 type ErrorHandler interface {
 	HandleError(ctx context.Context, message *Message, err error)
 }
@@ -44,23 +52,35 @@ func (f ErrorFunc) HandleError(ctx context.Context, message *Message, err error)
 // Retry returns an error with which a handler gets its message again after the queue's
 // retry_seconds. Unlike other errors, it is not logged and does not slow the worker down. The
 // reason may be nil.
-func Retry(reason error) error { return &decision{"nack", nil, reason} }
+func Retry(reason error) error { return &decision{verb: "nack", reason: reason} }
 
 // RetryAfter returns an error with which a handler gets its message again after a delay, instead
 // of the queue's retry_seconds. The reason may be nil.
 func RetryAfter(delay time.Duration, reason error) error {
 	const longest = 3_162_240_000 * time.Second // The broker refuses more.
-	return &decision{"nack", ref(seconds(least(greatest(delay, 0), longest))), reason}
+	delay = least(greatest(delay, 0), longest)
+	return &decision{verb: "nack", delay: ref(seconds(delay)), reason: reason}
 }
 
 // Reject returns an error with which a handler dead-letters its message, or deletes it if there
-// is no dead-letter queue. The reason may be nil.
-func Reject(reason error) error { return &decision{"reject", nil, reason} }
+// is no dead-letter queue. The reason may be nil. It names no message, so a batch is narrowed down.
+func Reject(reason error) error { return &decision{verb: "reject", reason: reason} }
+
+// RejectMessage is like [Reject] for one message of a batch. The handler then gets the other
+// unsettled ones again, in one call. With nil or a message of another call, it is a plain Reject.
+func RejectMessage(message *Message, reason error) error {
+	rejection := &decision{verb: "reject", reason: reason}
+	if message != nil {
+		rejection.receipt = message.Receipt
+	}
+	return rejection
+}
 
 type decision struct {
-	verb   string
-	delay  *int64
-	reason error
+	verb    string
+	delay   *int64
+	receipt string // Of the message that a rejection names.
+	reason  error
 }
 
 func (d *decision) Unwrap() error { return d.reason }
@@ -93,41 +113,64 @@ func (p *panicError) Format(out fmt.State, verb rune) {
 
 var errGoexit = errors.New("the handler did not return")
 
+// invocation is one call of the handler.
+type invocation struct {
+	jobs      []*job
+	atStake   []*job // The messages that an error fails, unless the batch is narrowed down.
+	canNarrow bool
+}
+
 // ending is how a call of the handler has ended.
 type ending struct {
-	outcome   verdict
-	hasFailed bool // With an error or a panic, and not with a retry or reject.
-	isLate    bool
+	outcome      verdict
+	failure      error  // An error or a panic, but not a retry or reject.
+	namedReceipt string // Of the message that a rejection names.
+	isLate       bool
+}
+
+func failedEnding(err error) ending {
+	return ending{outcome: verdict{verb: "nack", Reason: err.Error()}, failure: err}
+}
+
+func endingOf(ctx context.Context, err error) ending {
+	var decided *decision
+	switch {
+	case err == nil:
+		return ending{outcome: verdict{verb: "ack"}}
+	case errors.As(err, &decided):
+		outcome := verdict{verb: decided.verb, Delay: decided.delay, Reason: err.Error()}
+		return ending{outcome: outcome, namedReceipt: decided.receipt}
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		return ending{outcome: verdict{verb: "nack", Reason: err.Error()}}
+	}
+	return failedEnding(err)
+}
+
+// namedAmong returns the job that a rejection names, if it is one of these.
+func (e ending) namedAmong(jobs []*job) []*job {
+	if e.namedReceipt == "" {
+		return nil
+	}
+	return filter(jobs, func(j *job) bool { return j.receipt == e.namedReceipt })
 }
 
 // call runs the handler and reports its ending, even if it panics or ends its goroutine.
-func (w *Worker) call(ctx context.Context, jobs []*job, report func(ending)) {
-	outcome := verdict{verb: "nack", Reason: errGoexit.Error()}
-	failed := errGoexit
+func (w *Worker) call(ctx context.Context, in invocation, report func(ending)) {
+	end := failedEnding(errGoexit)
 	defer func() {
 		if value := recover(); value != nil {
-			failed = &panicError{value, debug.Stack()}
-			outcome.Reason = failed.Error()
+			end = failedEnding(&panicError{value, debug.Stack()})
 		}
+		end.isLate = errors.Is(ctx.Err(), context.DeadlineExceeded)
+
 		// The hook may end the goroutine too.
-		defer report(ending{outcome, failed != nil, errors.Is(ctx.Err(), context.DeadlineExceeded)})
-		if failed != nil {
-			w.handleError(ctx, jobs, failed)
+		defer report(end)
+		if end.failure != nil {
+			w.handleError(ctx, in, end.failure)
 		}
 	}()
 
-	var decided *decision
-	switch err := w.runHandler(ctx, jobs); {
-	case err == nil:
-		outcome, failed = verdict{verb: "ack"}, nil
-	case errors.As(err, &decided):
-		outcome = verdict{verb: decided.verb, Delay: decided.delay, Reason: err.Error()}
-		failed = nil
-	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
-		outcome.Reason, failed = err.Error(), nil
-	default:
-		outcome.Reason, failed = err.Error(), err
-	}
+	end = endingOf(ctx, w.runHandler(ctx, in.jobs))
 }
 
 // runHandler also waits for the calls that the handler has begun.
@@ -145,13 +188,21 @@ func (w *Worker) runHandler(ctx context.Context, jobs []*job) error {
 	return calls.await(ctx)
 }
 
-func (w *Worker) handleError(ctx context.Context, jobs []*job, err error) {
-	affected := jobs
+func (w *Worker) handleError(ctx context.Context, in invocation, err error) {
+	// A cancelled call is not narrowed down, and fails no other part.
+	if ctx.Err() != nil {
+		in = invocation{jobs: in.jobs, atStake: in.jobs}
+	}
+
+	affected := in.atStake
 	if w.takesBatches {
-		affected = filter(jobs, func(j *job) bool { return j.ownVerb.Load() == nil })
+		affected = filter(affected, func(j *job) bool { return j.ownVerb.Load() == nil })
+	}
+	if in.canNarrow && len(affected) > 0 {
+		return
 	}
 	if w.options.OnError == nil || len(affected) == 0 {
-		w.logError("a handler failed", jobs[0].message, err)
+		w.logError("a handler failed", in.jobs[0].message, err)
 		return
 	}
 

@@ -185,7 +185,7 @@ func TestTheHookGetsTheUnsettledMessagesOfABatch(t *testing.T) {
 		return errors.New("the commit failed")
 	}
 	var failedIDs []string
-	options := millrace.BatchOptions{Wait: time.Hour}
+	options := millrace.BatchOptions{Wait: time.Hour, DisableNarrowing: true}
 	options.UntilEmpty = true
 	options.OnError = millrace.ErrorFunc(func(_ context.Context, m *millrace.Message, _ error) {
 		failedIDs = append(failedIDs, m.ID)

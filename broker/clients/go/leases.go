@@ -24,6 +24,7 @@ type leases struct {
 type receiveBody struct {
 	Max       int      `json:"max"`
 	MaxPerKey int      `json:"max_per_key,omitempty"`
+	Untried   bool     `json:"untried,omitempty"`
 	Wait      int64    `json:"wait_seconds"`
 	Lease     int64    `json:"visibility_seconds,omitempty"`
 	Attempt   string   `json:"attempt,omitempty"`

@@ -233,6 +233,15 @@ func (p *pool) isFinished() bool {
 	return true
 }
 
+func has[T any](items []T, matches func(T) bool) bool {
+	for _, item := range items {
+		if matches(item) {
+			return true
+		}
+	}
+	return false
+}
+
 func filter[T any](items []T, keep func(T) bool) (kept []T) {
 	for _, item := range items {
 		if keep(item) {

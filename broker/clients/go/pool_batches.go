@@ -21,8 +21,8 @@ type job struct {
 	renewed      time.Time // When the request that set the lease was sent. It began no earlier.
 	batch        *batch
 
-	isFirstAttempt bool
-	calls          atomic.Pointer[ownCalls] // Those of its handler, once that has started.
+	receiveCount int
+	calls        atomic.Pointer[ownCalls] // Those of its handler, once that has started.
 
 	lease   leaseState
 	outcome verdict // Set once it is settling.
@@ -42,13 +42,28 @@ const (
 func (j *job) isLeased() bool   { return j.lease != over }
 func (j *job) isSettling() bool { return j.lease == ackDue || j.lease == settling }
 
-// batch is the messages of one call. It occupies a slot until their leases are over and its
-// handler has returned.
+// isOpen reports whether it still needs a verdict.
+func (j *job) isOpen() bool { return j.lease == held && j.ownVerb.Load() == nil }
+
+// comesBack reports whether it was nacked or released, or has lost its lease without a verdict.
+func (j *job) comesBack() bool {
+	verb := j.outcome.verb
+	if ownVerb := j.ownVerb.Load(); ownVerb != nil {
+		verb = *ownVerb
+	}
+	return verb == "nack" || verb == "release" || (verb == "" && j.lease == over)
+}
+
+// batch is the messages of one call, and of those that narrow it down. It occupies a slot until
+// their leases are over and its handler has returned for the last time.
 type batch struct {
 	jobs       []*job    // Fixed once it has started.
-	since      time.Time // When its first message arrived, and then when its handler started.
+	since      time.Time // When its first message arrived, and then when its latest call started.
 	isComplete bool      // It takes no more messages.
 	isBlocked  bool      // It cannot start before another handler has returned.
+
+	part      []*job     // The messages of the latest call.
+	narrowing *narrowing // Nil unless some messages needed another call.
 
 	handler handlerState
 	cancel  context.CancelFunc
@@ -62,27 +77,19 @@ type handlerState int
 const (
 	unstarted handlerState = iota
 	running
-	cancelled // It still runs, and its outcome will be ignored.
-	returned  // Or it will never start.
+	cancelled    // It still runs, and its outcome will be ignored.
+	betweenParts // The next review starts another call, or ends the narrowing.
+	returned     // Or it will never start.
 )
 
 func (b *batch) isRunning() bool { return b.handler == running || b.handler == cancelled }
 
-func (b *batch) isAlive() bool { return b.handler != returned || b.has((*job).isLeased) }
+func (b *batch) isAlive() bool { return b.handler != returned || has(b.jobs, (*job).isLeased) }
 
 // needsSlot ignores the messages whose acks can go with the next receive.
 func (b *batch) needsSlot() bool {
 	isUnsettled := func(j *job) bool { return j.lease == held || j.lease == settling }
-	return b.handler != returned || b.has(isUnsettled)
-}
-
-func (b *batch) has(matches func(*job) bool) bool {
-	for _, j := range b.jobs {
-		if matches(j) {
-			return true
-		}
-	}
-	return false
+	return b.handler != returned || has(b.jobs, isUnsettled)
 }
 
 func (p *pool) freeSlots() int {
@@ -124,10 +131,7 @@ func (p *pool) room() int {
 		room += nextBatchRoom
 	}
 
-	switch {
-	case p.slowdown.isActive():
-		return least(room, 1)
-	case p.keepsResponsesWhole():
+	if p.keepsResponsesWhole() {
 		return least(room, nextBatchRoom)
 	}
 	return least(room, receiptsMax)
@@ -148,12 +152,12 @@ func (p *pool) admit(messages []*Message, sent time.Time) {
 		}
 
 		j := &job{
-			isFirstAttempt: message.ReceiveCount <= 1,
-			message:        message,
-			receipt:        message.Receipt,
-			key:            message.Key,
-			renewed:        sent,
-			batch:          b,
+			receiveCount: message.ReceiveCount,
+			message:      message,
+			receipt:      message.Receipt,
+			key:          message.Key,
+			renewed:      sent,
+			batch:        b,
 		}
 		p.jobs = append(p.jobs, j)
 		b.jobs = append(b.jobs, j)
@@ -180,14 +184,15 @@ func (p *pool) reviewBatch(b *batch) {
 	case unstarted:
 		waitEnds := b.since.Add(p.options.Wait).Add(p.options.HandlerTimeout)
 		if p.isStopping() || p.isPaused || (p.reached(waitEnds) && b.isBlocked) {
-			b.handler = returned
-			p.conclude(b, verdict{verb: "release"})
+			p.abandon(b)
 		}
+	case betweenParts:
+		p.continueNarrowing(b)
 	case running:
 		if p.reached(b.since.Add(p.options.HandlerTimeout)) {
 			p.timeOut(b)
 		} else if p.state.Load() == cancelling {
-			p.dismiss(b, verdict{verb: "release"})
+			p.dismiss(b, release)
 			b.cancel()
 		}
 	case cancelled:
@@ -197,12 +202,22 @@ func (p *pool) reviewBatch(b *batch) {
 	}
 }
 
+// continueNarrowing hands over the next part of a batch, in the slot of the previous one.
+func (p *pool) continueNarrowing(b *batch) {
+	part := b.takeNextPart(p.isOrdered)
+	if part == nil || p.isStopping() || p.isPaused {
+		p.abandon(b)
+		return
+	}
+	p.start(b, part)
+}
+
 // timeOut leaves the handler's context to its deadline, so that its error is DeadlineExceeded.
 func (p *pool) timeOut(b *batch) {
 	reason := fmt.Sprint("the handler timed out after ", p.options.HandlerTimeout)
 	p.warn("cancelling a handler", reason)
 	p.dismiss(b, verdict{verb: "nack", Reason: reason})
-	p.noteEnding(b, true)
+	p.noteFailure(b.part)
 }
 
 func (p *pool) dismiss(b *batch, parting verdict) {
@@ -221,11 +236,10 @@ func (p *pool) lose(j *job, why string) {
 	p.warn("lost a lease", why)
 
 	switch b := j.batch; b.handler {
-	case unstarted:
-		b.handler = returned
-		p.conclude(b, verdict{verb: "release"})
+	case unstarted, betweenParts:
+		p.abandon(b)
 	case running:
-		p.dismiss(b, verdict{verb: "release"})
+		p.dismiss(b, release)
 		b.cancel()
 	}
 }
@@ -246,11 +260,12 @@ func (p *pool) startHandlers() {
 			continue
 		}
 
-		b.isBlocked = startable <= 0 || b.has(hasBusyKey)
+		b.isBlocked = startable <= 0 || has(b.jobs, hasBusyKey)
 		p.reserveKeys(b, busyKeys)
 		if !b.isBlocked && p.isDue(b) {
 			startable--
-			p.start(b)
+			p.queue.client.openVerdicts.add(p.Worker, b.jobs)
+			p.start(b, b.jobs)
 		}
 	}
 }
@@ -284,10 +299,10 @@ func (p *pool) isDue(b *batch) bool {
 	return p.reached(due)
 }
 
-func (p *pool) start(b *batch) {
+func (p *pool) start(b *batch, part []*job) {
 	ctx := p.handlerCtx
 	if !p.takesBatches {
-		ctx = WithTrace(ctx, b.jobs[0].message.Trace)
+		ctx = WithTrace(ctx, part[0].message.Trace)
 	}
 	deadline := p.now.Add(p.options.HandlerTimeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -296,51 +311,11 @@ func (p *pool) start(b *batch) {
 	b.handler = running
 	b.since = p.now
 	b.cancel = cancel
-	p.queue.client.openVerdicts.add(p.Worker, b.jobs)
+	b.part = part
 
-	go p.call(ctx, b.jobs, func(end ending) {
+	next := invocation{jobs: part, atStake: b.atStake(), canNarrow: p.canNarrow(b)}
+	go p.call(ctx, next, func(end ending) {
 		cancel()
 		p.report(func() { p.finish(b, end) })
 	})
-}
-
-// finish follows the end of a call.
-func (p *pool) finish(b *batch, end ending) {
-	if end.isLate && b.handler == running {
-		p.timeOut(b) // It saw its deadline before a review did.
-	}
-
-	outcome := end.outcome
-	if b.handler == cancelled {
-		outcome = b.parting // Returning does not mean that it has done its work.
-	} else {
-		p.noteEnding(b, end.hasFailed)
-	}
-
-	b.handler = returned
-	p.conclude(b, outcome)
-}
-
-// conclude settles the messages of a batch that have no verdict yet.
-func (p *pool) conclude(b *batch, outcome verdict) {
-	p.queue.client.openVerdicts.withdraw(p.queue.path, b.jobs)
-
-	returnedKeys := map[string]bool{}
-	for _, j := range b.jobs {
-		verb := "release" // A lost lease has the same effect.
-		if ownVerb := j.ownVerb.Load(); ownVerb != nil {
-			verb = *ownVerb
-			j.lease = over
-		} else if j.lease == held && returnedKeys[j.key] {
-			p.settle(j, verdict{verb: "release"})
-		} else if j.lease == held {
-			verb = outcome.verb
-			p.settle(j, outcome)
-		}
-
-		// No message may overtake one with its key that returns to the queue.
-		if p.isOrdered && (verb == "nack" || verb == "release") {
-			returnedKeys[j.key] = true
-		}
-	}
 }

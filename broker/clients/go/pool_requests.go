@@ -31,13 +31,18 @@ func (p *pool) receiveIfDue() {
 	switch {
 	case r.busy:
 	case !p.isStopping():
-		if !p.isPaused && p.room() > 0 && p.isReceiveDue() && p.passSlowdown() {
-			p.receive()
+		if p.isPaused || p.room() <= 0 || !p.isReceiveDue() {
+			return
+		}
+		if p.slowdown.isActive() {
+			p.receiveSlowly()
+		} else {
+			p.receive(receiveBody{Max: p.room()})
 		}
 	case r.mayHoldLeases && (!r.recovering || p.reached(r.notBefore)):
 		// Asks what the last receive has leased, in order to release it, until the stop gives up.
 		r.recovering = true
-		p.receive()
+		p.receive(receiveBody{Max: greatest(p.room(), 1)})
 	}
 }
 
@@ -48,11 +53,10 @@ func (p *pool) isReceiveDue() bool {
 	return mayBeDone || p.reached(r.notBefore)
 }
 
-func (p *pool) receive() {
-	// The room depends on the acks that are still waiting.
-	limit := greatest(p.room(), 1)
+// receive asks for the wanted messages, and carries the waiting acks.
+func (p *pool) receive(wanted receiveBody) {
 	acks := p.takeAcks()
-	body := p.nextReceiveBody(limit, acks)
+	body := p.nextReceiveBody(wanted, acks)
 	how := request{urgent: true}
 	if body.Wait > 0 {
 		how.poll = p.polls
@@ -87,8 +91,9 @@ func (p *pool) receive() {
 	})
 }
 
-func (p *pool) nextReceiveBody(limit int, acks []*job) receiveBody {
-	body := receiveBody{Max: limit, Lease: seconds(p.options.Lease), Ack: receiptsOf(acks)}
+func (p *pool) nextReceiveBody(body receiveBody, acks []*job) receiveBody {
+	body.Lease = seconds(p.options.Lease)
+	body.Ack = receiptsOf(acks)
 	if p.isOrdered && p.leases.transport.supports("max_per_key") {
 		body.MaxPerKey = p.options.Max
 	} else if p.isOrdered && !p.keepsResponsesWhole() {
@@ -96,7 +101,7 @@ func (p *pool) nextReceiveBody(limit int, acks []*job) receiveBody {
 	}
 
 	// Acks are confirmed at once. A lease counts from the start of its poll, so that is short.
-	if len(acks) == 0 && !p.isStopping() && !p.options.UntilEmpty {
+	if len(acks) == 0 && !p.isStopping() && !p.options.UntilEmpty && !body.Untried {
 		body.Wait = least(body.Lease/3, pollSecondsMax)
 	}
 	// The poll asks for what a batch lacks, so it should end when that batch starts.
@@ -119,6 +124,8 @@ func (p *pool) receivedNothing(body receiveBody, sent time.Time, heldNone bool) 
 	*r = receiver{}
 
 	switch {
+	case body.Untried:
+		p.slowdown.lacksUntried = p.slowdown.isActive()
 	case p.options.UntilEmpty:
 		r.notBefore = sent.Add(pollInterval)
 		if heldNone && !p.isStopping() {
@@ -174,6 +181,8 @@ func (p *pool) receiveFailed(body receiveBody, err *Error) {
 	r := &p.receiver
 	r.busy = false
 	switch {
+	case body.Untried && p.leases.transport.dropIfUnsupported("untried", err):
+		p.warn("good messages cannot pass failing ones", "the broker is too old")
 	case body.MaxPerKey > 0 && p.leases.transport.dropIfUnsupported("max_per_key", err):
 		// The next attempt goes without it, under the same name.
 	case body.MaxPerKey > 0 && err.Code == "conflicting_settings" && p.followsKind():

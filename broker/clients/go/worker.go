@@ -33,17 +33,23 @@ type WorkerOptions struct {
 	// Unordered says that a FIFO queue's order is not needed. Without it or Ordered, a worker that
 	// runs a FIFO queue concurrently logs a warning, and a batch worker follows the queue's kind.
 	Unordered bool
+	// DisableSlowdown keeps the full speed when the handler has failed for 10 messages in a row.
+	// An outage of what the handler needs can then use up the attempts of all messages.
+	DisableSlowdown bool
 }
 
 // BatchOptions are the options of a batch worker. A field with its zero value gets the default.
 type BatchOptions struct {
-	// WorkerOptions apply to whole batches: Concurrency is the number of batches at a time.
+	// WorkerOptions count batches in Concurrency, and apply HandlerTimeout to each call.
 	WorkerOptions
 	// Max is the most messages in a batch: 1 to 1000, by default 100.
 	Max int
 	// Wait is how long a batch waits for more after its first message, by default 1 s. A negative
 	// value means no wait.
 	Wait time.Duration
+	// DisableNarrowing makes an error or a [Reject] the verdict of the whole batch, instead of
+	// handing its messages over again in parts. See [BatchHandler].
+	DisableNarrowing bool
 }
 
 func (o *BatchOptions) complete() *Error {

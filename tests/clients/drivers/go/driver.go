@@ -27,9 +27,9 @@ type command struct {
 	Token, CA, Cert, Key                            string
 	URLs, Receipts                                  []string
 	Idempotent, Look, Wrapped                       bool
-	Ordered                                         *bool
+	Ordered, Narrow                                 *bool
 	Steps                                           []command
-	Header                                          string
+	Header, Names                                   string
 	Timeout, Lease, Wait                            seconds
 	Grace, Delay, Limit                             *seconds
 	TokenFile                                       string   `json:"token_file"`
@@ -38,6 +38,7 @@ type command struct {
 	BufferBytes                                     int      `json:"buffer_bytes"`
 	FollowLeader                                    *bool    `json:"follow_leader"`
 	UntilEmpty                                      bool     `json:"until_empty"`
+	SlowDown                                        *bool    `json:"slow_down"`
 	OnError                                         bool     `json:"on_error"`
 	BatchMax                                        *int     `json:"batch_max"`
 	BatchWait                                       *seconds `json:"batch_wait"`
@@ -67,6 +68,8 @@ func (s *seconds) option() time.Duration {
 	}
 	return s.duration()
 }
+
+func isOff(option *bool) bool { return option != nil && !*option }
 
 // ErrRefused is last, since other kinds match it too.
 var kinds = []struct {
@@ -186,7 +189,7 @@ func connect(c command) (err error) {
 		URLs: c.URLs, Token: c.Token, CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
 		BufferBytes: c.BufferBytes,
 		Timeout:     c.Timeout.duration(), RequestTimeout: c.RequestTimeout.duration(),
-		DisableFollowLeader: c.FollowLeader != nil && !*c.FollowLeader,
+		DisableFollowLeader: isOff(c.FollowLeader),
 	}
 	if c.TokenFile != "" {
 		config.TokenFunc = func(context.Context) (string, error) {
@@ -244,6 +247,7 @@ func work(c command) {
 	options := millrace.WorkerOptions{
 		Concurrency: c.Concurrency, UntilEmpty: c.UntilEmpty, Grace: c.Grace.option(),
 		Lease: c.Lease.duration(), HandlerTimeout: c.HandlerTimeout.duration(),
+		DisableSlowdown: isOff(c.SlowDown),
 	}
 	if c.Ordered != nil {
 		options.Ordered = *c.Ordered
@@ -263,6 +267,7 @@ func work(c command) {
 	} else {
 		batches := millrace.BatchOptions{
 			WorkerOptions: options, Max: *c.BatchMax, Wait: c.BatchWait.option(),
+			DisableNarrowing: isOff(c.Narrow),
 		}
 		if batches.Max == 0 {
 			batches.Max = -1 // Zero would mean the default.
@@ -344,7 +349,7 @@ type handler struct {
 }
 
 func (h handler) handleOne(ctx context.Context, message *millrace.Message) error {
-	return h.handle(ctx, object{"message": show(message)})
+	return h.handle(ctx, object{"message": show(message)}, message)
 }
 
 func (h handler) handleBatch(ctx context.Context, messages []*millrace.Message) error {
@@ -352,10 +357,12 @@ func (h handler) handleBatch(ctx context.Context, messages []*millrace.Message) 
 	for _, message := range messages {
 		shown = append(shown, show(message))
 	}
-	return h.handle(ctx, object{"messages": shown})
+	return h.handle(ctx, object{"messages": shown}, messages...)
 }
 
-func (h handler) handle(ctx context.Context, announcement object) error {
+func (h handler) handle(
+	ctx context.Context, announcement object, messages ...*millrace.Message,
+) error {
 	number := numbers.Add(1)
 	order := make(chan command, 1)
 	calls.Store(number, order)
@@ -376,7 +383,7 @@ func (h handler) handle(ctx context.Context, announcement object) error {
 		}
 	}
 
-	err := finish.outcome()
+	err := finish.outcome(messages)
 	if err != nil && finish.Wrapped {
 		// Like errors.Join of one error, which Go 1.19 lacks.
 		return fmt.Errorf("%w", err)
@@ -398,10 +405,21 @@ func (h handler) take(ctx context.Context, step command) error {
 	return err
 }
 
-func (c command) outcome() error {
+func named(id string, messages []*millrace.Message) *millrace.Message {
+	for _, message := range messages {
+		if message.ID == id {
+			return message
+		}
+	}
+	return nil
+}
+
+func (c command) outcome(messages []*millrace.Message) error {
 	switch reason := errors.New(c.Reason); {
 	case c.Outcome == "ack":
 		return nil
+	case c.Outcome == "reject" && c.Names != "":
+		return millrace.RejectMessage(named(c.Names, messages), reason)
 	case c.Outcome == "reject":
 		return millrace.Reject(reason)
 	case c.Outcome == "retry" && c.Delay != nil:
