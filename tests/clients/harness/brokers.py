@@ -68,7 +68,8 @@ class Node:
 
     def wait_until_ready(self) -> None:
         def is_ready() -> bool:
-            assert self._process.poll() is None, f"the broker ended: {self.log.read_text()}"
+            code = self._process.poll()
+            assert code is None, f"the broker ended with {code}: {self.log.read_text()}"
             with suppress(OSError, HTTPException):
                 return self.try_call("GET", "/readyz", None)[0] == 200
             return False

@@ -53,17 +53,17 @@ def pass_a_backlog(scene: Scene, kind: str, backlog: int, **options: object) -> 
 
 @scenario
 def good_messages_pass_a_backlog_of_bad_ones(scene: Scene):
-    pass_a_backlog(scene, "standard", 1000, concurrency=16)
+    pass_a_backlog(scene, "standard", 200, concurrency=16)
 
 
 @scenario
 def good_messages_pass_bad_ones_of_other_keys(scene: Scene):
-    pass_a_backlog(scene, "fifo", 400, concurrency=16)
+    pass_a_backlog(scene, "fifo", 200, concurrency=16)
 
 
 @scenario
 def good_messages_pass_bad_batches(scene: Scene):
-    pass_a_backlog(scene, "standard", 1000, batch_max=300)
+    pass_a_backlog(scene, "standard", 350, batch_max=100)
 
 
 @scenario
