@@ -127,4 +127,6 @@ Failure closed_failure() { return {Kind::closed, "the client is closed"}; }
 
 void throw_invalid(std::string text) { Failure(Kind::invalid_argument, std::move(text)).raise(); }
 
+void throw_bad_data(std::string text) { Failure(Kind::bad_data, std::move(text)).raise(); }
+
 }  // namespace millrace::detail

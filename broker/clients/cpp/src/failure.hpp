@@ -59,6 +59,4 @@ using MaybeFailure = std::optional<Failure>;
 
 Failure closed_failure();
 
-[[noreturn]] void throw_invalid(std::string text);
-
 }  // namespace millrace::detail

@@ -5,7 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "encoding.hpp"
-#include "failure.hpp"
+#include "millrace/conversion.hpp"
 
 namespace millrace::detail {
 namespace {
@@ -65,14 +65,6 @@ void split_object(const JsonView& object, Visit visit) {
 
 bool needs_no_escape(char symbol) {
     return symbol >= ' ' && symbol <= '~' && symbol != '"' && symbol != '\\';
-}
-
-std::string encode(const nlohmann::json& value) {
-    try {
-        return value.dump();
-    } catch (const nlohmann::json::type_error&) {
-        throw_invalid("a string is not UTF-8; send binary data with Data::bytes");
-    }
 }
 
 }  // namespace
@@ -156,7 +148,7 @@ std::string quote(std::string_view text) {
     if (std::all_of(text.begin(), text.end(), needs_no_escape)) {
         return '"' + std::string(text) + '"';
     }
-    return encode(std::string(text));
+    return encode(nlohmann::json(std::string(text)));
 }
 
 std::string repair_utf8(const std::string& text) {
@@ -173,21 +165,3 @@ bool is_valid_json(std::string_view text) {
 }
 
 }  // namespace millrace::detail
-
-namespace millrace {
-
-Data Data::json(const nlohmann::json& value) { return encoded_json(detail::encode(value)); }
-
-nlohmann::json Data::parse() const {
-    if (form_ == Form::none) {
-        return nullptr;
-    }
-
-    try {
-        return nlohmann::json::parse(std::string_view(content_));
-    } catch (const nlohmann::json::exception& error) {
-        detail::Failure(detail::Kind::bad_data, error.what()).raise();
-    }
-}
-
-}  // namespace millrace

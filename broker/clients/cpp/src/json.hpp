@@ -1,5 +1,5 @@
 // Reads and writes the broker's JSON without converting an event's data, which would cost the
-// digits of its numbers. Only json.cpp uses nlohmann/json.
+// digits of its numbers.
 #pragma once
 
 #include <cstdint>

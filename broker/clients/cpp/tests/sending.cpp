@@ -1,5 +1,6 @@
 // Batches of events, and data.
 
+#include <limits>
 #include <thread>
 
 #include "mock.hpp"
@@ -199,6 +200,27 @@ TEST(an_event_that_cannot_be_encoded_keeps_its_whole_batch_from_being_sent) {
         thrown_by<InvalidArgument>([&] { queue.send_batch({Event(), event}); });
     }
     CHECK(drain(queue).empty());
+}
+
+TEST(nan_and_infinities_are_refused_at_any_depth) {
+    using Limits = std::numeric_limits<double>;
+    for (const double number : {Limits::quiet_NaN(), Limits::infinity(), -Limits::infinity()}) {
+        thrown_by<InvalidArgument>([&] { Data::json(number); });
+        const auto error = thrown_by<InvalidArgument>([&] {
+            Data::json({{"rows", {1, {{"total", number}}}}});
+        });
+        CHECK(contains(error.what(), "NaN"));
+    }
+    CHECK(Data::json({Limits::max(), nullptr, "NaN"}).parse().at(0) == Limits::max());
+}
+
+// These tests are built with other options of nlohmann/json than the library.
+TEST(json_is_converted_by_the_applications_own_build_of_nlohmann_json) {
+    static_assert(JSON_DIAGNOSTICS == 1);
+    CHECK(Data::json({{"total", 40}}).parse().at("total") == 40);
+    CHECK(Data().parse().is_null());
+    thrown_by<BadData>([] { Data::text("{").parse(); });
+    thrown_by<InvalidArgument>([] { Data::json("\xFF"); });
 }
 
 TEST(data_arrives_as_it_was_sent) {

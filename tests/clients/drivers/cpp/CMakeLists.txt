@@ -12,3 +12,5 @@ add_executable(readme readme.cpp)
 file(GLOB test_sources tests/*.cpp)
 add_executable(tests ${test_sources})
 set_target_properties(tests PROPERTIES OUTPUT_NAME test UNITY_BUILD ON)
+# As another version does, this option makes nlohmann::json another type than the library's.
+target_compile_definitions(tests PRIVATE JSON_DIAGNOSTICS=1)

@@ -11,7 +11,7 @@
 #include <utility>
 #include <variant>
 
-#include <nlohmann/json_fwd.hpp>
+#include "millrace/conversion.hpp"
 
 namespace millrace {
 
@@ -27,7 +27,8 @@ public:
     Data() = default;
     Data(Form form, std::string content) : form_(form), content_(std::move(content)) {}
 
-    static Data json(const nlohmann::json& value);
+    /// Throws `InvalidArgument` for NaN, an infinity, or a string that is not UTF-8.
+    static Data json(const nlohmann::json& value) { return encoded_json(detail::encode(value)); }
     /// JSON that is already encoded. It keeps all digits of its numbers.
     static Data encoded_json(std::string text) { return {Form::json, std::move(text)}; }
     /// Text in UTF-8.
@@ -38,7 +39,10 @@ public:
     /// The JSON text, the text or the bytes.
     const std::string& content() const noexcept { return content_; }
     /// Reads the content as JSON, or throws `BadData`. No data is null.
-    nlohmann::json parse() const;
+    // Inlined, since its symbol would be the same for all versions of nlohmann/json in a program.
+    [[gnu::always_inline]] nlohmann::json parse() const {
+        return form_ == Form::none ? nlohmann::json() : detail::decode<nlohmann::json>(content_);
+    }
 
 private:
     Form form_ = Form::none;

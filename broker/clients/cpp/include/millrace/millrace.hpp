@@ -1,7 +1,5 @@
-// The whole library, with nlohmann/json. The other headers only declare that, and compile faster.
+// The whole library.
 #pragma once
-
-#include <nlohmann/json.hpp>
 
 #include "millrace/client.hpp"
 #include "millrace/error.hpp"
