@@ -17,6 +17,7 @@ endif()
 find_package(Threads REQUIRED)
 
 add_library(millrace
+    src/batch.cpp
     src/calls.cpp
     src/certificates.cpp
     src/client.cpp
@@ -26,6 +27,7 @@ add_library(millrace
     src/handler.cpp
     src/http.cpp
     src/json.cpp
+    src/judge.cpp
     src/leases.cpp
     src/ledger.cpp
     src/log.cpp
@@ -37,6 +39,7 @@ add_library(millrace
     src/retries.cpp
     src/sender.cpp
     src/settings.cpp
+    src/slowdown.cpp
     src/threads.cpp
     src/transport.cpp
     src/worker.cpp)

@@ -1,6 +1,7 @@
 #include "calls.hpp"
 
 #include <algorithm>
+#include <set>
 #include <string_view>
 
 namespace millrace::detail {
@@ -10,19 +11,14 @@ namespace {
 constexpr Duration wind_down = 5s;
 // Creating many threads can be slow, and must leave the loop time to extend the leases.
 constexpr Duration starting_time_max = 100ms;
-constexpr std::size_t failures_before_slowing = 10;
 
-bool is_retry(const Message& message) { return message.receive_count > 1; }
-
-bool has_lost_one(const LeaseList& leases) {
-    return std::any_of(leases.begin(), leases.end(),
-                       [](const auto& lease) { return lease->state == Lease::State::lost; });
-}
-
-/// Whether its message goes back to the queue.
-bool is_returned(const Lease& lease) {
-    return lease.state == Lease::State::lost || lease.verdict.verb == Verb::nack ||
-           lease.verdict.verb == Verb::release;
+std::vector<Message> messages_of_part(const Batch& batch) {
+    std::vector<Message> messages;
+    messages.reserve(batch.part.size());
+    for (const std::size_t position : batch.part) {
+        messages.push_back(batch.messages[position]);
+    }
+    return messages;
 }
 
 }  // namespace
@@ -49,7 +45,7 @@ void Calls::add(std::vector<Message> messages, Time sent) {
         }
     }
 
-    if (is_failing()) {
+    if (slowdown_.is_on()) {
         seal();
     }
 }
@@ -138,30 +134,25 @@ bool Calls::has_wanted_call() {
     });
 }
 
-bool Calls::is_failing() const { return failure_streak_ >= failures_before_slowing; }
-
-bool Calls::has_failed_retry() const { return has_failed_retry_; }
-
 bool Calls::are_all_overdue() {
     const BatchOptions& options = context_.options;
     const Duration patience = options.handler_timeout + std::max(options.grace, wind_down);
     return !running_.empty() && context_.loop.reached(running_.back()->since + patience);
 }
 
-Calls::Batch* Calls::filling() const {
+Batch* Calls::filling() const {
     return waiting_.empty() || waiting_.back()->is_sealed ? nullptr : waiting_.back().get();
 }
 
 void Calls::release_unstartable() {
-    const bool is_halted = context_.is_stopping() || context_.is_paused;
     waiting_.remove_if([&](const BatchPtr& batch) {
         const Time deadline = batch->since + context_.options.handler_timeout;
         const bool has_waited_too_long = batch->is_sealed && context_.loop.reached(deadline);
-        if (!is_halted && !has_waited_too_long && !has_lost_one(batch->leases)) {
+        if (!is_halted() && !has_waited_too_long && !batch->has_lost_one()) {
             return false;
         }
 
-        settle(*batch, {Verb::release});
+        judge_.settle(*batch, {Verb::release});
         return true;
     });
 }
@@ -172,15 +163,15 @@ void Calls::review_running(Batch& batch) {
 
     if (batch.cancelled->is_set()) {
         if (loop.reached(batch.parting_at)) {
-            settle(batch, batch.parting);
+            judge_.settle(batch, batch.parting);
         }
-    } else if (has_lost_one(batch.leases) || loop.reached(context_.grace_ends)) {
+    } else if (batch.has_lost_one() || loop.reached(context_.grace_ends)) {
         cancel(batch, {Verb::release});
     } else if (loop.reached(batch.since + timeout)) {
         const std::string reason =
             "the handler timed out after " + std::to_string(timeout.count()) + " ms";
         context_.warn(reason);
-        note_failure(batch);
+        judge_.count_failure(batch, batch.called());
         cancel(batch, {Verb::nack, reason});
     }
 }
@@ -238,80 +229,79 @@ void Calls::start_ready() {
 }
 
 void Calls::start(const BatchPtr& batch) {
-    batch->since = context_.loop.now();
-    context_.loop.reached(batch->since + context_.options.handler_timeout);
     {
         const std::lock_guard lock(running_mutex_);
         running_.push_back(batch);
     }
-    threads_.start([this, batch] { run(batch); });
+    call(batch);
+}
+
+void Calls::call(const BatchPtr& batch) {
+    batch->since = context_.loop.now();
+    context_.loop.reached(batch->since + context_.options.handler_timeout);
+
+    // The handler's thread cannot look at the leases.
+    Part at_stake = batch->narrowing ? batch->at_stake() : Part();
+    threads_.start([this, batch, at_stake = std::move(at_stake)] { run(batch, at_stake); });
+}
+
+// On the handler's thread. `at_stake` is empty for the first call of a batch.
+void Calls::run(const BatchPtr& batch, const Part& at_stake) {
+    const bool is_first = at_stake.empty();
+    Outcome outcome = is_first ? call_handler(context_, handler_, batch->messages)
+                               : call_handler(context_, handler_, messages_of_part(*batch));
+    if (outcome.error) {
+        report(*batch, outcome, is_first ? batch->called() : at_stake);
+    }
+    context_.loop.post([this, batch, outcome = std::move(outcome)] { finish(batch, outcome); });
 }
 
 // On the handler's thread.
-void Calls::run(const BatchPtr& batch) {
-    const Outcome outcome = call_handler(context_, handler_, batch->messages);
-
-    if (outcome.error) {
-        std::vector<const Message*> failed_messages;
-        std::unique_lock lock(running_mutex_);
-        for (const Message& message : batch->messages) {
-            if (batch->own_receipts.count(message.receipt) == 0) {
-                failed_messages.push_back(&message);
+void Calls::report(const Batch& batch, const Outcome& outcome, const Part& at_stake) {
+    std::vector<const Message*> failed_messages;
+    {
+        const std::lock_guard lock(running_mutex_);
+        for (const std::size_t position : at_stake) {
+            if (batch.own_receipts.count(batch.messages[position].receipt) == 0) {
+                failed_messages.push_back(&batch.messages[position]);
             }
         }
-        lock.unlock();
-        report_error(context_, outcome, failed_messages);
     }
 
-    context_.loop.post([this, batch, verdict = outcome.verdict, has_failed = bool(outcome.error)] {
-        finish(batch, verdict, has_failed);
-    });
+    if (failed_messages.empty() || !judge_.can_narrow(batch)) {
+        report_error(context_, outcome, failed_messages);
+    }
 }
 
-void Calls::finish(const BatchPtr& batch, const Verdict& verdict, bool has_failed) {
+void Calls::finish(const BatchPtr& batch, const Outcome& outcome) {
+    const bool has_next_call = conclude(*batch, outcome);
     {
         const std::lock_guard lock(running_mutex_);
         running_.remove(batch);
+        if (has_next_call) {
+            running_.push_back(batch);
+        }
     }
 
+    if (has_next_call) {
+        call(batch);
+    }
+}
+
+/// Settles what the call has decided. Returns whether a part of the batch gets another call.
+bool Calls::conclude(Batch& batch, const Outcome& outcome) {
     // That a cancelled handler returns does not mean that it has done its work.
-    if (batch->cancelled->is_set()) {
-        settle(*batch, batch->parting);
-        return;
+    if (batch.cancelled->is_set()) {
+        judge_.settle(batch, batch.parting);
+        return false;
     }
 
-    if (has_failed) {
-        note_failure(*batch);
-    } else {
-        failure_streak_ = 0;
+    judge_.apply(batch, outcome);
+    if (batch.narrowing && (is_halted() || batch.has_lost_one())) {
+        judge_.settle(batch, {Verb::release});
+        return false;
     }
-    settle(*batch, verdict);
-}
-
-void Calls::settle(const Batch& batch, const Verdict& verdict) {
-    // In order, a message must not overtake an earlier one of its key that returns to the queue.
-    std::set<std::string_view> returned_keys;
-
-    for (std::size_t index = 0; index < batch.leases.size(); ++index) {
-        const std::shared_ptr<Lease>& lease = batch.leases[index];
-        const std::string& key = batch.messages[index].key;
-        if (lease->is_held()) {
-            ledger_.settle(lease, returned_keys.count(key) > 0 ? Verdict{Verb::release} : verdict);
-        }
-        if (context_.is_ordered && is_returned(*lease)) {
-            returned_keys.insert(key);
-        }
-    }
-}
-
-void Calls::note_failure(const Batch& batch) {
-    const bool was_failing = is_failing();
-    failure_streak_ += batch.messages.size();
-    has_failed_retry_ = std::all_of(batch.messages.begin(), batch.messages.end(), is_retry);
-
-    if (is_failing() && !was_failing) {
-        context_.warn("the handler fails for every message; slowing down until a call succeeds");
-    }
+    return batch.advance(context_.is_ordered);
 }
 
 }  // namespace millrace::detail

@@ -3,21 +3,27 @@
 #include <list>
 #include <memory>
 #include <mutex>
-#include <set>
-#include <string>
+#include <optional>
 #include <vector>
 
+#include "batch.hpp"
 #include "context.hpp"
 #include "handler.hpp"
+#include "judge.hpp"
 #include "ledger.hpp"
+#include "slowdown.hpp"
 
 namespace millrace::detail {
 
 /// Gathers messages into batches, and calls the handler for each. One message is a batch too.
 class Calls {
 public:
-    Calls(WorkerContext& context, Ledger& ledger, BatchHandler handler)
-        : context_(context), ledger_(ledger), handler_(std::move(handler)) {}
+    Calls(WorkerContext& context, Ledger& ledger, Slowdown& slowdown, BatchHandler handler)
+        : context_(context),
+          ledger_(ledger),
+          slowdown_(slowdown),
+          judge_(context, ledger, slowdown),
+          handler_(std::move(handler)) {}
 
     /// Takes the messages of a receive that was sent at this time.
     void add(std::vector<Message> messages, Time sent);
@@ -40,55 +46,36 @@ public:
     bool is_idle() const { return waiting_.empty() && running_.empty(); }
     /// Whether a call runs that a stop waits for, even if it has settled its messages itself.
     bool has_wanted_call();
-    /// Whether so many calls in a row have failed that the worker should hold back.
-    bool is_failing() const;
-    /// Whether the latest failed call had no message on its first attempt.
-    bool has_failed_retry() const;
     /// Whether there are calls, and all have outlasted their timeout and then the grace.
     bool are_all_overdue();
 
 private:
-    struct Batch {
-        /// The handler reads these, so they do not change once it has started.
-        std::vector<Message> messages;
-        /// One for each message.
-        LeaseList leases;
-        /// When its first message arrived, then when it was sealed, then when its call started.
-        Time since;
-        bool is_sealed = false;
-
-        std::shared_ptr<Flag> cancelled = std::make_shared<Flag>();
-        /// Replaces the outcome of a cancelled call, when that returns or at `parting_at`.
-        Verdict parting;
-        Time parting_at;
-
-        /// The receipts that the application has settled. Guarded by `running_mutex_`.
-        std::set<std::string> own_receipts;
-    };
     using BatchPtr = std::shared_ptr<Batch>;
 
     Batch* filling() const;
+    bool is_halted() const { return context_.is_stopping() || context_.is_paused; }
     void release_unstartable();
     void review_running(Batch& batch);
     void cancel(Batch& batch, const Verdict& parting);
     void start_ready();
     void start(const BatchPtr& batch);
-    void run(const BatchPtr& batch);
-    void finish(const BatchPtr& batch, const Verdict& verdict, bool has_failed);
-    void settle(const Batch& batch, const Verdict& verdict);
-    void note_failure(const Batch& batch);
+    void call(const BatchPtr& batch);
+    void run(const BatchPtr& batch, const Part& at_stake);
+    void report(const Batch& batch, const Outcome& outcome, const Part& at_stake);
+    void finish(const BatchPtr& batch, const Outcome& outcome);
+    bool conclude(Batch& batch, const Outcome& outcome);
 
     WorkerContext& context_;
     Ledger& ledger_;
+    const Slowdown& slowdown_;
+    Judge judge_;
     const BatchHandler handler_;
 
     std::list<BatchPtr> waiting_;
-    /// The loop's thread changes it under the mutex, and other threads read it under the mutex.
+    /// By the start of their latest call. The loop's thread changes it under the mutex, and other
+    /// threads read it under the mutex.
     std::list<BatchPtr> running_;
     std::mutex running_mutex_;
-    /// The messages whose calls have failed since one did not.
-    std::size_t failure_streak_ = 0;
-    bool has_failed_retry_ = false;
 
     // Last, so that the handlers end before what they use.
     Threads threads_;

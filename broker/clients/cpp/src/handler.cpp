@@ -29,7 +29,7 @@ Outcome outcome_of_one(const std::exception_ptr& error) {
         }
         return {{Verb::nack, retry.what(), delay}, nullptr};
     } catch (const Reject& reject) {
-        return {{Verb::reject, reject.what()}, nullptr};
+        return {{Verb::reject, reject.what()}, nullptr, reject.receipt()};
     } catch (const std::exception& exception) {
         return {{Verb::nack, exception.what()}, error};
     } catch (...) {

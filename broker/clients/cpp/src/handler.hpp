@@ -13,6 +13,8 @@ struct Outcome {
     Verdict verdict;
     /// Null for a return, a `Retry` and a `Reject`.
     std::exception_ptr error;
+    /// Empty unless a `Reject` names its message.
+    std::string named_receipt{};
 };
 
 Outcome call_handler(const WorkerContext& context, const BatchHandler& handler,

@@ -81,6 +81,9 @@ Reply Leases::receive(const Receive& receive, const Flag* hang_up) {
     if (receive.max_per_key > 0) {
         body.number("max_per_key", receive.max_per_key);
     }
+    if (receive.is_untried) {
+        body.raw("untried", "true");
+    }
     if (receive.lease) {
         body.number("visibility_seconds", receive.lease->count());
     }

@@ -40,6 +40,8 @@ struct Receive {
     std::int64_t max = 1;
     /// Zero for no order.
     std::int64_t max_per_key = 0;
+    /// Passes over the messages that were received before.
+    bool is_untried = false;
     Seconds wait{0};
     std::optional<Seconds> lease;
     /// A name under which a repetition gets the same messages.

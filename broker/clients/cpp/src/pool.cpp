@@ -35,8 +35,9 @@ Pool::Pool(std::shared_ptr<Session> session, const std::string& queue_path, Batc
     : session_(std::move(session)),
       context_(session_->transport, queue_path, checked(options)),
       ledger_(context_),
-      calls_(context_, ledger_, std::move(handler)),
-      receiver_(context_, ledger_, calls_) {}
+      slowdown_(context_),
+      calls_(context_, ledger_, slowdown_, std::move(handler)),
+      receiver_(context_, ledger_, slowdown_, calls_) {}
 
 Counts Pool::run(const std::function<bool()>& is_interrupted) {
     begin();

@@ -11,6 +11,7 @@
 #include "ledger.hpp"
 #include "receiver.hpp"
 #include "session.hpp"
+#include "slowdown.hpp"
 
 namespace millrace::detail {
 
@@ -45,6 +46,7 @@ private:
     std::shared_ptr<Session> session_;
     WorkerContext context_;
     Ledger ledger_;
+    Slowdown slowdown_;
     Calls calls_;
     Receiver receiver_;
 

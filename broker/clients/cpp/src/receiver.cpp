@@ -50,23 +50,28 @@ bool Receiver::is_due() {
     return (may_be_last || loop.reached(not_before_)) && has_rested();
 }
 
-/// While every call fails, each receive first waits for a growing pause.
+/// A slowed worker takes all untried messages, and between them one other after each pause.
 bool Receiver::has_rested() {
-    if (!calls_.is_failing()) {
-        slow_receives_ = 0;
+    if (!slowdown_.is_on()) {
+        rest_ends_.reset();
+        return true;
+    }
+    if (is_untried_next()) {
         return true;
     }
 
     if (!rest_ends_) {
-        // A retry that fails again may be a bad message, which must not hold up the good ones.
-        constexpr int retry_level = 3;
-        int level = ++slow_receives_;
-        if (calls_.has_failed_retry()) {
-            level = std::min(level, retry_level);
-        }
-        rest_ends_ = context_.loop.now() + backoff(level);
+        rest_ends_ = context_.loop.now() + slowdown_.next_pause(is_passing());
     }
     return context_.loop.reached(*rest_ends_);
+}
+
+bool Receiver::is_passing() const {
+    return slowdown_.wants_untried() && context_.transport.supports("untried");
+}
+
+bool Receiver::is_untried_next() const {
+    return !is_recovering_ && !has_found_no_untried_ && !rest_ends_ && is_passing();
 }
 
 Seconds Receiver::poll_wait() const {
@@ -87,6 +92,7 @@ Receive Receiver::plan(bool carries_acks) const {
     const BatchOptions& options = context_.options;
     Receive receive;
     receive.lease = options.lease;
+    receive.is_untried = is_untried_next();
     receive.max = is_recovering_ ? last_max_ : std::min<std::int64_t>(room(), receipts_max);
 
     if (context_.is_ordered && context_.transport.supports("max_per_key")) {
@@ -97,11 +103,11 @@ Receive Receiver::plan(bool carries_acks) const {
     } else if (context_.is_ordered) {
         receive.max = 1;
     }
-    if (calls_.is_failing() && !is_recovering_) {
+    if (slowdown_.is_on() && !receive.is_untried && !is_recovering_) {
         receive.max = 1;
     }
 
-    if (!carries_acks && !is_recovering_ && !options.until_empty) {
+    if (!carries_acks && !is_recovering_ && !receive.is_untried && !options.until_empty) {
         receive.wait = poll_wait();
     }
     // A name costs the acks a commit of their own, so a busy worker without order has none.
@@ -125,6 +131,7 @@ void Receiver::receive() {
     is_polling_ = request.wait > 0s;
     attempt_ = request.attempt;
     last_max_ = request.max;
+    has_found_no_untried_ = false;
     rest_ends_.reset();
 
     context_.start_request(
@@ -158,6 +165,10 @@ void Receiver::succeed(const Sent& sent, Reply& reply) {
         calls_.add(std::move(reply.messages), sent.at);
         return;
     }
+    if (sent.receive.is_untried) {
+        has_found_no_untried_ = true;
+        return;
+    }
     if (sent.acks.empty() || context_.options.until_empty) {
         not_before_ = sent.at + empty_interval;
     }
@@ -171,6 +182,11 @@ void Receiver::succeed(const Sent& sent, Reply& reply) {
 }
 
 void Receiver::fail(const Receive& receive, const Failure& failure) {
+    if (receive.is_untried && context_.transport.drop_if_unsupported("untried", failure)) {
+        context_.warn("this broker cannot let good messages pass failing ones");
+        return;
+    }
+
     const bool has_order = receive.max_per_key > 0;
     const bool is_not_fifo = has_order && failure.code == "conflicting_settings";
     if (has_order && context_.transport.drop_if_unsupported("max_per_key", failure)) {

@@ -6,14 +6,15 @@
 #include "calls.hpp"
 #include "context.hpp"
 #include "ledger.hpp"
+#include "slowdown.hpp"
 
 namespace millrace::detail {
 
 /// Makes a worker's receives, one at a time.
 class Receiver {
 public:
-    Receiver(WorkerContext& context, Ledger& ledger, Calls& calls)
-        : context_(context), ledger_(ledger), calls_(calls) {}
+    Receiver(WorkerContext& context, Ledger& ledger, Slowdown& slowdown, Calls& calls)
+        : context_(context), ledger_(ledger), slowdown_(slowdown), calls_(calls) {}
 
     void receive_if_due();
 
@@ -37,6 +38,8 @@ private:
 
     bool is_due();
     bool has_rested();
+    bool is_passing() const;
+    bool is_untried_next() const;
     Seconds poll_wait() const;
     Receive plan(bool carries_acks) const;
     void receive();
@@ -46,6 +49,7 @@ private:
 
     WorkerContext& context_;
     Ledger& ledger_;
+    Slowdown& slowdown_;
     Calls& calls_;
 
     bool is_busy_ = false;
@@ -66,7 +70,7 @@ private:
     bool has_logged_held_back_ = false;
 
     // While every call fails.
-    int slow_receives_ = 0;
+    bool has_found_no_untried_ = false;
     std::optional<Time> rest_ends_;
 };
 

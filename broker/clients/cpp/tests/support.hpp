@@ -24,6 +24,9 @@ void check(bool holds, const char* condition, int line);
 
 bool contains(const std::string& text, const std::string& part);
 
+/// Fails if the condition does not hold within two minutes.
+void wait_until(const std::function<bool()>& condition);
+
 /// Creates a queue with this configuration, and returns its name.
 std::string new_queue(const millrace::Client& client, const std::string& config = "{}");
 

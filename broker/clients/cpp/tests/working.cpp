@@ -1,5 +1,6 @@
 // What only the workers of C++ have.
 
+#include <atomic>
 #include <csignal>
 #include <future>
 #include <memory>
@@ -89,6 +90,7 @@ TEST(the_hook_gets_the_messages_that_a_batch_has_not_settled_and_may_throw) {
     Strings reported;
     BatchOptions options = until_empty();
     options.batch_wait = 600s;
+    options.narrow = false;
     options.on_error = [&](const Message& message, const std::exception_ptr& error) {
         reported.push_back(message.id);
         std::rethrow_exception(error);
@@ -96,6 +98,60 @@ TEST(the_hook_gets_the_messages_that_a_batch_has_not_settled_and_may_throw) {
 
     CHECK(queue.batch_worker(handle, options).run().nacks == 2);
     CHECK(reported == Strings{"a1", "c1"});
+}
+
+TEST(a_rejection_names_its_message_by_a_copy_and_through_a_future) {
+    const Queue queue = queue_with(Client(), {"a1", "b1", "c1"});
+    std::vector<std::size_t> sizes;
+    const auto check_row = [](const Message& message) {
+        if (message.id == "b1") {
+            throw Reject(message, "no total");
+        }
+    };
+    const auto handle = [&](const std::vector<Message>& messages) {
+        sizes.push_back(messages.size());
+        for (const Message& message : messages) {
+            std::async(std::launch::async, check_row, message).get();
+        }
+    };
+
+    BatchOptions options = until_empty();
+    options.batch_wait = 600s;
+    const Counts counts = queue.batch_worker(handle, options).run();
+    CHECK(counts.acks == 2 && counts.rejects == 1 && sizes == std::vector<std::size_t>{3, 2});
+}
+
+TEST(a_send_that_the_handler_has_given_up_on_neither_delays_nor_fails_its_message) {
+    ClientOptions patient;
+    patient.timeout = 600s;
+    const Client client(patient);
+    const Queue full = client.queue(new_queue(client, R"({"max_entries": 1})"));
+    full.send({});
+
+    std::future<Accepted> report;
+    const auto handle = [&](const Message&) {
+        report = std::async(std::launch::async, [&] { return full.send({}); });
+        report.wait_for(100ms);
+    };
+    const Counts counts = queue_with(client, {"a1"}).worker(handle, until_empty()).run();
+    const bool was_still_sending = report.wait_for(0s) == std::future_status::timeout;
+    client.close();
+
+    CHECK(counts.acks == 1 && counts.nacks == 0 && was_still_sending);
+    thrown_by<Error>([&] { report.get(); });
+}
+
+TEST(an_own_signal_handler_stops_a_worker_through_a_flag_and_a_thread) {
+    static std::atomic<bool> was_signalled{false};
+    std::signal(SIGUSR1, [](int) { was_signalled = true; });
+    const Queue queue = queue_with(Client(), {"a1"});
+    Worker worker = queue.worker([](const Message&) { std::raise(SIGUSR1); });
+    auto run = std::async(std::launch::async, [&] { return worker.run(); });
+
+    wait_until([] { return was_signalled.load(); });
+    worker.stop();
+    CHECK(run.get().acks == 1);
+    std::signal(SIGUSR1, SIG_DFL);
 }
 
 TEST(a_signal_stops_a_worker_gracefully_and_its_handler_is_restored) {

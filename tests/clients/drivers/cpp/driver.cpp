@@ -170,7 +170,17 @@ void take_steps(const Client& client, const millrace::Queue& queue, const json& 
     }
 }
 
-void end_call(const json& finish) {
+millrace::Reject rejection(const json& finish, const std::vector<Message>& messages) {
+    const std::string reason = finish.value("reason", "");
+    for (const Message& message : messages) {
+        if (finish.contains("names") && finish["names"] == message.id) {
+            return {message, reason};
+        }
+    }
+    return millrace::Reject(reason);
+}
+
+void end_call(const json& finish, const std::vector<Message>& messages) {
     const std::string outcome = finish["outcome"];
     const std::string reason = finish.value("reason", "");
     try {
@@ -184,7 +194,7 @@ void end_call(const json& finish) {
             throw millrace::Retry(reason);
         }
         if (outcome == "reject") {
-            throw millrace::Reject(reason);
+            throw rejection(finish, messages);
         }
     } catch (const std::exception&) {
         if (finish.value("wrapped", false)) {
@@ -244,16 +254,18 @@ private:
         }
 
         const Client client = *client_;
-        const auto handle = [this, client, queue](json announcement, const Message& first) {
-            const json finish = calls_.await_finish(std::move(announcement), first.cancellation);
+        const auto handle = [this, client, queue](json announcement,
+                                                  const std::vector<Message>& messages) {
+            const json finish =
+                calls_.await_finish(std::move(announcement), messages.front().cancellation);
             take_steps(client, queue, finish.value("steps", json::array()));
-            end_call(finish);
+            end_call(finish, messages);
         };
         const auto handle_one = [handle](const Message& message) {
-            handle({{"message", describe(message)}}, message);
+            handle({{"message", describe(message)}}, {message});
         };
         const auto handle_batch = [handle](const std::vector<Message>& messages) {
-            handle({{"messages", describe(messages)}}, messages.front());
+            handle({{"messages", describe(messages)}}, messages);
         };
 
         if (command.contains("batch_max")) {

@@ -86,6 +86,8 @@ inline millrace::BatchOptions worker_options(const json& command) {
     take<seconds>(command, "handler_timeout", options.handler_timeout);
     take<seconds>(command, "grace", options.grace);
     take<bool>(command, "until_empty", options.until_empty);
+    take<bool>(command, "slow_down", options.slow_down);
+    take<bool>(command, "narrow", options.narrow);
     take<int>(command, "batch_max", options.batch_max);
     take<seconds>(command, "batch_wait", options.batch_wait);
     return options;

@@ -126,8 +126,9 @@ public:
         return make_worker(std::move(handle), BatchOptions{options, 1});
     }
 
-    /// A worker that calls `handler(const std::vector<Message>&)`. The outcome is the verdict of
-    /// each message that the handler has not settled itself.
+    /// A worker that calls `handler(const std::vector<Message>&)`. A return acks each message
+    /// that the handler has not settled itself. After an exception other than `Retry`, the handler
+    /// can see a message again: see `BatchOptions::narrow` and `Reject`.
     template <typename Handler>
     [[nodiscard]] Worker batch_worker(Handler handler, const BatchOptions& options = {}) const {
         detail::check_handler<Handler, std::vector<Message>>();

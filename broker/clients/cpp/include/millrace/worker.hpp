@@ -37,7 +37,18 @@ private:
 /// A handler throws this to dead-letter its message, or delete it without a dead-letter queue.
 class Reject : public std::runtime_error {
 public:
+    /// In a batch it names no message, so the batch is narrowed down as after an error.
     explicit Reject(const std::string& reason = "") : std::runtime_error(reason) {}
+    /// Rejects only this message of a batch. The handler then gets the others again.
+    Reject(const Message& message, const std::string& reason)
+        : std::runtime_error(reason), receipt_(std::make_shared<std::string>(message.receipt)) {}
+
+    /// The receipt of the message that it names. Empty if it names none.
+    std::string receipt() const { return receipt_ ? *receipt_ : std::string(); }
+
+private:
+    // Shared, since copying an exception must not throw.
+    std::shared_ptr<const std::string> receipt_;
 };
 
 struct WorkerOptions {
@@ -55,6 +66,8 @@ struct WorkerOptions {
     bool until_empty = false;
     /// Gets the handler's errors instead of the log, on the handler's thread.
     std::function<void(const Message&, const std::exception_ptr&)> on_error{};
+    /// Receives slowly once the calls of 10 messages in a row have failed, until one succeeds.
+    bool slow_down = true;
 };
 
 struct BatchOptions : WorkerOptions {
@@ -62,6 +75,9 @@ struct BatchOptions : WorkerOptions {
     int batch_max = 100;
     /// Or this long after its first message has arrived.
     std::chrono::milliseconds batch_wait = std::chrono::seconds(1);
+    /// Hands a failed batch over again in halves, until its bad messages are alone. With `false`,
+    /// an exception that names no message is the verdict of all.
+    bool narrow = true;
 };
 
 /// The verdicts of a worker and its handlers, whether or not the broker has confirmed them.
@@ -71,7 +87,8 @@ struct Counts {
     std::uint64_t rejects = 0;
 };
 
-/// Calls a handler for the messages of a queue. It runs once. Any thread may call its methods.
+/// Calls a handler for the messages of a queue. It runs once. Any thread may call its methods,
+/// but a signal handler cannot, since they lock and allocate: see `run_until_signal`.
 class Worker {
 public:
     Worker(Worker&&) noexcept;
