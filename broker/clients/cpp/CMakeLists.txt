@@ -21,6 +21,7 @@ add_library(millrace
     src/calls.cpp
     src/certificates.cpp
     src/client.cpp
+    src/descriptors.cpp
     src/encoding.cpp
     src/event.cpp
     src/failure.cpp

@@ -7,8 +7,8 @@
 #include <array>
 #include <cerrno>
 #include <charconv>
-#include <fstream>
-#include <sstream>
+#include <cstdio>
+#include <memory>
 #include <system_error>
 
 namespace millrace::detail {
@@ -197,14 +197,19 @@ std::string random_uuid() {
 }
 
 std::optional<std::string> read_file(const std::string& path) {
-    const std::ifstream file(path, std::ios::binary);
+    // Unlike a stream, this can close the file on `exec`.
+    const std::unique_ptr<std::FILE, int (*)(std::FILE*)> file(std::fopen(path.c_str(), "rbe"),
+                                                               std::fclose);
     if (!file) {
         return std::nullopt;
     }
 
-    std::ostringstream content;
-    content << file.rdbuf();
-    return content.str();
+    std::string content;
+    std::array<char, 4096> buffer{};
+    while (const std::size_t count = std::fread(buffer.data(), 1, buffer.size(), file.get())) {
+        content.append(buffer.data(), count);
+    }
+    return content;
 }
 
 }  // namespace millrace::detail

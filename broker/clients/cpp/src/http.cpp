@@ -1,10 +1,14 @@
 #include "http.hpp"
 
 #include <curl/curl.h>
+#include <sys/select.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
 #include <array>
 #include <new>
 
+#include "descriptors.hpp"
 #include "encoding.hpp"
 #include "silent_peer.hpp"
 
@@ -21,6 +25,8 @@ struct Releaser {
 namespace {
 
 constexpr std::size_t idle_connections_max = 64;
+// A connection that later requests have not needed for so long is left over from a burst.
+constexpr Duration surplus_age = 10s;
 // The slowest uplink, in bytes per second, on which a first attempt succeeds.
 constexpr std::int64_t slow_uplink = 32 << 10;
 // The broker may still be leasing for a younger poll, which a repetition can miss.
@@ -44,6 +50,32 @@ Handle* allocated(Handle* handle) {
 Easy new_easy() {
     [[maybe_unused]] static const CURLcode initialized = curl_global_init(CURL_GLOBAL_DEFAULT);
     return Easy(allocated(curl_easy_init()));
+}
+
+/// Whether libcurl leaves open on `exec` the pairs of descriptors with which it wakes itself.
+bool leaks_wakeup_pairs() { return curl_version_info(CURLVERSION_NOW)->version_num < 0x080900; }
+
+Multi new_multi() {
+    Multi multi(allocated(curl_multi_init()));
+#if LIBCURL_VERSION_NUM >= 0x081400
+    // These versions keep the resolver's threads here. See CURLOPT_QUICK_EXIT.
+    curl_multi_setopt(multi.get(), CURLMOPT_QUICK_EXIT, 1L);
+#endif
+    if (leaks_wakeup_pairs()) {
+        protect_pair([&multi] { curl_multi_wakeup(multi.get()); });
+    }
+    return multi;
+}
+
+/// Before a transfer has a socket, it waits for one end of a pair with the resolver's thread.
+void protect_resolver_pair(CURLM* multi) {
+    fd_set readable{};
+    fd_set others{};
+    int highest = -1;
+    curl_multi_fdset(multi, &readable, &others, &others, &highest);
+    if (highest >= 0 && FD_ISSET(highest, &readable) && is_inheritable(highest)) {
+        protect_with_peer(highest);
+    }
 }
 
 void set_blob(CURL* easy, CURLoption option, const std::string& content) {
@@ -117,6 +149,18 @@ struct Transfer {
     curl_off_t uploaded_bytes = 0;
     bool is_responding = false;
 };
+
+curl_socket_t on_open(void*, curlsocktype, curl_sockaddr* address) noexcept {
+    return open_socket(address->family, address->socktype, address->protocol);
+}
+
+int on_close(void* is_given_up, curl_socket_t descriptor) noexcept {
+    // A forked child has a copy of the socket, which would keep a long poll alive.
+    if (*static_cast<bool*>(is_given_up)) {
+        shutdown(descriptor, SHUT_RDWR);
+    }
+    return close(descriptor);
+}
 
 int on_connected(void* context, char*, char*, int, int) noexcept {
     Transfer& transfer = *static_cast<Transfer*>(context);
@@ -213,15 +257,21 @@ std::string url_part(CURLU* url, CURLUPart part) {
 class Connection {
 public:
     Connection(const Proxy& proxy, std::shared_ptr<const Pem> pem)
-        : pem_(std::move(pem)), easy_(new_easy()), multi_(allocated(curl_multi_init())) {
+        : pem_(std::move(pem)), easy_(new_easy()), multi_(new_multi()) {
         set(CURLOPT_NOSIGNAL, 1L);
         set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
         set(CURLOPT_PATH_AS_IS, 1L);
         set(CURLOPT_TCP_KEEPALIVE, 1L);
         set(CURLOPT_ERRORBUFFER, error_text_.data());
+        set(CURLOPT_OPENSOCKETFUNCTION, on_open);
+        set(CURLOPT_CLOSESOCKETFUNCTION, on_close);
+        set(CURLOPT_CLOSESOCKETDATA, &is_given_up_);
         set(CURLOPT_PREREQFUNCTION, on_connected);
         set(CURLOPT_HEADERFUNCTION, on_header);
         set(CURLOPT_WRITEFUNCTION, on_body);
+
+        // Otherwise giving up waits for the name server. The resolver's thread cleans up itself.
+        set(CURLOPT_QUICK_EXIT, 1L);
 
         // Even when empty, these keep libcurl from reading the standard variables.
         set(CURLOPT_PROXY, proxy.url.c_str());
@@ -244,6 +294,7 @@ public:
         const std::optional<CURLcode> code = drive(transfer);
         Response& response = transfer.response;
         last_code_ = code;
+        is_given_up_ = !code;
 
         if (code == CURLE_OK) {
             response.status = status(CURLINFO_RESPONSE_CODE);
@@ -314,6 +365,10 @@ private:
                 return ending->data.result;
             }
 
+            if (!transfer.connected_at && leaks_wakeup_pairs()) {
+                protect_resolver_pair(multi_.get());
+            }
+
             curl_off_t uploaded_bytes = 0;
             curl_easy_getinfo(easy_.get(), CURLINFO_SIZE_UPLOAD_T, &uploaded_bytes);
             if (uploaded_bytes > transfer.uploaded_bytes) {
@@ -334,6 +389,7 @@ private:
     std::shared_ptr<const Pem> pem_;
     ErrorText error_text_{};
     std::optional<CURLcode> last_code_;
+    bool is_given_up_ = false;
     Easy easy_;
     Multi multi_;
 };
@@ -384,12 +440,16 @@ Response Connections::exchange(const std::string& node, const Request& request,
     Response response = connection->exchange(node, request, headers);
 
     const std::lock_guard lock(mutex_);
-    std::vector<std::unique_ptr<Connection>>& idle = idle_by_node_[node];
+    std::vector<Idle>& idle = idle_by_node_[node];
+    const Time now = Clock::now();
+    const auto is_recent = [now](const Idle& entry) { return now - entry.since < surplus_age; };
+    idle.erase(idle.begin(), std::find_if(idle.begin(), idle.end(), is_recent));
+
     if (response.failure && response.failure->is_timeout) {
         // What has silently cut this connection has probably cut the others too.
         idle.clear();
     } else if (!response.failure && idle.size() < idle_connections_max) {
-        idle.push_back(std::move(connection));
+        idle.push_back({std::move(connection), now});
     }
     return response;
 }
@@ -402,9 +462,9 @@ void Connections::close_idle() {
 std::unique_ptr<Connection> Connections::take(const std::string& node,
                                               const std::shared_ptr<const Pem>& pem) {
     const std::lock_guard lock(mutex_);
-    std::vector<std::unique_ptr<Connection>>& idle = idle_by_node_[node];
+    std::vector<Idle>& idle = idle_by_node_[node];
     while (!idle.empty()) {
-        std::unique_ptr<Connection> connection = std::move(idle.back());
+        std::unique_ptr<Connection> connection = std::move(idle.back().connection);
         idle.pop_back();
         if (connection->uses(pem)) {
             return connection;

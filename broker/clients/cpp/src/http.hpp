@@ -89,12 +89,18 @@ public:
     void close_idle();
 
 private:
+    struct Idle {
+        std::unique_ptr<Connection> connection;
+        Time since;
+    };
+
     std::unique_ptr<Connection> take(const std::string& node,
                                      const std::shared_ptr<const Pem>& pem);
 
     Proxy proxy_;
     std::mutex mutex_;
-    std::map<std::string, std::vector<std::unique_ptr<Connection>>> idle_by_node_;
+    /// The most recently used is the last.
+    std::map<std::string, std::vector<Idle>> idle_by_node_;
 };
 
 }  // namespace millrace::detail

@@ -8,12 +8,14 @@
 
 #include <optional>
 
+#include "descriptors.hpp"
+
 namespace millrace::detail {
 
 /// A free loopback port that takes one connection, and neither reads nor writes.
 class SilentPeer {
 public:
-    SilentPeer() : listener_(socket(AF_INET, SOCK_STREAM, 0)) {
+    SilentPeer() : listener_(open_socket(AF_INET, SOCK_STREAM, 0)) {
         sockaddr_in address{};
         address.sin_family = AF_INET;
         address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
@@ -47,7 +49,7 @@ public:
             return;
         }
 
-        connection_ = accept(listener_, nullptr, nullptr);
+        connection_ = accept_socket(listener_);
         if (connection_ >= 0) {
             shutdown(connection_, SHUT_WR);
         }

@@ -11,6 +11,21 @@
 
 #include "support.hpp"
 
+/// Listens on a free local port, and makes that the only URL of the options.
+inline int listen_locally(millrace::ClientOptions& options) {
+    const int listener = socket(AF_INET, SOCK_STREAM, 0);
+    sockaddr_in address{};
+    address.sin_family = AF_INET;
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+    socklen_t size = sizeof address;
+    CHECK(bind(listener, reinterpret_cast<sockaddr*>(&address), size) == 0);
+    CHECK(getsockname(listener, reinterpret_cast<sockaddr*>(&address), &size) == 0);
+    CHECK(listen(listener, 8) == 0);
+
+    options.urls = {"http://127.0.0.1:" + std::to_string(ntohs(address.sin_port))};
+    return listener;
+}
+
 /// A server on a free local port that gives prepared responses, one for each connection.
 class Mock {
 public:
@@ -28,16 +43,7 @@ public:
                "content-length: " + std::to_string(body.size()) + "\r\n\r\n" + body;
     }
 
-    explicit Mock(const Strings& responses) : listener_(socket(AF_INET, SOCK_STREAM, 0)) {
-        sockaddr_in address{};
-        address.sin_family = AF_INET;
-        address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-        socklen_t size = sizeof address;
-        CHECK(bind(listener_, reinterpret_cast<sockaddr*>(&address), size) == 0);
-        CHECK(getsockname(listener_, reinterpret_cast<sockaddr*>(&address), &size) == 0);
-        CHECK(listen(listener_, 8) == 0);
-
-        options_.urls = {"http://127.0.0.1:" + std::to_string(ntohs(address.sin_port))};
+    explicit Mock(const Strings& responses) : listener_(listen_locally(options_)) {
         server_ = std::thread([this, responses] { serve(responses); });
     }
 
@@ -87,8 +93,8 @@ private:
         }
     }
 
-    const int listener_;
     millrace::ClientOptions options_;
+    const int listener_;
     std::mutex mutex_;
     std::vector<Request> requests_;
     std::thread server_;
