@@ -14,7 +14,7 @@ const WIND_DOWN_SECONDS = 5
 // After starts of handlers have taken this long, the event loop turns.
 const TURN_SECONDS = 0.01
 // How many microtasks count as the start of a handler, which may compute after its first awaits.
-const START_MICROTASKS = 6
+const START_MICROTASKS = 7
 // After handlers have computed for this long, acks and extensions get a moment to leave.
 const SLICE_SECONDS = 0.1
 const BREAK_SECONDS = 0.005
@@ -232,28 +232,43 @@ export class Pool<T> {
     }
   }
 
+  /**
+   * Calls the handler for the batch, and for each part into which it is narrowed down. Nothing is
+   * awaited between a batch's acks and the end of its slot, so that they go with the next receive.
+   */
   async #serve(batch: Batch<T>): Promise<void> {
-    const isWanted = () => this.#isWanted(batch)
-    const isFilling = () => this.#filling?.batch === batch
-
     try {
-      if (isFilling()) {
-        await this.#waitWhile(batch, () => isFilling() && isWanted(), () => this.batchDue)
-        if (isFilling()) this.endFilling()
-      }
+      await this.#waitForTurn(batch)
+      const mayStart = this.#isWanted(batch) && !this.#isBlocked(batch)
+      if (!mayStart) return this.#judge.conclude(batch, RELEASE)
 
-      const patienceEnds = now() + this.#parts.options.handlerTimeoutSeconds
-      const mustWait = () => this.#isBlocked(batch) && isWanted()
-      this.#blocked.add(batch)
-      await this.#waitWhile(batch, mustWait, () => patienceEnds)
-      this.#blocked.delete(batch)
-
-      if (isWanted() && !this.#isBlocked(batch)) await this.#handle(batch)
-      else this.#judge.conclude(batch, RELEASE)
+      for (const delivery of batch.deliveries) this.#inCalls.set(delivery.lease.receipt, delivery)
+      do {
+        const outcome = await this.#call(batch)
+        if (!outcome) return
+        this.#apply(batch, outcome)
+      } while (batch.narrowing && (await this.#advance(batch)))
+      this.#vacate(batch)
     } finally {
+      for (const { lease } of batch.deliveries) this.#inCalls.delete(lease.receipt)
       this.#undecided.delete(batch)
       this.#leases.changed.ring()
     }
+  }
+
+  /** Waits until the batch is filled, and then for its slot and its keys. */
+  async #waitForTurn(batch: Batch<T>): Promise<void> {
+    const isFilling = () => this.#filling?.batch === batch
+    if (isFilling()) {
+      await this.#waitWhile(batch, () => isFilling() && this.#isWanted(batch), () => this.batchDue)
+      if (isFilling()) this.endFilling()
+    }
+
+    const patienceEnds = now() + this.#parts.options.handlerTimeoutSeconds
+    const mustWait = () => this.#isBlocked(batch) && this.#isWanted(batch)
+    this.#blocked.add(batch)
+    await this.#waitWhile(batch, mustWait, () => patienceEnds)
+    this.#blocked.delete(batch)
   }
 
   /** The broker frees a key when its lease ends, although its handler may still run. */
@@ -272,17 +287,10 @@ export class Pool<T> {
     return false
   }
 
-  /** Calls the handler for the batch, and then for each part into which it is narrowed down. */
-  async #handle(batch: Batch<T>): Promise<void> {
-    for (const delivery of batch.deliveries) this.#inCalls.set(delivery.lease.receipt, delivery)
-
-    let hasReturned = await this.#call(batch)
-    while (hasReturned && batch.narrowing && (await this.#advance(batch))) {
-      hasReturned = await this.#call(batch)
-    }
-
-    for (const { lease } of batch.deliveries) this.#inCalls.delete(lease.receipt)
-    if (hasReturned) this.#vacate(batch)
+  #apply(batch: Batch<T>, outcome: Outcome): void {
+    if (this.#isIntact(batch)) this.#judge.apply(batch, outcome)
+    else this.#judge.conclude(batch, RELEASE)
+    if (this.#parts.slowdown.isOn) this.endFilling()
   }
 
   /** Returns whether another part of the batch gets a call. If not, the rest is released. */
@@ -295,8 +303,8 @@ export class Pool<T> {
     return false
   }
 
-  /** Calls the handler once, and applies its outcome. Returns false if it was cancelled. */
-  async #call(batch: Batch<T>): Promise<boolean> {
+  /** Calls the handler once. A cancelled call has no outcome, and its batch is settled here. */
+  async #call(batch: Batch<T>): Promise<Outcome | undefined> {
     const cancel = new AbortController()
     const deadline = now() + this.#parts.options.handlerTimeoutSeconds
     this.#calls.set(batch, { signal: cancel.signal, deadline })
@@ -313,18 +321,13 @@ export class Pool<T> {
 
     const isRunning = () => !outcome && this.#isIntact(batch)
     await this.#waitWhile(batch, isRunning, () => Math.min(deadline, this.graceEnds))
-    if (outcome) {
-      if (this.#isIntact(batch)) this.#judge.apply(batch, outcome)
-      else this.#judge.conclude(batch, RELEASE)
-      if (this.#parts.slowdown.isOn) this.endFilling()
-      return true
-    }
+    if (outcome) return outcome
 
     // A cancelled handler that returns has not necessarily done its work.
     const verdict = this.#cancel(batch, cancel, deadline)
     await this.#windDown(batch, () => !outcome)
     this.#judge.conclude(batch, verdict)
-    return false
+    return undefined
   }
 
   /** Aborts the signal of the current call. Returns the verdict of its messages. */
