@@ -63,11 +63,11 @@ class Judge:
 
         if not (self._can_narrow(call) and any(job.is_held for job in running)):
             return False
-        if not call.narrowing:
+        call.narrowing = call.narrowing or Narrowing()
+        if not call.narrowing.is_divided:
             reason = outcome.verdict[1]["reason"]
             cause = reason if outcome.is_failure else "its rejection names no message"
             warn(f"narrowing down a failed batch of {self._path}", cause)
-            call.narrowing = Narrowing()
 
         # This releases the messages behind one that the handler has returned itself.
         self._give(call, [], RELEASE)

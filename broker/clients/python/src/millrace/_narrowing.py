@@ -17,6 +17,7 @@ class Narrowing:
         # The next part is the last.
         self._parts: list[list[Job]] = []
         self.failures_in_a_row = 0
+        self.is_divided = False
 
     @property
     def is_last_chance(self) -> bool:
@@ -29,6 +30,7 @@ class Narrowing:
     def halve(self, jobs: "list[Job]") -> None:
         middle = (len(jobs) + 1) // 2
         self._parts += [jobs[middle:], jobs[:middle]]
+        self.is_divided = True
 
     def next_part(self, held: "Collection[Job]", *, is_ordered: bool) -> "list[Job]":
         """Returns the messages of the next call, out of those that have no verdict."""
