@@ -49,8 +49,10 @@ func (p *pool) canNarrow(b *batch) bool { return !p.options.DisableNarrowing && 
 
 // atStake returns the messages that fail with the running call, unless it is narrowed down.
 func (b *batch) atStake() []*job {
-	if b.isLastChance() && has(b.jobs, (*job).isOpen) {
-		return filter(b.jobs, (*job).isOpen)
+	// A retry may be on its last attempt, so it fails only alone.
+	fails := func(j *job) bool { return j.isOpen() && (j.receiveCount == 1 || j == b.part[0]) }
+	if b.isLastChance() && has(b.jobs, fails) {
+		return filter(b.jobs, fails)
 	}
 	return b.part
 }

@@ -164,6 +164,18 @@ def good_messages_behind_a_stretch_of_bad_ones_are_found(scene: Scene):
 
 
 @scenario
+def a_good_message_among_many_bad_ones_is_alone_at_its_second_attempt(scene: Scene):
+    (queue, dead), client = scene.queue_with_dead_letters("standard", 2), scene.client()
+    names = [f"a{number}" for number in range(60)]
+    scene.fill(queue, *names)
+    stored = store_all_or_nothing(client, set(names) - {"a30"})
+    scene.work_batches(client, queue, batch_max=60, slow_down=False, until_empty=True).ok()
+
+    equal((stored, len(scene.ids(dead))), (["a30"], 59))
+    assert AT_THE_BOUND in client.log()
+
+
+@scenario
 def a_retry_ends_the_narrowing(scene: Scene):
     queue, client, worker = start_with_four(scene)
     client.call(2).finish("retry", delay=600)

@@ -48,12 +48,19 @@ bool Batch::has_lost_one() const {
 }
 
 Part Batch::at_stake() const {
-    if (narrowing && narrowing->is_last_chance()) {
-        if (Part unsettled = held(); !unsettled.empty()) {
-            return unsettled;
+    if (!narrowing || !narrowing->is_last_chance()) {
+        return called();
+    }
+
+    // A retry may be on its last attempt, so it fails only alone.
+    Part failing;
+    for (const std::size_t position : held()) {
+        const bool is_called = std::binary_search(part.begin(), part.end(), position);
+        if (is_called || messages[position].receive_count == 1) {
+            failing.push_back(position);
         }
     }
-    return called();
+    return failing.empty() ? called() : failing;
 }
 
 bool Batch::advance(bool is_ordered) {

@@ -73,7 +73,11 @@ export class Judge<T> {
 
   /** The messages that fail with the current call, unless it is narrowed down. */
   #failing(batch: Batch<T>): Delivery<T>[] {
-    const rest = batch.narrowing?.isLastChance ? unsettled(batch.deliveries) : []
+    if (!batch.narrowing?.isLastChance) return batch.part
+
+    // A retry may be on its last attempt, so it fails only alone.
+    const fails = (it: Delivery<T>) => it.message.receiveCount === 1 || batch.part.includes(it)
+    const rest = unsettled(batch.deliveries).filter(fails)
     return rest.length ? rest : batch.part
   }
 

@@ -113,6 +113,10 @@ class Judge:
 
 def _failing(call: Call) -> list[Job]:
     """The messages that fail with the running handler, unless the batch is narrowed down."""
-    if call.narrowing and call.narrowing.is_last_chance:
-        return list(call.held.values()) or call.running()
-    return call.running()
+    running = call.running()
+    if not (call.narrowing and call.narrowing.is_last_chance):
+        return running
+
+    # A retry may be on its last attempt, so it fails only alone.
+    held = call.held.values()
+    return [job for job in held if job.message.receive_count == 1 or job in running] or running

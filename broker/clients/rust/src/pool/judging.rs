@@ -103,17 +103,19 @@ impl Pool {
         self.settle_where(number, &failure.verdict, |job| job.is_in_call);
     }
 
-    /// After a narrowing's last chance, all unsettled messages share the failure of the call.
+    /// After a narrowing's last chance, the unsettled first attempts share the failure of the call.
+    /// A retry may be on its last attempt, so it fails only alone.
     fn give_up_at_bound(&mut self, number: u64) {
         let Some(batch) = self.batches.get_mut(&number) else {
             return;
         };
-        if !batch.narrowing.is_last_chance() || !batch.jobs.iter().any(Job::is_held) {
+        let fails = |job: &Job| job.is_held() && (job.is_in_call || job.receive_count == 1);
+        if !batch.narrowing.is_last_chance() || !batch.jobs.iter().any(fails) {
             return;
         }
 
         for job in &mut batch.jobs {
-            job.is_in_call = job.is_held();
+            job.is_in_call = fails(job);
         }
 
         let size = batch.jobs_in_call().count();

@@ -1,5 +1,6 @@
 package millrace;
 
+import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Optional;
@@ -110,8 +111,11 @@ final class Judge {
         if (batch.narrowing == null || !batch.narrowing.isLastChance()) {
             return batch.part;
         }
-        List<Job> held = Job.held(batch.jobs);
-        return held.isEmpty() ? batch.part : held;
+
+        // A retry may be on its last attempt, so it fails only alone.
+        List<Job> failing = new ArrayList<>(Job.held(batch.jobs));
+        failing.removeIf(job -> job.message.receiveCount() > 1 && !batch.part.contains(job));
+        return failing.isEmpty() ? batch.part : failing;
     }
 
     private void countSuccess(Batch batch) {
