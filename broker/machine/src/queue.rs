@@ -41,6 +41,7 @@ mod stamp;
 mod stats;
 mod time_index;
 mod unreceived;
+mod untried;
 mod window;
 
 use std::collections::BTreeSet;
@@ -61,6 +62,7 @@ use leases::Leases;
 use row::QueueRow;
 use time_index::{TimeIndex, TimeKey};
 use unreceived::Unreceived;
+use untried::Unexamined;
 use window::Window;
 
 pub(crate) use acked::AckedEntry;
@@ -108,6 +110,7 @@ pub(crate) struct Queue {
     window: Window,
     returned: BTreeSet<u64>,
     failing: FailingCache,
+    unexamined: Unexamined,
     leases: Leases,
     delays: Delays,
     lanes: Lanes,
@@ -148,6 +151,7 @@ impl Queue {
             row,
             returned: BTreeSet::new(),
             failing: FailingCache::default(),
+            unexamined: Unexamined::default(),
             leases: Leases::default(),
             delays: Delays::default(),
             lanes: Lanes::default(),
@@ -392,6 +396,7 @@ impl Queue {
         self.window = Window::new(self.row.tail);
         self.returned = BTreeSet::new();
         self.failing = FailingCache::default();
+        self.unexamined = Unexamined::default();
         self.unreceived = Unreceived::default();
         self.leases = Leases::default();
         self.delays = Delays::default();

@@ -159,12 +159,14 @@ impl Queue {
     /// Adds a ready entry that the cache of fresh entries has passed, in a queue without lanes.
     pub(super) fn add_returned(&mut self, sequence: u64) {
         self.returned.insert(sequence);
+        self.unexamined.note_returned(sequence);
         self.failing.note_ready(None, sequence);
     }
 
     /// Removes an entry from `returned`, and returns whether it was there.
     pub(super) fn remove_returned(&mut self, sequence: u64) -> bool {
         self.failing.note_gone(None, sequence);
+        self.unexamined.remove(sequence);
         self.returned.remove(&sequence)
     }
 }

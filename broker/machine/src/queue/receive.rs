@@ -23,7 +23,7 @@ pub(crate) enum Wanted {
     Next,
     /// Those after this sequence.
     After(u64),
-    /// Those that were never received, unless their first attempt would be their last.
+    /// Those that were never received, if the queue can spare their first attempt.
     Untried,
 }
 
@@ -83,7 +83,7 @@ impl Queue {
             return Ok((self.leases_of(at, receive.nonce), Vec::new()));
         }
 
-        if matches!(wanted, Wanted::Untried) && self.rules.has_one_attempt() {
+        if matches!(wanted, Wanted::Untried) && !self.rules.can_spare_attempt() {
             return Ok((Vec::new(), Vec::new()));
         }
 
@@ -107,15 +107,14 @@ impl Queue {
         }
 
         // Fresh entries are never skipped: they are taken in order.
-        let from = match wanted {
-            Wanted::Next => None,
-            Wanted::After(after) => Some(after.saturating_add(1).min(self.row.fresh)),
-            Wanted::Untried => Some(self.row.fresh),
-        };
+        let fresh = self.row.fresh;
         while batch.remaining() > 0 {
-            let next = match from {
-                Some(from) => self.next_ready(tables, from)?,
-                None => self.next_to_receive(tables, None, 0)?,
+            let next = match wanted {
+                Wanted::Next => self.next_to_receive(tables, None, 0)?,
+                Wanted::After(after) => {
+                    self.next_ready(tables, after.saturating_add(1).min(fresh))?
+                }
+                Wanted::Untried => self.next_untried(tables)?,
             };
             let Some((sequence, entry)) = next else { break };
             if !self.can_take(&mut batch, &entry) {

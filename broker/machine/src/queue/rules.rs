@@ -119,10 +119,16 @@ impl Rules {
         self.kind == QueueKind::Fifo
     }
 
-    /// Whether an entry's first attempt is its last.
-    pub(crate) fn has_one_attempt(&self) -> bool {
-        self.dead_letter.is_some_and(|rule| rule.receives_max <= 1)
-            || self.transactions.is_some_and(|rule| rule.max_queries <= 1)
+    /// Whether spending all first attempts at once brings no dead letter any closer. Keys take
+    /// turns, so there the first attempts are all that holds the second ones back.
+    pub(crate) fn can_spare_attempt(&self) -> bool {
+        let has_keys = matches!(self.kind, QueueKind::Fifo | QueueKind::Fair);
+        let attempts_min = if has_keys { 3 } else { 2 };
+        let dead_letter = self.dead_letter.map(|rule| rule.receives_max);
+        let queries = self.transactions.map(|rule| rule.max_queries);
+        dead_letter
+            .or(queries)
+            .is_none_or(|max| max >= attempts_min)
     }
 
     pub(crate) fn dead_letters_expired(&self) -> bool {

@@ -43,8 +43,8 @@ pub(crate) struct ReceiveBody<'a> {
     #[schema(minimum = 0, maximum = 43_200)]
     #[serde(deserialize_with = "millrace_model::whole::optional")]
     visibility_seconds: Option<u32>,
-    /// Passes over the messages that were received before, and does not wait. Returns nothing if
-    /// the queue allows only one attempt.
+    /// Passes over the messages that were received before, and does not wait for new ones. Returns
+    /// nothing if `max_receives` is 1, or 2 in a FIFO or fair queue.
     untried: bool,
     /// A client-chosen id for this attempt, 1 to 128 bytes. If the response is lost, retry with the
     /// same id to get the messages that were leased.

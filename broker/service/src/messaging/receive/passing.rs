@@ -16,6 +16,10 @@ use crate::context::locate::Binding;
 use crate::messaging::attempt::to_unread_messages;
 use crate::{Messaging, ServiceError};
 
+/// How long an untried receive waits for the queue's limits. A worker takes an empty response to
+/// mean that none is left, and pauses. Its shortest timeout is half a second.
+const LIMIT_WAIT: Duration = Duration::from_millis(400);
+
 impl Messaging<'_> {
     pub(super) fn check_untried(self, request: ReceiveRequest) -> Result<(), ServiceError> {
         if request.wait_seconds.is_some_and(|seconds| seconds > 0) {
@@ -40,9 +44,10 @@ impl Messaging<'_> {
         let leased = self
             .context
             .locate_as(queue, binding, |_, queue| async move {
+                self.await_free_lease(&queue).await;
                 let receive = request.command(&queue, nonce);
                 let command = |_, receive| ReceiveUntried(receive);
-                self.lease_from_partitions(&queue, receive, 0, Duration::ZERO, command)
+                self.lease_from_partitions(&queue, receive, 0, LIMIT_WAIT, command)
                     .await
             });
 
@@ -51,6 +56,15 @@ impl Messaging<'_> {
             return Ok(Received::default());
         }
         self.load_messages(leased, None).await
+    }
+
+    async fn await_free_lease(self, queue: &Queue) {
+        let config = &queue.settings.config;
+        if config.max_leased.is_some() || config.max_leased_per_key.is_some() {
+            // The receive that follows reports any error.
+            let log = self.context.log();
+            drop(log.ready(queue.group, queue.id, LIMIT_WAIT).await);
+        }
     }
 
     /// Leases messages with a sequence larger than `after`.
