@@ -64,10 +64,12 @@ pub(crate) async fn run(group: Arc<Group>, log: Arc<Log>, bytes: u64) {
 /// applied bytes resets at each start.
 fn has_old_entries(group: &Group, log: &Log, bytes: u64) -> bool {
     let applied = group.view().applied.load(Ordering::Acquire);
-    let purged = group.log().purged().map_or(0, |purged| purged.index);
+    let last_purged = group.log().purged().map(|purged| purged.index);
+    let purged = last_purged.unwrap_or(0);
     let kept = if has_others(group) { KEEP_BYTES } else { 0 };
     let has_entries_before = |bytes| group.log().before_last_bytes(bytes) > Some(purged);
-    let pins_damage = group.log().last_in_damaged_segments() > Some(purged);
+    // A new group's entry 0 can be its only one in a damaged segment.
+    let pins_damage = group.log().last_in_damaged_segments() > last_purged;
 
     // A disk that is full or short of space may never reach `bytes`, and would keep deleted events.
     applied > purged
