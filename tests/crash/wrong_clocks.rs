@@ -13,7 +13,7 @@ const HOUR: i64 = 3_600;
 const DAY: i64 = 24 * HOUR;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Steps the wall clock of a broker to `seconds` ahead of real time. The first call needs a restart.
+/// Steps a broker's wall clock to `seconds` ahead of real time. The first call needs a restart.
 pub(crate) fn set_clock(broker: &mut Broker, seconds: i64) {
     let file = broker.data().with_extension("clock");
     let draft = file.with_extension("draft");
