@@ -197,7 +197,10 @@ fn an_untried_receive_passes_over_failed_messages_in_every_partition() {
     let broker = Broker::start();
     let client = broker.client();
     for kind in ["standard", "fifo", "fair"] {
-        let config = json!({"kind": kind, "partitions": 2, "visibility_seconds": 600});
+        let mut config = json!({"kind": kind, "partitions": 2, "visibility_seconds": 600});
+        if kind != "standard" {
+            config["deduplication_by_key"] = json!(true);
+        }
         queue_with(&client, kind, &config);
         let path = format!("/v1/queues/{kind}/receive");
         let untried = |fields: Value| {

@@ -411,8 +411,16 @@ impl ReplicatedLog for MemoryLedger {
         group: GroupId,
         query: Query,
     ) -> BoxFuture<'_, Result<QueryResponse, Unavailable>> {
-        let answer = self.groups()[group.0 as usize].machine.query(&query);
-        Box::pin(async move { Ok(answer.expect("sound tables")) })
+        let machine = &self.groups()[group.0 as usize].machine;
+        let mut answer = machine.query(&query).expect("sound tables");
+
+        // As a real leader does, since the machine's time stands still between batches.
+        if let QueryResponse::Counters(counters) = &mut answer
+            && let Some(age) = &mut counters.oldest_ready_age_seconds
+        {
+            *age += self.clock.now().since(machine.at()) / 1_000;
+        }
+        Box::pin(async move { Ok(answer) })
     }
 
     fn payloads(
