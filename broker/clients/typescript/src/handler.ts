@@ -1,5 +1,8 @@
 // What a handler is, and what its result means for its message.
 
+// Programs with an older `lib` lack `ErrorOptions`.
+/// <reference lib="es2022.error" preserve="true" />
+
 import { inspect, types } from 'node:util'
 import { Message } from './events.js'
 import { Handling } from './handling.js'
@@ -64,9 +67,9 @@ export class Reject extends Error {
    * In a batch handler, `only` names the bad message, and the others get another call. Without it,
    * the batch is narrowed down.
    */
-  constructor(reason?: string, options?: { only?: Message; cause?: unknown }) {
+  constructor(reason?: string, options?: ErrorOptions | { only?: Message; cause?: unknown }) {
     super(reason, options)
-    const only = options?.only
+    const only = (options as { only?: Message } | undefined)?.only
     if (only == null) return
 
     if (!(only instanceof Message)) throw new TypeError('`only` must be a message of the handler')
