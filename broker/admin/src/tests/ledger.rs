@@ -414,7 +414,7 @@ impl ReplicatedLog for MemoryLedger {
         let machine = &self.groups()[group.0 as usize].machine;
         let mut answer = machine.query(&query).expect("sound tables");
 
-        // As a real leader does, since the machine's time stands still between batches.
+        // Add the time since the last batch, as a real leader does.
         if let QueryResponse::Counters(counters) = &mut answer
             && let Some(age) = &mut counters.oldest_ready_age_seconds
         {

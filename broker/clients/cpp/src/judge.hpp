@@ -8,7 +8,7 @@
 
 namespace millrace::detail {
 
-/// Turns the outcome of a handler's call into the verdicts of its messages.
+/// Decides from a handler's result which messages to ack, nack, reject or release.
 class Judge {
 public:
     Judge(WorkerContext& context, Ledger& ledger, Slowdown& slowdown)

@@ -19,7 +19,7 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Marks {
-    /// Whether the application has taken the result of the send, or has ever waited for it.
+    /// Whether the application has awaited the send or read its result.
     is_seen: AtomicBool,
     /// Whether the send no longer counts as unfinished.
     has_ended: AtomicBool,

@@ -27,7 +27,7 @@ impl Machine<dyn Tables> {
         };
         self.queues.set_conditions(self.conditions());
 
-        // The statistics of these have an age in real time, so they change too.
+        // Republish the statistics of non-empty queues, whose message age depends on the offset.
         let waiting = self.queues.iter().filter(|(_, queue)| queue.ready() > 0);
         for id in Vec::from_iter(waiting.map(|(id, _)| id)) {
             self.queues.touch(id);

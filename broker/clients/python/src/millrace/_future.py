@@ -32,7 +32,7 @@ class Future(concurrent.futures.Future[T]):
         self._unclaimed: Callable[[T], None] | None = None
         # Whether the application has taken the outcome, or will get it in a callback.
         self._is_observed = False
-        # Whether a wait for it has timed out. The handler that began it then no longer owns it.
+        # Whether a wait for it has timed out. If so, the handler's ack does not wait for it.
         self._is_given_up = False
         self._awaiting_task: asyncio.Task[Any] | None = None
 

@@ -1,4 +1,4 @@
-"""Turns the outcome of a handler's call into the verdicts of its messages."""
+"""Decides from a handler's result which messages to ack, nack, reject or release."""
 
 from ._events import Message
 from ._jobs import RELEASE, Call, Job, Verdict

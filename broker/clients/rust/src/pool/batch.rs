@@ -101,7 +101,7 @@ impl Batch {
         self.jobs.iter().filter(|job| job.is_in_call)
     }
 
-    /// Whether the latest call had several messages, and has left any unsettled.
+    /// Whether the latest call had more than one message, and at least one is still unsettled.
     pub(super) fn is_divisible(&self) -> bool {
         self.jobs_in_call().count() > 1 && self.jobs_in_call().any(Job::is_held)
     }

@@ -1,4 +1,4 @@
-//! Turns the outcome of a handler's call into the verdicts of its messages.
+//! Decides from a handler's result which messages to ack, nack, reject or release.
 
 use super::Pool;
 use super::batch::Batch;
@@ -103,7 +103,7 @@ impl Pool {
         self.settle_where(number, &failure.verdict, |job| job.is_in_call);
     }
 
-    /// After a narrowing's last chance, the unsettled first attempts share the failure of the call.
+    /// After too many failed calls, also fails the unsettled messages on their first attempt.
     /// A retry may be on its last attempt, so it fails only alone.
     fn give_up_at_bound(&mut self, number: u64) {
         let Some(batch) = self.batches.get_mut(&number) else {

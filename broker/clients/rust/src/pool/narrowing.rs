@@ -11,7 +11,7 @@ pub(super) const FAILURES_MAX: u32 = 30;
 /// The parts of a batch that the handler has yet to get again.
 #[derive(Default)]
 pub(super) struct Narrowing {
-    /// Each has positions in the batch. The next part is the last.
+    /// A stack of parts. Each part is a list of indexes into the batch.
     parts: Vec<Vec<usize>>,
     failures_in_a_row: u32,
     is_divided: bool,

@@ -270,7 +270,7 @@ impl Pool {
             self.warn_if_order_is_broken();
         }
 
-        // A receive of untried messages that finds none does not show that the queue is empty.
+        // An empty `untried` receive skips retries, so the queue may still have messages.
         let is_untried = sent.demand == Demand::Untried;
         if is_untried && received.messages.is_empty() {
             self.pace.record_no_untried();

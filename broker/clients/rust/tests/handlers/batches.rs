@@ -64,7 +64,7 @@ async fn a_handler_that_consumes_its_messages_and_panics_gets_them_again_unchang
     Ok(())
 }
 
-/// Sends a message for each name, which is its id and its text.
+/// Sends one message per name, using the name as both id and body.
 async fn fill(queue: &Queue, names: &[&str]) -> Outcome {
     for name in names {
         queue.send(Event::text(*name).id(*name)).await?;
