@@ -1,0 +1,12 @@
+package admission
+
+import (
+	"millrace.invalid/sdk/internal/abi"
+	"millrace.invalid/sdk/internal/export"
+)
+
+//go:wasmexport admit
+func admit(start abi.Address, length uint32) abi.Address {
+	batch := abi.List{Start: start, Length: length}
+	return export.Batch(batch, export.Plugin[Plugin]().Admit, (*export.Admission).Write)
+}

@@ -1,0 +1,3 @@
+module millrace.invalid/sdk
+
+go 1.24

@@ -1,0 +1,12 @@
+package transform
+
+import (
+	"millrace.invalid/sdk/internal/abi"
+	"millrace.invalid/sdk/internal/export"
+)
+
+//go:wasmexport transform
+func transform(start abi.Address, length uint32) abi.Address {
+	batch := abi.List{Start: start, Length: length}
+	return export.Batch(batch, export.Plugin[Plugin]().Transform, (*export.Result).WriteOutputs)
+}
